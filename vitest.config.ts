@@ -18,6 +18,7 @@ const servers = {
  */
 export default defineConfig({
   test: {
+    globalSetup: 'test/support/built.ts',
     projects: [
       {
         test: {

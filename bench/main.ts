@@ -4,6 +4,7 @@
  * [--steps switchover]`.
  */
 import { parseArgs } from 'node:util';
+import { ensureBuilt } from '../test/support/built.ts';
 import { cleanUpAll } from '../test/support/cleanup.ts';
 import type { Bench, BenchDocument } from './lib/bench.ts';
 import { machineFacts } from './lib/machine.ts';
@@ -46,6 +47,7 @@ async function main(): Promise<number> {
     );
     return 2;
   }
+  await ensureBuilt();
   const { bench } = await load();
   const started = performance.now();
   const say = (text: string): void =>

@@ -82,7 +82,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
       try {
         const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
         return (
-          words.some((word) => word.endsWith('/backup/archive/main.js')) &&
+          words.some((word) => word.endsWith('/archiver/main.js')) &&
           words.some((word) => word.startsWith(of))
         );
       } catch {

@@ -1,4 +1,5 @@
 import { mkdtemp, readFile, readlink, rm } from 'node:fs/promises';
+import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
@@ -9,7 +10,11 @@ import { agentEnv, launchAgent, runningAgent, stopAgent } from './launch.ts';
 import { RpcClient } from './rpc/client.ts';
 import { type TestCluster, testCluster } from './testing/identities.ts';
 
-const entry = new URL('./testing/fake-agent.ts', import.meta.url);
+const entry = [
+  '--import',
+  createRequire(import.meta.url).resolve('tsx'),
+  join(import.meta.dirname, 'testing/fake-agent.ts'),
+];
 
 let cluster: TestCluster;
 beforeAll(async () => {
@@ -18,7 +23,7 @@ beforeAll(async () => {
 
 async function prepare(
   host: string,
-): Promise<{ home: string; cluster: string; host: string; entry: URL; dir: string }> {
+): Promise<{ home: string; cluster: string; host: string; entry: string[]; dir: string }> {
   const home = await mkdtemp(join(tmpdir(), 'pgorbit-launch-'));
   const dir = agentDir(home, 'c', host);
   await writeIdentity(dir, await cluster.host(host));

@@ -1,12 +1,10 @@
 /** Starts an agent in the background, and stops it. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
 import { mkdir, open } from 'node:fs/promises';
-import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
 import { isAlive, sendSignal } from '../system/proc.ts';
+import { programFile } from '../system/programs.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { agentDir } from '../system/home.ts';
 import { sleep } from '../system/lifecycle.ts';
@@ -24,8 +22,8 @@ export interface LaunchOptions {
   host: string;
   /** How long to wait until the agent answers, ms; default 20 s. */
   timeoutMs?: number;
-  /** The program to run; default: `main` beside this file. */
-  entry?: URL;
+  /** Node's arguments for another program than the agent, for tests. */
+  entry?: string[];
 }
 
 const POLL_MS = 50;
@@ -144,12 +142,10 @@ async function start(options: LaunchOptions, dir: string): Promise<ChildProcess>
 export function agentCommand(
   options: Pick<LaunchOptions, 'home' | 'cluster' | 'host' | 'entry'>,
 ): string[] {
-  const entry = options.entry ?? defaultEntry();
   return [
     process.execPath,
     ...NODE_FLAGS,
-    ...loaderFlags(entry),
-    fileURLToPath(entry),
+    ...(options.entry ?? [programFile('agent')]),
     '--home',
     options.home,
     '--cluster',
@@ -162,19 +158,6 @@ export function agentCommand(
 /** The part of `env` that an agent inherits. */
 export function agentEnv(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(env).filter(([name]) => KEPT_ENV.test(name)));
-}
-
-/** `main.js` in dist; `main.ts` where this runs from the sources. */
-function defaultEntry(): URL {
-  const built = new URL('./main.js', import.meta.url);
-  return existsSync(built) ? built : new URL('./main.ts', import.meta.url);
-}
-
-function loaderFlags(entry: URL): string[] {
-  if (!entry.pathname.endsWith('.ts')) return [];
-  // Use the full path: the agent's working directory is /, from where the package would not be
-  // found.
-  return ['--import', pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href];
 }
 
 async function answersPing(

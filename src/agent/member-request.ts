@@ -2,7 +2,7 @@
  * Carries out operations on members for database superusers, who ask by `ALTER SYSTEM DMA`. The
  * request comes from a router of this host, which has no rights of its own in the cluster.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { callFor } from '../decide/cluster/member-operation.ts';
 import { remoteTlsOf, serverTls } from '../engine/server-tls.ts';
 import type { GroupStatus } from '../model/api.ts';

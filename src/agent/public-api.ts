@@ -3,7 +3,7 @@
  * and answers, and the OpenAPI document. The compiler checks the schemas against the types of
  * `Calls`.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { CallName, Calls } from '../model/api.ts';
 import { PgorbitError } from '../system/errors.ts';
 

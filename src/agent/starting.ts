@@ -19,7 +19,7 @@ const POLL_MS = 10;
 export function agentHostIn(argv: readonly string[], home: string, cluster: string): string | null {
   const value = (name: string): string | undefined =>
     argv.includes(name) ? argv[argv.indexOf(name) + 1] : undefined;
-  const isAgent = argv.some((word) => /\/agent\/main\.[jt]s$/.test(word));
+  const isAgent = argv.some((word) => word.endsWith('/agent/main.js'));
   return isAgent && value('--home') === home && value('--cluster') === cluster
     ? (value('--host') ?? null)
     : null;

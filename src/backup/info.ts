@@ -3,7 +3,7 @@
  * written last: a backup without it is incomplete.
  */
 import { createHash } from 'node:crypto';
-import { z } from 'zod';
+import * as z from 'zod';
 import { PgorbitError } from '../system/errors.ts';
 
 export const INFO_FILE = 'backup.json';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Message } from './core/types.ts';
 import { asWire, envelope, parseEnvelope, WIRE_VERSION } from './wire.ts';
 

@@ -3,7 +3,7 @@
  * wire.test.ts pins the shape of each version by a hash, so that any change needs a new
  * WIRE_VERSION.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Message } from './core/types.ts';
 
 export const WIRE_VERSION = 1;

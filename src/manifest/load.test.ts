@@ -6,7 +6,7 @@ import type { ClusterSpec } from '../model/spec.ts';
 import { demoManifest } from './demo.ts';
 import { loadManifest, type LoadOptions } from './load.ts';
 import { notesOn } from './notes.ts';
-import { z } from 'zod';
+import * as z from 'zod';
 import { ManifestSchema } from './schema.ts';
 
 function load(text: string, options: Partial<LoadOptions> = {}): ClusterSpec {

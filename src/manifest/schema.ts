@@ -4,7 +4,7 @@
  * generated from this file, so every key needs a description.
  */
 import { isIP } from 'node:net';
-import { z } from 'zod';
+import * as z from 'zod';
 import { ARCHIVE, ENGINE, GROUP, MEMBER, VOLUME, ROUTER } from './defaults.ts';
 import { NAME, NAME_RULE, SETTING_NAME } from './names.ts';
 import {

@@ -12,13 +12,11 @@
  * uses them.
  */
 import { fork, type ChildProcess } from 'node:child_process';
-import { existsSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { fileURLToPath, pathToFileURL } from 'node:url';
 import { accountVariable } from './give-up-root.ts';
 import { cleanEnvironment } from './environment.ts';
 import { errnoOf, PgorbitError, toReport, type ErrorReport } from './errors.ts';
 import { postgresOsUser, type OsUser } from './os-user.ts';
+import { programFile } from './programs.ts';
 
 /** What a task can ask of its caller. */
 export interface TaskContext {
@@ -59,19 +57,13 @@ export interface Account {
 
 export const tasks = new Map<string, Task<never, unknown>>();
 
-/** Defines a task. The program that runs tasks has to import its module. */
+/** Defines a task. members/tasks.ts has to import its module. */
 export function task<I, O>(name: string, run: Task<I, O>['run']): Task<I, O> {
   if (tasks.has(name)) throw new Error(`there are two tasks ${name}`);
   const defined = { name, run };
   tasks.set(name, defined);
   return defined;
 }
-
-/**
- * The program that runs tasks as another account. It imports the modules of all tasks, and is
- * therefore in a higher layer.
- */
-const PROGRAM = new URL('../members/task-process.js', import.meta.url);
 
 /** @param user the result of postgresOsUser(), or null for the account of this process */
 export const openAccount = (user: OsUser | null): Account =>
@@ -188,15 +180,10 @@ class OtherAccount implements Account {
    * Starts the process as root, because the account may not be allowed to read pgorbit's own files.
    */
   async #start(): Promise<ChildProcess> {
-    const built = existsSync(PROGRAM);
-    const main = built ? PROGRAM : new URL(PROGRAM.href.replace(/\.js$/, '.ts'));
-    const loader = built
-      ? []
-      : ['--import', pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href];
-    const child = fork(fileURLToPath(main), {
+    const child = fork(programFile('tasks'), {
       cwd: '/',
       env: { ...cleanEnvironment(), ...accountVariable(this.user) },
-      execArgv: [...loader, '--max-old-space-size=256'],
+      execArgv: ['--max-old-space-size=256'],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });
     const gone = (): void => {

@@ -3,10 +3,8 @@
  * are separate processes, so that their load never delays the agent's heartbeats. They continue to
  * run when the agent exits.
  */
-import { existsSync, readdirSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import { open } from 'node:fs/promises';
-import { createRequire } from 'node:module';
-import { fileURLToPath, pathToFileURL } from 'node:url';
 import { PgorbitError } from './errors.ts';
 import { sleep } from './lifecycle.ts';
 import { alreadyRuns, lockFolder, ownerOf, type ProcessLock } from './process-lock.ts';
@@ -17,14 +15,14 @@ import { type WatchedProcess, launch, watch } from './watched-process.ts';
 import { readTail } from './files.ts';
 import type { OsUser } from './os-user.ts';
 import { identify, isAlive, sendSignal, type ProcessId } from './proc.ts';
+import { programFile, type Program } from './programs.ts';
 
 export type Companion = WatchedProcess;
 
 export interface CompanionOptions {
   /** The name for messages, such as `the logger`. */
   what: string;
-  /** The command from programAt(): Node, its flags and the program. */
-  program: string[];
+  program: Program;
   /**
    * The path of the program's configuration file, in the form in which the process's own account
    * can access it.
@@ -59,22 +57,6 @@ const KILL_MS = 10_000;
 const NODE_FLAGS: readonly string[] = ['--max-old-space-size=128'];
 
 /**
- * The command that runs the program at `url`, a `.js` file. If pgorbit runs from its sources, the
- * corresponding `.ts` file is used.
- */
-export function programAt(url: URL): string[] {
-  const main = fileURLToPath(existsSync(url) ? url : new URL(url.href.replace(/\.js$/, '.ts')));
-  // This needs the full path, because no packages are found from the working directory /.
-  const loader = main.endsWith('.ts') ? createRequire(import.meta.url).resolve('tsx') : null;
-  return [
-    process.execPath,
-    ...NODE_FLAGS,
-    ...(loader === null ? [] : ['--import', pathToFileURL(loader).href]),
-    main,
-  ];
-}
-
-/**
  * Starts the program in a session of its own, and resolves when it is ready. Throws the error that
  * the program has logged, `operation-failed` if there is none, or `timed-out`.
  */
@@ -84,7 +66,7 @@ export async function startCompanion(options: CompanionOptions): Promise<Compani
   try {
     const before = (await log.stat()).size;
     const started = await launch({
-      command: [...options.program, options.configFile],
+      command: [process.execPath, ...NODE_FLAGS, programFile(options.program), options.configFile],
       user: null,
       cgroup: options.cgroup,
       log: log.fd,

@@ -1,4 +1,4 @@
-/** The tests use the built CLI, as it is shipped. It is built again if a source file is newer. */
+/** The tests run the programs as they are shipped. They are built again if a source file is newer. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -10,7 +10,7 @@ export const BIN = join(ROOT, 'bin', 'pgorbit');
 
 let building: Promise<void> | undefined;
 
-/** Builds the CLI if necessary, at most once per process. */
+/** Builds the programs if necessary, at most once per process. */
 export function ensureBuilt(): Promise<void> {
   building ??= isStale()
     ? mustRun(process.execPath, [join(ROOT, 'scripts', 'build.mjs')], { cwd: ROOT }).then(
@@ -19,6 +19,9 @@ export function ensureBuilt(): Promise<void> {
     : Promise.resolve();
   return building;
 }
+
+/** Vitest calls this before the first test. */
+export const setup = (): Promise<void> => ensureBuilt();
 
 function isStale(): boolean {
   const built = join(ROOT, 'dist', 'cli', 'main.js');

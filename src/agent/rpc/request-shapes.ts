@@ -2,7 +2,7 @@
  * Schemas of the requests that callers other than administrators may send. A request that does not
  * match is answered with `usage`, and is not logged as an unexpected error.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { CallName } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
 

@@ -5,7 +5,6 @@
 import {
   adoptCompanion,
   companionOf,
-  programAt,
   startCompanion,
   stopCompanion,
   type Companion,
@@ -27,7 +26,7 @@ export async function startArchiver(
   await forgetStatus(dir);
   return startCompanion({
     what: WHAT,
-    program: programAt(new URL('./main.js', import.meta.url)),
+    program: 'archiver',
     configFile: configFile(dir),
     logFile: logFile(dir),
     user: null,

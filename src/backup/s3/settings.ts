@@ -6,7 +6,7 @@
  */
 import { readFile, stat } from 'node:fs/promises';
 import { parse } from 'yaml';
-import { z } from 'zod';
+import * as z from 'zod';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 
 export interface S3Settings {

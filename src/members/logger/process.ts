@@ -8,7 +8,6 @@ import type { Cgroup } from '../../system/cgroup.ts';
 import {
   adoptCompanion,
   companionOf,
-  programAt,
   startCompanion,
   stopCompanion,
   type Companion,
@@ -81,7 +80,7 @@ export async function startLogger({ control, ...options }: StartOptions): Promis
   return startCompanion({
     ...options,
     what: WHAT,
-    program: programAt(new URL('../../wal/logger/main.js', import.meta.url)),
+    program: 'logger',
     ready: async (pid) =>
       (await client.status().then(
         (status) => status.pid,

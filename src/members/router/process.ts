@@ -7,7 +7,6 @@ import { task, type Account } from '../../system/account.ts';
 import {
   adoptCompanion,
   companionOf,
-  programAt,
   startCompanion,
   stopCompanion,
   type Companion,
@@ -86,11 +85,7 @@ export async function startRouter(
   const log = logFile(dir);
   return startCompanion({
     what: WHAT,
-    program: programAt(
-      config.datanodes === undefined
-        ? new URL('../../router/main.js', import.meta.url)
-        : new URL('../../sharding/main.js', import.meta.url),
-    ),
+    program: config.datanodes === undefined ? 'router' : 'sharding',
     configFile: configFile(await reach(dir, user)),
     logFile: log,
     user,

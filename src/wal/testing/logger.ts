@@ -3,14 +3,12 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { LoggerClient } from '../logger/client.ts';
 import type { LoggerFile } from '../logger/main.ts';
 import type { Upstream } from '../logger/receive.ts';
 import { parseLsn } from '../../system/lsn.ts';
+import { programFile } from '../../system/programs.ts';
 import { freePort } from './postgres.ts';
-
-const MAIN = fileURLToPath(new URL('../logger/main.ts', import.meta.url));
 
 export class TestLogger {
   readonly dir: string;
@@ -57,7 +55,7 @@ export class TestLogger {
     writeFileSync(file, JSON.stringify(this.config), { mode: 0o600 });
     // In a session of its own, as an agent starts it: the kernel shares the processors out among
     // sessions (sched(7), autogroup).
-    const child = spawn(process.execPath, ['--import', 'tsx', MAIN, file], {
+    const child = spawn(process.execPath, [programFile('logger'), file], {
       stdio: ['ignore', 'ignore', 'pipe'],
       detached: true,
     });
