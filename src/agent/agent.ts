@@ -301,7 +301,7 @@ export class Agent {
       report: (request) => this.#takeReport(request),
       reportAnswered: (id, known) => this.#reporter.answered(id, known),
       connected: () => this.#reporter.soon(),
-      leaving: (host) => {
+      beforeSend: (host) => {
         if (host === this.#leader) this.#reporter.along();
       },
       status: (document) =>

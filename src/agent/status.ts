@@ -426,7 +426,7 @@ function troubles({ spec, members, archive, routers }: Look, record: GroupRecord
   const others = members.filter((member) => member.name !== record.primary);
   const wanted = others.filter((member) => spec.members[member.name] !== undefined);
   const troubled = wanted.filter((member) => member.state !== 'streaming');
-  const leaving = others.filter((member) => spec.members[member.name] === undefined);
+  const beingRemoved = others.filter((member) => spec.members[member.name] === undefined);
   const voiceless =
     spec.commit === 'quorum' && record.standbySite !== true
       ? wanted.filter(
@@ -450,7 +450,7 @@ function troubles({ spec, members, archive, routers }: Look, record: GroupRecord
       (member) =>
         `${member.name} does not vote yet${member.lagBytes === null ? '' : `: it lacks ${member.lagBytes} bytes of WAL`}`,
     ),
-    ...leaving.map((member) => `${member.name} is being removed`),
+    ...beingRemoved.map((member) => `${member.name} is being removed`),
     ...(record.voterChange === null
       ? []
       : [`the voters change to ${record.voterChange.to.join(', ') || 'none'}`]),

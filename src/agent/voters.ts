@@ -57,11 +57,11 @@ export function nextVoterStep(facts: VoterFacts): VoterStep {
   }
 
   // A host that still has members is needed until they are removed.
-  const leaving = present.filter((host) => !hosts.includes(host) && !inUse.has(host));
+  const beingRemoved = present.filter((host) => !hosts.includes(host) && !inUse.has(host));
   // A lost host is added again as a learner.
   const replaceable =
     staying.length >= CONTROL_HOSTS && spare.length > 0 ? staying.filter(lost) : [];
-  const removed = [...leaving, ...replaceable].find((host) => {
+  const removed = [...beingRemoved, ...replaceable].find((host) => {
     const rest = conf.voters.filter((voter) => voter !== host);
     return rest.length === conf.voters.length || 2 * rest.filter(heard).length > rest.length;
   });

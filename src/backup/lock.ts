@@ -11,10 +11,10 @@ import { identify, isAlive, type ProcessId } from '../system/proc.ts';
 import { errnoOf, PgorbitError } from '../system/errors.ts';
 
 /**
- * A numbered right that a cluster grants to one of its hosts at a time. A lease with a higher epoch
+ * A numbered right that a cluster gives to one of its hosts at a time. A grant with a higher epoch
  * takes the lock from one with a lower epoch, even if that holder is still running.
  */
-export interface Lease {
+export interface Grant {
   clusterId: string;
   epoch: number;
 }
@@ -23,18 +23,18 @@ interface Owner extends ProcessId {
   host: string;
   what: string;
   since: string;
-  lease?: Lease;
+  grant?: Grant;
 }
 
 /**
  * Locks `file` for this process. Returns a function that releases the lock. Throws PgorbitError
- * `locked` while another process holds the lock, and system errors. With a lease, a lock that the
+ * `locked` while another process holds the lock, and system errors. With a grant, a lock that the
  * same cluster granted with a lower epoch is taken over.
  */
 export async function lockFile(
   file: string,
   what: string,
-  lease?: Lease,
+  grant?: Grant,
 ): Promise<() => Promise<void>> {
   const self = identify(process.pid);
   if (self === null)
@@ -46,30 +46,30 @@ export async function lockFile(
     host: hostname(),
     what,
     since: new Date().toISOString(),
-    ...(lease === undefined ? {} : { lease }),
+    ...(grant === undefined ? {} : { grant }),
   };
   const text = JSON.stringify(owner);
   const aside = `${file}.${randomBytes(6).toString('hex')}.tmp`;
   try {
     await writeFile(aside, text, { mode: 0o600, flag: 'wx' });
-    while (!(await linked(aside, file))) await clearDead(file, lease);
+    while (!(await linked(aside, file))) await clearDead(file, grant);
   } finally {
     await rm(aside, { force: true });
   }
-  // With a lease, another process may have taken over the lock in the meantime.
+  // With a grant, another process may have taken over the lock in the meantime.
   return async () => {
-    if (lease === undefined || (await readText(file)) === text) await rm(file, { force: true });
+    if (grant === undefined || (await readText(file)) === text) await rm(file, { force: true });
   };
 }
 
 /**
- * The lease and process ID of the lock's holder; null if `file` is not locked, or locked without a
- * lease. Synchronous, because it is called before each write.
+ * The grant and process ID of the lock's holder; null if `file` is not locked, or locked without a
+ * grant. Synchronous, because it is called before each write.
  */
-export function leaseOf(file: string): (Lease & { pid: number }) | null {
+export function grantOf(file: string): (Grant & { pid: number }) | null {
   try {
-    const { lease, pid } = JSON.parse(readFileSync(file, 'utf8')) as Owner;
-    return lease === undefined ? null : { ...lease, pid };
+    const { grant, pid } = JSON.parse(readFileSync(file, 'utf8')) as Owner;
+    return grant === undefined ? null : { ...grant, pid };
   } catch (error) {
     if (errnoOf(error) === 'ENOENT' || error instanceof SyntaxError) return null;
     throw error;
@@ -87,8 +87,8 @@ async function linked(aside: string, file: string): Promise<boolean> {
   }
 }
 
-async function clearDead(file: string, lease: Lease | undefined): Promise<void> {
-  await refuseLiving(file, file, lease);
+async function clearDead(file: string, grant: Grant | undefined): Promise<void> {
+  await refuseLiving(file, file, grant);
   const dead = `${file}.${randomBytes(6).toString('hex')}.tmp`;
   try {
     await rename(file, dead);
@@ -99,7 +99,7 @@ async function clearDead(file: string, lease: Lease | undefined): Promise<void> 
   // Another process may have taken the lock between the check and the rename. Then the lock is
   // given back.
   try {
-    await refuseLiving(dead, file, lease);
+    await refuseLiving(dead, file, grant);
   } catch (error) {
     await linked(dead, file);
     throw error;
@@ -108,7 +108,7 @@ async function clearDead(file: string, lease: Lease | undefined): Promise<void> 
   }
 }
 
-async function refuseLiving(file: string, shown: string, lease: Lease | undefined): Promise<void> {
+async function refuseLiving(file: string, shown: string, grant: Grant | undefined): Promise<void> {
   let owner: Owner;
   try {
     owner = JSON.parse(await readFile(file, 'utf8')) as Owner;
@@ -117,9 +117,9 @@ async function refuseLiving(file: string, shown: string, lease: Lease | undefine
     throw error;
   }
   if (
-    lease !== undefined &&
-    owner.lease?.clusterId === lease.clusterId &&
-    owner.lease.epoch < lease.epoch
+    grant !== undefined &&
+    owner.grant?.clusterId === grant.clusterId &&
+    owner.grant.epoch < grant.epoch
   )
     return;
   const here = owner.host === hostname();

@@ -209,7 +209,7 @@ export async function leaveSite(control: Control, name: string): Promise<void> {
         if (site?.role !== 'standby') return;
         const { told, peer } = await cluster.call(
           'POST /v1/site/detach',
-          { leaving: true },
+          { destroying: true },
           { signal: control.signal },
         );
         if (!told)

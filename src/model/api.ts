@@ -400,9 +400,12 @@ export interface Calls {
     answer: { epoch: number; points: Record<string, RecoveryPoint> };
   };
   /**
-   * Ends the relation between the two sites. `told`: the other site was informed. With `leaving`,
+   * Ends the relation between the two sites. `told`: the other site was informed. With `destroying`,
    * this cluster is about to be destroyed, so only the other site's documents change.
    */
-  'POST /v1/site/detach': { request: { leaving?: true }; answer: { told: boolean; peer: string } };
+  'POST /v1/site/detach': {
+    request: { destroying?: true };
+    answer: { told: boolean; peer: string };
+  };
 }
 export type CallName = keyof Calls;

@@ -28,7 +28,7 @@ const SHAPES: Partial<Record<CallName, z.ZodType>> = {
   'GET /v1/site': z.object({ from: name }),
   'POST /v1/site/certificate': z.object({ request: certificateRequest }),
   'POST /v1/site/switchover': z.object({ to: name.nullable() }),
-  'POST /v1/site/detach': z.object({ leaving: z.literal(true).optional() }),
+  'POST /v1/site/detach': z.object({ destroying: z.literal(true).optional() }),
 };
 
 /** @throws PgorbitError `usage` that names the first invalid field */

@@ -95,7 +95,7 @@ interface Node {
   answers: [number, boolean][];
   leads: boolean;
   /** Something leaves for the peer. */
-  leaving: (peer: string) => void;
+  beforeSend: (peer: string) => void;
   told: EventEmitter;
   /** What was logged. */
   log: { fields: Record<string, unknown>; message: string }[];
@@ -136,7 +136,7 @@ async function node(
     reports: [],
     answers: [],
     leads: true,
-    leaving: () => undefined,
+    beforeSend: () => undefined,
     told: new EventEmitter(),
     log: lines,
     server: await startRpcServer({
@@ -164,7 +164,7 @@ async function node(
     reportAnswered: (id, known) => made.answers.push([id, known]),
     status: () => undefined,
     connected: () => undefined,
-    leaving: (peer) => made.leaving(peer),
+    beforeSend: (peer) => made.beforeSend(peer),
   });
   onTestFinished(() => made.stop());
   return made;
@@ -266,11 +266,11 @@ it('answers a report that came along with something else along with something el
   const { h1, h2 } = await agents();
   await both(h1, h2);
   const report: ReportRequest = { host: 'h2', pid: 1, started: 1, number: 1, reports: [] };
-  h2.leaving = (peer) => h2.streams.report(peer, 1, report);
+  h2.beforeSend = (peer) => h2.streams.report(peer, 1, report);
   h2.streams.send('h1', { n: 1 });
   await until(() => expect(h1.received).toHaveLength(1));
   expect(h1.reports).toEqual([report]);
-  h2.leaving = () => undefined;
+  h2.beforeSend = () => undefined;
   await new Promise((resolve) => {
     setTimeout(resolve, 50);
   });

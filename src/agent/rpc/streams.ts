@@ -63,7 +63,7 @@ export interface StreamHandlers {
    * Called before a consensus message is sent to the peer, so that other items can be added to the
    * same frame.
    */
-  leaving: (peer: string) => void;
+  beforeSend: (peer: string) => void;
 }
 
 interface Peer {
@@ -89,7 +89,7 @@ export class AgentStreams implements RaftTransport {
     status: () => undefined,
     reportAnswered: () => undefined,
     connected: () => undefined,
-    leaving: () => undefined,
+    beforeSend: () => undefined,
   };
   #onRaft: Parameters<RaftTransport['onMessage']>[0] = () => undefined;
 
@@ -111,7 +111,7 @@ export class AgentStreams implements RaftTransport {
       if (target?.address === peer.target.address && target.port === peer.target.port) continue;
       this.#peers.delete(host);
       peer.connection?.close('it left, or is reached elsewhere from now on');
-      this.#life.run(`leaving ${host}`, () => peer.life.stop());
+      this.#life.run(`disconnecting ${host}`, () => peer.life.stop());
     }
     for (const target of targets) {
       if (this.#peers.has(target.host) || target.host === this.#options.self) continue;
@@ -184,7 +184,7 @@ export class AgentStreams implements RaftTransport {
     const peer = this.#peers.get(to);
     if (peer === undefined) return;
     peer.outbox.raft(message, this.#options.now());
-    this.#guarded(() => this.#handlers.leaving(to));
+    this.#guarded(() => this.#handlers.beforeSend(to));
     peer.connection?.flush();
   }
 

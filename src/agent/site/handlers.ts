@@ -146,7 +146,7 @@ export function siteHandlers(agent: Agent): Handlers {
       byLeader(
         agent,
         'POST /v1/site/detach',
-        async ({ leaving }, context) => {
+        async ({ destroying }, context) => {
           const { document } = present(agent);
           let told = true;
           if (!isSite(context.caller)) {
@@ -162,7 +162,7 @@ export function siteHandlers(agent: Agent): Handlers {
               told = error.code === 'usage';
             }
           }
-          if (leaving === true) return { told, peer: document.peer.cluster };
+          if (destroying === true) return { told, peer: document.peer.cluster };
           // The other site's answer may already have changed the document. It is deleted whatever
           // its present content is.
           await changeDocument<SiteDocument>(agent.store, SITE_KEY, () => null);

@@ -6,12 +6,12 @@ import type { ErrorReport } from '../../system/errors.ts';
 import type { ArchiveProgress, ArchiveGap } from '../../model/report.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, type Lsn, segmentName, parseLsn } from '../../system/lsn.ts';
-import type { Lease } from '../lock.ts';
+import type { Grant } from '../lock.ts';
 import { SystemFolder } from '../repository.ts';
 import type { Identity } from '../../wal/receive.ts';
 import type { Store } from '../store.ts';
 import { explain, newestBackupEnd } from './archiver.ts';
-import { holdArchive, type Held, LeaseLost } from './lease.ts';
+import { holdArchive, type Held, Superseded } from './hold.ts';
 import { Missing } from './missing.ts';
 import { type OpenArchive, openArchive } from './open.ts';
 import { type ArchiveSource, archiveSession, WalGone } from './session.ts';
@@ -30,7 +30,7 @@ export interface ArchiveOrders {
 export interface ContinuousOptions {
   cluster: string;
   group: string;
-  lease: Lease;
+  grant: Grant;
   /**
    * Opens the repository. With `make` it is created where there is none. Called before each session
    * that follows a failure.
@@ -81,7 +81,7 @@ const GAP_FILE = 'gap.json';
 /** How many entries Behind keeps. */
 const KEPT_MOMENTS = 1_000;
 
-/** Runs until the signal aborts. Throws LeaseLost. */
+/** Runs until the signal aborts. Throws Superseded. */
 export async function archiveContinuously(options: ContinuousOptions): Promise<void> {
   const { signal, orders } = options;
   const archiver = new Continuous(options);
@@ -158,7 +158,7 @@ class Continuous {
         onFlushed: (writer, sourceEnd) => this.#flushed(writer, sourceEnd, streamed),
       });
     } catch (error) {
-      if (error instanceof LeaseLost) throw error;
+      if (error instanceof Superseded) throw error;
       if (!signal.aborted && !cut.signal.aborted) this.#failed(source.member, error);
     } finally {
       clearInterval(watch);
@@ -167,7 +167,7 @@ class Continuous {
   }
 
   async #open({ systemIdentifier, segmentSize }: Identity): Promise<ArchiveWriter> {
-    const { cluster, group, lease, orders } = this.#options;
+    const { cluster, group, grant, orders } = this.#options;
     const store = this.#store!;
     const system = new SystemFolder(store, SystemFolder.nameOf(cluster, group, systemIdentifier));
     await this.#archive?.close();
@@ -179,7 +179,7 @@ class Continuous {
         store,
         system.key('archive.lock'),
         `the archiver of ${cluster}`,
-        lease,
+        grant,
       );
       this.#system = system;
       this.#tell({ gap: await readGap(system) });

@@ -79,7 +79,7 @@ async function main(file: string | undefined): Promise<void> {
     await archiveContinuously({
       cluster: first.cluster,
       group: first.group,
-      lease: { clusterId: first.clusterId, epoch: first.epoch },
+      grant: { clusterId: first.clusterId, epoch: first.epoch },
       where: first.to,
       signal: ending.signal,
       now: Date.now,

@@ -48,7 +48,7 @@ export const LIMITS: S3Limits = {
  * After the signal has aborted, only clean-up requests are sent: each of them once, with this time
  * limit.
  */
-const PARTING_MS = 5_000;
+const CLEAN_UP_MS = 5_000;
 const SLOWEST = 65_536;
 const TYPE = 'application/octet-stream';
 /** Makes a write fail if the object exists already (RFC 9110, 13.1.2). */
@@ -328,13 +328,13 @@ export class S3Client {
   }
 
   async #try<T>(work: () => Promise<T>): Promise<T> {
-    const parting = this.#signal.aborted;
+    const cleaningUp = this.#signal.aborted;
     for (let failed = 0; ;) {
       try {
         return await work();
       } catch (error) {
-        if (!parting) this.#signal.throwIfAborted();
-        if (parting || !isPassing(error) || ++failed >= this.#limits.tries) throw error;
+        if (!cleaningUp) this.#signal.throwIfAborted();
+        if (cleaningUp || !isPassing(error) || ++failed >= this.#limits.tries) throw error;
         await this.#pause(failed);
         this.#signal.throwIfAborted();
       }
@@ -358,13 +358,13 @@ export class S3Client {
    * Reads the whole answer at once, except for the content of an object, which is read on demand.
    */
   async #fetch(input: Parameters<typeof fetch>[0], init: RequestInit = {}): Promise<Response> {
-    const parting = this.#signal.aborted;
+    const cleaningUp = this.#signal.aborted;
     const cut = new AbortController();
     const end = (): void => cut.abort(this.#signal.reason);
     const sent = init.body instanceof Uint8Array ? init.body.length : 0;
-    const most = parting ? PARTING_MS : this.#limits.silence + (sent / SLOWEST) * 1000;
+    const most = cleaningUp ? CLEAN_UP_MS : this.#limits.silence + (sent / SLOWEST) * 1000;
     const timer = setTimeout(() => cut.abort(new Stalled(`no answer within ${most} ms`)), most);
-    if (!parting) this.#signal.addEventListener('abort', end, { once: true });
+    if (!cleaningUp) this.#signal.addEventListener('abort', end, { once: true });
     try {
       const headers = {
         ...(init.headers as Record<string, string>),

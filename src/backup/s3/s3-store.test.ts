@@ -1,6 +1,6 @@
 /**
  * S3 when things go wrong: broken connections, errors, silence, bytes that change, keys that are
- * refused, leases that run out.
+ * refused, claims that run out.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { utimesSync } from 'node:fs';
@@ -366,12 +366,12 @@ describe('what a person reads', () => {
   });
 });
 
-describe('the lease', () => {
-  const lease = { lease: 60_000, held: 40_000, renew: 10, wait: 5 };
+describe('the claim', () => {
+  const claimTimes = { expiry: 60_000, held: 40_000, renew: 10, wait: 5 };
 
   it('is renewed, and another machine waits for its end', async () => {
     const s3 = await TestS3.start(cleanup);
-    const held = await s3.store({ lease }).lock('s/lock', 'a backup');
+    const held = await s3.store({ claimTimes }).lock('s/lock', 'a backup');
     const puts = (): number => s3.asked.filter(({ method }) => method === 'PUT').length;
     const before = puts();
     while (puts() < before + 3) await delay(5);
@@ -387,20 +387,20 @@ describe('the lease', () => {
     const age = (ms: number): void =>
       utimesSync(file, new Date(Date.now() - ms), new Date(Date.now() - ms));
     age(50_000);
-    expect(await errorOf(s3.store({ lease }).lock('s/lock', 'mine'))).toMatchObject({
+    expect(await errorOf(s3.store({ claimTimes }).lock('s/lock', 'mine'))).toMatchObject({
       code: 'locked',
       message: expect.stringContaining('a backup of shop is at work (on elsewhere'),
       hint: expect.stringContaining('60 s'),
     });
     age(70_000);
-    await (await s3.store({ lease }).lock('s/lock', 'mine')).release();
+    await (await s3.store({ claimTimes }).lock('s/lock', 'mine')).release();
     expect(s3.keys()).toEqual([]);
   });
 
   it('is lost, to its holder too, when it cannot be renewed', async () => {
     const s3 = await TestS3.start(cleanup);
     const held = await s3
-      .store({ lease: { lease: 60_000, held: 300, renew: 50 } })
+      .store({ claimTimes: { expiry: 60_000, held: 300, renew: 50 } })
       .lock('s/lock', 'a backup');
     s3.fault = () => ({ kind: 'silence' });
     while (!held.lost.aborted) await delay(5);
@@ -411,14 +411,14 @@ describe('the lease', () => {
 
   it('does not stand in the way of the process that could not give it up', async () => {
     const s3 = await TestS3.start(cleanup);
-    const first = await s3.store({ lease }).lock('s/lock', 'a backup');
+    const first = await s3.store({ claimTimes }).lock('s/lock', 'a backup');
     s3.fault = ({ method }) =>
       method === 'DELETE' ? { kind: 'status', status: 503, code: 'SlowDown' } : null;
     await first.release();
     expect(s3.keys()).toHaveLength(1);
     s3.fault = () => null;
-    const second = await s3.store({ lease }).lock('s/lock', 'another');
-    expect(await errorOf(s3.store({ lease }).lock('s/lock', 'a third'))).toMatchObject({
+    const second = await s3.store({ claimTimes }).lock('s/lock', 'another');
+    expect(await errorOf(s3.store({ claimTimes }).lock('s/lock', 'a third'))).toMatchObject({
       code: 'locked',
       message: expect.stringContaining('another'),
     });
@@ -429,7 +429,7 @@ describe('the lease', () => {
   it('of a damaged claim is still one', async () => {
     const s3 = await TestS3.start(cleanup);
     await s3.store().put('s/lock/abc', Buffer.from('{'));
-    expect(await errorOf(s3.store({ lease }).lock('s/lock', 'mine'))).toMatchObject({
+    expect(await errorOf(s3.store({ claimTimes }).lock('s/lock', 'mine'))).toMatchObject({
       code: 'locked',
     });
   });

@@ -12,7 +12,7 @@ import type { BackupTarget } from '../../engine/basebackup/target.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { beside, keyIn, nameOf, type Held, type Store, type StoredValue } from '../store.ts';
 import { LIMITS, S3Client, type S3Limits } from './client.ts';
-import { LEASE, type LeaseTimes, takeLease } from './lease.ts';
+import { CLAIM_TIMES, type ClaimTimes, takeLock } from './claim.ts';
 import type { S3Settings } from './settings.ts';
 import { StoredTarget, UPLOADS_AT_ONCE } from './upload.ts';
 
@@ -23,7 +23,7 @@ export interface S3StoreOptions {
   /** Aborts requests that are under way. Later requests are clean-up, and are tried only once. */
   signal: AbortSignal;
   limits?: Partial<S3Limits>;
-  lease?: Partial<LeaseTimes>;
+  claimTimes?: Partial<ClaimTimes>;
 }
 
 export class S3Store implements Store {
@@ -34,7 +34,7 @@ export class S3Store implements Store {
   /** Empty, or ends with `/`. */
   readonly #prefix: string;
   readonly #signal: AbortSignal;
-  readonly #lease: LeaseTimes;
+  readonly #claimTimes: ClaimTimes;
 
   constructor(settings: S3Settings, options: S3StoreOptions) {
     this.where = `s3://${settings.bucket}${settings.prefix === '' ? '' : `/${settings.prefix}`}`;
@@ -46,7 +46,7 @@ export class S3Store implements Store {
     this.#once = (signal, silence) =>
       new S3Client(settings, signal, { ...limits, tries: 1, silence });
     this.#signal = options.signal;
-    this.#lease = { ...LEASE, ...options.lease };
+    this.#claimTimes = { ...CLAIM_TIMES, ...options.claimTimes };
   }
 
   path(key: string): string {
@@ -156,14 +156,14 @@ export class S3Store implements Store {
   }
 
   lock(key: string, what: string): Promise<Held> {
-    return takeLease({
+    return takeLock({
       client: this.#client,
       once: this.#once,
       key: this.#full(key),
       shown: this.path(key),
       what,
       signal: this.#signal,
-      times: this.#lease,
+      times: this.#claimTimes,
     });
   }
 

@@ -231,9 +231,9 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     },
   );
 
-  it('one that lost its lease publishes nothing', async () => {
+  it('one that lost its claim publishes nothing', async () => {
     const store = await openRepository(
-      s3.store({ lease: { lease: 60_000, held: 500, renew: 50 } }),
+      s3.store({ claimTimes: { expiry: 60_000, held: 500, renew: 50 } }),
     );
     s3.fault = ({ key, method }) =>
       method === 'PUT' &&
@@ -268,7 +268,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
 
   it('an archive waits for a store that is away, and takes the lock again that it lost meanwhile', async () => {
     const store = await openRepository(
-      s3.store({ lease: { lease: 60_000, held: 400, renew: 50 } }),
+      s3.store({ claimTimes: { expiry: 60_000, held: 400, renew: 50 } }),
     );
     const archiving = new TestArchiving(store, () => sourceOf(server));
     await archiving.streaming();

@@ -22,7 +22,7 @@ import { dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import type { S3Limits } from '../s3/client.ts';
-import type { LeaseTimes } from '../s3/lease.ts';
+import type { ClaimTimes } from '../s3/claim.ts';
 import { S3Store } from '../s3/s3-store.ts';
 import type { S3Settings } from '../s3/settings.ts';
 
@@ -167,13 +167,13 @@ export class TestS3 {
     more: {
       settings?: Partial<S3Settings>;
       limits?: Partial<S3Limits>;
-      lease?: Partial<LeaseTimes>;
+      claimTimes?: Partial<ClaimTimes>;
       signal?: AbortSignal;
     } = {},
   ): S3Store {
     return new S3Store(this.settings(more.settings), {
       signal: more.signal ?? new AbortController().signal,
-      lease: { wait: 20, ...more.lease },
+      claimTimes: { wait: 20, ...more.claimTimes },
       limits: { tries: 5, firstWait: 5, mostWait: 20, ...more.limits },
     });
   }

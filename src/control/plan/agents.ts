@@ -32,7 +32,7 @@ export function planAgents(
       );
       return { host: host.name, address: host.address, port: host.port ?? known?.port ?? null };
     });
-  const leaving =
+  const beingRemoved =
     before === null
       ? []
       : (file?.agents ?? []).filter((agent) => after.hosts[agent.host] === undefined);
@@ -45,7 +45,7 @@ export function planAgents(
     file === null || before === null
       ? wanted.map((agent) => agent.host).slice(0, CONTROL_HOSTS)
       : file.founders;
-  return { agents: [...wanted, ...leaving], founders };
+  return { agents: [...wanted, ...beingRemoved], founders };
 }
 
 function noneHere({ hosts }: ClusterSpec): PgorbitError {

@@ -29,10 +29,10 @@ export function missing(
       if (isUp(there)) return [];
       return [`${member.name} is ${there.state}${there.step === null ? '' : ` (${there.step})`}`];
     });
-    const leaving = group.members
+    const beingRemoved = group.members
       .filter((member) => wanted.members[member.name] === undefined)
       .map((member) => `${member.name} is being removed`);
-    const all = [...members, ...leaving];
+    const all = [...members, ...beingRemoved];
     if (all.length > 0) return all;
     return group.state === 'healthy' ||
       (despiteProblems && group.reason === warnings(group.members).join('; '))

@@ -20,7 +20,7 @@ import { REPLICAS_REFUSED } from '../../model/report.ts';
  */
 const REJOIN_MS = 10_000;
 /** How many times in a row a replica may fail to reach its goal before it is reinitialized. */
-const FAILURES_BEFORE_REBUILD = 3;
+const FAILURES_BEFORE_REINITIALIZING = 3;
 
 /**
  * The leader of a standby site gets this many times longer, since a connection between sites takes
@@ -267,7 +267,7 @@ export function reinitialize(context: Context): boolean {
     const broken =
       report.pid === null &&
       mendable &&
-      report.failures >= FAILURES_BEFORE_REBUILD &&
+      report.failures >= FAILURES_BEFORE_REINITIALIZING &&
       context.heldFor(`broken:${member.name}:${member.incarnation}`, true) >= patience - REJOIN_MS;
     if (!silent && !broken) continue;
     const why = broken

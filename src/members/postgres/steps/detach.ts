@@ -22,7 +22,7 @@ const START_MS = 600_000;
 /** These settings are turned off, because an archive usually belongs to a single cluster. */
 const ARCHIVE = ['archive_command', 'archive_library'];
 
-export interface Leaving {
+export interface DetachOptions {
   /** The cluster that the data will belong to. */
   owner: ClusterRef;
   /** Whether the group's record names this member as the primary. */
@@ -40,7 +40,7 @@ export interface Leaving {
  */
 export async function detach(
   member: Member,
-  { owner, primary, replication }: Leaving,
+  { owner, primary, replication }: DetachOptions,
   signal: AbortSignal,
 ): Promise<Detachment> {
   const { place, orders } = member;

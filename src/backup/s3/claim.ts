@@ -9,8 +9,8 @@
  * Ceph). So of two processes, the one that put its claim later sees the other claim. There are
  * never two holders. At worst there is none, and both processes try again after a random time.
  *
- * A claim is a lease, which its holder renews by putting the claim again. A claim that was not
- * renewed for `lease` ms by the server's clock has expired. A holder that could not renew its claim
+ * The holder renews its claim by putting it again. A claim that was not
+ * renewed for `expiry` ms by the server's clock has expired. A holder that could not renew its claim
  * for `held` ms by its own clock considers the lock lost. `held` is shorter, so that the holder
  * stops before another process can take the lock. A write that such a holder sent earlier may still
  * arrive, but does no harm: the next holder has marked the incomplete folder as removed
@@ -25,19 +25,19 @@ import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Held } from '../store.ts';
 import type { S3Client } from './client.ts';
 
-export interface LeaseTimes {
+export interface ClaimTimes {
   /**
    * All times are in ms. A renewal takes at most `renew`. `held` plus twice `renew` must not exceed
-   * `lease`.
+   * `expiry`.
    */
-  lease: number;
+  expiry: number;
   held: number;
   renew: number;
   /** The average time before two processes that claimed the lock at the same time try again. */
   wait: number;
 }
 
-export const LEASE: LeaseTimes = { lease: 90_000, held: 60_000, renew: 15_000, wait: 300 };
+export const CLAIM_TIMES: ClaimTimes = { expiry: 90_000, held: 60_000, renew: 15_000, wait: 300 };
 const TRIES = 5;
 /**
  * If the times of two claims differ by less than this, both processes may have withdrawn their
@@ -58,7 +58,7 @@ interface Claim {
   since: string;
 }
 
-export interface LeaseOptions {
+export interface ClaimOptions {
   client: S3Client;
   /** Creates a client that sends each request only once, and aborts it when the signal aborts. */
   once: (signal: AbortSignal, silence: number) => S3Client;
@@ -68,11 +68,11 @@ export interface LeaseOptions {
   shown: string;
   what: string;
   signal: AbortSignal;
-  times: LeaseTimes;
+  times: ClaimTimes;
 }
 
 /** Throws PgorbitError `locked`, and the errors of the store. */
-export async function takeLease(options: LeaseOptions): Promise<Held> {
+export async function takeLock(options: ClaimOptions): Promise<Held> {
   for (let tries = 1; ; tries++) {
     try {
       return await claim(options);
@@ -90,7 +90,7 @@ export async function takeLease(options: LeaseOptions): Promise<Held> {
  */
 class Both extends PgorbitError {}
 
-async function claim({ client, once, key, shown, what, times }: LeaseOptions): Promise<Held> {
+async function claim({ client, once, key, shown, what, times }: ClaimOptions): Promise<Held> {
   const prefix = `${key}/`;
   const own = `${prefix}${randomBytes(8).toString('hex')}`;
   const since = new Date().toISOString();
@@ -161,7 +161,7 @@ async function refuseOthers(
   client: S3Client,
   prefix: string,
   own: string,
-  { shown, times }: { shown: string; times: LeaseTimes },
+  { shown, times }: { shown: string; times: ClaimTimes },
 ): Promise<void> {
   const { values } = await client.list(prefix, true);
   const mine = values.find(({ key }) => key === own);
@@ -174,7 +174,7 @@ async function refuseOthers(
     if (other.key === own) continue;
     const owner = await readClaim(client, other.key);
     if (owner === null) continue;
-    if (now - other.modifiedMs > times.lease || hasEnded(owner, other.key)) {
+    if (now - other.modifiedMs > times.expiry || hasEnded(owner, other.key)) {
       await client.delete(other.key);
       continue;
     }
@@ -182,7 +182,7 @@ async function refuseOthers(
     if (Math.abs(mine.modifiedMs - other.modifiedMs) < SAME_TIME_MS)
       throw new Both('locked', message, { hint: 'wait until it has ended and try again' });
     throw new PgorbitError('locked', message, {
-      hint: `wait until it has ended; one that was killed is forgotten ${Math.round(times.lease / 1000)} s later`,
+      hint: `wait until it has ended; one that was killed is forgotten ${Math.round(times.expiry / 1000)} s later`,
     });
   }
 }

@@ -7,17 +7,17 @@ import { dirname } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import { explainStore } from '../folder-store.ts';
-import { leaseOf, lockFile, type Lease } from '../lock.ts';
+import { grantOf, lockFile, type Grant } from '../lock.ts';
 import type { Held as StoreLock, Store } from '../store.ts';
 
 /** An archiver of the group with a higher epoch is running: this archiver has to end. */
-export class LeaseLost extends PgorbitError {}
+export class Superseded extends PgorbitError {}
 
 export interface Held {
   /** Aborts when the lock is lost. From then on `check` always throws. */
   readonly lost: AbortSignal;
   /**
-   * Must be called before WAL is reported as archived. Throws LeaseLost if an archiver with a
+   * Must be called before WAL is reported as archived. Throws Superseded if an archiver with a
    * higher epoch is running, PgorbitError `locked` if the lock was lost otherwise, and the errors
    * of the store.
    */
@@ -28,43 +28,43 @@ export interface Held {
 /**
  * Locks a group's archive. An archiver that has lost the lock does no harm until it notices: a
  * timeline has only one WAL, so two archivers that write the same segment write the same bytes.
- * @throws LeaseLost if an archiver with a higher epoch is running, PgorbitError `locked` while
+ * @throws Superseded if an archiver with a higher epoch is running, PgorbitError `locked` while
  * another process holds the lock, and the errors of the store. In a folder, the lock of an archiver
  * with a lower epoch is taken over at once.
  */
-export function holdArchive(store: Store, key: string, what: string, lease: Lease): Promise<Held> {
+export function holdArchive(store: Store, key: string, what: string, grant: Grant): Promise<Held> {
   const file = store.local(key);
-  return file === null ? holdInStore(store, key, what, lease) : holdFile(file, what, lease);
+  return file === null ? holdInStore(store, key, what, grant) : holdFile(file, what, grant);
 }
 
-const later = (epoch: number, lease: Lease): LeaseLost =>
-  new LeaseLost(
+const later = (epoch: number, grant: Grant): Superseded =>
+  new Superseded(
     'locked',
-    `archiver ${epoch} of the group is at work, and this is archiver ${lease.epoch}`,
+    `archiver ${epoch} of the group is at work, and this is archiver ${grant.epoch}`,
   );
 
 /** The lock in a folder: a file, which an archiver with a higher epoch replaces with its own. */
-async function holdFile(file: string, what: string, lease: Lease): Promise<Held> {
+async function holdFile(file: string, what: string, grant: Grant): Promise<Held> {
   const lost = new AbortController();
   const refuseLater = (): void => {
-    const other = leaseOf(file);
-    if (other?.clusterId === lease.clusterId && other.epoch > lease.epoch)
-      throw later(other.epoch, lease);
+    const other = grantOf(file);
+    if (other?.clusterId === grant.clusterId && other.epoch > grant.epoch)
+      throw later(other.epoch, grant);
   };
   try {
     await mkdir(dirname(file), { recursive: true, mode: 0o711 });
     refuseLater();
-    const release = await lockFile(file, what, lease);
+    const release = await lockFile(file, what, grant);
     return {
       lost: lost.signal,
       release,
       check() {
-        const now = readLease(file);
+        const now = readGrant(file);
         if (
           !lost.signal.aborted &&
           now?.pid === process.pid &&
-          now.epoch === lease.epoch &&
-          now.clusterId === lease.clusterId
+          now.epoch === grant.epoch &&
+          now.clusterId === grant.clusterId
         )
           return;
         lost.abort();
@@ -79,9 +79,9 @@ async function holdFile(file: string, what: string, lease: Lease): Promise<Held>
   }
 }
 
-function readLease(file: string): ReturnType<typeof leaseOf> {
+function readGrant(file: string): ReturnType<typeof grantOf> {
   try {
-    return leaseOf(file);
+    return grantOf(file);
   } catch (error) {
     throw explainStore(error, file);
   }
@@ -95,14 +95,14 @@ const LOOK_MS = 5_000;
  * archiver with a lower epoch releases the lock when it reads this value. An archiver that was
  * killed, or can't reach the store, loses the lock by the rules of the store.
  */
-async function holdInStore(store: Store, key: string, what: string, lease: Lease): Promise<Held> {
-  const own = Buffer.from(JSON.stringify(lease));
-  /** Stores this archiver's epoch. Throws LeaseLost if the stored epoch is higher. */
+async function holdInStore(store: Store, key: string, what: string, grant: Grant): Promise<Held> {
+  const own = Buffer.from(JSON.stringify(grant));
+  /** Stores this archiver's epoch. Throws Superseded if the stored epoch is higher. */
   const announce = async (): Promise<void> => {
     const text = await store.get(`${key}.epoch`);
-    const newest = text === null ? null : (JSON.parse(text.toString('utf8')) as Lease);
-    if (newest?.clusterId === lease.clusterId && newest.epoch > lease.epoch)
-      throw later(newest.epoch, lease);
+    const newest = text === null ? null : (JSON.parse(text.toString('utf8')) as Grant);
+    if (newest?.clusterId === grant.clusterId && newest.epoch > grant.epoch)
+      throw later(newest.epoch, grant);
     if (text?.equals(own) !== true) await store.put(`${key}.epoch`, own);
   };
   await announce();
@@ -110,7 +110,7 @@ async function holdInStore(store: Store, key: string, what: string, lease: Lease
   const lost = new AbortController();
   const life = new Lifecycle((error) => {
     // If the store does not answer, the lock itself decides when it is lost.
-    if (error instanceof LeaseLost) lost.abort(error);
+    if (error instanceof Superseded) lost.abort(error);
   });
   life.every(LOOK_MS, 'looking for a later archiver', announce);
   const signal = AbortSignal.any([lost.signal, lock.lost]);
