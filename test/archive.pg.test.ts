@@ -170,7 +170,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
     expect(archivers()).toEqual([after.pid]);
     expect(JSON.parse(readFileSync(join(systemDir(), 'archive.lock'), 'utf8'))).toMatchObject({
       pid: after.pid,
-      lease: { epoch: 2 },
+      grant: { epoch: 2 },
     });
   });
 
