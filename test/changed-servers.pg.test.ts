@@ -144,11 +144,21 @@ const CHANGES: Record<string, () => Promise<unknown>> = {
   },
   async 'Replication slots'() {
     const slot = "from pg_replication_slots where slot_name = 'pgorbit_n2'";
-    // In one statement, because n2 connects again at once.
-    await askMember(
-      cluster,
-      `select pg_terminate_backend(active_pid, 5000), pg_drop_replication_slot(slot_name) ${slot}`,
-    );
+    // pg_terminate_backend() looks only every 100 ms whether the WAL sender has ended. n2 would
+    // have taken the slot again by then, so its WAL receiver is suspended meanwhile.
+    const receiver = (): Promise<string | null> =>
+      askMember(cluster, "select pid from pg_stat_wal_receiver where status = 'streaming'", 'n2');
+    await expect.poll(receiver, SOON).not.toBeNull();
+    const pid = Number.parseInt((await receiver())!);
+    process.kill(pid, 'SIGSTOP');
+    try {
+      await askMember(
+        cluster,
+        `select pg_terminate_backend(active_pid, 5000), pg_drop_replication_slot(slot_name) ${slot}`,
+      );
+    } finally {
+      process.kill(pid, 'SIGCONT');
+    }
     await expect.poll(() => askMember(cluster, `select count(*) ${slot}`), SOON).toBe('1');
   },
   async Replay() {
