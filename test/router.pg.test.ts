@@ -2,6 +2,7 @@
 import { Client } from 'pg';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { isAlive, identify } from '../src/system/proc.ts';
+import { ReplicationClient } from '../src/wire/replication-client.ts';
 import { TestCluster } from './support/cluster.ts';
 import { signal } from './support/host.ts';
 import { quorumManifest } from './support/manifest.ts';
@@ -37,6 +38,20 @@ const connect = async (endpoint: Endpoint): Promise<Client> => {
   await client.connect();
   return client;
 };
+
+test("the replication account does not get in with the router's address", async () => {
+  const { secrets } = await cluster.call('GET /v1/secrets', {});
+  const { hostname: host, port } = new URL(await uriOf('rw'));
+  await expect(
+    ReplicationClient.connect({
+      host,
+      port: Number(port),
+      ...secrets!.replication,
+      applicationName: 'test',
+      timeoutMs: 10_000,
+    }),
+  ).rejects.toThrow('pg_hba.conf rejects connection');
+});
 
 test('a switchover and a crash cost no session, no acknowledged commit, and repeat nothing', async () => {
   const writers = await Promise.all(Array.from({ length: 8 }, () => connect('rw')));

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { AccessRules, type Stranger } from './access.ts';
+import { AccessRules, admission, type Stranger } from './access.ts';
 
 const ann: Stranger = {
   user: 'ann',
@@ -60,4 +60,18 @@ it('refuses those whom it could not authenticate as the rule says', async () => 
     "can't authenticate",
   );
   expect(await refusal(['host all all all md5'])).toBeNull();
+});
+
+it.each<[rule: string, parameters: Record<string, string>]>([
+  ['host ann all all reject', { database: '' }],
+  [`host ${'d'.repeat(63)} all all reject`, { database: 'd'.repeat(64) }],
+  [`host all ${'u'.repeat(63)} all reject`, { user: 'u'.repeat(64), database: 'shop' }],
+  ['host replication all all reject', { replication: 'Ye' }],
+])('lets no client get around "%s" by another spelling', async (rule, parameters) => {
+  const admit = admission(new AccessRules([rule], async () => false), {
+    remoteAddress: '10.1.2.3',
+  });
+  await expect(
+    admit(new Map(Object.entries({ user: 'ann', ...parameters })), true),
+  ).rejects.toThrow(/rejects|longer/);
 });

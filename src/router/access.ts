@@ -20,17 +20,24 @@ export interface Stranger {
 
 /**
  * Returns the check of a client's startup parameters for ServerConnection.handshake().
+ * The parameters have to mean the same here as to the server (ProcessStartupPacket()), or a client
+ * could get around a rule by another spelling.
  * @param rules undefined to admit everybody
  */
 export const admission =
-  (rules: AccessRules | undefined, socket: Socket) =>
+  (rules: AccessRules | undefined, socket: Pick<Socket, 'remoteAddress'>) =>
   async (given: ReadonlyMap<string, string>, isEncrypted: boolean): Promise<void> => {
     const user = given.get('user') ?? '';
-    const replicates = /^(?:true|on|yes|1)$/i.test(given.get('replication') ?? '');
+    const replicates = /^(?:t|tr|tru|true|y|ye|yes|on|1)$/i.test(given.get('replication') ?? '');
     const { remoteAddress: address = '' } = socket;
-    const database = given.get('database') ?? user;
+    const database = given.get('database') || user;
+    if ([user, database].some((name) => Buffer.byteLength(name) > NAME_BYTES))
+      throw new ClientError('42622', `a user or database name is longer than ${NAME_BYTES} bytes`);
     await rules?.admit({ user, database, address, isEncrypted, replicates });
   };
+
+/** PostgreSQL truncates longer names. */
+const NAME_BYTES = 63;
 
 interface Rule {
   type: string;
@@ -82,7 +89,6 @@ export class AccessRules {
     const { type, databases, users, address } = rule;
     const { isEncrypted, user, database, replicates } = client;
     if (type === 'hostgssenc' || type === (isEncrypted ? 'hostnossl' : 'hostssl')) return false;
-    if (!(await isAt(address, client.address))) return false;
     const isFor = async (wanted: string): Promise<boolean> => {
       if (replicates) return wanted === 'replication';
       if (wanted === 'samerole' || wanted === 'samegroup') return this.#isMember(user, database);
@@ -90,7 +96,9 @@ export class AccessRules {
     };
     const isOf = async (wanted: string): Promise<boolean> =>
       wanted.startsWith('+') ? this.#isMember(user, wanted.slice(1)) : isCalled(wanted, user);
-    return (await some(databases, isFor)) && (await some(users, isOf));
+    return (
+      (await some(databases, isFor)) && (await some(users, isOf)) && isAt(address, client.address)
+    );
   }
 }
 

@@ -167,7 +167,9 @@ export const openProbe =
         port,
         ...account,
         applicationName: 'pgorbit router',
-        parameters: { database },
+        // The owner of a database can change its defaults. With an encoding such as GBK, a backslash
+        // can be part of a character, so that the name of a user could end its quotation.
+        parameters: { database, search_path: 'pg_catalog,pg_temp', client_encoding: 'UTF8' },
         remoteTls: remoteTls ?? undefined,
         timeoutMs: PROBE_MS,
       },

@@ -151,6 +151,15 @@ describe('a connection', () => {
     await ended(await serve({ users, timeoutMs: 10 }), start);
   });
 
+  it('is closed where a client that was refused keeps its end open', async () => {
+    const port = await serve({ users, requireTls: true, timeoutMs: 200 });
+    const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: true });
+    socket.on('error', () => undefined).resume();
+    socket.write(startup({ user: 'ann' }));
+    await expect.poll(() => connections[0]?.closed, { timeout: 4_000 }).toBe(true);
+    socket.destroy();
+  });
+
   it('is told the full version number when it asks for a newer one, as libpq expects', async () => {
     const socket = connect(await serve({ users: null }), '127.0.0.1');
     const newer = startup({ user: 'ann', '_pq_.new': '1' });

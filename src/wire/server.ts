@@ -37,6 +37,11 @@ export interface ServerAuth {
   admit?: (parameters: ReadonlyMap<string, string>, isEncrypted: boolean) => Promise<void>;
   /** The time limit for startup and authentication, like authentication_timeout; default 30 s. */
   timeoutMs?: number;
+  /**
+   * The maximum number of connections in this process that have not logged in. If there are more,
+   * the oldest is closed, so that nobody can keep others out by holding connections open.
+   */
+  strangers?: number;
   /** Carries out cancel requests. If it is missing, they are ignored. */
   cancelKeys?: CancelKeys;
 }
@@ -44,6 +49,11 @@ export interface ServerAuth {
 const LOGIN_MS = 30_000;
 /** The maximum length of unprocessed data from a client that has not logged in. Bytes. */
 const STRANGER_BYTES = 64 * 1024;
+/** The default of ServerAuth.strangers. Thousands of clients may connect at the same moment. */
+const STRANGERS = 4096;
+
+/** The connections that have not logged in, the oldest first, each with its time limit. */
+const strangers = new Map<ServerConnection, NodeJS.Timeout>();
 
 type Message = { type: string; payload: Buffer };
 
@@ -91,26 +101,25 @@ export class ServerConnection {
   get closed(): boolean {
     return this.#closed;
   }
-  /** Whether startup and authentication have completed. */
-  get loggedIn(): boolean {
-    return this.#loggedIn;
-  }
 
   /**
    * Startup and authentication. Resolves to the client's startup parameters, or to null when the
    * client disconnected or only sent a cancel request. A client that exceeds the time limit is
-   * disconnected.
+   * disconnected, also one that was refused and keeps its end of the connection open.
    * @throws ClientError for an error that has to be reported to the client
    */
   async handshake(auth: ServerAuth): Promise<Map<string, string> | null> {
-    const timer = setTimeout(() => this.destroy(), auth.timeoutMs ?? LOGIN_MS);
-    try {
-      const parameters = await this.#startup(auth);
-      this.#loggedIn = parameters !== null;
-      return parameters;
-    } finally {
-      clearTimeout(timer);
-    }
+    strangers.set(this, setTimeout(() => this.destroy(), auth.timeoutMs ?? LOGIN_MS).unref());
+    if (strangers.size > (auth.strangers ?? STRANGERS)) strangers.keys().next().value?.destroy();
+    const parameters = await this.#startup(auth);
+    this.#loggedIn = parameters !== null;
+    if (this.#loggedIn) this.#leaveStrangers();
+    return parameters;
+  }
+
+  #leaveStrangers(): void {
+    clearTimeout(strangers.get(this));
+    strangers.delete(this);
   }
 
   async #startup(auth: ServerAuth): Promise<Map<string, string> | null> {
@@ -206,6 +215,7 @@ export class ServerConnection {
     this.#socket.end();
   }
   destroy(): void {
+    this.#leaveStrangers();
     this.#socket.destroy();
   }
 
@@ -265,6 +275,7 @@ export class ServerConnection {
     socket.on('close', () => {
       if (socket !== this.#socket) return;
       this.#closed = true;
+      this.#leaveStrangers();
       this.#arrived();
     });
     socket.on('end', () => socket.end());

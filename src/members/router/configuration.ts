@@ -57,7 +57,14 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
     consistency,
     tls: usesTls ? certificate : null,
     requireTls: usesTls && group.requireTls,
-    hba: group.hba ?? [],
+    // The servers take the router's clients for hosts of the cluster, which may replicate.
+    hba: [
+      `host all,replication ${secrets.replication.user} all reject`,
+      // The agent logs in to see whether the router works.
+      `host postgres ${secrets.monitor.user} samehost scram-sha-256`,
+      ...(group.hba ?? []),
+      'host replication all all reject',
+    ],
     remoteTls: remoteTlsOf(serverTls(group.settings), ca) ?? null,
     version,
   };

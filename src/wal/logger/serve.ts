@@ -66,10 +66,7 @@ export interface FollowerStatus {
  */
 const OWN_SLOT = /^pgorbit_/;
 
-/**
- * The maximum number of connections that have not logged in. If there are more, the oldest is
- * closed, so that unauthenticated clients cannot block the members by keeping connections open.
- */
+/** See ServerAuth.strangers. Only a few members connect to a logger. */
 const MAX_STRANGERS = 64;
 
 export class WalServer {
@@ -143,8 +140,6 @@ export class WalServer {
       this.#options,
     );
     this.#sessions.add(session);
-    const strangers = [...this.#sessions].filter(({ connection }) => !connection.loggedIn);
-    if (strangers.length > MAX_STRANGERS) strangers[0]?.connection.destroy();
     const run = session.run().finally(() => {
       this.#sessions.delete(session);
       this.#running.delete(run);
@@ -191,7 +186,10 @@ class Session {
     const stopListening = this.#store.onChange(() => this.#bell.ring());
     connection.onArrival(() => this.#bell.ring());
     try {
-      const parameters = await connection.handshake(this.#options.auth);
+      const parameters = await connection.handshake({
+        ...this.#options.auth,
+        strangers: MAX_STRANGERS,
+      });
       if (parameters === null) return;
       this.#name = parameters.get('application_name') ?? '';
       await this.#welcome(parameters);
