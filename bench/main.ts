@@ -36,6 +36,9 @@ const { values, positionals } = parseArgs({
   },
 });
 
+// PostgreSQL 15 offers TLS on loopback addresses. libpq would use it, and pgorbit's clients do not.
+process.env['PGSSLMODE'] = 'disable';
+
 process.exitCode = await main();
 
 async function main(): Promise<number> {

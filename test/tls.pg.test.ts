@@ -2,15 +2,19 @@
  * What leaves the machine is encrypted, and everybody checks whom they talk to. The hosts have the
  * first address of this machine that is not a loopback one.
  */
+import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { Client } from 'pg';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { identify } from '../src/system/proc.ts';
+import { int32, message } from '../src/wire/buffer.ts';
+import { sslRequest } from '../src/wire/frontend.ts';
 import { isLocal } from '../src/wire/remote-tls.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { targetsOf } from './support/connect.ts';
-import { quorumManifest } from './support/manifest.ts';
-import { onVersion } from './support/versions.ts';
+import { quorumManifest, sharedManifest } from './support/manifest.ts';
+import { longTest, onVersion } from './support/versions.ts';
 
 const address = Object.values(networkInterfaces())
   .flatMap((addresses) => addresses ?? [])
@@ -83,3 +87,37 @@ describe.skipIf(address === undefined).each(onVersion(18))(
     });
   },
 );
+
+longTest('a program that takes a loopback port gets no password from PostgreSQL 15', async () => {
+  const cluster = await TestCluster.open();
+  const passwords: string[] = [];
+  let visits = 0;
+  const impostor = createServer((socket) => {
+    socket.on('error', () => undefined).on('close', () => (visits += 1));
+    socket.on('data', (bytes: Buffer) => {
+      if (bytes.equals(sslRequest())) socket.write('N');
+      // A startup message is answered by AuthenticationCleartextPassword.
+      else if (bytes[0] === 0) socket.write(message('R', int32(3)));
+      else {
+        if (bytes.toString().startsWith('p')) passwords.push(bytes.toString());
+        socket.destroy();
+      }
+    });
+  });
+  try {
+    const { volume, firstPort } = cluster;
+    const manifest = sharedManifest({ volume, driver: 'copy', version: 15, firstPort });
+    await cluster.up(manifest.replace('storage: shared', '$&\n    failover: manual'));
+    const { host, port, pid } = await cluster.primary();
+    await cluster.killAgent(host);
+    process.kill(pid!, 'SIGQUIT');
+    await expect.poll(() => identify(pid!), { timeout: 20_000 }).toBeNull();
+    impostor.listen(port, '127.0.0.1');
+    await expect.poll(() => visits, { timeout: 20_000 }).toBeGreaterThan(5);
+    expect((await cluster.cli('psql', '--', '-c', 'select 1')).stderr).toContain('psql: error');
+    expect(passwords).toEqual([]);
+  } finally {
+    impostor.close();
+    await cluster.destroy();
+  }
+});

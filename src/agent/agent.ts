@@ -237,6 +237,7 @@ export class Agent {
       dir: join(agentDir(home, config.cluster, config.host), 'servers'),
       host: config.host,
       address: () => this.view.cluster?.document.spec.hosts[config.host]?.address ?? null,
+      major: () => this.view.cluster?.document.spec.engine.version ?? null,
       ca: () => this.credentials.identity.ca,
       certify: (request) => this.#standing.certify(request),
       onChange: () => this.#life.run('using the certificate', () => this.#useCertificate()),

@@ -10,7 +10,7 @@ import { Lease } from './lease.ts';
 import type { HostVolumes } from './volumes.ts';
 import { dirname } from 'node:path';
 import { buildOf, findEngine, type Engine } from '../engine/find.ts';
-import { remoteTlsOf, serverTls } from '../engine/server-tls.ts';
+import { needsCertificate, remoteTlsOf, serverTls } from '../engine/server-tls.ts';
 import type { Account } from '../system/account.ts';
 import { MACHINE } from '../members/machine.ts';
 import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../model/record.ts';
@@ -245,8 +245,9 @@ export class HostMembers {
   ): Promise<void> {
     const group = spec.groups[record.group];
     if (group === undefined) return;
+    const engine = await this.#findEngine(spec);
     const orders: Orders = {
-      engine: await this.#findEngine(spec),
+      engine,
       goal: goalOf(member, stopped),
       term: record.term,
       record: member,
@@ -258,7 +259,7 @@ export class HostMembers {
           ...(this.#options.view.site?.document.peer.addresses ?? []),
         ]),
       ].sort(),
-      tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? ''),
+      tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major),
     };
     const running = this.#running.get(key);
     if (running?.leaves != null) orders.goal = goalOf(member, true);
@@ -338,7 +339,7 @@ export class HostMembers {
     runner.look();
   }
 
-  #tlsOf(group: GroupSpec, address: string): MemberTls {
+  #tlsOf(group: GroupSpec, address: string, major: number): MemberTls {
     const { view, ca, serverCertificate } = this.#options;
     // A member may follow one of the other site, which has its own certificate authorities.
     const trusted = `${ca()}${view.site?.document.peer.ca ?? ''}`;
@@ -346,7 +347,7 @@ export class HostMembers {
     return {
       ca: trusted,
       remote: remoteTlsOf(kind, trusted),
-      server: isLocal(address) ? null : serverCertificate(),
+      server: needsCertificate(address, major) ? serverCertificate() : null,
       required: group.requireTls && kind !== 'off' && !isLocal(address),
     };
   }

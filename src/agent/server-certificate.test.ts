@@ -14,6 +14,7 @@ let servers: ServerCertificate;
 
 const open = (dir: string): ServerCertificate =>
   new ServerCertificate({
+    major: () => 18,
     dir,
     host: 'h1',
     address: () => address,

@@ -8,7 +8,7 @@ import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { PgorbitError } from '../system/errors.ts';
 import type { Log } from '../system/log.ts';
-import { isLocal } from '../wire/remote-tls.ts';
+import { needsCertificate } from '../engine/server-tls.ts';
 import type { CertificateRequest } from '../model/agents.ts';
 import { leftMs, RENEW_MS } from './credentials.ts';
 import { certificatesIn, serverNameOf, type Identity } from './identity/ca.ts';
@@ -20,6 +20,8 @@ export interface ServerCertificateOptions {
   host: string;
   /** The host's address in the manifest; null while it is unknown. */
   address: () => string | null;
+  /** The major version of the cluster's PostgreSQL; null while it is unknown. */
+  major: () => number | null;
   /**
    * The certificate authorities that the cluster trusts, PEM. The first one signs new certificates.
    */
@@ -57,8 +59,8 @@ export class ServerCertificate {
 
   /**
    * Gets a new certificate if there is none, or if it expires soon or no longer fits the host's
-   * address or the cluster's certificate authority; with `force`, in any case. A host with a
-   * loopback address needs no certificate.
+   * address or the cluster's certificate authority; with `force`, in any case. See
+   * needsCertificate() for the hosts that get none.
    * @throws the errors of `certify`
    */
   renew(force = false): Promise<void> {
@@ -70,7 +72,7 @@ export class ServerCertificate {
   async #renew(force: boolean): Promise<void> {
     const { dir, host, certify, onChange, log, now = Date.now } = this.#options;
     const address = this.#options.address();
-    if (address === null || isLocal(address)) return;
+    if (address === null || !needsCertificate(address, this.#options.major())) return;
     const signer = certificatesIn(this.#options.ca())[0] ?? '';
     if (!force && this.#identity !== null && isGood(this.#identity.cert, address, signer, now()))
       return;

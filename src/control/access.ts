@@ -1,11 +1,14 @@
 /** The accounts of a cluster's PostgreSQL servers, and the TLS settings for connecting to them. */
 import { join } from 'node:path';
 import { remoteTlsOf, serverTls, type ServerTls } from '../engine/server-tls.ts';
+import type { MemberStatus } from '../model/api.ts';
 import type { Account } from '../model/spec.ts';
-import { adminDir } from '../system/home.ts';
-import type { RemoteTls } from '../wire/remote-tls.ts';
+import { adminDir, memberDir } from '../system/home.ts';
+import { socketFolder } from '../system/socket-folder.ts';
+import { isLocal, type RemoteTls } from '../wire/remote-tls.ts';
 import type { Cluster } from './cluster.ts';
 import type { Control } from './control.ts';
+import { isFolder } from './files.ts';
 
 /** An account, with the TLS settings for connecting to a server on another machine. */
 export interface Login extends Account {
@@ -44,4 +47,19 @@ function libpqTls(kind: ServerTls, authorities: string): Record<string, string> 
   return kind === 'own'
     ? { sslmode: 'require' }
     : { sslmode: 'verify-full', sslrootcert: authorities };
+}
+
+/**
+ * Returns the member with the folder of its Unix socket in place of a loopback address, if its agent
+ * uses this PGORBIT_HOME. Any user of the machine can take a port, but not that socket.
+ */
+export async function bySocket(
+  { home }: Control,
+  cluster: string,
+  group: string,
+  member: MemberStatus,
+): Promise<MemberStatus> {
+  const dir = memberDir(home, cluster, member.host, group, member.name);
+  if (!isLocal(member.address) || !(await isFolder(dir))) return member;
+  return { ...member, address: socketFolder(join(dir, 'socket')) };
 }

@@ -1,12 +1,13 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { constants } from 'node:os';
-import { fetchLogins } from '../../control/access.ts';
+import { bySocket, fetchLogins } from '../../control/access.ts';
 import type { Define } from '../command.ts';
 import { warnOfPassword } from '../connect.ts';
 import { withCluster } from '../../control/cluster.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { findPsql } from '../../control/machine.ts';
+import { hasRequireAuth } from '../../engine/server-tls.ts';
+import { findPsql, psqlMajor } from '../../control/machine.ts';
 import { chooseGroup, chooseMember } from '../../decide/cluster/names.ts';
 import { libpqEnvironment } from '../libpq.ts';
 import { answering } from '../../control/uri.ts';
@@ -41,21 +42,22 @@ export const define: Define = (command, declare) => {
         const { groups } = await cluster.status();
         warnOfPassword(context, groups);
         const { superuser } = await fetchLogins(context, cluster);
-        if (options.member !== undefined)
-          return libpqEnvironment(
-            [answering(chooseMember(groups, options.member).member)],
-            superuser,
-            context.env,
+        const chosen = options.member === undefined ? null : chooseMember(groups, options.member);
+        const group =
+          chosen?.group.name ??
+          chooseGroup(
+            groups.map(({ name }) => name),
+            options.group,
           );
-        const name = chooseGroup(
-          groups.map((group) => group.name),
-          options.group,
-        );
-        return libpqEnvironment(
-          groups.find((group) => group.name === name)?.members ?? [],
-          superuser,
-          context.env,
-        );
+        const members =
+          chosen === null
+            ? (groups.find(({ name }) => name === group)?.members ?? [])
+            : [answering(chosen.member)];
+        // An older psql sends the password in clear text to any program that asks for it.
+        const places = hasRequireAuth((await psqlMajor(context.env)) ?? 0)
+          ? members
+          : await Promise.all(members.map((one) => bySocket(context, cluster.name, group, one)));
+        return libpqEnvironment(places, superuser, context.env);
       });
       // psql handles Ctrl-C itself, by canceling the statement.
       const ignore = (): void => undefined;

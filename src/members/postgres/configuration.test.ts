@@ -83,6 +83,7 @@ describe('configurationOf', () => {
     expect(sslmode({ settings: { ssl_cert_file: 'mine.crt' } })).toBe('require');
     expect(sslmode({ settings: { ssl: 'off' } })).toBeUndefined();
     expect(sslmode({ goal: near })).toBeUndefined();
+    expect(sslmode({ goal: near, major: 15 }), 'in place of require_auth').toBe('verify-full');
     expect(sslmode({ tls: null })).toBeUndefined();
     const file = (settings: Record<string, string>): string | null =>
       setting(configurationOf(input({ tls, settings })), 'ssl_cert_file');

@@ -4,8 +4,7 @@
  */
 import { renderConfig } from '../../engine/config.ts';
 import type { ControlData } from '../../engine/control.ts';
-import { serverTls } from '../../engine/server-tls.ts';
-import { isLocal } from '../../wire/remote-tls.ts';
+import { hasRequireAuth, needsCertificate, serverTls } from '../../engine/server-tls.ts';
 import { DEFAULT_SETTINGS, volumeSettings } from '../../engine/settings.ts';
 import type { Endpoint, Goal } from '../../model/record.ts';
 import type { Account, DriverName } from '../../model/spec.ts';
@@ -143,10 +142,11 @@ function conninfo(input: ConfigurationInput, upstream: Endpoint, name: string): 
     port: String(upstream.port),
     user: input.replication.user,
     passfile: input.files.passfile,
-    ...(input.tls === null || isLocal(upstream.address) ? {} : sslMode(input)),
+    ...(input.tls !== null && needsCertificate(upstream.address, input.major)
+      ? sslMode(input)
+      : {}),
     // Otherwise a process that takes the port of a stopped upstream could ask for the password.
-    // libpq has this parameter since version 16.
-    ...(input.major >= 16 ? { require_auth: 'scram-sha-256' } : {}),
+    ...(hasRequireAuth(input.major) ? { require_auth: 'scram-sha-256' } : {}),
     application_name: name,
     // The synchronization of logical slots needs a database to connect to.
     ...(keepsLogicalSlots(input) ? { dbname: 'postgres' } : {}),
