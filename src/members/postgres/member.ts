@@ -663,10 +663,9 @@ export class Member {
     if (as === 'standby') {
       await ownTablespaces(this);
       await this.data.forgetReserved();
-      await this.becomeStandby();
     }
-    const signal = as === 'standby' ? null : false;
-    const configured = await this.writeConfiguration(signal === null, orders.goal, signal);
+    const standby = as === 'standby';
+    const configured = await this.writeConfiguration(standby, orders.goal, standby);
     const cgroup = await machine.openCgroup(place.cgroupOf(place.member));
     const me = await machine.lockOwner(place.host, machine.pid, orders.term);
     await machine.acquireLock(place.dir, me);
