@@ -46,3 +46,18 @@ test('refuses the same requests as the command line', async () => {
     cluster.call('POST /v1/edit', { kind: 'scale', replicas: -1 }),
   ).rejects.toMatchObject({ code: 'usage' });
 });
+
+test('refuses changes while a command on another machine holds the lock', async () => {
+  const holder = 'elsewhere:/home';
+  const edit = { kind: 'set', settings: { work_mem: '8MB' } } as const;
+  await cluster.call('POST /v1/lock', { holder, command: 'scale' });
+  await expect(cluster.call('POST /v1/edit', edit)).rejects.toMatchObject({ code: 'locked' });
+  expect(await cluster.cli('set', 'work_mem=9MB')).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining(holder),
+  });
+  await cluster.call('POST /v1/lock', { holder, command: null });
+  await cluster.must('set', 'work_mem=9MB');
+  // The command has released its own lock.
+  await cluster.call('POST /v1/edit', edit);
+});

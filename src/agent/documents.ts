@@ -14,6 +14,7 @@ import {
   AGENTS_KEY,
   AUTHORITY_KEY,
   groupKey,
+  LOCK_KEY,
   REVOKED_KEY,
   SECRETS_KEY,
   SITE_KEY,
@@ -27,6 +28,11 @@ export interface RecordAt {
   record: GroupRecord;
 }
 
+interface LockDocument {
+  holder: string;
+  command: string;
+}
+
 export class ClusterView {
   cluster: { revision: number; document: ClusterDocument } | null = null;
   secrets: SecretsDocument | null = null;
@@ -36,6 +42,8 @@ export class ClusterView {
   authority: AuthorityDocument | null = null;
   tokens: TokensDocument | null = null;
   revoked: RevokedDocument | null = null;
+  /** `seenAt` is the monotonic time at which this agent learned of this revision. */
+  lock: (LockDocument & { revision: number; seenAt: number }) | null = null;
   readonly groups = new Map<string, RecordAt>();
   readonly #unwatch: () => void;
 
@@ -61,6 +69,9 @@ export class ClusterView {
     else if (key === AUTHORITY_KEY) this.authority = value as AuthorityDocument | null;
     else if (key === TOKENS_KEY) this.tokens = value as TokensDocument | null;
     else if (key === REVOKED_KEY) this.revoked = value as RevokedDocument | null;
+    else if (key === LOCK_KEY)
+      this.lock =
+        value === null ? null : { ...(value as LockDocument), revision, seenAt: performance.now() };
     else if (key.startsWith(groupKey(''))) {
       const group = key.slice(groupKey('').length);
       if (value === null) this.groups.delete(group);

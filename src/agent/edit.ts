@@ -10,6 +10,7 @@ import { findEngine } from '../engine/find.ts';
 import { refuseBadSettings } from '../engine/refused-settings.ts';
 import { PgorbitError } from '../system/errors.ts';
 import type { Agent } from './agent.ts';
+import { refuseIfLocked } from './change-lock.ts';
 import { currentStatus } from './current-status.ts';
 import { choosePorts, findPort } from './ports.ts';
 
@@ -25,7 +26,8 @@ export async function editInForce(
   caller: string,
   apply: (request: Calls['POST /v1/apply']['request']) => Promise<{ revision: number }>,
 ): Promise<Edit['answer']> {
-  const { cluster } = agent.view;
+  const { cluster, lock } = agent.view;
+  refuseIfLocked(lock, null);
   if (cluster === null)
     throw new PgorbitError('operation-failed', 'the cluster is not set up yet', {
       hint: 'run `pgorbit up` to finish it',

@@ -7,6 +7,7 @@ import type { Calls, ClusterDocument } from '../model/api.ts';
 import type { Agent } from './agent.ts';
 import { enrolmentHandlers } from './enrolment-handlers.ts';
 import { currentStatus } from './current-status.ts';
+import { setLock } from './change-lock.ts';
 import { editInForce } from './edit.ts';
 import { byLeader, withoutVote } from './leader.ts';
 import { checkRequest } from './public-api.ts';
@@ -99,6 +100,10 @@ function deciderHandlers(agent: Agent): Handlers {
       await changeDocument<SecretsDocument>(agent.store, SECRETS_KEY, (before) =>
         before === null ? null : withPassword(before, password),
       );
+      return {};
+    }),
+    'POST /v1/lock': byLeader(agent, 'POST /v1/lock', async (request) => {
+      await setLock(agent.store, agent.view, request);
       return {};
     }),
     'POST /v1/apply': byLeader(agent, 'POST /v1/apply', (request) => apply(agent, request)),

@@ -62,4 +62,6 @@ export const TOKENS_KEY = 'tokens';
 export const REVOKED_KEY = 'revoked';
 /** This cluster's role as one of two sites. Missing if it has no second site. */
 export const SITE_KEY = 'site';
+/** The command that is changing the cluster. Missing while there is none. */
+export const LOCK_KEY = 'lock';
 export const groupKey = (group: string): string => `group/${group}`;

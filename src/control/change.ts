@@ -1,7 +1,7 @@
 /**
  * How a manifest takes effect, for `up` and for every operation that edits the manifest in force:
  *
- * 1. lock the cluster on this machine (`lock.ts`),
+ * 1. lock the cluster (`lock.ts`),
  * 2. read the cluster once (`present.ts`),
  * 3. plan the change, a pure function (`plan/change.ts`), and check it against this machine
  *    (`preflight.ts`),
@@ -17,7 +17,7 @@ import { type ApplyOptions, applyPlan, type ChangeOptions, type Outcome } from '
 import { clusterName } from './cluster.ts';
 import { type Control, Deadline, Interrupted } from './control.ts';
 import { checkFounding, withOthersMajor } from './found-site.ts';
-import { withLock } from './lock.ts';
+import { withClusterLock } from './lock.ts';
 import { ownAddresses } from './machine.ts';
 import { inForce, type Manifest, parseManifest, shownPath } from './manifest.ts';
 import { type Plan, planChange } from './plan/change.ts';
@@ -97,7 +97,7 @@ async function change(
   if (options.seed?.clusterId === undefined) await refuseForeign(home, cluster);
   if (options.dryRun === true)
     return { changes: (await check()).changes, status: null, file: null };
-  return withLock(home, cluster, options.command, async () => {
+  return withClusterLock(control, cluster, options.command, async () => {
     const plan = await check();
     if (signal.aborted) throw new Interrupted();
     progress.background =

@@ -1,19 +1,71 @@
 /**
- * The lock that lets only one process of this machine change a cluster at a time. The process locks
- * the cluster's folder and describes itself in `up.lock`. Processes on different machines are kept
- * apart by compare-and-set on the cluster document.
+ * The locks that let only one command change a cluster at a time. On its own machine, a command
+ * locks the cluster's folder and describes itself in `up.lock`. Commands on other machines are kept
+ * out by a lock in the cluster's state (agent/change-lock.ts).
  */
 import { mkdir, rm, rmdir } from 'node:fs/promises';
+import { hostname } from 'node:os';
 import { dirname, join } from 'node:path';
+import { LOCK_EXPIRY_MS } from '../agent/change-lock.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { clusterDir } from '../system/home.ts';
+import { Lifecycle, sleep } from '../system/lifecycle.ts';
 import { lockFolder } from '../system/process-lock.ts';
+import { isLeaderless, withCluster } from './cluster.ts';
+import type { Control } from './control.ts';
 import { writeError } from './files.ts';
 
 const FILE = 'up.lock';
+const RENEW_MS = LOCK_EXPIRY_MS / 3;
 
 /**
- * Calls `work` while holding the cluster's lock. Throws `locked` if another process of this machine
+ * Calls `work` while holding both locks. Throws `locked`. While no agent leads, `work` runs with the
+ * lock of this machine alone, because it may be what starts the agents. Even then no change
+ * overwrites another one, because the manifest is replaced by compare-and-set.
+ */
+export function withClusterLock<T>(
+  control: Control,
+  name: string,
+  command: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  const { home, progress } = control;
+  // The lock of this machine proves that an earlier command with the same `holder` has ended.
+  const holder = `${hostname()}:${home}`;
+  const setLock = (wanted: string | null): Promise<void> =>
+    withCluster(
+      control,
+      async (cluster) => {
+        if (await isLeaderless(home, cluster.file)) return;
+        const signal = AbortSignal.timeout(RENEW_MS);
+        await cluster.call('POST /v1/lock', { holder, command: wanted }, { signal });
+      },
+      name,
+    ).catch((error: unknown) => {
+      // If the cluster is missing or unreachable, `work` reports that, and a held lock expires.
+      if (wanted !== null && error instanceof PgorbitError && error.code === 'locked') throw error;
+    });
+  return withLock(home, name, command, async () => {
+    await setLock(command);
+    const renewals = new Lifecycle((error) => progress.warn((error as Error).message));
+    renewals.run('renewing the lock', async (signal) => {
+      for (;;) {
+        await sleep(RENEW_MS, signal);
+        if (signal.aborted) return;
+        await setLock(command);
+      }
+    });
+    try {
+      return await work();
+    } finally {
+      await renewals.stop();
+      await setLock(null);
+    }
+  });
+}
+
+/**
+ * Calls `work` while holding the lock of this machine. Throws `locked` if another process
  * holds it. If the folder was created only for the lock, it is removed afterwards.
  * @param command the running command, such as `add replica`, shown to other processes that find the
  * cluster locked

@@ -9,7 +9,7 @@ import { adminDir } from '../system/home.ts';
 import { type Cluster, clusterName, withCluster } from './cluster.ts';
 import { type Control, Deadline } from './control.ts';
 import { removeOwnAuthority } from './identity.ts';
-import { withLock } from './lock.ts';
+import { withClusterLock } from './lock.ts';
 
 export interface Renewed {
   /** The name of a host, or `admin` for the certificate of the command line. */
@@ -193,5 +193,5 @@ async function allHosts(cluster: Cluster): Promise<string[]> {
 
 async function locked<T>(control: Control, work: (name: string) => Promise<T>): Promise<T> {
   const name = await clusterName(control);
-  return withLock(control.home, name, 'rotate certificates', () => work(name));
+  return withClusterLock(control, name, 'rotate certificates', () => work(name));
 }

@@ -243,6 +243,15 @@ export interface Calls {
    * @throws `state-conflict` when somebody else changes the cluster at the same time
    */
   'POST /v1/edit': { request: ClusterEdit; answer: Edited & { revision: number } };
+  /**
+   * Takes or renews the lock for changes, or releases it if `command` is null. `holder` names the
+   * machine and the PGORBIT_HOME of the command.
+   * @throws `locked`
+   */
+  'POST /v1/lock': {
+    request: { holder: string; command: string | null };
+    answer: Record<string, never>;
+  };
   'GET /v1/cluster': {
     request: Record<string, never>;
     answer: { revision: number; document: ClusterDocument | null };

@@ -45,6 +45,7 @@ const MAY_CALL: Readonly<Record<CallName, readonly CallerKind[]>> = {
 
   'GET /v1/status': administrator,
   'POST /v1/apply': administrator,
+  'POST /v1/lock': administrator,
   'POST /v1/edit': administrator,
   'GET /v1/cluster': administrator,
   'GET /v1/secrets': administrator,

@@ -1,0 +1,28 @@
+import { expect, it, vi } from 'vitest';
+import { LOCK_EXPIRY_MS, setLock } from './change-lock.ts';
+
+const lockedSince = (ms: number) => ({
+  lock: { holder: 'a', command: 'up', revision: 7, seenAt: performance.now() - ms },
+});
+
+it('gives the lock to another machine only after it has expired', async () => {
+  const compareAndSet = vi.fn<() => Promise<{ ok: true; revision: number }>>(async () => ({
+    ok: true,
+    revision: 8,
+  }));
+  const request = { holder: 'b', command: 'scale' };
+  await expect(setLock({ compareAndSet }, lockedSince(0), request)).rejects.toMatchObject({
+    code: 'locked',
+  });
+  await setLock({ compareAndSet }, lockedSince(0), { holder: 'b', command: null });
+  expect(compareAndSet).not.toHaveBeenCalled();
+  await setLock({ compareAndSet }, lockedSince(LOCK_EXPIRY_MS + 1), request);
+  expect(compareAndSet).toHaveBeenCalledWith('lock', 7, request);
+});
+
+it('refuses the second of two commands that find the lock free', async () => {
+  const store = { compareAndSet: async () => ({ ok: false as const, current: null }) };
+  await expect(
+    setLock(store, { lock: null }, { holder: 'b', command: 'up' }),
+  ).rejects.toMatchObject({ code: 'locked' });
+});
