@@ -99,7 +99,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
   for (const wanted of Object.values(spec.members)) {
     if (record?.members[wanted.name] === undefined)
       members.push(
-        absent(
+        blankStatus(
           wanted.name,
           wanted.role,
           wanted.host,
@@ -208,7 +208,8 @@ function memberStatus(
   };
 }
 
-function absent(
+/** The status of a member about which nothing is known. */
+export function blankStatus(
   name: string,
   role: string,
   host: string,

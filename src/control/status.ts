@@ -6,7 +6,7 @@ import { isStandby } from '../engine/data-directory.ts';
 import { postgresAccount } from '../system/account.ts';
 import type { AgentStatus, GroupStatus, MemberStatus, StatusDocument } from '../model/api.ts';
 import { runningAgent } from '../agent/launch.ts';
-import { NO_ENDPOINTS } from '../agent/status.ts';
+import { blankStatus, NO_ENDPOINTS } from '../agent/status.ts';
 import { adoptPostgres } from '../engine/postmaster.ts';
 import { adoptLogger } from '../members/logger/process.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec, Role } from '../model/spec.ts';
@@ -131,25 +131,14 @@ async function readMember(
           ? 'replica'
           : member.role;
   return {
-    name: member.name,
-    role,
-    host: member.host,
-    address: spec.hosts[member.host]?.address ?? '',
-    port: member.port ?? 0,
+    ...blankStatus(
+      member.name,
+      role,
+      member.host,
+      spec.hosts[member.host]?.address ?? '',
+      member.port ?? 0,
+    ),
     pid: postmaster?.id.pid ?? null,
     state: postmaster === null ? 'stopped' : 'running',
-    step: null,
-    timeline: null,
-    lsn: null,
-    lagBytes: null,
-    lagMs: null,
-    upstream: null,
-    retainedBytes: null,
-    voter: false,
-    synchronous: false,
-    pendingRestart: [],
-    release: null,
-    problems: [],
-    error: null,
   };
 }

@@ -4,7 +4,7 @@
  */
 import { ROUTER_ENDPOINTS, routerHosts } from './routers.ts';
 import type { GroupSpec } from '../model/spec.ts';
-import { checkAccess } from './check-access.ts';
+import { checkHbaRule, checkIdentMapping } from '../engine/access-rules.ts';
 import { checkArchives } from './check-archive.ts';
 import { checkCommit } from './check-commit.ts';
 import { checkSources } from './check-source.ts';
@@ -283,4 +283,22 @@ function checkPorts({ spec, isValid }: CheckInput): Problem[] {
 function plainAddress(address: string): string {
   const lower = address.toLowerCase().replace(/\.$/, '');
   return lower === 'localhost' || lower === '::1' ? '127.0.0.1' : lower;
+}
+
+/** Checks the rules for pg_hba.conf and pg_ident.conf. */
+function checkAccess({ spec, raw, isValid }: CheckInput): Problem[] {
+  return Object.keys(spec.groups).flatMap((group) =>
+    [
+      { key: 'pg_hba', check: checkHbaRule },
+      { key: 'pg_ident', check: checkIdentMapping },
+    ].flatMap(({ key, check }) => {
+      const at = ['groups', group, key];
+      const lines = valueAt(raw, at);
+      if (!Array.isArray(lines) || !isValid(...at)) return [];
+      return lines.flatMap((line, i): Problem[] => {
+        const error = typeof line === 'string' ? check(line) : null;
+        return error === null ? [] : [{ path: [...at, i], at: 'value', ...error }];
+      });
+    }),
+  );
 }

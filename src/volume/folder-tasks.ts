@@ -2,14 +2,13 @@
  * The work of volumes inside data directories. It runs as the account that owns them
  * (system/account.ts), and all paths are in the form in which that account can access them.
  */
-import { chmod, readdir, rm } from 'node:fs/promises';
+import { chmod, lstat, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { task } from '../system/account.ts';
 import { syncFolder } from '../system/durable.ts';
-import { ifMissing } from '../system/errors.ts';
 import { cloneFiles } from './clone-files.ts';
 import { SNAPSHOT_DROPS } from './exclusion.ts';
-import { refuseOutsideLinks } from './outside.ts';
+import { ifMissing, PgorbitError } from '../system/errors.ts';
 import { ownTablespaces } from './own-tablespaces.ts';
 import { planClone } from './plan-clone.ts';
 import { measureFiles } from './usage.ts';
@@ -79,3 +78,20 @@ export const shareWalTask = task(
 
 const namesIn = (folder: string): Promise<string[]> =>
   readdir(folder).catch(ifMissing<string[]>([]));
+
+/**
+ * Checks that all data of a member are inside its folder, except tablespaces. Otherwise the clone
+ * would contain links to the source's files, and two servers would write to them.
+ * @throws `setting-refused` if a folder such as pg_wal is elsewhere.
+ */
+async function refuseOutsideLinks(data: string): Promise<void> {
+  for (const name of ['pg_wal', 'base', 'global', 'pg_tblspc']) {
+    const info = await lstat(join(data, name)).catch(ifMissing(null));
+    if (!info?.isSymbolicLink()) continue;
+    throw new PgorbitError(
+      'setting-refused',
+      `${data} cannot be cloned: ${name} is a symbolic link out of it`,
+      { hint: 'stop the member and move the folder back into its place' },
+    );
+  }
+}

@@ -90,14 +90,14 @@ export function created(context: Context): boolean {
   return false;
 }
 
+function hasReadyPrimary(context: Context): boolean {
+  const { primary, promotion } = context.record;
+  return primary !== null && promotion === null && context.report(primary)?.ready === true;
+}
+
 export function admit(context: Context): boolean {
   const { record, spec } = context;
-  if (
-    record.primary === null ||
-    record.promotion !== null ||
-    !context.report(record.primary)?.ready
-  )
-    return false;
+  if (!hasReadyPrimary(context)) return false;
   // Wait until reports about a former member of the same name are too old to count. Otherwise its
   // state "removed" would be taken for the new member's.
   const missing = Object.keys(spec.members).filter(
@@ -231,12 +231,7 @@ export function diverged(context: Context): boolean {
 
 export function reinitialize(context: Context): boolean {
   const { record, spec } = context;
-  if (
-    record.primary === null ||
-    record.promotion !== null ||
-    !context.report(record.primary)?.ready
-  )
-    return false;
+  if (!hasReadyPrimary(context)) return false;
   let changed = false;
   for (const member of Object.values(record.members)) {
     const report = context.report(member.name);

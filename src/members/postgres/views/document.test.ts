@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { asciiJson } from './ascii-json.ts';
+import { asciiJson } from './file.ts';
 import { statusFile, type ViewDocument, type ViewGroup, type ViewMember } from './document.ts';
 import { installSql, MARK, VIEWS } from './objects.ts';
 import type { OrbitEvent } from '../../../system/event.ts';
