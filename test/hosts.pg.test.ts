@@ -103,7 +103,7 @@ describe('hosts of several machines', () => {
       return result.stderr;
     };
     expect(await refused(spent)).toContain('the token was used already');
-    expect(await refused(spent.slice(0, -3))).toContain('not whole');
+    expect(await refused(spent.slice(0, -3))).toContain('incomplete');
     const { token } = await here.must<Invitation>('host', 'add', 'h3', '127.0.0.3', '--ttl', '1ms');
     expect(await refused(token)).toContain('the token expired at');
     const first = await here.must<Invitation>('host', 'token', 'h3');

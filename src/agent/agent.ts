@@ -139,7 +139,7 @@ export class Agent {
       log.error({ err: error, what }, 'a background task failed');
     const seal = await Seal.open(dir);
     const storage = await FileLog.open(raftDir(dir));
-    for (const note of storage.notes) log.warn({ note }, 'the consensus log was put right');
+    for (const note of storage.notes) log.warn({ note }, 'the consensus log was repaired');
     const transport = new AgentStreams({
       self: config.host,
       peers: config.agents.filter(({ host }) => host !== config.host),
@@ -156,7 +156,7 @@ export class Agent {
       onFatal: (error) => {
         log.error(
           { err: error },
-          'this agent takes no further part in the consensus: it ends, and its members go on',
+          'this agent takes no further part in the consensus: it ends, and its members keep running',
         );
         options.onShutdown({ stopMembers: false, leave: false, asked: false });
       },

@@ -42,7 +42,8 @@ export class Bulletin {
       account,
       now,
       date: () => new Date(),
-      onError: (error, what) => log.warn({ err: error, what }, 'the views on this host grow old'),
+      onError: (error, what) =>
+        log.warn({ err: error, what }, 'the views on this host could not be updated'),
     });
   }
 

@@ -230,7 +230,7 @@ export class Decider {
     for (let tries = 0; tries < TRIES; tries += 1) {
       const current = this.#options.view.groups.get(group.name);
       if (current === undefined)
-        throw new PgorbitError('state-conflict', `group ${group.name} is only being made`, {
+        throw new PgorbitError('state-conflict', `group ${group.name} is still being created`, {
           hint: 'wait until `pgorbit status` shows it',
         });
       const accepted = acceptRequest(

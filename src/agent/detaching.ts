@@ -71,13 +71,13 @@ export async function mustBeFree(
   if (spec?.groups[group]?.storage !== 'local')
     throw new PgorbitError(
       'usage',
-      `${name} is no standby, and its data lie on the group's volume`,
+      `${name} is not a standby, and its data are on the group's volume`,
       { hint: '`pgorbit status`' },
     );
   if (view.site !== null)
     throw new PgorbitError(
       'unsafe',
-      `${spec.cluster} has another site: to part with ${name} would leave that behind`,
+      `${spec.cluster} has another site: detaching ${name} would leave that site without its source`,
       { hint: 'on the other site: pgorbit site promote --force' },
     );
   for (

@@ -106,7 +106,7 @@ export async function stopAgent(
     'agent-failed',
     `The agent in ${dir} (process ${agent.pid}) does not end, not even by SIGKILL.`,
     {
-      hint: `It waits inside the kernel, as a rule for a disk: look at /proc/${agent.pid}/stack.`,
+      hint: `It waits inside the kernel, usually for a disk: look at /proc/${agent.pid}/stack.`,
     },
   );
 }

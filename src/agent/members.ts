@@ -150,7 +150,10 @@ export class HostMembers {
         try {
           await upkeep();
         } catch (error) {
-          this.#options.log.warn({ err: error, member: key }, 'looking after the member failed');
+          this.#options.log.warn(
+            { err: error, member: key },
+            'the maintenance of the member failed',
+          );
         }
       }),
     );

@@ -81,7 +81,7 @@ const status = z.object({
       engine: text,
       operation: text.describe('the operation that runs'),
       results: opaque<Group['results']>('an array of { id, kind, ok, message }, the latest last'),
-      archive: opaque<Group['archive']>('null, or how the archive of the WAL is'),
+      archive: opaque<Group['archive']>('the state of the WAL archive, or null'),
       routers: opaque<Group['routers']>('an array of { host, address, ports, pid, error }'),
       endpoints,
       members: z.array(member),
@@ -102,7 +102,11 @@ const edit = z.discriminatedUnion('kind', [
     path: z.string().startsWith('/').exactOptional().describe('the folder of its data'),
     volume: name.exactOptional().describe('for a standby: a volume of its own'),
     source: name.exactOptional().describe('for a standby: the member that it copies and follows'),
-    rate: z.int().min(1).exactOptional().describe('for a standby: bytes a second of its copy'),
+    rate: z
+      .int()
+      .min(1)
+      .exactOptional()
+      .describe('for a standby: the maximum rate of its copy, in bytes per second'),
   }),
   z.strictObject({ kind: z.literal('remove'), members: z.array(name).min(1) }),
   z.strictObject({ kind: z.literal('scale'), group, replicas: z.int().min(0).max(15) }),
@@ -123,7 +127,9 @@ const operation = z.discriminatedUnion('kind', [
     kind: z.literal('promote'),
     group: name,
     member: name,
-    force: z.boolean().describe('must be true: the old primary is fenced for good'),
+    force: z
+      .boolean()
+      .describe('must be true, to confirm that the old primary will be fenced permanently'),
     acceptLoss: z.boolean().exactOptional(),
   }),
   z.strictObject({

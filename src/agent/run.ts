@@ -57,7 +57,7 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
   for (const signal of ['SIGTERM', 'SIGINT'] as const)
     process.on(signal, () => end({ stopMembers: false, leave: false, asked: false }));
   process.on('unhandledRejection', (error) =>
-    log.error({ err: error }, 'a promise was rejected and nobody looked'),
+    log.error({ err: error }, 'unhandled promise rejection'),
   );
   const port = await agent.start();
   await claim.publish({ listens: { address: agentOf(config, host).address, port } });

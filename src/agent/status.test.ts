@@ -359,7 +359,7 @@ describe('the status of a group', () => {
       scene.record!.members = { n1: scene.record!.members['n1']! };
       expect(statusOfScene(scene)).toMatchObject({
         state: 'degraded',
-        reason: 'the voters are only being settled',
+        reason: 'the voters are still being chosen',
       });
     });
 
@@ -372,7 +372,7 @@ describe('the status of a group', () => {
       expect(statusOfScene(scene)).toMatchObject({
         state: 'down',
         reason:
-          'no commit is acknowledged: n1 waits for 1 of n2, n3, and none streams; reads go on',
+          'no commit is acknowledged: n1 waits for 1 of n2, n3, and none streams; reads still work',
       });
     });
 

@@ -321,7 +321,7 @@ type Health = Pick<GroupStatus, 'state' | 'reason'>;
 function health(look: Look): Health {
   const { record, members } = look;
   if (look.stopped) return { state: 'down', reason: 'the cluster was stopped by `pgorbit down`' };
-  if (record === null) return { state: 'down', reason: 'the group is only being made' };
+  if (record === null) return { state: 'down', reason: 'the group is still being created' };
   if (!look.settled && record.primary !== null)
     return { state: 'degraded', reason: 'the manifest has just been changed' };
   if (record.promotion !== null)
@@ -392,7 +392,7 @@ function promotionReason(record: GroupRecord, reports: Look['reports']): string 
     .filter(([, report]) => report?.promised?.term === term)
     .map(([name]) => name);
   if (voters.length === 0)
-    return `a primary is elected in term ${term}: the members say what they have`;
+    return `a primary is elected in term ${term}: the members report their WAL positions`;
   const needed = voters.length - acknowledgementsOf(voters.length);
   const answers = voters.filter((name) => reports.get(name) != null);
   const missing = voters.filter((name) => !answers.includes(name));
@@ -419,7 +419,7 @@ function quorumReason(record: GroupRecord, primary: MemberReport | null): string
     confirming.length === 0
       ? 'none streams'
       : `${confirming.join(', ')} alone ${confirming.length === 1 ? 'streams' : 'stream'}`;
-  return `no commit is acknowledged: ${record.primary} waits for ${needed} of ${voters.join(', ')}, and ${who}; reads go on`;
+  return `no commit is acknowledged: ${record.primary} waits for ${needed} of ${voters.join(', ')}, and ${who}; reads still work`;
 }
 
 /** What differs from the manifest although the group works, one sentence for each difference. */
@@ -461,7 +461,7 @@ function troubles({ spec, members, archive, routers }: Look, record: GroupRecord
         : [`the router on ${host} accepts no clients${error === null ? '' : `: ${error.message}`}`],
     ),
     ...(archive?.error == null ? [] : [`WAL is not archived: ${archive.error.message}`]),
-    ...(begins && record.voterChange === null ? ['the voters are only being settled'] : []),
+    ...(begins && record.voterChange === null ? ['the voters are still being chosen'] : []),
   ];
 }
 

@@ -202,7 +202,7 @@ export class HostVolumes {
         if (this.#hasChanged(name) || (last !== undefined && this.#options.now() - last.at > rest))
           await this.measure(name);
       } catch (error) {
-        this.#options.log.warn({ err: error, volume: name }, 'the volume cannot be looked at');
+        this.#options.log.warn({ err: error, volume: name }, 'could not inspect the volume');
       }
     }
   }

@@ -126,7 +126,7 @@ async function refuseLiving(file: string, shown: string, grant: Grant | undefine
   if (here && !isAlive(owner)) return;
   throw new PgorbitError(
     'locked',
-    `${owner.what} is at work (process ${owner.pid} on ${owner.host}, since ${owner.since})`,
+    `${owner.what} is running (process ${owner.pid} on ${owner.host}, since ${owner.since})`,
     {
       hint: here
         ? 'wait until it has ended and try again'

@@ -28,6 +28,6 @@ export function repositoryOptions(
 export function storedOptions(command: Command): Command {
   return repositoryOptions(command, '--from').option(
     '--group <name>',
-    'of which group (default: the only one of which there are backups)',
+    'the group (default: the only one that has backups)',
   );
 }

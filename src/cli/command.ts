@@ -46,10 +46,7 @@ export function declareWith(surroundings: Surroundings, running: Running): Decla
 
 export function withCommonOptions(command: Command): Command {
   return command
-    .option(
-      '--cluster <name>',
-      'the cluster that is meant (default: PGORBIT_CLUSTER, or the only one)',
-    )
+    .option('--cluster <name>', 'the cluster to use (default: PGORBIT_CLUSTER, or the only one)')
     .option('--timeout <span>', 'how long to wait, such as 90s or 5min')
     .option('--json', 'one JSON document on standard output; messages go to standard error');
 }

@@ -160,7 +160,7 @@ describe('the command line', () => {
     for (const place of ['-', '@token', 'pgorbit-login-abc'])
       expect(await pgorbit('login', place)).toMatchObject({
         code: 2,
-        err: expect.stringContaining('not whole'),
+        err: expect.stringContaining('incomplete'),
       });
     expect((await pgorbit('agent', '--join', '@none')).err).toContain('there is no file');
   });

@@ -145,7 +145,7 @@ function withHelp(error: unknown, argv: readonly string[]): unknown {
     return new PgorbitError(
       'usage',
       error.code === 'commander.help'
-        ? `\`pgorbit${named}\` needs to be told more`
+        ? `\`pgorbit${named}\` needs more arguments`
         : error.message.replace(/^error: /, ''),
       { hint },
     );

@@ -18,7 +18,7 @@ export function parseSize(text: string, what: string): number {
           Number(match[1]) * 1024 ** (EXPONENT[(match[2] ?? 'b').charAt(0).toLowerCase()] ?? 0),
         );
   if (bytes <= 0)
-    throw new PgorbitError('usage', `${what} is ${JSON.stringify(text)}, which is no size`, {
+    throw new PgorbitError('usage', `${what} is ${JSON.stringify(text)}, which is not a size`, {
       hint: 'write a number with a unit: 512MB, 10GB',
     });
   return bytes;
@@ -44,9 +44,13 @@ export function parseSpan(text: string, what: string): number {
   const ms =
     match === null ? 0 : Number(match[1]) * (SPAN_MS[(match[2] ?? 's').toLowerCase()] ?? 0);
   if (ms <= 0)
-    throw new PgorbitError('usage', `${what} is ${JSON.stringify(text)}, which is no time span`, {
-      hint: 'write seconds, or a number with a unit: 90s, 5min, 2h',
-    });
+    throw new PgorbitError(
+      'usage',
+      `${what} is ${JSON.stringify(text)}, which is not a time span`,
+      {
+        hint: 'write seconds, or a number with a unit: 90s, 5min, 2h',
+      },
+    );
   return ms;
 }
 
@@ -54,7 +58,10 @@ export function parseSpan(text: string, what: string): number {
 export function parseCount(text: string, what: string, min: number, max: number): number {
   const value = /^[+-]?\d+$/.test(text.trim()) ? Number(text) : Number.NaN;
   if (Number.isNaN(value))
-    throw new PgorbitError('usage', `${what} is ${JSON.stringify(text)}, which is no whole number`);
+    throw new PgorbitError(
+      'usage',
+      `${what} is ${JSON.stringify(text)}, which is not a whole number`,
+    );
   if (value < min || value > max)
     throw new PgorbitError('usage', `${what} is ${value}; it may be ${min} to ${max}`);
   return value;

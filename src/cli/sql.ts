@@ -75,7 +75,7 @@ export async function openSql(options: SqlOptions): Promise<SqlSession> {
   } catch (cause) {
     throw new PgorbitError(
       'postgres-failed',
-      `${member.name} (${member.address}:${member.port}) does not let us in: ${(cause as Error).message}`,
+      `${member.name} (${member.address}:${member.port}) refused the connection: ${(cause as Error).message}`,
       {
         hint:
           isServerError(cause) && cause.code === WRONG_PASSWORD

@@ -155,7 +155,7 @@ export async function applyPlan(
     const source = await handOver(control, cluster, { ...latest, spec: settled }, current, seed);
     if (options.awaitHosts === true) await awaitHosts(control, cluster, remote, deadline);
     progress.background =
-      'The agents go on with it: `pgorbit status` shows how far they are, and `pgorbit up` waits for them again.';
+      'The agents continue in the background: `pgorbit status` shows how far they are, and `pgorbit up` waits for them again.';
     step('wait until every member is healthy');
     // The restart that the change needs may be what solves the members' problems.
     let status = await waitHealthy(control, cluster, settled, deadline, true);

@@ -100,8 +100,7 @@ async function change(
   return withClusterLock(control, cluster, options.command, async () => {
     const plan = await check();
     if (signal.aborted) throw new Interrupted();
-    progress.background =
-      'What was begun stays as it is; run `pgorbit up` again and it goes on from there.';
+    progress.background = 'Nothing is undone; run `pgorbit up` again to continue.';
     const deadline = new Deadline(control, options.timeoutMs ?? DEFAULT_TIMEOUT_MS);
     return applyPlan(control, plan, options, deadline);
   });

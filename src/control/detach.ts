@@ -68,7 +68,7 @@ export async function detachMember(
         },
       );
     await check(control, found, name, force);
-    progress.background = `Run the same command again: it goes on where it ended. \`pgorbit status --cluster ${name}\` shows how far the new cluster is.`;
+    progress.background = `Run the same command again: it continues where it stopped. \`pgorbit status --cluster ${name}\` shows how far the new cluster is.`;
     progress.step(`promote ${member.name}, and cut it from ${spec.cluster}`);
     const {
       detached: { owner, point },
@@ -87,7 +87,7 @@ export async function detachMember(
     );
     progress.done(`up to ${point.lsn} of timeline ${point.timeline}`);
     for (const setting of archiveSettings(group))
-      progress.warn(`${setting} is not taken over: an archive is one cluster's alone`);
+      progress.warn(`${setting} is not taken over: two clusters can't share an archive`);
     const target = storageIn(home, name, member.host, group.name, member.name);
     if (inHome && !(await exists(target))) {
       await makeHostFolders(home, name, member.host);
@@ -126,7 +126,7 @@ async function check(
   force: boolean,
 ): Promise<void> {
   if (!isClusterName(name))
-    throw new PgorbitError('usage', `${JSON.stringify(name)} is no name for a cluster`, {
+    throw new PgorbitError('usage', `${JSON.stringify(name)} is not a valid cluster name`, {
       hint: 'letters, digits and hyphens: `--as NAME`',
     });
   if (name === spec.cluster)
@@ -135,7 +135,7 @@ async function check(
     });
   if (owner !== null && owner.cluster !== name)
     throw new PgorbitError('unsafe', `${member.name} became the cluster ${owner.cluster} before`, {
-      hint: `to see that through: pgorbit promote ${member.name} --as ${owner.cluster}`,
+      hint: `to finish that: pgorbit promote ${member.name} --as ${owner.cluster}`,
     });
   const existing = await readCluster(home, name);
   if (existing !== null && existing.clusterId !== owner?.clusterId)
@@ -150,11 +150,11 @@ async function check(
     if (!force)
       throw new PgorbitError(
         'unsafe',
-        `nobody answers for cluster ${spec.cluster}: it may go on without being seen from here, and ${missing} would be lost`,
+        `nobody answers for cluster ${spec.cluster}: it may be running although it is unreachable, and ${missing} would be lost`,
         { hint: `if ${spec.cluster} is lost: pgorbit promote ${member.name} --as ${name} --force` },
       );
     progress.warn(
-      `nobody answers for cluster ${spec.cluster}: ${missing} is lost; see to it that ${spec.cluster} accepts no more writes`,
+      `nobody answers for cluster ${spec.cluster}: ${missing} is lost; make sure that ${spec.cluster} accepts no more writes`,
     );
     return;
   }

@@ -75,7 +75,7 @@ export async function findDetachable(control: Control, wanted: string): Promise<
   }
   throw new PgorbitError(
     'host-unreachable',
-    `${wanted} of cluster ${name} does not live on this machine`,
+    `${wanted} of cluster ${name} is not on this machine`,
     { hint: 'run the command on the machine of its host; `pgorbit status` names the host' },
   );
 }

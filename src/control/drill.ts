@@ -21,7 +21,7 @@ export function drill(
     const { group, member } = chooseMember((await cluster.status()).groups, standby);
     if (member.role !== 'standby')
       throw new PgorbitError('usage', `${member.name} is a ${member.role}, not a standby`, {
-        hint: 'a drill is of a standby: `pgorbit add standby` adds one',
+        hint: 'a drill needs a standby: `pgorbit add standby` adds one',
       });
     progress.background = 'Its agent ends the drill and throws the copy away.';
     progress.step(`copy ${member.name} and promote the copy`);

@@ -235,7 +235,7 @@ async function refuseForeign(
   }
   throw new PgorbitError(
     'unsafe',
-    `the data of ${remains.member.name} are of another database system than those that it is to follow`,
+    `the data of ${remains.member.name} belong to another database system than the cluster to follow`,
     { hint: '`pgorbit add standby` copies the data into a folder of its own' },
   );
 }

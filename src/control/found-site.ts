@@ -89,7 +89,7 @@ async function ofOther<T>(
     if (!(error instanceof PgorbitError) || error.code !== 'no-such-cluster') throw error;
     throw new PgorbitError(
       'no-such-cluster',
-      `there is no cluster ${name} in ${control.home}, of which a standby is asked for`,
+      `there is no cluster ${name} in ${control.home}, which standby_of names`,
       {
         hint: `\`pgorbit login\` with a token of ${name} (\`pgorbit host admin-token\` there)`,
         cause: error,

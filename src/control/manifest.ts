@@ -52,7 +52,7 @@ export function parseManifest(input: ManifestInput): Manifest {
     {
       hint:
         input.edited === true
-          ? 'name another value, or see docs/manifest.md for what may stand there'
+          ? 'name another value, or see docs/manifest.md for the allowed values'
           : `correct it and run \`pgorbit up${input.source === null ? '' : ` ${shellWord(input.shown)}`}\` again`,
     },
   );

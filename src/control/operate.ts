@@ -60,7 +60,7 @@ export function promote(
     if (!force)
       throw new PgorbitError(
         'unsafe',
-        `promoting ${member.name} by hand fences ${old} for good: it comes back as a replica by a new clone`,
+        `promoting ${member.name} by hand fences ${old} permanently: it will be reinitialized as a replica`,
         {
           hint: `if ${old} is dead: pgorbit promote ${wanted} --force${acceptLoss ? ' --accept-loss' : ''}; if it lives: pgorbit switchover --to ${wanted}`,
         },
@@ -196,7 +196,7 @@ export async function runOperation(
   // A reload is done at once by each agent, and has no recorded result.
   if (request.kind === 'reload') return 'reloaded';
   const before = progress.background;
-  progress.background = `The ${request.kind} of group ${request.group} goes on without this command: \`pgorbit status\` and \`pgorbit events -f\` show it.`;
+  progress.background = `The ${request.kind} of group ${request.group} continues without this command: \`pgorbit status\` and \`pgorbit events -f\` show it.`;
   const { message } = await waitOperation(control, cluster, request.group, id, deadline);
   progress.background = before;
   return message;

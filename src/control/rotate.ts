@@ -41,7 +41,7 @@ async function replaceAuthority(control: Control, name: string): Promise<Renewed
   await step(control, name, 'introduce', 'trust a new authority', deadline);
   await step(control, name, 'switch', 'let the new authority sign', deadline);
   const renewed = [...(await renewAgents(control, name)), await renewAdmin(control, name)];
-  await step(control, name, 'drop', 'trust the old authority no longer', deadline);
+  await step(control, name, 'drop', 'stop trusting the old authority', deadline);
   return renewed;
 }
 
@@ -116,7 +116,7 @@ async function step(
         if (behind.length === 0) break;
         await deadline.rest(POLL_MS, () => ({
           message: `${behind.join(', ')} ${behind.length === 1 ? 'does' : 'do'} not trust the authorities yet`,
-          hint: 'run the same command again: it goes on where this one ended',
+          hint: 'run the same command again: it continues where this one stopped',
         }));
       }
       const dir = adminDir(control.home, name);

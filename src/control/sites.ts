@@ -30,7 +30,7 @@ export function switchSites(control: Control, to: string | null): Promise<Switch
     const before = siteOf(await cluster.status());
     const answer = await cluster.call('POST /v1/site/switchover', { to }, { signal });
     progress.background =
-      'The sites carry on with it: `pgorbit status` on either side shows how far they are.';
+      'The sites continue in the background: `pgorbit status` on either side shows how far they are.';
     progress.step(`make ${answer.to} the primary site`);
     const status = await waitFor(
       control,
@@ -135,10 +135,11 @@ export function promoteSite(control: Control, force: boolean): Promise<PromotedS
       { force },
       { signal, timeoutMs: CALL_MS },
     );
-    progress.background = 'This site goes on with it: `pgorbit status` shows how far it is.';
+    progress.background =
+      'This site continues in the background: `pgorbit status` shows how far it is.';
     if (before.role === 'standby')
       progress.warn(
-        `see to it that nothing writes to ${before.peer.cluster} until it answers again: what it has and ${cluster.name} has not is taken back then`,
+        `make sure that nothing writes to ${before.peer.cluster} until it answers again: what it has and ${cluster.name} has not is taken back then`,
       );
     progress.step(`make ${cluster.name} the primary site`);
     const status = await waitFor(
@@ -177,7 +178,7 @@ export function detachSite(
       const standby = site.role === 'standby' ? cluster.name : site.peer.cluster;
       throw new PgorbitError(
         'unsafe',
-        `${cluster.name} and ${site.peer.cluster} would be no sites of each other any more, and ${standby} would accept writes of its own`,
+        `${cluster.name} and ${site.peer.cluster} would become independent clusters, and ${standby} would accept writes of its own`,
         { hint: 'pgorbit site detach --yes' },
       );
     }
@@ -223,7 +224,7 @@ export async function leaveSite(control: Control, name: string): Promise<void> {
     if (!(error instanceof PgorbitError)) throw error;
     // A cluster that is incomplete, or whose agents are gone, is destroyed anyway.
     control.progress.note(
-      `whether there is another site to be told could not be asked: ${error.message}`,
+      `could not find out whether another site has to be informed: ${error.message}`,
     );
   }
 }

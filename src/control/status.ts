@@ -84,8 +84,8 @@ async function readGroup(
   const watched = !members.some((member) => member.pid !== null)
     ? 'no member runs on this machine'
     : alone
-      ? 'the primary has stopped, because another might take over where it cannot see it; the others go on, for readers'
-      : 'PostgreSQL goes on, but nothing is repaired';
+      ? 'the primary has stopped, because another might take over where it cannot see it; the others still serve reads'
+      : 'PostgreSQL keeps running, but nothing is repaired';
   return {
     name: group.name,
     storage: group.storage,

@@ -30,8 +30,7 @@ export async function down(control: Control): Promise<{ cluster: string; stopped
   const cluster = await clusterName(control);
   return withLock(home, cluster, 'down', async () => {
     const file = await readCluster(home, cluster);
-    progress.background =
-      'Members that were told to stop go on stopping; run `pgorbit down` again to see it through.';
+    progress.background = 'Members continue to shut down; run `pgorbit down` again to finish.';
     progress.step(`stop cluster ${cluster}`);
     const spec = (await readApplied(home, cluster))?.spec ?? null;
     if (file !== null)

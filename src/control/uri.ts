@@ -66,7 +66,7 @@ export function endpointUri(
   if (router !== undefined && port !== null)
     return render([{ address: router.address, port }], {}, options);
   if (endpoint === 'split') {
-    throw new PgorbitError('usage', 'the endpoint split needs a router, which this group has not', {
+    throw new PgorbitError('usage', 'the endpoint split needs a router, and this group has none', {
       hint: 'add `router: true` to the group in the manifest, or use --endpoint rw and --endpoint ro',
     });
   }

@@ -204,7 +204,7 @@ export async function growVolume(
   if (image === null)
     throw new PgorbitError(
       'not-ours',
-      `${path} is no image volume that pgorbit made: it can't grow it`,
+      `${path} can't be grown, because it is not an image volume that pgorbit created`,
       {
         hint: "grow the file system with the machine's own tools; pgorbit sees the new size by itself",
       },

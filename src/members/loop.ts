@@ -204,7 +204,7 @@ export abstract class MemberLoop<F, S extends { do: string }> {
     } catch (error) {
       // A step that newer orders aborted has not failed.
       if (!aborter.signal.aborted) throw error;
-      this.member.environment.log.info({ step: step.do }, 'a step was broken off by newer orders');
+      this.member.environment.log.info({ step: step.do }, 'a step was interrupted by newer orders');
     } finally {
       signal.removeEventListener('abort', forward);
       this.#aborter = null;

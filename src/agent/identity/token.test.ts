@@ -28,9 +28,9 @@ it('is one word that holds everything', () => {
 
 it('says what is wrong with a text that is none', () => {
   const text = encodeToken(token);
-  expect(() => decodeToken('hello', 'join')).toThrow(invalid('no token'));
-  expect(() => decodeToken(text.slice(0, -1), 'join')).toThrow(invalid('not whole'));
-  expect(() => decodeToken(text.replace('join', 'login'), 'join')).toThrow(invalid('not whole'));
+  expect(() => decodeToken('hello', 'join')).toThrow(invalid('not a pgorbit token'));
+  expect(() => decodeToken(text.slice(0, -1), 'join')).toThrow(invalid('incomplete'));
+  expect(() => decodeToken(text.replace('join', 'login'), 'join')).toThrow(invalid('incomplete'));
   expect(() => decodeToken(text, 'login')).toThrow(invalid('pgorbit agent --join'));
 });
 

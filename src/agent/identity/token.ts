@@ -64,12 +64,12 @@ export function encodeToken(token: Token): string {
 /** @throws PgorbitError `token-invalid` when `text` is not a complete token of this kind */
 export function decodeToken(text: string, kind: Token['kind']): Token {
   const match = /^pgorbit-(join|login)-([A-Za-z0-9_-]+)$/.exec(text.trim());
-  if (match === null) throw invalid('this is no token of pgorbit', hintFor(kind));
+  if (match === null) throw invalid('this is not a pgorbit token', hintFor(kind));
   const [, found, rest] = match as unknown as [string, Token['kind'], string];
   const body = rest.slice(0, -CHECK_LENGTH);
   if (rest.slice(-CHECK_LENGTH) !== checkOf(found, body))
     throw invalid(
-      'the token is not whole, or was changed',
+      'the token is incomplete, or was changed',
       'copy it again, from `pgorbit-` to its end',
     );
   if (found !== kind) throw invalid(`this token is for \`${COMMAND[found]}\``, hintFor(kind));

@@ -28,10 +28,10 @@ export async function readRequest(
   try {
     value = JSON.parse(text);
   } catch (error) {
-    throw new PgorbitError('usage', 'The request is no JSON.', { cause: error });
+    throw new PgorbitError('usage', 'The request is not valid JSON.', { cause: error });
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value))
-    throw new PgorbitError('usage', 'The request is no JSON object.');
+    throw new PgorbitError('usage', 'The request is not a JSON object.');
   return value;
 }
 

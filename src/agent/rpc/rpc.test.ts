@@ -305,7 +305,7 @@ it('gives back a large answer whole', async () => {
   ).toBe(text);
 });
 
-it('refuses a body that is no JSON object', async () => {
+it('refuses a body that is not a JSON object', async () => {
   const { port } = await serve({ 'POST /v1/operate': async () => ({ id: 'never' }) });
   const statuses: (number | undefined)[] = [];
   for (const body of ['{"kind":', '[1]', 'null', '"text"']) {

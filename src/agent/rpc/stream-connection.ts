@@ -107,7 +107,7 @@ export class StreamConnection {
       // The peer would close the connection on receiving such a frame, and the same would happen on
       // every new connection.
       if (frame.length > FRAME_LIMIT)
-        return this.close(`what it is to be told takes more than ${FRAME_LIMIT} bytes`);
+        return this.close(`the items to send take more than ${FRAME_LIMIT} bytes`);
       socket.write(frame);
       this.#sentAt = now();
     }

@@ -62,6 +62,6 @@ function parse(text: string): unknown {
   try {
     return JSON.parse(text) as unknown;
   } catch (error) {
-    throw new Error('a frame is no JSON', { cause: error });
+    throw new Error('a frame is not valid JSON', { cause: error });
   }
 }

@@ -38,13 +38,13 @@ export const FROM_CONTROL_HOSTS: ReadonlySet<Item['kind']> = new Set(['report-ac
  * @throws Error that describes an invalid item
  */
 export function itemsIn(frame: unknown, from: string): Item[] {
-  if (!Array.isArray(frame)) throw new Error('a frame is no list');
+  if (!Array.isArray(frame)) throw new Error('a frame is not a list');
   for (const item of frame) checkItem(item, from);
   return frame as Item[];
 }
 
 function checkItem(value: unknown, from: string): void {
-  if (typeof value !== 'object' || value === null) throw new Error('an item is no object');
+  if (typeof value !== 'object' || value === null) throw new Error('an item is not an object');
   const item = value as Record<string, unknown>;
   switch (item['kind']) {
     case 'raft':

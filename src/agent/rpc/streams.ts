@@ -164,9 +164,9 @@ export class AgentStreams implements RaftTransport {
     if (caller === ADMIN || caller === this.#options.self) {
       this.#options.log.warn(
         { caller },
-        'refused a stream of somebody who is no other agent of this cluster',
+        'refused a stream from a caller that is not another agent of this cluster',
       );
-      return `${caller} is no other agent of this cluster`;
+      return `${caller} is not another agent of this cluster`;
     }
     // An unknown host with a valid certificate is accepted: it may have joined the cluster, and
     // even lead it by now, while this agent was not running.
@@ -279,7 +279,7 @@ export class AgentStreams implements RaftTransport {
         if (!told && !signal.aborted)
           this.#options.log.info(
             { peer: peer.target.host, why: (error as Error).message },
-            'no stream to the other agent: trying again and again',
+            'no stream to the other agent: retrying',
           );
         told = true;
       }
@@ -365,7 +365,7 @@ export class AgentStreams implements RaftTransport {
     try {
       work();
     } catch (error) {
-      this.#options.log.error({ err: error }, 'what another agent sent could not be dealt with');
+      this.#options.log.error({ err: error }, 'could not process a message from another agent');
     }
   }
 }

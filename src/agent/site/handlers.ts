@@ -37,14 +37,14 @@ export function siteHandlers(agent: Agent): Handlers {
       if (cluster === null || secrets === null)
         throw new PgorbitError(
           'state-conflict',
-          `cluster ${agent.config.cluster} is only being made`,
+          `cluster ${agent.config.cluster} is still being created`,
           { hint: 'wait until `pgorbit up` is done there' },
         );
       if (site !== null && site.document.peer.clusterId !== peer.clusterId) {
         throw new PgorbitError(
           'unsafe',
           `cluster ${agent.config.cluster} has another site already: ${site.document.peer.cluster}`,
-          { hint: `\`pgorbit site detach --cluster ${agent.config.cluster}\` lets go of it` },
+          { hint: `\`pgorbit site detach --cluster ${agent.config.cluster}\` detaches it` },
         );
       }
       if (site?.document.role === 'standby')
@@ -170,7 +170,7 @@ export function siteHandlers(agent: Agent): Handlers {
           agent.tell({
             level: 'warning',
             kind: 'site-detached',
-            message: `this cluster is on its own now: ${document.peer.cluster} is no site of it any more`,
+            message: `this cluster is on its own now: ${document.peer.cluster} was detached from it`,
           });
           return { told, peer: document.peer.cluster };
         },
@@ -196,7 +196,7 @@ function ofPeer<R, A>(
     ) {
       throw new PgorbitError(
         'usage',
-        `${siteNamed(context.caller)} is no site of cluster ${agent.config.cluster}`,
+        `${siteNamed(context.caller)} is not a site of cluster ${agent.config.cluster}`,
       );
     }
     return handler(request, context);

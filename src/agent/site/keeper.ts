@@ -137,7 +137,7 @@ export class SiteKeeper {
   answerTo(from: string): SiteAnswer {
     const { view, config, seen, now } = this.#options;
     if (view.cluster === null)
-      throw new PgorbitError('state-conflict', `cluster ${config.cluster} is only being made`);
+      throw new PgorbitError('state-conflict', `cluster ${config.cluster} is still being created`);
     const { site } = this;
     const known = site?.peer.clusterId === from;
     return {
@@ -184,7 +184,7 @@ export class SiteKeeper {
         const record = view.groups.get(name)?.record;
         const busy =
           record === undefined
-            ? 'it is only being made'
+            ? 'it is still being created'
             : record.promotion !== null
               ? `${record.promotion.candidate} is being promoted`
               : record.operation === null

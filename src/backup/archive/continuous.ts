@@ -206,7 +206,7 @@ class Continuous {
     };
     this.#tell({ gap: told });
     const system = this.#system!;
-    this.#life.run('keeping the gap in mind', () => writeGap(system, told));
+    this.#life.run('recording the gap', () => writeGap(system, told));
   }
 
   #flushed(writer: ArchiveWriter, sourceEnd: Lsn, streamed: boolean): void {

@@ -40,7 +40,7 @@ export function holdArchive(store: Store, key: string, what: string, grant: Gran
 const later = (epoch: number, grant: Grant): Superseded =>
   new Superseded(
     'locked',
-    `archiver ${epoch} of the group is at work, and this is archiver ${grant.epoch}`,
+    `archiver ${epoch} of the group is running, and this is archiver ${grant.epoch}`,
   );
 
 /** The lock in a folder: a file, which an archiver with a higher epoch replaces with its own. */

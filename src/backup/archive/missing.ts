@@ -46,7 +46,7 @@ export class Missing {
     return start;
   }
 
-  /** WAL is received again, from `from` on. Returns the range that is missing for good, or null. */
+  /** WAL is received again, from `from` on. Returns the range that is permanently missing, or null. */
   found(from: ArchivePosition): { from: ArchivePosition; to: ArchivePosition } | null {
     const first = this.#first;
     this.#first = null;

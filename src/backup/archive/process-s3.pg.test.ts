@@ -53,7 +53,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
     config = { ...config, epoch: 2, make: false };
     const second = await started();
     await old.exited;
-    expect(readFileSync(logFile(first), 'utf8')).toContain('archiver 2 of the group is at work');
+    expect(readFileSync(logFile(first), 'utf8')).toContain('archiver 2 of the group is running');
     await archivedBy(second, server);
     await load();
     await archivedBy(second, server);

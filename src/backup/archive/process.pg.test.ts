@@ -112,7 +112,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     whole(await segments());
   });
 
-  it('ends as soon as a later one of the group is at work, and never takes anything back', async () => {
+  it('ends as soon as a later one of the group is running, and never takes anything back', async () => {
     const before = dir;
     const pid = pidIn(before);
     config = { ...config, epoch: 2, make: false };
@@ -122,7 +122,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     await (
       await startArchiver(before)
     ).exited;
-    expect(readFileSync(logFile(before), 'utf8')).toContain('archiver 2 of the group is at work');
+    expect(readFileSync(logFile(before), 'utf8')).toContain('archiver 2 of the group is running');
     await load(1);
     await archived();
     whole(await segments());

@@ -171,7 +171,7 @@ async function startOf(
     throw new PgorbitError(
       'wal-invalid',
       `timeline ${at.timeline} of the archive ${writer.dir} is no ancestor of timeline ${history.timeline} of ${options.source.member}`,
-      { hint: 'take a new backup: the archive goes on from there' },
+      { hint: 'take a new backup: the archive continues from there' },
     );
   }
   return { timeline: at.timeline, lsn: segmentStart(at.lsn, size) };
@@ -269,7 +269,7 @@ function gap(writer: ArchiveWriter, member: string, cause: UpstreamError): WalGo
     { timeline: writer.timeline, lsn: writer.written },
     `${member} no longer has the WAL from ${formatLsn(writer.written)} on that the archive ${writer.dir} lacks: ${cause.message}`,
     {
-      hint: 'take a new backup: the archive goes on from there. What was backed up before can be restored to where the archive ends now',
+      hint: 'take a new backup: the archive continues from there. What was backed up before can be restored to where the archive ends now',
       cause,
     },
   );

@@ -178,7 +178,7 @@ async function refuseOthers(
       await client.delete(other.key);
       continue;
     }
-    const message = `${owner.what} is at work (on ${owner.host}, since ${owner.since})`;
+    const message = `${owner.what} is running (on ${owner.host}, since ${owner.since})`;
     if (Math.abs(mine.modifiedMs - other.modifiedMs) < SAME_TIME_MS)
       throw new Both('locked', message, { hint: 'wait until it has ended and try again' });
     throw new PgorbitError('locked', message, {

@@ -389,7 +389,7 @@ describe('the claim', () => {
     age(50_000);
     expect(await errorOf(s3.store({ claimTimes }).lock('s/lock', 'mine'))).toMatchObject({
       code: 'locked',
-      message: expect.stringContaining('a backup of shop is at work (on elsewhere'),
+      message: expect.stringContaining('a backup of shop is running (on elsewhere'),
       hint: expect.stringContaining('60 s'),
     });
     age(70_000);

@@ -61,12 +61,9 @@ function kind(
       .option('--volume <name>', 'its own volume, one of the manifest')
       .option(
         '--source <member>',
-        'whom it takes WAL and data from: a member, or primary, replica, logger (default: the primary)',
+        'the source of its WAL and data: a member, or primary, replica, logger (default: the primary)',
       )
-      .option(
-        '--rate <size>',
-        'how much of the data may be read in a second while it is copied, such as 50MB',
-      );
+      .option('--rate <size>', 'the maximum rate of the copy per second, such as 50MB');
   }
   const examples =
     role === 'standby'

@@ -22,12 +22,12 @@ export const define: Define = (command, declare) => {
   command
     .option(
       '--join <token>',
-      'become a host of the cluster that the token is of, then run in the background; `-` reads the token from standard input, `@FILE` from a file',
+      'join the cluster that issued the token, then run in the background; `-` reads the token from standard input, `@FILE` from a file',
     )
     .option('--foreground', 'with --join: run here')
     .option('--background', 'start every agent of this machine that does not run, and return')
     .option('--home <folder>', 'another PGORBIT_HOME')
-    .option('--host <name>', 'the host that it is the agent of (default: the only one here)');
+    .option('--host <name>', 'the host whose agent to run (default: the only one here)');
   declare<Options>(
     command,
     'pgorbit agent --join pgorbit-join-…\npgorbit agent --background\npgorbit agent --home /var/lib/pgorbit --cluster shop --host h1',
@@ -110,7 +110,7 @@ function installService(command: Command, declare: Declare): void {
       else {
         const systemctl = process.getuid?.() === 0 ? 'systemctl' : 'systemctl --user';
         context.out.text(
-          `${units.map((unit) => `Wrote ${unit.file}.\n`).join('')}Now, and once:\n\n  ${systemctl} daemon-reload\n  ${systemctl} enable --now ${units.map((unit) => unit.name).join(' ')}\n\nAn agent that runs already is replaced; its members go on meanwhile.\n`,
+          `${units.map((unit) => `Wrote ${unit.file}.\n`).join('')}Now run these commands once:\n\n  ${systemctl} daemon-reload\n  ${systemctl} enable --now ${units.map((unit) => unit.name).join(' ')}\n\nAn agent that runs already is replaced; its members keep running meanwhile.\n`,
         );
       }
       context.out.document({ units });

@@ -37,9 +37,9 @@ export const define: Define = (command, declare) => {
     )
     .option(
       '--from <backup>',
-      'with --incremental: the backup to build on (default: the newest that is whole)',
+      'with --incremental: the backup to build on (default: the newest complete one)',
     )
-    .option('--rate <size>', 'copy no faster than this a second, such as 50MB')
+    .option('--rate <size>', 'the maximum rate of the copy per second, such as 50MB')
     .option(
       '--checkpoint <pace>',
       'fast (the default) begins at once; spread spares the source, and waits up to checkpoint_timeout',
@@ -108,10 +108,7 @@ export const define: Define = (command, declare) => {
 function archive(command: Command, declare: Declare): void {
   repositoryOptions(command.argument('[group]', 'the group (default: the only one)'), '--to', '')
     .option('--source <role>', 'whose WAL: primary (the default) or logger')
-    .option(
-      '--forget',
-      'archive no longer: drop its replication slot, so that no WAL is kept for it',
-    );
+    .option('--forget', 'stop archiving: drop the replication slot, so that no WAL is kept for it');
   declare<RepositoryOptions & { to?: string; source?: string; forget?: boolean }>(
     command,
     'pgorbit backup archive --to /srv/backups\npgorbit backup archive --to /srv/backups --source logger',
@@ -200,17 +197,14 @@ function remove(command: Command, declare: Declare): void {
   storedOptions(
     command
       .argument('[backup]', 'its name')
-      .option('--keep <count>', 'keep so many of the newest, and remove the others'),
+      .option('--keep <count>', 'keep this number of the newest backups, and remove the others'),
   );
   declare<StoredOptions & { keep?: string }>(
     command,
     'pgorbit backup rm --keep 7\npgorbit backup rm --keep 7 --from /srv/backups',
     async (context, [label], options) => {
       if ((label === undefined) === (options.keep === undefined))
-        throw new PgorbitError(
-          'usage',
-          'name either a backup, or with --keep how many are to stay',
-        );
+        throw new PgorbitError('usage', 'specify either a backup or --keep');
       const system = await openStored(context, options);
       context.progress.step('remove');
       const removed: Removed =

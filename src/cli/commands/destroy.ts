@@ -29,11 +29,11 @@ async function ask(context: Context, name: string): Promise<void> {
   const refused = (message: string): PgorbitError =>
     new PgorbitError('unsafe', message, { hint: `pgorbit destroy --yes --cluster ${name}` });
   if (!context.interactive)
-    throw refused(`destroying cluster ${name} deletes its data for good, and was not confirmed`);
+    throw refused(`destroying cluster ${name} deletes its data permanently, and was not confirmed`);
   const prompt = createInterface({ input: context.stdin, output: process.stderr });
   try {
     const answer = await prompt.question(
-      `This deletes cluster ${name} and all its data for good. Type its name to go on: `,
+      `This deletes cluster ${name} and all its data permanently. Type its name to continue: `,
       { signal: context.signal },
     );
     if (answer.trim() !== name)

@@ -13,7 +13,7 @@ export const define: Define = (command, declare) => {
       throw new PgorbitError(
         'operation-failed',
         `${failed.map((finding) => finding.what).join(', ')}: not as pgorbit needs it`,
-        { hint: 'do what stands behind each arrow, then run `pgorbit doctor` again' },
+        { hint: 'follow the advice after each arrow, then run `pgorbit doctor` again' },
       );
   });
 };

@@ -17,12 +17,12 @@ export const define: Define = (command, declare) => {
     .argument('<standby>', 'the standby, or group/member')
     .option(
       '--sql <file>',
-      'a file of SQL that the copy has to run without an error; may be given again',
+      'a file of SQL that the copy has to run without an error; may be repeated',
       collect,
     )
     .option(
       '-c, --command <sql>',
-      'SQL that the copy has to run; where it returns one boolean, that has to be true; may be given again',
+      'SQL that the copy has to run; where it returns one boolean, that has to be true; may be repeated',
       collect,
     )
     .option('-d, --database <name>', 'where the checks run', 'postgres');
@@ -50,7 +50,7 @@ export const define: Define = (command, declare) => {
         throw new PgorbitError(
           'operation-failed',
           `${failed.length === 1 ? 'a check' : `${failed.length} checks`} failed: ${failed.map((check) => check.name).join(', ')}`,
-          { hint: 'what each said stands above' },
+          { hint: 'their results are shown above' },
         );
     },
   );

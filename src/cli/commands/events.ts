@@ -16,17 +16,21 @@ const POLL_MS = 300;
 
 export const define: Define = (command, declare) => {
   command
-    .option('-f, --follow', 'go on with what happens, until Ctrl-C')
+    .option('-f, --follow', 'keep printing new events until Ctrl-C')
     .option('--since <when>', 'a span such as 10min, or a time such as 2026-01-31T12:00')
-    .option('-n, --number <count>', 'the last so many only');
+    .option('-n, --number <count>', 'print only this number of the latest events');
   declare<Options>(
     command,
     'pgorbit events --since 1h\npgorbit events -f',
     async (context, _operands, options) => {
       if (options.follow === true && context.out.json)
-        throw new PgorbitError('usage', '--follow has no end, and --json promises one document', {
-          hint: 'leave one of the two out',
-        });
+        throw new PgorbitError(
+          'usage',
+          '--follow has no end, and --json prints a single document',
+          {
+            hint: 'leave one of the two out',
+          },
+        );
       const since = options.since === undefined ? undefined : sinceTime(options.since, Date.now());
       const number =
         options.number === undefined
@@ -56,7 +60,7 @@ export function sinceTime(text: string, now: number): string {
   if (/^\d{4}-/.test(text)) {
     const at = new Date(text);
     if (!Number.isNaN(at.getTime())) return at.toISOString();
-    throw new PgorbitError('usage', `--since is ${JSON.stringify(text)}, which is no time`, {
+    throw new PgorbitError('usage', `--since is ${JSON.stringify(text)}, which is not a time`, {
       hint: 'write 2026-01-31T12:00, or a span such as 10min',
     });
   }

@@ -13,7 +13,7 @@ export const define: Define = (command, declare) => {
   );
   list(sub(command, 'ls', 'the hosts, and whether they have joined'), declare);
   token(sub(command, 'token', 'another token for a host that has not joined yet'), declare);
-  remove(sub(command, 'remove', 'let a host go that no member lives on'), declare);
+  remove(sub(command, 'remove', 'remove a host that has no members'), declare);
   adminToken(
     sub(
       command,
@@ -25,7 +25,7 @@ export const define: Define = (command, declare) => {
 };
 
 const withTtl = (command: Command): Command =>
-  command.option('--ttl <span>', 'how long the token is good', '1h');
+  command.option('--ttl <span>', 'how long the token is valid', '1h');
 const ttlOf = (options: { ttl: string }): number => parseSpan(options.ttl, '--ttl');
 
 function add(command: Command, declare: Declare): void {
@@ -91,7 +91,7 @@ function remove(command: Command, declare: Declare): void {
   command.argument('<name>', 'the host');
   declare(command, 'pgorbit host remove h2', async (context, [name = '']) => {
     const { changes } = await removeHost(context, name);
-    context.out.text(`Host ${name} is no part of the cluster any more.\n`);
+    context.out.text(`Host ${name} is no longer part of the cluster.\n`);
     context.out.document({ removed: name, changes });
   });
 }

@@ -15,16 +15,20 @@ const POLL_MS = 300;
 export const define: Define = (command, declare) => {
   command
     .argument('<member>', 'the member, or group/member')
-    .option('-f, --follow', 'go on with what is written, until Ctrl-C')
-    .option('-n, --lines <count>', 'begin so many lines from the end', '50');
+    .option('-f, --follow', 'keep printing new lines until Ctrl-C')
+    .option('-n, --lines <count>', 'begin with this number of lines from the end', '50');
   declare<Options>(
     command,
     'pgorbit logs n1\npgorbit logs n2 -f -n 0',
     async (context, [wanted = ''], options) => {
       if (options.follow === true && context.out.json)
-        throw new PgorbitError('usage', '--follow has no end, and --json promises one document', {
-          hint: 'leave one of the two out',
-        });
+        throw new PgorbitError(
+          'usage',
+          '--follow has no end, and --json prints a single document',
+          {
+            hint: 'leave one of the two out',
+          },
+        );
       const lines = parseCount(options.lines ?? '50', '--lines', 0, 1_000_000);
       await withCluster(context, async (cluster) => {
         const status = await cluster.status();

@@ -24,7 +24,7 @@ describe('sinceTime', () => {
   it('reads a span before now, or a time', () => {
     expect(sinceTime('10min', Date.parse('2026-01-31T12:00:00Z'))).toBe('2026-01-31T11:50:00.000Z');
     expect(sinceTime('2026-01-31T12:00:00Z', 0)).toBe('2026-01-31T12:00:00.000Z');
-    expect(() => sinceTime('2026-99-99', 0)).toThrow('no time');
-    expect(() => sinceTime('yesterday', 0)).toThrow('no time span');
+    expect(() => sinceTime('2026-99-99', 0)).toThrow('not a time');
+    expect(() => sinceTime('yesterday', 0)).toThrow('not a time span');
   });
 });

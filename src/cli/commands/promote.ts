@@ -24,7 +24,7 @@ export const define: Define = (command, declare) => {
     )
     .option(
       '--force',
-      'fence the old primary for good: it comes back as a replica by a new clone; with --as: the cluster of the member is lost',
+      'confirm that the old primary will be fenced and reinitialized as a replica; with --as, confirm that the old cluster is lost',
     )
     .option(
       '--accept-loss',

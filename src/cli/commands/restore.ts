@@ -35,9 +35,13 @@ export const define: Define = (command, declare) => {
     "pgorbit restore --as rescue\npgorbit restore --from /srv/backups --as rescue --to '2026-11-21 11:30:00'",
     async (context, [wanted = 'latest'], options) => {
       if (!isClusterName(options.as))
-        throw new PgorbitError('usage', `${JSON.stringify(options.as)} is no name of a cluster`, {
-          hint: 'letters, digits, _ and -, beginning with a letter or digit',
-        });
+        throw new PgorbitError(
+          'usage',
+          `${JSON.stringify(options.as)} is not a valid cluster name`,
+          {
+            hint: 'letters, digits, _ and -, beginning with a letter or digit',
+          },
+        );
       const target = parseTarget(options.to);
       const port =
         options.port === undefined ? null : parseCount(options.port, '--port', 1, 65_535);

@@ -12,7 +12,7 @@ function certificates(command: Command, declare: Declare): void {
     .description(
       "New keys and certificates for every agent and this machine's command line, while everything runs.",
     )
-    .option('--ca', 'a new authority as well: every agent has to be there');
+    .option('--ca', 'also replace the certificate authority; all agents must be running');
   declare<{ ca?: boolean }>(
     command,
     'pgorbit rotate certificates\npgorbit rotate certificates --ca',

@@ -11,10 +11,7 @@ const MOST = 15;
 export const define: Define = (command, declare) => {
   command
     .argument('[group]', 'the group, where the cluster has several')
-    .requiredOption(
-      '-r, --replicas <count>',
-      'how many replicas there shall be beside the primary',
-    );
+    .requiredOption('-r, --replicas <count>', 'the number of replicas, not counting the primary');
   declare<{ replicas: string }>(
     command,
     'pgorbit scale --replicas 5\npgorbit scale main --replicas 1',

@@ -7,7 +7,7 @@ export const define: Define = (command, declare) => {
     .argument('<words...>', '[group] name=value …; `name=` goes back to the default')
     .option(
       '--no-restart',
-      'let members run on where a setting wants a restart; `pgorbit restart` does it later',
+      'do not restart members if a setting requires it; `pgorbit restart` does it later',
     );
   declare<{ restart?: boolean }>(
     command,

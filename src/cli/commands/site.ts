@@ -4,11 +4,7 @@ import { type Declare, type Define, sub } from '../command.ts';
 
 export const define: Define = (command, declare) => {
   switchover(
-    sub(
-      command,
-      'switchover',
-      'make the other site the primary one, in order: nothing acknowledged is lost',
-    ),
+    sub(command, 'switchover', 'make the other site the primary site, without data loss'),
     declare,
   );
   promote(
@@ -28,7 +24,7 @@ export const define: Define = (command, declare) => {
 function switchover(command: Command, declare: Declare): void {
   command.option(
     '-t, --to <cluster>',
-    'the site that becomes the primary one (default: the one that is not); towards one that has handed over, it takes the hand-over back',
+    'the new primary site (default: the standby site); naming the site that is handing over cancels the hand-over',
   );
   declare<{ to?: string }>(
     command,
@@ -44,7 +40,7 @@ function switchover(command: Command, declare: Declare): void {
 function promote(command: Command, declare: Declare): void {
   command.option(
     '--force',
-    'yes: the other site is lost, and what this one has not received of it, too',
+    'confirm that the other site is lost, with all transactions that this site has not received',
   );
   declare<{ force?: boolean }>(
     command,
@@ -65,7 +61,10 @@ function promote(command: Command, declare: Declare): void {
 }
 
 function detach(command: Command, declare: Declare): void {
-  command.option('--yes', 'yes: the two copies part, and each accepts writes of its own');
+  command.option(
+    '--yes',
+    'confirm that the sites become independent clusters, which both accept writes',
+  );
   declare<{ yes?: boolean }>(
     command,
     'pgorbit site detach --cluster shop-b --yes',

@@ -18,7 +18,7 @@ export const define: Define = (command, declare) => {
       if (options.watch === true && context.out.json)
         throw new PgorbitError(
           'usage',
-          '--watch shows a table again and again, and --json promises one document',
+          '--watch shows a table again and again, and --json prints a single document',
           { hint: 'call `pgorbit status --json` as often as you need it' },
         );
       await withCluster(context, async (cluster) => {

@@ -30,7 +30,7 @@ export const define: Define = (command, declare) => {
       `the manifest (default: ./${DEFAULT_FILE}, else the cluster that is here already, else a demo)`,
     )
     .option('--dry-run', 'print what would change, and change nothing')
-    .option('--no-restart', 'leave members running that a changed setting wants restarted');
+    .option('--no-restart', 'do not restart members if a changed setting requires it');
   declare<Options>(
     command,
     'pgorbit up\npgorbit up shop.yaml --dry-run',
@@ -142,7 +142,7 @@ async function readManifestFile(context: Context, file: string): Promise<Manifes
     if (found.size > LARGEST)
       throw new PgorbitError(
         'manifest-unreadable',
-        `${file} has ${found.size} bytes: that is no manifest`,
+        `${file} has ${found.size} bytes: that is too large for a manifest`,
       );
     return {
       text: await readFile(path, 'utf8'),

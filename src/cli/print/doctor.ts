@@ -14,7 +14,7 @@ export function renderFindings(findings: readonly Finding[], style: Style): stri
   const warns = findings.filter((finding) => finding.state === 'warn').length;
   const verdict =
     fails > 0
-      ? style.red(`${count(fails, 'thing')} must be mended before pgorbit can work here.`)
+      ? style.red(`${count(fails, 'thing')} must be fixed before pgorbit can work here.`)
       : warns > 0
         ? `pgorbit works here; ${count(warns, 'thing')} could be better.`
         : 'Everything pgorbit needs is here.';

@@ -139,7 +139,7 @@ describe('renderStatus', () => {
     expect(renderStatus(statusDocument([]), PLAIN)).not.toContain('Site');
   });
 
-  it('shows roles, lag, what is wrong and the command that mends it', () => {
+  it('shows roles, lag, what is wrong and the command that fixes it', () => {
     const group = groupStatus(
       'main',
       [
@@ -285,7 +285,7 @@ describe('renderStatus', () => {
       '  WAL archive: h3 archives from n3 to /srv/wal, waiting, up to 0/5000000 (000000020000000000000004), behind by 2.0 kB, 1 min 5 s',
       '  ! archive: there is no room left',
       '    make room',
-      '  ! archive: WAL from 0/3000000 to 0/4000000 is missing for good; take a new backup (`pgorbit backup`)',
+      '  ! archive: WAL from 0/3000000 to 0/4000000 is permanently missing; take a new backup (`pgorbit backup`)',
       '',
     ]);
     expect(
@@ -431,6 +431,6 @@ describe('renderEvent and renderFindings', () => {
       PLAIN,
     );
     expect(text).toContain('fail  disk  full\n            → rm\n');
-    expect(text).toContain('1 thing must be mended');
+    expect(text).toContain('1 thing must be fixed');
   });
 });

@@ -133,7 +133,7 @@ function archiveLines(archive: ArchiveStatus, style: Style): string[] {
     ...(gap === null
       ? []
       : [
-          `  ${style.red('!')} archive: WAL from ${gap.from} to ${gap.to} is missing for good; take a new backup (\`pgorbit backup\`)\n`,
+          `  ${style.red('!')} archive: WAL from ${gap.from} to ${gap.to} is permanently missing; take a new backup (\`pgorbit backup\`)\n`,
         ]),
   ];
 }

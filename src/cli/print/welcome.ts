@@ -42,7 +42,7 @@ export function renderWelcome({ status, took, uris, hidden }: Welcome, style: St
     [`pgorbit add replica${inIt}`, 'one more reader, in seconds'],
     follows === null
       ? [`pgorbit switchover --to ${replica}`, 'hand over the writing']
-      : [`pgorbit site switchover${ofIt}`, `take over the writing from ${follows}, and back again`],
+      : [`pgorbit site switchover${ofIt}`, `switch over from ${follows}, and back again`],
     [`pgorbit destroy --yes${ofIt}`, 'remove it all again'],
   ];
   const width = Math.max(...tries.map(([command]) => command.length));

@@ -51,7 +51,7 @@ export async function archiveOf(
         throw new PgorbitError(
           'host-unreachable',
           `group ${group.name} has no ${request.source} just now`,
-          { hint: 'it is waited for: see `pgorbit status`' },
+          { hint: 'the archiver waits for it: see `pgorbit status`' },
         );
       return {
         source: sourceOf(member, logins),

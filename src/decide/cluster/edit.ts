@@ -94,7 +94,7 @@ export function settledSpec({ manifest, spec }: ClusterDocument, text: string): 
     });
     if (loaded.ok) return loaded.spec;
     throw new PgorbitError('manifest-invalid', formatErrors(loaded.errors, from).trimEnd(), {
-      hint: 'name another value, or see docs/manifest.md for what may stand there',
+      hint: 'name another value, or see docs/manifest.md for the allowed values',
     });
   };
   return keep(spec, read(manifest), read(text)) as ClusterSpec;

@@ -132,7 +132,7 @@ export function reportOf({
       ? {
           code: 'operation-failed',
           message: `the archiver (process ${pid}) has said nothing for ${Math.round((now - status.at) / 1000)} s`,
-          hint: 'it waits inside the kernel, as a rule for the disk or the network file system that it archives to',
+          hint: 'it waits inside the kernel, usually for the disk or the network file system that it archives to',
         }
       : ((own ? status.error : null) ?? error),
   };
@@ -212,7 +212,7 @@ export class Story {
       {
         level: 'error',
         kind: 'archive-gap',
-        message: `WAL from ${gap.from} (timeline ${gap.timeline}) to ${gap.to} was not archived, and no member has it any more: a backup of before can't be restored beyond it; take a new one`,
+        message: `WAL from ${gap.from} (timeline ${gap.timeline}) to ${gap.to} was not archived, and no member has it any more: an earlier backup can't be restored beyond it; take a new one`,
       },
     ];
   }

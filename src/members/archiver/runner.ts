@@ -113,7 +113,7 @@ export class ArchiverRunner {
     try {
       await this.#take();
     } catch (error) {
-      this.#options.log.warn({ err: error }, 'the archiver cannot be looked after');
+      this.#options.log.warn({ err: error }, 'could not supervise the archiver');
       this.#error = toReport(error);
       this.#delay();
     }

@@ -247,7 +247,7 @@ async function promoted(
   );
   const row = rows[0];
   if (row === undefined)
-    throw new PgorbitError('postgres-failed', 'the copy does not say how far it came');
+    throw new PgorbitError('postgres-failed', 'the copy does not report its WAL position');
   return { timeline: row.timeline, lsn: row.lsn, time: row.time ?? before };
 }
 

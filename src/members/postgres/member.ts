@@ -361,7 +361,7 @@ export class Member {
     if (killed > 0)
       this.environment.log.info(
         { killed },
-        'processes that the ended postgres had left were killed',
+        'killed the processes that remained after the postmaster exited',
       );
   }
 

@@ -107,7 +107,10 @@ export async function perform(
       return null;
     case 'take-over': {
       if (orders.goal.kind !== 'promote')
-        throw new PgorbitError('internal', `${member.place.member} takes over without a goal to`);
+        throw new PgorbitError(
+          'internal',
+          `${member.place.member} takes over without the goal to do so`,
+        );
       // PostgreSQL drops these slots during the promotion.
       const incomplete = member.observation?.logicalSlots.filter(({ lasts }) => !lasts) ?? [];
       if (member.place.dirOf === null)

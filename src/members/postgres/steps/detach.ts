@@ -50,7 +50,7 @@ export async function detach(
   if (holding.kind !== 'data' || holding.marker.incarnation === 0) {
     throw new PgorbitError(
       'unsafe',
-      `${place.member} has no whole copy of the data: it can't be promoted`,
+      `${place.member} has no complete copy of the data: it can't be promoted`,
       { hint: '`pgorbit status` shows how far it is' },
     );
   }
@@ -75,7 +75,7 @@ export async function detach(
   let detached = earlier === null ? null : { ...earlier, owner };
   if (detached === null) await stepDown(member, primary, signal);
   if (await serves(member, signal)) {
-    member.nowDoing('letting go of its upstream');
+    member.nowDoing('disconnecting from its upstream');
     await cutUpstream(member, member.orders.goal, signal);
     await member.sql().resumeReplay();
     member.nowDoing('replaying');
@@ -89,7 +89,7 @@ export async function detach(
   if (detached === null)
     throw new PgorbitError(
       'unsafe',
-      `${place.member} accepts writes already, and nobody promoted it to this end`,
+      `${place.member} accepts writes already, although it was not promoted for this detachment`,
       { hint: '`pgorbit status`' },
     );
   await member.sql().syncSlots([]);
@@ -121,7 +121,7 @@ async function stepDown(member: Member, primary: boolean, signal: AbortSignal): 
   if (!primary) {
     throw new PgorbitError(
       'unsafe',
-      `${member.place.member} has the data of an earlier primary: they may hold what was never confirmed, and lack what was`,
+      `${member.place.member} has the data of an earlier primary: they may contain unacknowledged commits and lack acknowledged ones`,
       { hint: 'another member that is left' },
     );
   }

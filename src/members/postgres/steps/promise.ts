@@ -79,7 +79,7 @@ export async function cutUpstream(
     if (now - started > CUT_MS)
       throw new PgorbitError(
         'timed-out',
-        `${member.place.member} does not let go of its upstream`,
+        `${member.place.member} does not disconnect from its upstream`,
         { hint: `pgorbit logs ${member.place.member}` },
       );
     await member.sleep(POLL_MS, signal);

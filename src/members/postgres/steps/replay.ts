@@ -34,7 +34,7 @@ export async function replayTo(member: Member, end: Lsn, signal: AbortSignal): P
     else if (member.now() - movedAt > STALLED_MS) {
       throw new PgorbitError(
         'postgres-failed',
-        `${member.place.member} has replayed to ${formatLsn(now)} and does not get on: it has to come to ${formatLsn(end)}`,
+        `${member.place.member} has replayed to ${formatLsn(now)} and makes no progress: it has to reach ${formatLsn(end)}`,
         {
           hint: `pgorbit logs ${member.place.member}`,
         },

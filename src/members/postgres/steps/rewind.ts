@@ -20,7 +20,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   const { machine } = member.environment;
   const { goal, record, term } = orders;
   if (goal.kind !== 'follow')
-    throw new PgorbitError('internal', `${place.member} is rewound without anybody to follow`);
+    throw new PgorbitError('internal', `${place.member} cannot be rewound without an upstream`);
   const from = goal.rewindFrom ?? goal.upstream;
   member.nowDoing(`rewinding to ${displayName(from)}`);
   const started = member.now();
@@ -50,7 +50,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
     const what = {
       rewound: `rewound to ${fork}, ${files} files, ${(bytes / 1e6).toFixed(1)} MB`,
       cut: `the beginning of a record is cut off at ${fork}`,
-      'nothing-to-do': `nothing to take back (its WAL ends at ${fork})`,
+      'nothing-to-do': `nothing to rewind (its WAL ends at ${fork})`,
     }[how];
     member.tell({
       level: 'info',
