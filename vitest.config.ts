@@ -1,4 +1,5 @@
 import { defineConfig } from 'vitest/config';
+import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const everywhere = '{src,test,sim,chaos,bench}';
 
@@ -12,19 +13,35 @@ const servers = {
 };
 
 /**
+ * Vitest starts large files first. These are small but take long, and would leave the machine half
+ * idle at the end.
+ */
+const SLOW = /\/(sim\/bites|test\/(chaos|majority-lost|mishaps|sharding)\.pg)\.test\.ts$/;
+
+/** Starts the slow files first, then the other whole clusters, so that short files fill the end. */
+class SlowFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const rank = ({ moduleId, project }: TestSpecification): number =>
+      SLOW.test(moduleId) ? 0 : project.name === 'system' ? 1 : 2;
+    return (await super.sort(files)).sort((a, b) => rank(a) - rank(b));
+  }
+}
+
+/**
  * unit: no PostgreSQL, no root, milliseconds; one process runs many files, because starting one for
- * each file takes longer than the tests. Afterwards, side by side, pg: real PostgreSQL servers
- * beside the code, and system: whole clusters.
+ * each file takes longer than the tests. Afterwards, side by side, sim: the simulation, pg: real
+ * PostgreSQL servers beside the code, and system: whole clusters.
  */
 export default defineConfig({
   test: {
     globalSetup: 'test/support/built.ts',
+    sequence: { sequencer: SlowFirst },
     projects: [
       {
         test: {
           name: 'unit',
           include: [`${everywhere}/**/*.test.ts`],
-          exclude: ['**/*.pg.test.ts', '**/node_modules/**'],
+          exclude: ['**/*.pg.test.ts', 'sim/*.test.ts', '**/node_modules/**'],
           pool: 'threads',
           isolate: false,
           maxWorkers: 3,
@@ -33,6 +50,9 @@ export default defineConfig({
           expect: { poll: { timeout: 15_000 } },
           sequence: { groupOrder: 0 },
         },
+      },
+      {
+        test: { name: 'sim', include: ['sim/*.test.ts'], exclude: ['**/*.pg.test.ts'], ...servers },
       },
       {
         test: {

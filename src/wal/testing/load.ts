@@ -1,4 +1,5 @@
 /** Writers that keep a test server busy until it is killed under them. */
+import { sleep } from '../../system/lifecycle.ts';
 import type { TestPostgres } from './postgres.ts';
 
 export interface Load {
@@ -24,6 +25,13 @@ export const MIXED = [
     `with u as (update load set note = 'u' where number % 97 = ${n % 97} returning 1) insert into load select ${n}, 'u' || count(*) from u`,
 ];
 
+/**
+ * MIXED writes tens of megabytes per second, which the test then has to replay or read. Its writers
+ * therefore pause between commits after this number, or a slow test would get ever more work.
+ */
+const AT_FULL_SPEED = 600;
+const PAUSE_MS = 20;
+
 /** Runs `clients` writers; each statement inserts its number into table `load`. */
 export async function startLoad(
   server: TestPostgres,
@@ -42,6 +50,7 @@ export async function startLoad(
         const number = next++;
         await client.query(statements[number % statements.length]!(number));
         acknowledged.push(number);
+        if (statements === MIXED && acknowledged.length > AT_FULL_SPEED) await sleep(PAUSE_MS);
       }
       await client.end();
     } catch {

@@ -117,6 +117,8 @@ export class TestPostgres {
       listen_addresses: '127.0.0.1',
       unix_socket_directories: server.dir,
       autovacuum: 'off',
+      // With enable_seqscan = off, PostgreSQL 15 would compile even the smallest queries.
+      jit: 'off',
       wal_retrieve_retry_interval: '100ms',
       ...options.settings,
     });

@@ -3,7 +3,7 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { openDataDirectory } from '../../../engine/data-directory.ts';
 import { postgresAccount } from '../../../system/account.ts';
 import { sleep } from '../../../system/lifecycle.ts';
-import { startLoad } from '../../../wal/testing/load.ts';
+import { MIXED, startLoad } from '../../../wal/testing/load.ts';
 import { TestPostgres, VERSIONS } from '../../../wal/testing/postgres.ts';
 import { SqlClient } from '../client.ts';
 import type { Member } from '../member.ts';
@@ -41,7 +41,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     const standby = await primary.copyAsStandby();
     cleanups.push(() => standby.destroy());
     await primary.start();
-    const load = await startLoad(primary, 2);
+    const load = await startLoad(primary, 2, MIXED.slice(0, 1));
     cleanups.push(() => load.stop());
     const client = connect(standby);
     const data = openDataDirectory(await postgresAccount(), standby.data);
