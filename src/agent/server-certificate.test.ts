@@ -1,11 +1,10 @@
 import { X509Certificate } from 'node:crypto';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
-import { beforeEach, expect, it, onTestFinished } from 'vitest';
+import { beforeEach, expect, it } from 'vitest';
 import { certifyServer, createAuthority, checkAgent, type Authority } from './identity/ca.ts';
 import { ServerCertificate } from './server-certificate.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 let authority: Authority;
 let address: string | null;
@@ -32,8 +31,7 @@ beforeEach(async () => {
   authority = await createAuthority('id');
   address = '10.0.0.1';
   certified = [];
-  const dir = await mkdtemp(join(tmpdir(), 'pgorbit-servers-'));
-  onTestFinished(() => rm(dir, { recursive: true, force: true }));
+  const dir = temporaryFolder();
   servers = open(join(dir, 'servers'));
 });
 

@@ -1,25 +1,20 @@
-import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { hostname, tmpdir } from 'node:os';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { hostname } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { identify } from '../system/proc.ts';
 import { FolderStore } from './folder-store.ts';
 import { type BackupInfo, decodeInfo, encodeInfo, isLabel, labelOf } from './info.ts';
 import { lockFile } from './lock.ts';
 import { pruneBackups, removeBackup } from './remove.ts';
 import { chooseSystem, openRepository, SystemFolder } from './repository.ts';
+import { errorOf, temporaryFolder } from '../system/testing/fixtures.ts';
 
 let dir: string;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-backup-'));
+  dir = temporaryFolder();
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
-  promise.then(
-    () => 'no error',
-    (error: unknown) => error,
-  );
 const INFO: BackupInfo = {
   format: 1,
   label: '20261121T113005Z-full',

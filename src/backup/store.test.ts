@@ -9,18 +9,11 @@ import { errnoOf } from '../system/errors.ts';
 import { FolderStore } from './folder-store.ts';
 import type { Store } from './store.ts';
 import { TestS3 } from './testing/s3-server.ts';
+import { cleanUpIn, errorOf } from '../system/testing/fixtures.ts';
 
 const NEVER = new AbortController().signal;
-const cleanup: (() => unknown)[] = [];
-afterEach(async () => {
-  for (const one of cleanup.splice(0).toReversed()) await one();
-});
+const cleanup = cleanUpIn(afterEach);
 
-const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
-  promise.then(
-    () => 'no error',
-    (error: unknown) => error,
-  );
 const keysOf = (values: { key: string }[]): string[] => values.map(({ key }) => key).sort();
 async function textOf(pieces: AsyncIterable<Buffer>): Promise<string> {
   const all: Buffer[] = [];

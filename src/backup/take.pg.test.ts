@@ -20,18 +20,10 @@ import type { Store } from './store.ts';
 import { flip, query, scratch, sourceOf, startCopy, takeOptions } from './testing/server.ts';
 import { takeBackup } from './take.ts';
 import { verifyStored } from './verify.ts';
+import { cleanUpIn, errorOf } from '../system/testing/fixtures.ts';
 
 const VERIFY = '/usr/lib/postgresql/15/bin/pg_verifybackup';
-const cleanup: (() => unknown)[] = [];
-afterEach(async () => {
-  for (const one of cleanup.splice(0).toReversed()) await one();
-});
-
-const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
-  promise.then(
-    () => 'no error',
-    (error: unknown) => error,
-  );
+const cleanup = cleanUpIn(afterEach);
 
 /** What the repository holds that counts as a backup, and what does not. */
 async function contents(store: Store): Promise<{ labels: string[]; folders: string[] }> {

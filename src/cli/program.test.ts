@@ -1,18 +1,17 @@
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { COMMANDS } from './commands/index.ts';
 import { commandIn, runCommandLine, wantsJson } from './program.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 let home: string;
 /** What standard input holds. */
 let input = '';
 beforeEach(() => {
-  home = mkdtempSync(join(tmpdir(), 'pgorbit-cli-'));
+  home = temporaryFolder();
 });
-afterEach(() => rmSync(home, { recursive: true, force: true }));
 
 /** Runs the command line in-process with an empty home; standard input is no terminal. */
 async function pgorbit(...argv: string[]): Promise<{ code: number; out: string; err: string }> {

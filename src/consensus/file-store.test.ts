@@ -1,19 +1,16 @@
 /** RaftStore with real files and restarts. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { FileLog } from './log/file-log.ts';
 import { RaftStore } from './raft-store.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 let dir: string;
 let store: RaftStore;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-raft-store-'));
+  dir = temporaryFolder();
 });
 afterEach(async () => {
   await store.stop();
-  rmSync(dir, { recursive: true, force: true });
 });
 
 async function open(): Promise<RaftStore> {

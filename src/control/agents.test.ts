@@ -1,17 +1,15 @@
 /** Agents that do not run keep their ports from those of other clusters. */
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { mkdir, writeFile } from 'node:fs/promises';
+import { beforeEach, expect, test } from 'vitest';
 import { agentConfigFile } from '../agent/config.ts';
 import { agentDir } from '../system/home.ts';
 import { promisedPorts } from './agents.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 let home: string;
-beforeEach(async () => {
-  home = await mkdtemp(join(tmpdir(), 'pgorbit-agents-'));
+beforeEach(() => {
+  home = temporaryFolder();
 });
-afterEach(() => rm(home, { recursive: true, force: true }));
 
 async function agent(cluster: string, host: string): Promise<void> {
   const agents = [

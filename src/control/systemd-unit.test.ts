@@ -1,9 +1,9 @@
 import { execFile } from 'node:child_process';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it } from 'vitest';
 import { renderUnit, unitName, type UnitFacts } from './systemd-unit.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 const facts: UnitFacts = {
   cluster: 'shop',
@@ -65,8 +65,7 @@ it('quotes what systemd would take apart or expand', () => {
 
 /** What systemd-analyze says of a unit; null where there is none. */
 async function verify(text: string): Promise<{ code: number; said: string } | null> {
-  const dir = await mkdtemp(join(tmpdir(), 'pgorbit-unit-'));
-  onTestFinished(() => rm(dir, { recursive: true, force: true }));
+  const dir = temporaryFolder();
   const file = join(dir, 'pgorbit-shop-h1.service');
   await writeFile(file, text);
   return new Promise((resolve) => {

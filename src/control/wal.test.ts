@@ -1,23 +1,22 @@
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, unlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { memberDir } from '../system/home.ts';
 import { segmentName } from '../system/lsn.ts';
 import { WalBuilder } from '../wal/testing/builder.ts';
 import { writeApplied, writeCluster } from './admin.ts';
 import { runCommandLine } from '../cli/program.ts';
 import { clusterSpec, groupSpec } from '../decide/cluster/testing/specs.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 const MB = 1 << 20;
 const START = 0x0300_0000n;
 
 let root: string;
 beforeEach(() => {
-  root = mkdtempSync(join(tmpdir(), 'pgorbit-wal-'));
+  root = temporaryFolder();
 });
-afterEach(() => rmSync(root, { recursive: true, force: true }));
 
 /** Three segments of 1 MB in `dir`, the last one partly written. */
 function writeWal(dir: string): WalBuilder {

@@ -1,8 +1,7 @@
-import { mkdtemp, readFile, readdir, rm, stat, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readFile, readdir, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { assert, property, string } from 'fast-check';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 import {
   quoteSetting,
   renderConfig,
@@ -10,12 +9,12 @@ import {
   withoutSettings,
   writeConfig,
 } from './config.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 let dir: string;
-beforeEach(async () => {
-  dir = await mkdtemp(join(tmpdir(), 'pgorbit-test-'));
+beforeEach(() => {
+  dir = temporaryFolder();
 });
-afterEach(() => rm(dir, { recursive: true, force: true }));
 const read = (name: string): Promise<string> => readFile(join(dir, name), 'utf8');
 
 /** Unquotes a string like GUC_scanstr() of PostgreSQL: backslash escapes and doubled quotes. */

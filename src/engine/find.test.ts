@@ -1,14 +1,13 @@
-import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { chmod, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 import { findEngine, parseVersion } from './find.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 let bin: string;
-beforeEach(async () => {
-  bin = await mkdtemp(join(tmpdir(), 'pgorbit-test-'));
+beforeEach(() => {
+  bin = temporaryFolder();
 });
-afterEach(() => rm(bin, { recursive: true, force: true }));
 
 async function fake(version: string): Promise<void> {
   for (const name of ['postgres', 'initdb']) {

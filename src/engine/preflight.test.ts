@@ -1,24 +1,23 @@
 import { openAccount } from '../system/account.ts';
 import { spawn, type ChildProcess } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Engine } from './find.ts';
 import { checkBeforeStart } from './preflight.ts';
 import { childrenOf, isZombie } from '../system/proc.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 let dir: string;
 const running: ChildProcess[] = [];
 beforeEach(async () => {
-  dir = await mkdtemp(join(tmpdir(), 'pgorbit-preflight-'));
+  dir = temporaryFolder();
   await mkdir(join(dir, 'data'));
   await writeFile(join(dir, 'data', 'PG_VERSION'), '18\n');
 });
 afterEach(async () => {
   for (const child of running.splice(0)) child.kill('SIGKILL');
-  await rm(dir, { recursive: true, force: true });
 });
 
 const plan = () => ({

@@ -1,16 +1,15 @@
-import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { forgetReserved, reserveTimelines } from './reserve-timelines.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 const BEGUN = '1\t0/3000000\tno recovery target specified\n';
 
 async function setUp(
   files: Record<string, string>,
 ): Promise<{ dataDir: string; histories: () => Promise<string[]> }> {
-  const dataDir = await mkdtemp(join(tmpdir(), 'pgorbit-reserve-'));
-  onTestFinished(() => rm(dataDir, { recursive: true, force: true }));
+  const dataDir = temporaryFolder();
   await mkdir(join(dataDir, 'pg_wal'));
   for (const [name, text] of Object.entries({ '000000010000000000000001': '', ...files }))
     await writeFile(join(dataDir, 'pg_wal', name), text);

@@ -1,16 +1,15 @@
-import { mkdir, mkdtemp, rm, stat, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { beforeEach, expect, it } from 'vitest';
 import { exists } from '../system/durable.ts';
 import { guardTablespaces } from './tablespaces.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 let dataDir: string;
 beforeEach(async () => {
-  dataDir = await mkdtemp(join(tmpdir(), 'pgorbit-tablespaces-'));
+  dataDir = temporaryFolder();
   await mkdir(join(dataDir, 'pg_tblspc'));
 });
-afterEach(() => rm(dataDir, { recursive: true, force: true }));
 
 it('prevents links in pg_tblspc while the server is a standby', async () => {
   const map = join(dataDir, 'tablespace_map');

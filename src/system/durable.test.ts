@@ -1,16 +1,15 @@
-import { mkdtemp, readFile, rm, utimes, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readFile, rm, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { KeptReads, writeDurably } from './durable.ts';
+import { temporaryFolder } from './testing/fixtures.ts';
 
 let dir: string;
-beforeEach(async () => {
-  dir = await mkdtemp(join(tmpdir(), 'pgorbit-durable-'));
+beforeEach(() => {
+  dir = temporaryFolder();
 });
 afterEach(async () => {
   vi.restoreAllMocks();
-  await rm(dir, { recursive: true, force: true });
 });
 
 it('reads a file again if it was replaced, changed, or written very recently', async () => {

@@ -1,17 +1,11 @@
-import { appendFileSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, readFileSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it } from 'vitest';
 import type { EventDraft } from './event.ts';
 import { EventLog } from './event-log.ts';
+import { temporaryFolder } from './testing/fixtures.ts';
 
 const draft = (message: string): EventDraft => ({ level: 'info', kind: 'member-joined', message });
-
-function folder(): string {
-  const dir = mkdtempSync(join(tmpdir(), 'pgorbit-events-'));
-  onTestFinished(() => rmSync(dir, { recursive: true, force: true }));
-  return dir;
-}
 
 function open(file: string, limit?: number): EventLog {
   return new EventLog({
@@ -26,7 +20,7 @@ function open(file: string, limit?: number): EventLog {
 }
 
 it('adds time, sequence and host', () => {
-  const log = open(join(folder(), 'events'));
+  const log = open(join(temporaryFolder(), 'events'));
   expect(log.sequence).toBe(0);
   expect(log.append({ ...draft('n1 joined'), group: 'main', member: 'n1' })).toEqual({
     time: '1970-01-01T00:00:00.000Z',
@@ -42,7 +36,7 @@ it('adds time, sequence and host', () => {
 });
 
 it('returns the events after a sequence number, up to a limit', () => {
-  const log = open(join(folder(), 'events'));
+  const log = open(join(temporaryFolder(), 'events'));
   for (let n = 1; n <= 10; n++) log.append(draft(`event ${n}`));
   expect(log.after(7, 100).map((event) => event.sequence)).toEqual([8, 9, 10]);
   expect(log.after(0, 3).map((event) => event.sequence)).toEqual([1, 2, 3]);
@@ -50,7 +44,7 @@ it('returns the events after a sequence number, up to a limit', () => {
 });
 
 it('continues the numbering after a restart, and still has the earlier events', () => {
-  const file = join(folder(), 'events');
+  const file = join(temporaryFolder(), 'events');
   open(file).append(draft('before'));
   const again = open(file);
   expect(again.append(draft('after')).sequence).toBe(2);
@@ -58,7 +52,7 @@ it('continues the numbering after a restart, and still has the earlier events', 
 });
 
 it('ignores a line that is incomplete after a crash, and starts a new one', () => {
-  const file = join(folder(), 'events');
+  const file = join(temporaryFolder(), 'events');
   const first = open(file);
   first.append(draft('one'));
   first.append(draft('two'));
@@ -76,7 +70,7 @@ it('ignores a line that is incomplete after a crash, and starts a new one', () =
 });
 
 it('keeps two files of limited size, and continues the numbering', () => {
-  const file = join(folder(), 'events');
+  const file = join(temporaryFolder(), 'events');
   const log = open(file, 2_000);
   for (let n = 1; n <= 1_000; n++) log.append(draft(`event ${n}`));
   expect(statSync(file).size).toBeLessThanOrEqual(2_000);
@@ -91,14 +85,14 @@ it('keeps two files of limited size, and continues the numbering', () => {
 });
 
 it('reads older events than it holds in memory from the files', () => {
-  const log = open(join(folder(), 'events'));
+  const log = open(join(temporaryFolder(), 'events'));
   for (let n = 1; n <= 500; n++) log.append(draft(`event ${n}`));
   expect(log.after(0, 1_000).length).toBe(500);
   expect(log.after(2, 1).map((event) => event.message)).toEqual(['event 3']);
 });
 
 it('wakes waiting callers, and stops waiting when the caller aborts', async () => {
-  const log = open(join(folder(), 'events'));
+  const log = open(join(temporaryFolder(), 'events'));
   const waiting = log.wait(0, 60_000);
   const caller = new AbortController();
   const leaving = log.wait(0, 60_000, caller.signal);
@@ -111,7 +105,7 @@ it('wakes waiting callers, and stops waiting when the caller aborts', async () =
 });
 
 it('continues for a follower whose last event was lost in a crash', async () => {
-  const log = open(join(folder(), 'events'));
+  const log = open(join(temporaryFolder(), 'events'));
   log.append(draft('one'));
   const waiting = log.wait(7, 60_000);
   log.append(draft('two'));
@@ -119,7 +113,7 @@ it('continues for a follower whose last event was lost in a crash', async () => 
 });
 
 it('still returns events that it could not write', () => {
-  const dir = folder();
+  const dir = temporaryFolder();
   const errors: unknown[] = [];
   const log = new EventLog({
     file: join(dir, 'missing', 'events'),
@@ -132,7 +126,7 @@ it('still returns events that it could not write', () => {
 });
 
 it('writes one JSON document per line', () => {
-  const file = join(folder(), 'events');
+  const file = join(temporaryFolder(), 'events');
   open(file).append(draft('two\nlines'));
   expect(readFileSync(file, 'utf8').split('\n').length).toBe(2);
 });

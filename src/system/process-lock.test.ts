@@ -1,12 +1,12 @@
 import { fork, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { identify } from './proc.ts';
 import { alreadyRuns, lockFolder, ownerOf, type ProcessLock } from './process-lock.ts';
 import type { Request } from '../engine/testing/lock-contender.ts';
+import { temporaryFolder } from './testing/fixtures.ts';
 
 interface Details {
   port: number;
@@ -15,9 +15,8 @@ interface Details {
 const FILE = 'owner';
 let dir = '';
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-lock-'));
+  dir = temporaryFolder();
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 const lock = (port = 1): Promise<ProcessLock<Details>> =>
   lockFolder<Details>(dir, {

@@ -1,19 +1,18 @@
-import { chmod, mkdir, mkdtemp, rm, stat, symlink } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { chmod, mkdir, stat, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { makeSocketFolder, socketFolder } from './socket-folder.ts';
+import { temporaryFolder } from './testing/fixtures.ts';
 
 const long = `/${'x'.repeat(100)}/socket`;
 let temporary = '';
 
 beforeEach(async () => {
-  temporary = await mkdtemp(join(tmpdir(), 'pgorbit-socket-'));
+  temporary = temporaryFolder();
   vi.stubEnv('TMPDIR', temporary);
 });
 afterEach(async () => {
   vi.unstubAllEnvs();
-  await rm(temporary, { recursive: true, force: true });
 });
 
 it('is where only root can make a folder, or for an ordinary user below the temporary folder', () => {

@@ -2,26 +2,23 @@ import {
   appendFileSync,
   closeSync,
   existsSync,
-  mkdtempSync,
   openSync,
   readFileSync,
-  rmSync,
   statSync,
   truncateSync,
   writeFileSync,
   writeSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { rotateLog } from './rotate.ts';
 import { readLog } from './tail.ts';
+import { temporaryFolder } from './testing/fixtures.ts';
 
 let file: string;
 beforeEach(() => {
-  const dir = mkdtempSync(join(tmpdir(), 'pgorbit-log-'));
+  const dir = temporaryFolder();
   file = join(dir, 'postgres.log');
-  return () => rmSync(dir, { recursive: true, force: true });
 });
 
 describe('readLog', () => {

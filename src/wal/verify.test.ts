@@ -1,12 +1,12 @@
-import { mkdtempSync, rmSync, truncateSync, unlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, truncateSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { listWal } from './ls.ts';
 import { segmentName } from '../system/lsn.ts';
 import { findWalEnd } from './scan.ts';
 import { WalBuilder } from './testing/builder.ts';
 import { verifyWal } from './verify.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 const MB = 1 << 20;
 const START = 0x0300_0000n;
@@ -16,12 +16,11 @@ const name = (i: number, timeline = 1): string => segmentName(timeline, segment(
 let dir: string;
 let wal: WalBuilder;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-verify-'));
+  dir = temporaryFolder();
   wal = new WalBuilder({ start: START, segmentSize: MB });
   while (wal.at < segment(5) + 300_000n) wal.record(5000 + (wal.records.length % 700));
   for (let i = 0; i < 6; i++) writeFileSync(join(dir, name(i)), wal.segment(segment(i)));
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 describe('a WAL directory', () => {
   it('is listed with what each file holds', async () => {
@@ -66,7 +65,7 @@ describe('a WAL directory', () => {
   it('that holds no WAL is refused', async () => {
     rmSync(dir, { recursive: true });
     await expect(listWal(dir)).rejects.toThrow(/cannot read/);
-    dir = mkdtempSync(join(tmpdir(), 'pgorbit-verify-'));
+    dir = temporaryFolder();
     await expect(listWal(dir)).rejects.toThrow(/holds no WAL segment/);
   });
 });

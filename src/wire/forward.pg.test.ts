@@ -7,11 +7,9 @@ import { ClientConnection, type ConnectOptions } from './client.ts';
 import { type DetachedSocket, forwardMessages } from './forward.ts';
 import { query } from './frontend.ts';
 import { ServerConnection } from './server.ts';
+import { cleanUpIn } from '../system/testing/fixtures.ts';
 
-const cleanups: (() => Promise<void> | void)[] = [];
-afterEach(async () => {
-  for (const cleanup of cleanups.splice(0).toReversed()) await cleanup();
-});
+const cleanups = cleanUpIn(afterEach);
 
 const target = (port: number): ConnectOptions => ({
   host: '127.0.0.1',

@@ -1,8 +1,7 @@
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
-import { mkdtemp, rm, stat } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { beforeAll, expect, it, onTestFinished } from 'vitest';
+import { beforeAll, expect, it } from 'vitest';
 import {
   type Authority,
   authorityFrom,
@@ -15,17 +14,12 @@ import {
 import { readAuthority, readIdentity, writeAuthority, writeIdentity } from './files.ts';
 import { checkRequest, makeKey, makeRequest } from './request.ts';
 import { Seal, seal } from './seal.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 let authority: Authority;
 beforeAll(async () => {
   authority = await createAuthority('9f3c');
 });
-
-async function folder(): Promise<string> {
-  const dir = await mkdtemp(join(tmpdir(), 'pgorbit-identity-'));
-  onTestFinished(() => rm(dir, { recursive: true, force: true }));
-  return dir;
-}
 
 const years = (certificate: X509Certificate): number =>
   new Date(certificate.validTo).getUTCFullYear() - new Date(certificate.validFrom).getUTCFullYear();
@@ -78,7 +72,7 @@ it('gives the CLI its name, and no host', async () => {
 });
 
 it('keeps identity and authority in files that only their owner reads', async () => {
-  const dir = join(await folder(), 'admin');
+  const dir = join(temporaryFolder(), 'admin');
   const admin = await issueAdmin(authority);
   await writeIdentity(dir, admin);
   await writeAuthority(dir, authority);
@@ -109,7 +103,7 @@ it('tells control hosts from others, and lets no request name itself one', async
 });
 
 it('says where an identity was looked for', async () => {
-  const dir = await folder();
+  const dir = temporaryFolder();
   await expect(readIdentity(dir)).rejects.toMatchObject({
     code: 'no-such-cluster',
     message: expect.stringContaining(dir),
@@ -117,7 +111,7 @@ it('says where an identity was looked for', async () => {
 });
 
 it('encrypts a secret for some hosts, and detects changes', async () => {
-  const dir = await folder();
+  const dir = temporaryFolder();
   const [one, two] = [await Seal.open(dir), new Seal(generateKeyPairSync('x25519').privateKey)];
   const sealed = seal('the secret', [one.publicKey]);
   expect((await Seal.open(dir)).read(sealed)).toBe('the secret');

@@ -12,9 +12,10 @@ import { TestS3 } from '../testing/s3-server.ts';
 import { checkSegment } from '../verify.ts';
 import { type ArchiverFile, logFile } from './files.ts';
 import { adoptArchiver } from './process.ts';
+import { cleanUpIn } from '../../system/testing/fixtures.ts';
 
 describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version) => {
-  const cleanup: (() => unknown)[] = [];
+  const cleanup = cleanUpIn(afterAll);
   let server: TestPostgres;
   let s3: TestS3;
   let config: ArchiverFile;
@@ -25,9 +26,6 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
     cleanup.push(() => server.destroy());
     const { bucket, prefix } = s3.settings();
     config = await archiverOf(server, `s3://${bucket}/${prefix}`);
-  });
-  afterAll(async () => {
-    for (const one of cleanup.splice(0).toReversed()) await one();
   });
 
   async function started(): Promise<string> {

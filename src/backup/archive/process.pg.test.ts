@@ -14,10 +14,11 @@ import { scratch, takeOptions } from '../testing/server.ts';
 import { chainOf, verifyStored } from '../verify.ts';
 import { configFile, logFile, type ArchiverFile, type ArchiverStatus } from './files.ts';
 import { adoptArchiver, startArchiver } from './process.ts';
+import { cleanUpIn } from '../../system/testing/fixtures.ts';
 
 describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
-  const cleanup: (() => unknown)[] = [];
-  const undo: (() => unknown)[] = [];
+  const cleanup = cleanUpIn(afterAll);
+  const undo = cleanUpIn(afterEach);
   let server: TestPostgres;
   let to: string;
   let config: ArchiverFile;
@@ -32,12 +33,6 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     to = join(scratch(cleanup), 'repository');
     config = await archiverOf(server, to);
     dir = await started();
-  });
-  afterEach(async () => {
-    for (const one of undo.splice(0).toReversed()) await one();
-  });
-  afterAll(async () => {
-    for (const one of cleanup.splice(0).toReversed()) await one();
   });
 
   /** An archiver with the present configuration. */

@@ -5,10 +5,11 @@ import { sumOf } from '../sums.ts';
 import { TestS3 } from '../testing/s3-server.ts';
 import { filledUp } from '../restore/exchange.ts';
 import { StoredArchive } from './stored.ts';
+import { cleanUpIn } from '../../system/testing/fixtures.ts';
 
 const SIZE = 1 << 20;
 const FIRST = '000000010000000000000001';
-const cleanup: (() => unknown)[] = [];
+const cleanup = cleanUpIn(afterEach);
 let s3: TestS3;
 let system: SystemFolder;
 let archive: StoredArchive;
@@ -17,9 +18,6 @@ beforeEach(async () => {
   s3 = await TestS3.start(cleanup);
   system = new SystemFolder(s3.store(), 'shop-main-7');
   archive = open();
-});
-afterEach(async () => {
-  for (const one of cleanup.splice(0).toReversed()) await one();
 });
 
 function open(

@@ -1,17 +1,16 @@
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, mkdirSync, readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { sumOf } from '../sums.ts';
 import { FolderArchive, archiveEnd } from './writer.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const MB = 1 << 20;
 let dir: string;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-archive-'));
+  dir = temporaryFolder();
   for (const name of ['wal', 'sums']) mkdirSync(join(dir, name));
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 const open = (): FolderArchive => new FolderArchive(join(dir, 'wal'), join(dir, 'sums'), MB);
 const bytes = (length: number, value: number): Buffer => Buffer.alloc(length, value);
 

@@ -41,12 +41,8 @@ import { type Generation, checkLineage, generationAt, lineageOf } from './lineag
 import { isNewPage, pageChecksum } from './page.ts';
 import { tableOf } from './visibility.ts';
 import { longTest } from '../../system/testing/long-tests.ts';
+import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
 
-const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
-  promise.then(
-    () => 'no error',
-    (error: unknown) => error,
-  );
 const SETTINGS = {
   checkpoint_timeout: '1h',
   hot_standby: 'on',
@@ -54,10 +50,7 @@ const SETTINGS = {
   wal_keep_size: '64MB',
 };
 
-const cleanup: (() => unknown)[] = [];
-afterEach(async () => {
-  for (const one of cleanup.splice(0).toReversed()) await one();
-});
+const cleanup = cleanUpIn(afterEach);
 
 /** What relations can go through between two backups. */
 const ROUNDS: string[][] = [
@@ -184,7 +177,7 @@ chmodSync(engineHome, 0o755);
 afterAll(() => rmSync(engineHome, { recursive: true, force: true }));
 
 describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', () => {
-  const later: (() => unknown)[] = [];
+  const later = cleanUpIn(afterAll);
   let server: TestPostgres;
   let options: TakeOptions;
   let engine: Engine;
@@ -240,9 +233,6 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     await query(server.port, 'truncate empty');
     await query(server.port, 'select pg_switch_wal()');
     await archiving.archived(server);
-  });
-  afterAll(async () => {
-    for (const one of later.splice(0).toReversed()) await one();
   });
 
   it('are smaller, and know on what they build', async () => {

@@ -1,19 +1,18 @@
-import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { beforeEach, expect, it } from 'vitest';
 import type { ManifestFile } from '../../engine/basebackup/manifest.ts';
 import type { ControlData } from '../../engine/control.ts';
 import { BLOCK_BYTES, SEGMENT_BLOCKS, headerBytes } from './header.ts';
 import { mendMap } from './mend.ts';
 import { pageChecksum } from './page.ts';
 import { TABLE_BLOCKS } from './visibility.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 let dir: string;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-mend-'));
+  dir = temporaryFolder();
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 type Backup = Parameters<typeof mendMap>[0][number];
 

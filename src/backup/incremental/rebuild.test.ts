@@ -1,18 +1,17 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import * as fc from 'fast-check';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { makeChecksum } from '../../engine/basebackup/checksum.ts';
 import { BLOCK_BYTES, headerBytes } from './header.ts';
 import { type Rebuilt, rebuildFile } from './rebuild.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 let dir: string;
 let made = 0;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-rebuild-'));
+  dir = temporaryFolder();
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 /** A file of a relation as what is in each of its blocks: a number, 0 where nothing is. */
 type File = readonly number[];

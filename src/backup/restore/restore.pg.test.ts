@@ -29,19 +29,14 @@ import { countT, restoreTo } from '../testing/restored.ts';
 import { query, sourceOf, startCopy, takeOptions } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { EVERYTHING } from '../../system/testing/long-tests.ts';
-
-const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
-  promise.then(
-    () => 'no error',
-    (error: unknown) => error,
-  );
+import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
 
 const engineHome = mkdtempSync(join(tmpdir(), 'pgorbit-test-engines-'));
 chmodSync(engineHome, 0o755);
 afterAll(() => rmSync(engineHome, { recursive: true, force: true }));
 
 describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
-  const cleanup: (() => unknown)[] = [];
+  const cleanup = cleanUpIn(afterAll);
   let engine: Engine;
   let system: SystemFolder;
   let info: BackupInfo;
@@ -164,13 +159,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     await later.stop();
     moments.push({ target: new Date(quiet).toISOString(), rows });
   });
-  afterAll(async () => {
-    for (const one of cleanup.splice(0).toReversed()) await one();
-  });
-  const undo: (() => unknown)[] = [];
-  afterEach(() => {
-    for (const one of undo.splice(0).toReversed()) one();
-  });
+  const undo = cleanUpIn(afterEach);
 
   it('archives segments byte for byte, the newest as far as it is written, and history', async () => {
     expect(liveWal.length).toBeGreaterThan(1);

@@ -30,12 +30,8 @@ import { TestS3 } from '../testing/s3-server.ts';
 import { NEVER, flip, sourceOf, takeOptions } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { longTest } from '../../system/testing/long-tests.ts';
+import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
 
-const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
-  promise.then(
-    () => 'no error',
-    (error: unknown) => error,
-  );
 const engineHome = mkdtempSync(join(tmpdir(), 'pgorbit-test-engines-'));
 chmodSync(engineHome, 0o755);
 afterAll(() => rmSync(engineHome, { recursive: true, force: true }));
@@ -63,8 +59,8 @@ const ROUNDS = [
 const flipped = (file: string): void => flip(file, statSync(file).size >> 1);
 
 describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 18)', () => {
-  const cleanup: (() => unknown)[] = [];
-  const undo: (() => unknown)[] = [];
+  const cleanup = cleanUpIn(afterAll);
+  const undo = cleanUpIn(afterEach);
   let engine: Engine;
   let s3: TestS3;
   let server: TestPostgres;
@@ -152,12 +148,6 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
       await sleep(20);
     stop.abort();
     await archiving;
-  });
-  afterAll(async () => {
-    for (const one of cleanup.splice(0).toReversed()) await one();
-  });
-  afterEach(() => {
-    for (const one of undo.splice(0).toReversed()) one();
   });
 
   it('have the rows of the moment at which each ended, and those of the archive behind it, fetched object by object once', async () => {

@@ -9,17 +9,10 @@ import { type Asked, type Fault, TestS3 } from '../testing/s3-server.ts';
 import { freePort } from '../../wal/testing/postgres.ts';
 import { openRepository } from '../repository.ts';
 import type { S3Store } from './s3-store.ts';
+import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
 
 const NEVER = new AbortController().signal;
-const cleanup: (() => unknown)[] = [];
-afterEach(async () => {
-  for (const one of cleanup.splice(0).toReversed()) await one();
-});
-const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
-  promise.then(
-    () => 'no error',
-    (error: unknown) => error,
-  );
+const cleanup = cleanUpIn(afterEach);
 
 /** The first `times` requests that `which` picks are spoilt. */
 function spoil(

@@ -21,18 +21,14 @@ import { TestS3 } from '../testing/s3-server.ts';
 import { sourceOf, takeOptions } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { longTest } from '../../system/testing/long-tests.ts';
+import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
 
-const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
-  promise.then(
-    () => 'no error',
-    (error: unknown) => error,
-  );
 const engineHome = mkdtempSync(join(tmpdir(), 'pgorbit-test-engines-'));
 chmodSync(engineHome, 0o755);
 afterAll(() => rmSync(engineHome, { recursive: true, force: true }));
 
 describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
-  const cleanup: (() => unknown)[] = [];
+  const cleanup = cleanUpIn(afterAll);
   let engine: Engine;
   let s3: TestS3;
   let server: TestPostgres;
@@ -87,9 +83,6 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     }
     await server.value('insert into t values (6)');
     await archive();
-  });
-  afterAll(async () => {
-    for (const one of cleanup.splice(0).toReversed()) await one();
   });
   beforeEach(() => {
     s3.fault = () => null;

@@ -1,7 +1,5 @@
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { mkdirSync } from 'node:fs';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { createAuthority, issueAdmin } from '../../agent/identity/ca.ts';
 import { writeIdentity } from '../../agent/identity/files.ts';
 import { adminDir } from '../../system/home.ts';
@@ -10,6 +8,7 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import { writeApplied, writeCluster } from '../admin.ts';
 import type { Control } from '../control.ts';
 import { archivedTo, placeOf, placeOfBackups } from './repository.ts';
+import { errorOf, temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const specOf = (archives: Record<string, string | null>): ClusterSpec => {
   const groups = Object.entries(archives).map(
@@ -73,10 +72,9 @@ describe('placeOf', () => {
   let home: string;
   const told: string[] = [];
   beforeEach(() => {
-    home = mkdtempSync(join(tmpdir(), 'pgorbit-place-'));
+    home = temporaryFolder();
     told.length = 0;
   });
-  afterEach(() => rmSync(home, { recursive: true, force: true }));
   const control = (env: NodeJS.ProcessEnv = {}, wantedCluster?: string): Control =>
     ({
       env,
@@ -86,11 +84,6 @@ describe('placeOf', () => {
       progress: { note: (text: string) => void told.push(text) },
       signal: new AbortController().signal,
     }) as unknown as Control;
-  const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
-    promise.then(
-      () => 'no error',
-      (error: unknown) => error,
-    );
 
   it('is what the option says, else the environment, else the manifest, and what was not said is told', async () => {
     const at = (env: NodeJS.ProcessEnv, named?: string): Promise<unknown> =>

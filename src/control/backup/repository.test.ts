@@ -5,24 +5,17 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { TestS3 } from '../../backup/testing/s3-server.ts';
 import type { Control } from '../control.ts';
 import { repositoryOf } from './repository.ts';
+import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
 
-const cleanup: (() => unknown)[] = [];
+const cleanup = cleanUpIn(afterEach);
 let cwd: string;
 beforeEach(() => {
   cwd = mkdtempSync(join(tmpdir(), 'pgorbit-repository-'));
   cleanup.push(() => rmSync(cwd, { recursive: true, force: true }));
 });
-afterEach(async () => {
-  for (const one of cleanup.splice(0).toReversed()) await one();
-});
 
 const control = (env: NodeJS.ProcessEnv): Control =>
   ({ env, cwd, home: join(cwd, 'home'), signal: new AbortController().signal }) as Control;
-const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
-  promise.then(
-    () => 'no error',
-    (error: unknown) => error,
-  );
 
 describe('repositoryOf', () => {
   it('is a folder, from where the command stands', async () => {

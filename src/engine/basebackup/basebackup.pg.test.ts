@@ -32,19 +32,17 @@ import {
 import type { OsUser } from '../../system/os-user.ts';
 import type { BaseBackupOptions, BaseBackupResult } from './basebackup.ts';
 import { verifyBackup } from './verify.ts';
+import { cleanUpIn } from '../../system/testing/fixtures.ts';
 
 const PASSWORD = "it's secret";
 const VERIFY = '/usr/lib/postgresql/15/bin/pg_verifybackup';
 
 let account: Account;
 let owner: OsUser | null;
-const cleanup: (() => unknown)[] = [];
+const cleanup = cleanUpIn(afterEach);
 beforeAll(async () => {
   account = await postgresAccount();
   owner = account.user;
-});
-afterEach(async () => {
-  for (const one of cleanup.splice(0).toReversed()) await one();
 });
 
 function scratch(): string {

@@ -1,15 +1,14 @@
-import { mkdtempSync, readFileSync, readdirSync, readlinkSync, rmSync, statSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, readdirSync, readlinkSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { beforeEach, expect, it } from 'vitest';
 import { Slabs } from './slabs.ts';
 import { TreeWriter } from './writer.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 let dir: string;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-writer-'));
+  dir = temporaryFolder();
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 const arriving = Buffer.alloc(60_000);
 /** Simulates a read into memory that the next read overwrites. */

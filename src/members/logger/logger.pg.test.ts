@@ -30,6 +30,7 @@ import type { SecretsDocument } from '../../model/spec.ts';
 import { memberRecord, specOf } from '../../decide/group/testing/build.ts';
 import { adoptLogger, stopLogger } from './process.ts';
 import { LoggerRunner } from './runner.ts';
+import { cleanUpIn } from '../../system/testing/fixtures.ts';
 
 const MB = 1 << 20;
 const PASSWORD = 'replicators-own';
@@ -44,10 +45,7 @@ const secrets: SecretsDocument = {
   monitor: account('monitor'),
 };
 
-const cleanups: (() => Promise<void> | void)[] = [];
-afterEach(async () => {
-  for (const cleanup of cleanups.splice(0).toReversed()) await cleanup();
-});
+const cleanups = cleanUpIn(afterEach);
 
 const newest = Math.max(...Object.keys(VERSIONS).map(Number));
 

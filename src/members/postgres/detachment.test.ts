@@ -1,17 +1,16 @@
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { type Marker, writeMarker } from '../../volume/marker.ts';
 import { detachmentFrom, readDetachment, writeDetachment } from './detachment.ts';
 import type { Detachment } from '../../model/report.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 let homeDir: string;
 beforeEach(() => {
-  homeDir = mkdtempSync(join(tmpdir(), 'pgorbit-detached-'));
+  homeDir = temporaryFolder();
   mkdirSync(join(homeDir, 'storage'));
 });
-afterEach(() => rmSync(homeDir, { recursive: true, force: true }));
 
 const DETACHED: Detachment = {
   owner: { cluster: 'dr', clusterId: 'new' },

@@ -1,8 +1,7 @@
 import { openAccount } from '../../system/account.ts';
-import { mkdir, mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { silentLog } from '../../system/log.ts';
 import { writeMarker } from '../../volume/marker.ts';
 import type { Goal } from '../../model/record.ts';
@@ -10,11 +9,12 @@ import { memberRecord, specOf } from '../../decide/group/testing/build.ts';
 import { MACHINE, type Machine } from '../machine.ts';
 import { Member, type MemberEnvironment, type Orders } from './member.ts';
 import { placeOf, type Place } from './place.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 let root: string;
 let place: Place;
 beforeEach(async () => {
-  root = await mkdtemp(join(tmpdir(), 'pgorbit-member-'));
+  root = temporaryFolder();
   place = placeOf({
     home: join(root, 'home'),
     volume: root,
@@ -25,7 +25,6 @@ beforeEach(async () => {
     host: 'h1',
   });
 });
-afterEach(() => rm(root, { recursive: true, force: true }));
 
 const orders = (goal: Goal): Orders =>
   ({

@@ -1,9 +1,9 @@
-import { mkdtemp, mkdir, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { writeMarker, type Marker } from '../../volume/marker.ts';
 import { holdingOf, placeOf, type PlaceInput } from './place.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const input = (patch: Partial<PlaceInput> = {}): PlaceInput => ({
   home: '/h',
@@ -41,10 +41,9 @@ describe('placeOf', () => {
 
 describe('holdingOf', () => {
   let volume = '';
-  beforeEach(async () => {
-    volume = await mkdtemp(join(tmpdir(), 'pgorbit-place-'));
+  beforeEach(() => {
+    volume = temporaryFolder();
   });
-  afterEach(() => rm(volume, { recursive: true, force: true }));
 
   const marker = (patch: Partial<Marker> = {}): Marker => ({
     format: 1,

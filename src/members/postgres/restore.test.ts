@@ -1,8 +1,7 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import {
   changeRestored,
   closeRestore,
@@ -10,13 +9,14 @@ import {
   restoreCommand,
   writeRestoreScript,
 } from './restore.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 describe('the restore script', () => {
   let dir = '';
   let home = '';
   let wal = '';
   beforeEach(async () => {
-    dir = await mkdtemp(join(tmpdir(), 'pgorbit-restore-'));
+    dir = temporaryFolder();
     // A shell's nightmare, and PostgreSQL's: % introduces a placeholder.
     home = join(dir, "it's 100% home");
     wal = join(dir, 'pg wal');
@@ -24,7 +24,6 @@ describe('the restore script', () => {
     await writeFile(join(wal, '000000010000000000000001'), 'records');
     await writeRestoreScript(home);
   });
-  afterEach(() => rm(dir, { recursive: true, force: true }));
 
   /** Runs the command as PostgreSQL does. @returns its exit status. */
   function restore(name: string): number | null {

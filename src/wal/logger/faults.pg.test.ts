@@ -8,12 +8,10 @@ import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { startLoad } from '../testing/load.ts';
 import { TestLogger, flushed, streaming, until, upstream } from '../testing/logger.ts';
 import { TestPostgres, VERSIONS, command, makeDir, suiteVersions } from '../testing/postgres.ts';
+import { cleanUpIn } from '../../system/testing/fixtures.ts';
 
 const MB = 1 << 20;
-const cleanups: (() => Promise<void> | void)[] = [];
-afterEach(async () => {
-  for (const cleanup of cleanups.splice(0).toReversed()) await cleanup();
-});
+const cleanups = cleanUpIn(afterEach);
 
 async function pair(
   version: number,

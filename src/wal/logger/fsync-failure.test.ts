@@ -1,7 +1,6 @@
-import fs, { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import fs, { mkdirSync, readFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { type AddressInfo, type Server, type Socket, createServer } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
 import {
@@ -19,6 +18,7 @@ import { until } from '../testing/logger.ts';
 import { Receiver } from './receive.ts';
 import { DurableState } from './state.ts';
 import { WalStore } from './store.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 /**
  * The number of the next calls of fdatasync that fail. Each error is reported only once, as the
@@ -46,7 +46,7 @@ const START = 0x0300_0000n;
 let dir: string;
 let store: WalStore;
 beforeEach(async () => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-fsync-'));
+  dir = temporaryFolder();
   mkdirSync(join(dir, 'wal'));
   store = await WalStore.open(join(dir, 'wal'), DurableState.open(join(dir, 'state')), {
     maxSpares: 0,
@@ -55,7 +55,6 @@ beforeEach(async () => {
 });
 afterEach(() => {
   store.close();
-  rmSync(dir, { recursive: true, force: true });
 });
 
 const stored = (from: Lsn, to: Lsn): Buffer =>

@@ -13,12 +13,10 @@ import {
   makeDir,
   suiteVersions,
 } from '../testing/postgres.ts';
+import { cleanUpIn } from '../../system/testing/fixtures.ts';
 
 const MB = 1 << 20;
-const cleanups: (() => Promise<void> | void)[] = [];
-afterEach(async () => {
-  for (const cleanup of cleanups.splice(0).toReversed()) await cleanup();
-});
+const cleanups = cleanUpIn(afterEach);
 
 async function postgres(
   version: number,

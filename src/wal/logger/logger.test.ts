@@ -1,18 +1,16 @@
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { freePort } from '../testing/postgres.ts';
 import { LOGGER_DEFAULTS, Logger } from './logger.ts';
 import { DurableState } from './state.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 let dir = '';
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-logger-'));
+  dir = temporaryFolder();
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 const start = (port = 0): Promise<Logger> =>
   Logger.start({ ...LOGGER_DEFAULTS, dir, host: '127.0.0.1', port, log: () => undefined });

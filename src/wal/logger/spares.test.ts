@@ -2,24 +2,22 @@ import {
   closeSync,
   existsSync,
   fstatSync,
-  mkdtempSync,
   readFileSync,
   readdirSync,
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { beforeEach, expect, it, vi } from 'vitest';
 import { Spares } from './spares.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const SIZE = 2 << 20;
 
 let dir: string;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-spares-'));
+  dir = temporaryFolder();
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 const fail = (error: unknown): never => {
   throw error;

@@ -2,30 +2,28 @@ import {
   closeSync,
   existsSync,
   mkdirSync,
-  mkdtempSync,
   openSync,
   readFileSync,
   rmSync,
   writeFileSync,
   writeSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { segmentName } from '../../system/lsn.ts';
 import { WalBuilder } from '../testing/builder.ts';
 import { DurableState } from './state.ts';
 import { WalStore } from './store.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const MB = 1 << 20;
 const START = 0x0300_0000n;
 
 let dir: string;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'pgorbit-store-'));
+  dir = temporaryFolder();
   mkdirSync(join(dir, 'wal'));
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 const openStore = (): Promise<WalStore> =>
   WalStore.open(join(dir, 'wal'), DurableState.open(join(dir, 'state')), { maxSpares: 2 });

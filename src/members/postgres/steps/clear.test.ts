@@ -1,8 +1,7 @@
 import { existsSync } from 'node:fs';
-import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it, test } from 'vitest';
+import { beforeEach, describe, expect, it, test } from 'vitest';
 import { openAccount } from '../../../system/account.ts';
 import { identify } from '../../../system/proc.ts';
 import { acquireLock, lockOwner, releaseLock } from '../../../volume/lock.ts';
@@ -13,12 +12,12 @@ import { placeOf, type Place } from '../place.ts';
 import { Member, type MemberEnvironment, type Orders } from '../member.ts';
 import { removeFolders, setAside } from './clear.ts';
 import { rewindMember } from './rewind.ts';
+import { temporaryFolder } from '../../../system/testing/fixtures.ts';
 
 let root: string;
-beforeEach(async () => {
-  root = await mkdtemp(join(tmpdir(), 'pgorbit-clear-'));
+beforeEach(() => {
+  root = temporaryFolder();
 });
-afterEach(() => rm(root, { recursive: true, force: true }));
 
 const storage = {
   machine: MACHINE,

@@ -8,11 +8,9 @@ import { TestPostgres, VERSIONS } from '../../../wal/testing/postgres.ts';
 import { SqlClient } from '../client.ts';
 import type { Member } from '../member.ts';
 import { cutUpstream } from './promise.ts';
+import { cleanUpIn } from '../../../system/testing/fixtures.ts';
 
-const cleanups: (() => Promise<void> | void)[] = [];
-afterEach(async () => {
-  for (const cleanup of cleanups.splice(0).toReversed()) await cleanup();
-});
+const cleanups = cleanUpIn(afterEach);
 
 function connect({ port }: TestPostgres): SqlClient {
   const client = new SqlClient({ host: '127.0.0.1', port, user: 'postgres', password: '' });

@@ -1,19 +1,18 @@
 import { openAccount } from '../../../system/account.ts';
-import { mkdir, mkdtemp, readdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdir, readdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 import { REFRESH_MS, ViewsFeed } from './feed.ts';
 import { STATUS_FILE, writeStatusFile } from './file.ts';
+import { temporaryFolder } from '../../../system/testing/fixtures.ts';
 
 let folder: string;
 let dataDir: string;
 beforeEach(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'pgorbit-views-'));
+  folder = temporaryFolder();
   dataDir = join(folder, 'data');
   await mkdir(dataDir);
 });
-afterEach(() => rm(folder, { recursive: true, force: true }));
 
 const initialised = (): Promise<void> => writeFile(join(dataDir, 'PG_VERSION'), '18\n');
 const read = async (): Promise<{ cluster: string; as_of: string }> =>
