@@ -47,6 +47,10 @@ async function edit(
   const outcome = await editManifest(control, options, (current) => {
     const { text, ...rest } = editCluster(wanted, current);
     edited = rest;
+    if (wanted.kind === 'set' && wanted.settings['consistency'] === 'eventual')
+      control.progress.warn(
+        'with consistency=eventual, a read on a replica may miss recent commits, and a query on several datanodes may see only a part of a transaction; no commit is lost',
+      );
     if (rest.restarts.length > 0)
       control.progress.warn(
         `${rest.restarts.join(', ')} ${

@@ -87,9 +87,10 @@ export function setSetting(
   group: string,
   name: string,
   value: string | null,
+  section: 'settings' | 'router' = 'settings',
 ): string {
   return edit(text, group, (node, data) => {
-    const settings = pairOf(node, 'settings');
+    const settings = pairOf(node, section);
     // PostgreSQL ignores the case of setting names.
     const written = isMap(settings?.value)
       ? settings.value.items
@@ -99,15 +100,18 @@ export function setSetting(
     const pair = written === undefined ? undefined : pairOf(settings?.value, written);
     if (value === null) {
       if (!pair || written === undefined || !isMap(settings?.value)) return text;
-      delete child(data, 'settings')[written];
+      delete child(data, section)[written];
       return removePair(text, settings.value, pair);
     }
     const plain = yamlText(value);
-    if (data['settings'] === undefined || data['settings'] === null) data['settings'] = {};
-    child(data, 'settings')[written ?? name] = parseDocument(plain).toJS() as unknown;
+    const isShort = data[section] === true;
+    if (isShort || data[section] === undefined || data[section] === null) data[section] = {};
+    child(data, section)[written ?? name] = parseDocument(plain).toJS() as unknown;
+    if (isShort && isScalar(settings?.value))
+      return replaceNode(text, settings.value, `{ ${name}: ${plain} }`);
     if (isScalar(pair?.value) && (pair.value.range?.[1] ?? 0) > (pair.value.range?.[0] ?? 0))
       return replaceNode(text, pair.value, blockSafe(text, pair.value, plain));
-    return pair ? text : insert(text, node, 'settings', [`${name}: ${plain}`]);
+    return pair ? text : insert(text, node, section, [`${name}: ${plain}`]);
   });
 }
 

@@ -207,6 +207,12 @@ export class Backend {
     });
   }
 
+  /** Sends all messages in one packet that are written before the process waits again. */
+  cork(): void {
+    this.#socket.cork();
+    process.nextTick(() => this.#socket.uncork());
+  }
+
   pause(): void {
     this.#socket.pause();
   }

@@ -2,34 +2,54 @@
 import {
   parseSync,
   type A_Const,
+  type ExecuteStmt,
   type InsertStmt,
   type Node,
-  type RangeVar,
   type TransactionStmt,
-  type UpdateStmt,
 } from 'libpg-query';
-import { literalsIn, shapeOf } from '../router/statement.ts';
+import { literalsIn, shapeOf, traitsOf } from '../router/statement.ts';
 import { ClientError } from '../wire/server.ts';
+import { citusCallIn } from './citus-functions.ts';
 import { nodeOf } from './distribution.ts';
-import { pinsOf, type Key, type KeyOf, type Pin } from './pins.ts';
+import { CHANGES, inspect, nodesWithCopies, notSupported, type Inspection } from './inspect.ts';
+import { keyParameter } from './parameter.ts';
+import { constantOf, pinsOf, type Key, type KeyOf, type Pin } from './pins.ts';
+import type { Request } from './request.ts';
+import { callsIn, DEFINES } from './routines.ts';
 import { readClusterCommand } from './syntax.ts';
-import { usesSequence, type Relation, type SearchPath, type Tables } from './tables.ts';
-import { lastName, usesIn, walk, type Fields, type Uses } from './tree.ts';
+import type { SearchPath, Tables } from './tables.ts';
+import { kindOf, lastName, walk, type Fields } from './tree.ts';
 
 export type Analysis =
   | { kind: 'transaction'; statement: TransactionStmt }
+  /** SET TRANSACTION. */
+  | { kind: 'modes' }
   /** Runs unchanged on the gtm. */
-  | { kind: 'gtm'; writes: boolean }
-  /** Runs unchanged on one datanode, if all pins select the same one. */
-  | { kind: 'pinned'; pins: readonly Pin[]; writes: boolean }
-  /** Reads only replicated tables, and runs unchanged on any one of these datanodes. */
-  | { kind: 'replicated'; nodes: readonly string[] }
+  | {
+      kind: 'gtm';
+      writes: boolean;
+      /** If it may change settings: the source code of the functions that it calls. */
+      changesSession: string | null;
+      /** The name of the prepared statement that it deallocates, or `all`. */
+      deallocates: string | null;
+    }
+  /** Runs unchanged on one of `nodes`, if all pins select the same one. */
+  | {
+      kind: 'routed';
+      pins: readonly Pin[];
+      nodes: readonly string[];
+      writes: boolean;
+      /** Whether its result may have types whose OIDs differ between the nodes. */
+      hasUserTypes: boolean;
+    }
+  | { kind: 'execute'; statement: ExecuteStmt }
   /** A DDL statement, which runs on the gtm and on all datanodes. */
   | { kind: 'define' }
   /** A statement such as VACUUM, which runs on all nodes, but outside a transaction block. */
   | { kind: 'maintain' }
   /** A statement that only Postgres-XC has (syntax.ts). */
   | { kind: 'cluster' }
+  | { kind: 'refused'; error: ClientError }
   /** Any other statement. The executor divides it into several queries. */
   | { kind: 'planned' };
 
@@ -46,6 +66,8 @@ const SESSION = new Set([
   'DiscardStmt',
   'LoadStmt',
   'AlterSystemStmt',
+  'PrepareStmt',
+  'RefreshMatViewStmt',
 ]);
 /** Statements that PostgreSQL always or sometimes refuses in a transaction block. */
 const MAINTENANCE = new Set([
@@ -59,29 +81,13 @@ const MAINTENANCE = new Set([
   'CreateTableSpaceStmt',
   'DropTableSpaceStmt',
 ]);
-const PLANNED = new Set([
-  'CopyStmt',
-  'ExplainStmt',
-  'CreateTableAsStmt',
-  'RefreshMatViewStmt',
-  'DeclareCursorStmt',
-  'PrepareStmt',
-  'ExecuteStmt',
-  'MergeStmt',
-  'DoStmt',
-  'CallStmt',
-]);
 const QUERIES = new Set(['SelectStmt', 'InsertStmt', 'UpdateStmt', 'DeleteStmt']);
+/** Other statements that read or write rows. */
+const USE_ROWS = new Set(['CopyStmt', 'ExplainStmt', 'DeclareCursorStmt', 'MergeStmt', 'CallStmt']);
+const PLANNED: Analysis = { kind: 'planned' };
 
-/**
- * Built-in functions that have to run on the gtm, because their results depend on sequences, on the
- * session or on the server.
- */
-const NEEDS_GTM =
-  /^(?:nextval|currval|lastval|setval|set_config|txid_.*|lo_.*|has_.*|current_schemas?|version|inet_.*|pg_(?!typeof|size_pretty|column_size|sleep|input_).*)$/;
-
-export const needsGtm = (functionName: string): boolean => NEEDS_GTM.test(functionName);
-
+/** Longer statements are not kept in the cache. */
+const KEPT_LENGTH = 16_384;
 /** The maximum number of analyses in the cache. */
 const KEPT_ANALYSES = 5_000;
 
@@ -96,166 +102,190 @@ export class Analyst {
     this.path = path;
   }
 
-  /**
-   * @param text one statement
-   * @throws ClientError if the statement is not supported
-   */
+  /** @param text one statement */
   analyse(text: string): Analysis {
-    const shape = shapeOf(text);
-    let found = this.#known.get(shape);
-    if (found === undefined) {
-      found = this.#parse(shape, shape !== text);
-      if (this.#known.size >= KEPT_ANALYSES) this.#known.clear();
-      this.#known.set(shape, found);
-    }
+    // A statement without literals is its own shape.
+    let found = this.#known.get(text);
+    if (found !== undefined) return found;
+    const shape = text.length > KEPT_LENGTH ? text : shapeOf(text);
+    found = this.#known.get(shape);
+    if (found !== undefined) return found;
+    // Some literals matter: `float(0)` is a syntax error, and the string after DO is code.
+    const statement = parse(shape);
+    if (statement == null || 'DoStmt' in statement)
+      return this.#analyse(text, parse(text), valueOf);
+    // A statement such as `id = 0` equals its shape, and still shares it with `id = 1`. Only a text
+    // whose literals shapeOf() does not replace is alone in its entry of the cache.
+    const isShared = shape.length <= KEPT_LENGTH && shapeOf(`${shape} 1`).endsWith('0');
+    found = this.#analyse(shape, statement, isShared ? keysIn(shape) : valueOf);
+    if (this.#known.size >= KEPT_ANALYSES) this.#known.clear();
+    if (shape.length <= KEPT_LENGTH) this.#known.set(shape, found);
     return found;
   }
 
-  /** @param isShape whether shapeOf() has replaced the literals */
-  #parse(text: string, isShape: boolean): Analysis {
-    let statement: Node | undefined;
-    try {
-      statement = parseSync(text).stmts?.[0]?.stmt;
-    } catch {
-      if (readClusterCommand(text) !== null) return { kind: 'cluster' };
-      // A syntax error. The statement runs on the gtm, which reports the error as PostgreSQL does.
-    }
-    const [[kind, fields] = ['', {}]] = Object.entries(statement ?? {}) as [string, Fields][];
-    if (kind === 'TransactionStmt')
-      return { kind: 'transaction', statement: fields as TransactionStmt };
-    if (statement === undefined || SESSION.has(kind)) return { kind: 'gtm', writes: false };
-    if (MAINTENANCE.has(kind) || fields['concurrent'] === true) return { kind: 'maintain' };
-    if (PLANNED.has(kind)) return { kind: 'planned' };
-    if (!QUERIES.has(kind)) return { kind: isTemporary(fields) ? 'gtm' : 'define', writes: true };
-    return this.#query(kind, fields, statement, isShape ? keysIn(text) : valueOf);
-  }
-
-  #query(kind: string, fields: Fields, statement: Node, keyOf: KeyOf): Analysis {
-    const uses = usesIn(statement, this.tables, this.path);
-    const { relations } = uses;
-    const functions = this.checkFunctions(statement);
-    const all = [...relations.values()];
-    if (fields['intoClause'] !== undefined) return { kind: 'planned' };
-    if (all.every((relation) => relation.kind === 'local' || isLocalView(relation, this.tables)))
-      return { kind: 'gtm', writes: kind !== 'SelectStmt' };
-    const canUseDatanodes =
-      all.every((relation) => relation.kind === 'table') &&
-      uses.unknown.length === 0 &&
-      !functions.some(needsGtm);
-    if (!canUseDatanodes) return { kind: 'planned' };
-    if (kind === 'InsertStmt') return insertOf(fields as InsertStmt, uses, keyOf);
-    const target = relations.get((fields as UpdateStmt).relation as RangeVar);
-    if (kind === 'UpdateStmt') checkChangedColumns(fields as UpdateStmt, target);
-    if (target?.distribution?.method === 'replication') return { kind: 'planned' };
-    const pins = pinsOf(statement, relations, keyOf);
-    const distributed = all.filter(({ distribution }) => distribution?.method !== 'replication');
-    if (pins === null || pins.length !== distributed.length) return { kind: 'planned' };
-    if (pins.length > 0) return { kind: 'pinned', pins, writes: kind !== 'SelectStmt' };
-    if (fields['lockingClause'] !== undefined) return { kind: 'planned' };
-    const nodes = all[0]!.distribution!.nodes.filter((node) =>
-      all.every(({ distribution }) => distribution!.nodes.includes(node)),
-    );
-    return nodes.length > 0 ? { kind: 'replicated', nodes } : { kind: 'planned' };
-  }
-
   /**
-   * Returns the names of the functions that a statement calls.
-   * @throws ClientError if one of them may read tables of the datanodes
+   * Returns the datanode that can execute a statement alone, or null if there is none.
+   * @param used the nodes that are preferred if there is a choice
    */
-  checkFunctions(statement: unknown): string[] {
-    const names: string[] = [];
-    walk([statement], (kind, fields) => {
-      if (kind === 'FuncCall') names.push(lastName((fields as { funcname?: Node[] }).funcname));
-    });
-    const reader = names.find((name) => this.tables.readsTables(name));
-    if (reader !== undefined)
-      throw new ClientError(
-        '0A000',
-        `function ${reader} is not supported because it may use distributed tables`,
-        {
-          detail: 'A function runs on one node and sees only the rows there.',
-          hint: 'Send the statements of the function to the coordinator one by one.',
-        },
+  route(
+    analysis: Analysis,
+    request: Request,
+    used?: { has(node: string): boolean },
+  ): string | null {
+    if (analysis.kind !== 'routed') return null;
+    const { pins, nodes } = analysis;
+    if (pins.length === 0)
+      return (
+        nodes.find((one) => used?.has(one)) ?? nodes[Math.floor(Math.random() * nodes.length)]!
       );
-    return names;
+    const node = nodeOfPins(pins, request);
+    return node !== null && nodes.includes(node) ? node : null;
+  }
+
+  #analyse(text: string, statement: Node | null | undefined, keyOf: KeyOf): Analysis {
+    if (statement === undefined) return this.#onGtm(text, []);
+    if (statement === null)
+      return readClusterCommand(text) === null
+        ? { kind: 'refused', error: notSupported('the coordinator does not know this syntax') }
+        : { kind: 'cluster' };
+    try {
+      return this.#classify(text, statement, keyOf);
+    } catch (error) {
+      if (error instanceof ClientError) return { kind: 'refused', error };
+      throw error;
+    }
+  }
+
+  #classify(text: string, statement: Node, keyOf: KeyOf): Analysis {
+    const [kind, fields] = Object.entries(statement)[0] as [string, Fields];
+    if (kind === 'TransactionStmt') return { kind: 'transaction', statement: fields };
+    if (kind === 'VariableSetStmt' && fields['name'] === 'TRANSACTION') return { kind: 'modes' };
+    if (kind === 'VariableSetStmt' && TRANSACTION_SETTINGS.test(String(fields['name'])))
+      throw notSupported(
+        `SET ${String(fields['name'])} is not supported in a sharded cluster`,
+        'Use SET TRANSACTION with a transaction mode. Run pg_dump without --jobs.',
+      );
+    if (SESSION.has(kind)) return this.#onGtm(text, [], /^(?:VariableSet|Discard)/.test(kind));
+    if (MAINTENANCE.has(kind) || JSON.stringify(fields).includes('"concurrent":true'))
+      return { kind: 'maintain' };
+    if (kind === 'DoStmt') return this.#codeBlock(text);
+    if (kind === 'CreateSubscriptionStmt')
+      throw notSupported('subscriptions are not supported in a sharded cluster');
+    let execute: ExecuteStmt | null = null;
+    let createsTable = false;
+    walk([statement], (one, inner) => {
+      if (one === 'ExecuteStmt') execute = inner;
+      createsTable ||= 'into' in inner || 'intoClause' in inner;
+    });
+    if (!QUERIES.has(kind) && !USE_ROWS.has(kind) && !createsTable && execute === null)
+      return { kind: 'define' };
+    const found = inspect(statement, this);
+    const [unknown] = found.unknown;
+    if (unknown !== undefined)
+      throw new ClientError('42P01', `relation "${unknown.relname}" does not exist`);
+    if (execute !== null) return { kind: 'execute', statement: execute };
+    if (createsTable) return kind === 'ExplainStmt' ? PLANNED : { kind: 'define' };
+    if ('CallStmt' in statement) {
+      found.functions.push(lastName(statement.CallStmt.funccall?.funcname));
+      this.tables.routines.check(found.functions);
+    }
+    if (kind === 'CopyStmt' || citusCallIn(statement) !== null) return PLANNED;
+    if (found.isLocal) return this.#onGtm(text, found.functions, false, found.targets.length > 0);
+    return QUERIES.has(kind) ? this.#query(statement, found, keyOf) : PLANNED;
+  }
+
+  #onGtm(text: string, functions: string[], sets = false, writes = false): Analysis {
+    const { routines } = this.tables;
+    const reached = routines.reachedFrom(functions);
+    const code = reached.flatMap((name) => routines.named(name).map(({ body }) => body)).join(' ');
+    return {
+      kind: 'gtm',
+      writes: writes || routines.writeOnGtm(functions),
+      changesSession:
+        sets || reached.includes('set_config') || /\b(?:re)?set\s/i.test(code) ? code : null,
+      deallocates: /deallocate|discard/i.test(text) ? traitsOf(text).deallocates : null,
+    };
+  }
+
+  /** A DO block may contain DDL, as migrations often do, but it cannot use rows of datanodes. */
+  #codeBlock(text: string): Analysis {
+    const { routines } = this.tables;
+    routines.check(callsIn(text.replace(DDL_STATEMENT, '')));
+    if (routines.mentionsTables(text.replace(DDL_STATEMENT, '').replace(CATALOG_NAME, '')))
+      throw notSupported(
+        'DO cannot use the rows of distributed tables, or execute dynamic SQL',
+        'Send the statements of the code to the coordinator one by one.',
+      );
+    if (!DEFINES.test(text)) return this.#onGtm(text, callsIn(text), true, true);
+    if (/\b(?:insert\s+into|as\s+select|temp|temporary)\b/i.test(text))
+      throw notSupported('DO cannot both execute DDL and store rows or temporary objects');
+    return { kind: 'define' };
+  }
+
+  #query(statement: Node, { relations, functions, targets }: Inspection, keyOf: KeyOf): Analysis {
+    const all = [...relations.values()];
+    const copied = all.filter(({ distribution }) => distribution?.method === 'replication');
+    if (all.some(({ kind }) => kind !== 'table') || targets.some((one) => copied.includes(one)))
+      return PLANNED;
+    if (this.tables.routines.needGtm(functions)) return PLANNED;
+    const pins =
+      'InsertStmt' in statement
+        ? this.#pinsOfInsert(statement.InsertStmt, relations, keyOf)
+        : pinsOf(statement, relations, keyOf);
+    if (pins?.length !== all.length - copied.length) return PLANNED;
+    let locks = false;
+    walk([statement], (kind) => void (locks ||= kind === 'LockingClause'));
+    // Transactions find each other's locks on a replicated table only if they use the same copy.
+    const nodes =
+      copied.length === 0
+        ? pins[0]!.distribution.nodes
+        : nodesWithCopies(copied).slice(0, locks && pins.length === 0 ? 1 : undefined);
+    if (nodes.length === 0) return PLANNED;
+    const returnsRows =
+      !CHANGES.has(kindOf(statement)) || 'returningClause' in Object.values(statement)[0]!;
+    const hasUserTypes =
+      returnsRows && all.some(({ columns }) => columns.some(({ hasUserType }) => hasUserType));
+    return { kind: 'routed', pins, nodes, writes: targets.length > 0, hasUserTypes };
+  }
+
+  /** One datanode can execute an INSERT of one row that needs no value from the gtm. */
+  #pinsOfInsert(
+    { relation, cols, selectStmt: source, override }: InsertStmt,
+    relations: Inspection['relations'],
+    keyOf: KeyOf,
+  ): Pin[] | null {
+    const { columns, distribution } = relations.get(relation!)!;
+    const [row, more] = (source && 'SelectStmt' in source && source.SelectStmt.valuesLists) || [];
+    if (row === undefined || more !== undefined || override === 'OVERRIDING_USER_VALUE')
+      return null;
+    const items = 'List' in row ? row.List.items! : [];
+    const names = (cols?.map((one) => ('ResTarget' in one ? one.ResTarget : {})) ?? columns).map(
+      ({ name }) => name,
+    );
+    const itemOf = (name: string | null): Node =>
+      items[names.indexOf(name ?? '')] ?? { SetToDefault: {} };
+    const defaults = columns.filter(({ name }) => 'SetToDefault' in itemOf(name));
+    if (this.tables.routines.needGtm(defaults.flatMap((one) => callsIn(one.default ?? ''))))
+      return null;
+    const key = constantOf(itemOf(distribution!.column), distribution!.family, keyOf);
+    return key === null ? null : [{ distribution: distribution!, key }];
   }
 }
 
-const isTemporary = (fields: Fields): boolean =>
-  (fields['relation'] as RangeVar | undefined)?.relpersistence === 't' ||
-  (fields['view'] as RangeVar | undefined)?.relpersistence === 't' ||
-  (fields['sequence'] as RangeVar | undefined)?.relpersistence === 't';
+const TRANSACTION_SETTINGS = /^(?:TRANSACTION SNAPSHOT|transaction_(?:isolation|read_only))$/;
+const DDL_STATEMENT =
+  /(?<=(?:;|\b(?:begin|then|else))\s*)\b(?:create|alter|drop|grant|revoke)\s[^;]*/gi;
+/** A comparison such as `relname = 'orders'`, with which code looks for a table in the catalogs. */
+const CATALOG_NAME = /=\s*'[\w."]+'/g;
 
-/** Whether a view reads only relations that exist on the gtm alone, such as system catalogs. */
-function isLocalView(relation: Relation, tables: Tables): boolean {
-  if (relation.kind !== 'view') return false;
-  const { relations, unknown } = usesIn(parseSync(relation.definition!).stmts, tables, {
-    schemas: [],
-    temporary: new Set(),
-  });
-  return (
-    unknown.length === 0 &&
-    [...relations.values()].every((one) => one.kind === 'local' || isLocalView(one, tables))
-  );
-}
-
-/** @throws ClientError if the statement changes the distribution column */
-export function checkChangedColumns(
-  { targetList }: UpdateStmt,
-  target: Relation | undefined,
-): void {
-  const key = target?.distribution?.column;
-  if (key == null) return;
-  for (const one of targetList ?? [])
-    if ('ResTarget' in one && one.ResTarget.name === key)
-      throw new ClientError(
-        '0A000',
-        `distribution column "${key}" of table "${target!.name}" cannot be updated`,
-        { hint: 'Delete the row and insert a new one.' },
-      );
-}
-
-/** Analyses an INSERT. One datanode can execute it if it inserts one row and uses no sequence. */
-function insertOf(insert: InsertStmt, { relations }: Uses, keyOf: KeyOf): Analysis {
-  const { relation, cols, selectStmt, withClause } = insert;
-  const table = relations.get(relation!)!;
-  const { method, column } = table.distribution!;
-  const values =
-    selectStmt !== undefined && 'SelectStmt' in selectStmt
-      ? selectStmt.SelectStmt.valuesLists
-      : undefined;
-  const [row] = values ?? [];
-  const items = row !== undefined && 'List' in row ? (row.List.items ?? []) : [];
-  const names =
-    cols?.map((one) => ('ResTarget' in one ? one.ResTarget.name : undefined)) ??
-    table.columns.map(({ name }) => name);
-  const given = new Set(
-    names.slice(0, items.length).filter((_, i) => !('SetToDefault' in items[i]!)),
-  );
-  const needsSequence = table.columns.some((one) => usesSequence(one) && !given.has(one.name));
-  const key = items[names.indexOf(column ?? undefined)];
-  if (
-    withClause !== undefined ||
-    relations.size > 1 ||
-    values?.length !== 1 ||
-    needsSequence ||
-    column === null ||
-    (method !== 'hash' && method !== 'modulo') ||
-    key === undefined
-  )
-    return { kind: 'planned' };
-  const found =
-    'A_Const' in key
-      ? keyOf(key.A_Const)
-      : 'ParamRef' in key
-        ? { parameter: key.ParamRef.number ?? 0 }
-        : null;
-  if (found === null) return { kind: 'planned' };
-  return {
-    kind: 'pinned',
-    pins: [{ distribution: table.distribution!, key: found }],
-    writes: true,
-  };
+/** Returns undefined for an empty statement, and null if the text is not one valid statement. */
+function parse(text: string): Node | null | undefined {
+  try {
+    const [first, second] = text.trim() === '' ? [] : (parseSync(text).stmts ?? []);
+    return second === undefined ? first?.stmt : null;
+  } catch {
+    return null;
+  }
 }
 
 /** Returns the value of a constant in a statement whose literals are not replaced. */
@@ -271,37 +301,29 @@ export const valueOf: KeyOf = ({ ival, fval, sval, isnull }: A_Const): Key | nul
  * same in all statements of this shape.
  */
 function keysIn(shape: string): KeyOf {
-  const places = literalsIn(shape).map(({ at }) => Buffer.byteLength(shape.slice(0, at)));
-  const bytes = Buffer.from(shape);
   return (constant) => {
-    const at = constant.location ?? 0;
-    const negative = bytes[at] === MINUS;
-    const literal = places.findIndex((place) => (negative ? place > at : place === at));
-    return literal < 0 ? valueOf(constant) : { literal, negative };
+    if (constant.isnull === true) return { value: null };
+    const at = Buffer.from(shape).toString('utf8', 0, constant.location).length;
+    const negative = shape[at] === '-';
+    const literals = literalsIn(shape);
+    const literal = literals.findIndex((one) => one.at === at + Number(negative));
+    if (literal < 0) return null;
+    // A number can go on with an exponent, and a string with another one in the next line.
+    const { at: start, text } = literals[literal]!;
+    return /^(?:\.|\s*')/.test(shape.slice(start + text.length)) ? null : { literal, negative };
   };
 }
 
-const MINUS = '-'.charCodeAt(0);
-
-/**
- * Returns the datanode that all pins select, or null if they select different ones or if a value is
- * not known.
- * @param parameter returns the value of the parameter `$n` as text, or undefined if it is not known
- */
-export function nodeOfPins(
-  pins: readonly Pin[],
-  text: string,
-  parameter: (number: number, pin: Pin) => string | null | undefined,
-): string | null {
+/** Returns the datanode that all pins select, or null if they differ or a value is not known. */
+function nodeOfPins(pins: readonly Pin[], request: Request): string | null {
   let literals: { text: string }[] | null = null;
   let node: string | null = null;
-  for (const pin of pins) {
-    const { distribution, key } = pin;
+  for (const { distribution, key } of pins) {
     let value: string | null | undefined;
     if ('value' in key) value = key.value;
-    else if ('parameter' in key) value = parameter(key.parameter, pin);
+    else if ('parameter' in key) value = keyParameter(request, key.parameter, distribution.family!);
     else {
-      literals ??= literalsIn(text);
+      literals ??= literalsIn(request.text);
       const written = literals[key.literal]?.text ?? '';
       value = written.startsWith("'") ? written.slice(1, -1).replaceAll("''", "'") : written;
       if (key.negative) value = `-${value}`;

@@ -1,8 +1,12 @@
-/** Executes a statement on several nodes, and combines their answers into one for the client. */
+/** Executes statements on nodes, and combines their answers into one for the client. */
+import { quoteLiteral } from '../engine/quote.ts';
+import type { Backend, Hear } from '../router/backend.ts';
 import { commandComplete } from '../wire/backend.ts';
+import { ClientError } from '../wire/server.ts';
 import type { Context } from './context.ts';
-import { fetchRows } from './exchange.ts';
-import type { Request } from './request.ts';
+import { fetchRows, portalOnServer, type Wanted } from './exchange.ts';
+import { NOTHING } from './request.ts';
+import { fullName, type Relation } from './tables.ts';
 
 const HEAD = 5;
 
@@ -13,38 +17,79 @@ export const parseTag = (message: Buffer): { command: string; count: number } =>
   return { command, count: Number(count) };
 };
 
+/** Adds up the rows in the CommandComplete messages of several nodes. */
+export function sumOfTags(ends: readonly Buffer[]): Buffer {
+  const total = ends.reduce((sum, end) => sum + parseTag(end).count, 0);
+  return commandComplete(`${parseTag(ends[0]!).command} ${total}`);
+}
+
 /**
- * Executes one statement on each node, in the open transaction.
- * @param statements the statement of each node, by the node's name
- * @param replicated whether the nodes have the same rows, so that the client gets one node's answer
+ * Sends the rows and notices of an answer to the client, without the description of the rows.
+ * @returns the last message, such as CommandComplete
+ */
+export async function relay(
+  backend: Backend,
+  fetch: (hear: Hear) => Promise<void>,
+  write: Context['write'],
+): Promise<Buffer> {
+  let end = NOTHING;
+  await fetch((type, bytes) => {
+    if ('CsI'.includes(type)) end = bytes;
+    else if ('DNd'.includes(type) && !write(bytes)) backend.pause();
+  });
+  return end;
+}
+
+/** Executes a statement on one node, and relays its answer. */
+export async function runOn(
+  node: string,
+  sql: string,
+  wanted: Wanted,
+  { transaction, write }: Context,
+  writes: boolean,
+): Promise<Buffer> {
+  const { backend } = await transaction.on(node, writes);
+  if (wanted.maxRows > 0)
+    transaction.portals.set(wanted.portal, { node, portal: portalOnServer(wanted.portal) });
+  return relay(backend, (hear) => fetchRows(backend, sql, wanted, hear), write);
+}
+
+/**
+ * Lets only one transaction at a time change a replicated table. Otherwise its datanodes could
+ * apply the changes in different orders, and end up with different rows.
+ */
+export async function lockCopies(table: Relation, { transaction }: Context): Promise<void> {
+  if (table.distribution!.method !== 'replication') return;
+  const name = `${quoteLiteral(fullName(table))}::pg_catalog.regclass`;
+  const key = `coalesce(pg_catalog.pg_partition_root(${name}), ${name})::pg_catalog.int8`;
+  for (const node of table.distribution!.nodes) {
+    const { backend } = await transaction.on(node, true);
+    await backend.run(`select pg_catalog.pg_advisory_xact_lock(${key})`);
+  }
+}
+
+/**
+ * Executes a statement that changes `table` on all of its datanodes, in the open transaction.
  * @returns CommandComplete with the number of rows
  */
-export async function runOnNodes(
-  statements: ReadonlyMap<string, string>,
-  request: Request,
-  { transaction, write }: Context,
-  replicated = false,
+export async function runOnAll(
+  table: Relation,
+  sql: string,
+  wanted: Wanted,
+  context: Context,
 ): Promise<Buffer> {
-  let opened = false;
-  let command = '';
-  let total = 0;
-  const [first] = statements.keys();
-  await Promise.all(
-    [...statements].map(async ([node, sql]) => {
-      const { backend } = await transaction.on(node, true);
-      await fetchRows(backend, sql, { ...request, portal: '', maxRows: 0 }, (type, bytes) => {
-        if (type === 'T' || type === 'n') {
-          if (!opened) write(request.opening(type === 'T' ? bytes : null));
-          opened = true;
-        } else if (type === 'C') {
-          const found = parseTag(bytes);
-          command = found.command;
-          total = replicated ? found.count : total + found.count;
-        } else if (!replicated || node === first) {
-          if (!write(bytes)) backend.pause();
-        }
-      });
-    }),
+  const { method, nodes } = table.distribution!;
+  const silent = method === 'replication' ? { ...context, write: () => true } : context;
+  const ends = await Promise.all(
+    nodes.map((node, i) =>
+      runOn(node, sql, { ...wanted, maxRows: 0 }, i === 0 ? context : silent, true),
+    ),
   );
-  return commandComplete(`${command} ${total}`);
+  if (method !== 'replication') return sumOfTags(ends);
+  if (ends.every((end) => end.equals(ends[0]!))) return ends[0]!;
+  throw new ClientError(
+    '40001',
+    `the statement has changed different rows in the copies of table "${table.name}"`,
+    { hint: 'Run the transaction again.' },
+  );
 }

@@ -5,8 +5,12 @@
  */
 import type { Phase, SharedLock } from './shared-lock.ts';
 
-/** After this time, nothing more can join a phase, so that other coordinators get their turn. ms */
-const PHASE_MS = 5;
+/**
+ * After this time, nothing more can join a phase, so that other coordinators get their turn. A
+ * phase of commits stays open for so long even if it is empty, which saves the next commit a
+ * request to the gtm. ms
+ */
+const PHASE_MS = 20;
 /**
  * The time limit for a commit or snapshot within a phase. One that takes longer probably waits for
  * a datanode that is down, and the phase ends without it. Snapshots can detect such a commit
@@ -18,41 +22,48 @@ const HOLD_MS = 250;
 export class Late extends Error {}
 
 export class Barrier {
+  /** With `consistency: eventual`, nothing waits, and a query may see a part of a transaction. */
+  readonly isOff: boolean;
   /** Held during each phase; null if no other coordinator serves the cluster. */
   readonly #lock: SharedLock | null;
-  #phase: Phase = 'commit';
+  #phase: Phase | null = null;
   #running = 0;
-  #began = 0;
-  #taken: Promise<void> = Promise.resolve();
+  /** Resolves when the lock for the phase has been taken. */
+  #taken: Promise<void> | null = null;
+  #isOver = false;
+  #timer: NodeJS.Timeout | undefined;
   #waiting: { phase: Phase; start: () => void }[] = [];
 
-  constructor(lock: SharedLock | null = null) {
+  constructor(lock: SharedLock | null = null, isOff = false) {
     this.#lock = lock;
+    this.isOff = isOff;
   }
 
   /**
    * Runs `work` in a phase of the given kind, and waits for such a phase if necessary.
+   * @param attempt multiplies the time limit, so that even a slow snapshot succeeds in the end
    * @throws the errors of `work`, PgorbitError if the gtm cannot be reached, and Late for a
    * snapshot that took too long
    */
-  async run<T>(phase: Phase, work: () => Promise<T>): Promise<T> {
-    if (this.#running === 0) this.#begin(phase, 1);
+  async run<T>(phase: Phase, work: () => Promise<T>, attempt = 1): Promise<T> {
+    if (this.isOff) return work();
     // Nothing joins the phase while others wait, so that neither kind of phase can block the other.
-    else if (phase !== this.#phase || this.#waiting.length > 0 || this.#isOver())
-      await new Promise<void>((start) => this.#waiting.push({ phase, start }));
-    else this.#running += 1;
+    if (phase === this.#phase && this.#waiting.length === 0 && !this.#isOver) this.#running += 1;
+    else if (this.#running === 0) this.#begin(phase, 1);
+    else await new Promise<void>((start) => this.#waiting.push({ phase, start }));
     let holds = true;
     const leave = (): void => {
       if (!holds) return;
       holds = false;
       this.#running -= 1;
-      if (this.#running === 0) this.#next();
+      this.#advance();
     };
-    const timer = setTimeout(leave, HOLD_MS);
+    let timer: NodeJS.Timeout | undefined;
     try {
       await this.#taken;
+      timer = setTimeout(leave, HOLD_MS * Math.min(attempt, 8));
       const result = await work();
-      if (!holds && phase === 'snapshot') throw new Late();
+      if (phase === 'snapshot' && (!holds || this.#lock?.isLost === true)) throw new Late();
       return result;
     } finally {
       clearTimeout(timer);
@@ -60,25 +71,36 @@ export class Barrier {
     }
   }
 
-  #isOver(): boolean {
-    return this.#lock !== null && performance.now() - this.#began > PHASE_MS;
+  close(): void {
+    clearTimeout(this.#timer);
+    this.#lock?.close();
   }
 
   #begin(phase: Phase, count: number): void {
     this.#phase = phase;
     this.#running = count;
-    this.#began = performance.now();
-    if (this.#lock !== null) this.#taken = this.#lock.take(phase);
+    this.#isOver = false;
+    if (this.#lock === null) return;
+    this.#taken = this.#lock.take(phase);
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => {
+      this.#isOver = true;
+      this.#advance();
+    }, PHASE_MS);
   }
 
   /** Begins the phase for which the first in the queue waits, with all others that wait for it. */
-  #next(): void {
-    this.#lock?.release();
+  #advance(): void {
+    if (this.#running > 0 || this.#phase === null) return;
     const [first] = this.#waiting;
-    if (first === undefined) return;
-    const started = this.#waiting.filter(({ phase }) => phase === first.phase);
-    this.#waiting = this.#waiting.filter(({ phase }) => phase !== first.phase);
-    this.#begin(first.phase, started.length);
-    for (const { start } of started) start();
+    if (first !== undefined) {
+      const started = this.#waiting.filter(({ phase }) => phase === first.phase);
+      this.#waiting = this.#waiting.filter(({ phase }) => phase !== first.phase);
+      this.#begin(first.phase, started.length);
+      for (const { start } of started) start();
+    } else if (this.#isOver || this.#phase === 'snapshot' || this.#lock?.isLost === true) {
+      this.#phase = null;
+      this.#lock?.release();
+    }
   }
 }

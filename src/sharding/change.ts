@@ -1,113 +1,73 @@
 /** Executes an UPDATE or DELETE that may affect rows of several datanodes. */
-import type { DeleteStmt, Node, RangeVar, UpdateStmt } from 'libpg-query';
-import { quoteLiteral } from '../engine/quote.ts';
-import { ClientError } from '../wire/server.ts';
-import { checkChangedColumns, needsGtm } from './analysis.ts';
-import { runOnNodes } from './answers.ts';
+import type { DeleteStmt, RangeVar, UpdateStmt } from 'libpg-query';
+import { lockCopies, runOnAll } from './answers.ts';
+import { collect } from './collect.ts';
 import type { Context } from './context.ts';
-import { nodesWithAllRows } from './distribution.ts';
-import { gather, type Copy } from './gather.ts';
-import { joinedByKey } from './scatter.ts';
-import { fullName, type Relation } from './tables.ts';
-import type { Request } from './request.ts';
+import type { Wanted } from './exchange.ts';
+import { fill, gather, type Plan } from './gather.ts';
+import { inspect, nodesWithCopies, notSupported } from './inspect.ts';
 import { levelOf } from './pins.ts';
-import { usesIn } from './tree.ts';
-
-/** The maximum size of another table's rows that are sent as a part of the statement. Bytes. */
-const SENT_BYTES = 64 * 1024 ** 2;
-
-/** @param sql the text of `statement`, with values in place of its parameters */
-export async function change(
-  sql: string,
-  statement: Node,
-  request: Request,
-  context: Context,
-): Promise<Buffer> {
-  const analyst = context.analyst();
-  const { tables, path } = analyst;
-  const fields = Object.values(statement)[0] as UpdateStmt & DeleteStmt;
-  const { relations } = usesIn(statement, tables, path);
-  const target = relations.get(fields.relation!);
-  const distribution = target?.distribution;
-  if (target === undefined || distribution == null)
-    throw new ClientError(
-      '0A000',
-      'UPDATE and DELETE cannot use distributed tables to change a table that only the gtm has',
-      { hint: 'Copy the rows of the distributed tables into a temporary table first.' },
-    );
-  checkChangedColumns(fields, target);
-  const functions = analyst.checkFunctions(statement);
-  const replicated = distribution.method === 'replication';
-  if (
-    functions.some((name) => needsGtm(name) || (replicated && !tables.builtIn.immutable.has(name)))
-  )
-    throw new ClientError(
-      '0A000',
-      'UPDATE and DELETE cannot call a function whose result may differ between datanodes',
-      { hint: 'Evaluate the function first, and use its result as a constant.' },
-    );
-  const level = levelOf(
-    fields.fromClause ?? fields.usingClause,
-    fields.whereClause,
-    fields.relation,
-    relations,
-  );
-  const [own] = level.sources;
-  const colocated = own === undefined || replicated ? [] : [...joinedByKey(own, level)];
-  /** Whether each datanode has all rows of a table that its part of the statement needs. */
-  const isOnDatanodes = (node: RangeVar, relation: Relation): boolean => {
-    if (node === fields.relation) return true;
-    const other = relation.distribution;
-    if (other?.method === 'replication')
-      return distribution.nodes.every((one) => other.nodes.includes(one));
-    return colocated.some((source) => source.node === node);
-  };
-  const { text, copies } = gather(
-    sql,
-    statement,
-    tables,
-    path,
-    () => context.newName(),
-    isOnDatanodes,
-    placeholder,
-  );
-  const rows = await Promise.all(copies.map((copy) => rowsOf(copy, context)));
-  const complete = copies.reduce(
-    (all, copy, i) => all.replace(placeholder(copy.table), () => recordset(copy, rows[i]!)),
-    text,
-  );
-  return runOnNodes(
-    new Map(distribution.nodes.map((node) => [node, complete])),
-    request,
-    context,
-    replicated,
-  );
-}
-
-const placeholder = (table: string): string => `pg_temp.${table}`;
+import { joinedByKey } from './scatter.ts';
+import { headingOf } from './select.ts';
+import type { Relation, Tables } from './tables.ts';
+import { GTM } from './transaction.ts';
+import { parseStatement, walk } from './tree.ts';
 
 /**
- * Returns SQL that contains the rows of another table, as JSON, and stands in place of the table.
+ * @param mustAgree whether all datanodes have to get the same results
+ * @throws ClientError if datanodes cannot call the functions
  */
-const recordset = ({ relation }: Copy, rows: string): string =>
-  `(select * from pg_catalog.json_populate_recordset(null::${fullName(relation)}, ${quoteLiteral(rows)}))`;
-
-async function rowsOf({ relation, query }: Copy, { transaction }: Context): Promise<string> {
-  const parts = await Promise.all(
-    nodesWithAllRows(relation.distribution!).map(async (node) => {
-      const { backend } = await transaction.on(node);
-      return (await backend.run(`select pg_catalog.json_agg(r) from (${query}) as r`))[0]?.[0];
-    }),
+export function checkFunctions(names: string[], mustAgree: boolean, { routines }: Tables): void {
+  const name = names.find(
+    (one) =>
+      (one !== 'to_regclass' && routines.needGtm([one])) ||
+      (mustAgree && (one === 'now' || routines.isVolatile(one))),
   );
-  const found = parts.filter((part) => part != null).map((part) => part!.slice(1, -1));
-  const rows = `[${found.join(',')}]`;
-  if (rows.length > SENT_BYTES)
-    throw new ClientError(
-      '54000',
-      `the statement needs more than ${SENT_BYTES / 1024 ** 2} MB of another table's rows on each datanode`,
-      {
-        hint: 'Join the tables on their distribution columns, or distribute the other table by REPLICATION.',
-      },
+  if (name !== undefined)
+    throw notSupported(
+      `the statement cannot call ${name} because its result may differ between datanodes`,
+      'Evaluate the function first, and use its result as a constant.',
     );
-  return rows;
+}
+
+/**
+ * Each datanode of the table executes the statement on its own rows. If it needs rows that are on
+ * other nodes, they are sent as a part of the statement.
+ */
+export function planChange(text: string, context: Context): Plan & { target: Relation } {
+  const scope = context.analyst();
+  const statement = parseStatement(text);
+  const fields = Object.values(statement)[0] as UpdateStmt & DeleteStmt;
+  const { relations, functions } = inspect(statement, scope);
+  const target = relations.get(fields.relation!)!;
+  const { method, nodes } = target.distribution!;
+  checkFunctions(functions, method === 'replication', scope.tables);
+  walk(fields, (kind, inner) => {
+    if (kind === 'CurrentOfExpr')
+      throw notSupported('WHERE CURRENT OF is not supported for distributed tables');
+    // Each datanode evaluates a subquery, and all of them have to get the same rows.
+    if (kind !== 'SelectStmt') return;
+    checkFunctions(
+      inspect(inner, scope).functions.filter((name) => name !== 'now'),
+      true,
+      scope.tables,
+    );
+  });
+  const from = fields.fromClause ?? fields.usingClause;
+  const level = levelOf(from, fields.whereClause, fields.relation, relations);
+  const together = [...joinedByKey(level.sources[0]!, level)];
+  const isThere = (node: RangeVar, relation: Relation): boolean =>
+    together.some((source) => source.node.location === node.location) ||
+    (method !== 'replication' && nodes.every((one) => nodesWithCopies([relation]).includes(one)));
+  return { target, ...gather(text, scope, isThere) };
+}
+
+/** @returns CommandComplete */
+export async function change(text: string, wanted: Wanted, context: Context): Promise<Buffer> {
+  const plan = planChange(text, context);
+  for (const part of plan.parts)
+    if (part.nodes[0] === GTM) part.columns = await headingOf(part.query, context);
+  await lockCopies(plan.target, context);
+  const sql = fill(plan, await collect(plan.parts, context, false));
+  return runOnAll(plan.target, sql, wanted, context);
 }

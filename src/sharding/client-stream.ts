@@ -18,6 +18,9 @@ export class ClientStream {
     resolve: (message: Message | null) => void;
     reject: (error: unknown) => void;
   } | null = null;
+  #unsent: Buffer[] = [];
+  /** The message that follows the CopyData messages which take() has returned. */
+  #peeked: Message | null = null;
   closed = false;
 
   /** @param onDrain is called when the client reads again after write() has returned false */
@@ -50,27 +53,57 @@ export class ClientStream {
     });
   }
 
-  /** Returns false if the client does not keep up. */
-  write(bytes: Buffer): boolean {
-    return this.closed || bytes.length === 0 || this.#socket.write(bytes);
+  /**
+   * Returns the next message if it has arrived. CopyData messages that have arrived together are
+   * returned as one, because clients often send one for each row.
+   * @throws like next()
+   */
+  take(): Message | null {
+    // A forwarder of COPY data may still wait although its COPY has failed.
+    this.#waiting = null;
+    const first = this.#peeked ?? this.#splitter.next();
+    this.#peeked = null;
+    if (first?.type !== 'd') return first;
+    const data = [first.payload];
+    while ((this.#peeked = this.#splitter.next())?.type === 'd') data.push(this.#peeked!.payload);
+    return { type: 'd', payload: data.length === 1 ? first.payload : Buffer.concat(data) };
   }
 
+  /**
+   * Sends messages, together with all others that are written before the process waits again.
+   * @returns false if the client does not keep up
+   */
+  write(bytes: Buffer): boolean {
+    if (this.closed || bytes.length === 0) return true;
+    if (this.#unsent.push(bytes) === 1) process.nextTick(this.flush);
+    return !this.#socket.writableNeedDrain;
+  }
+
+  readonly flush = (): void => {
+    const unsent = this.#unsent;
+    if (unsent.length === 0) return;
+    this.#unsent = [];
+    if (this.#socket.writable)
+      this.#socket.write(unsent.length === 1 ? unsent[0]! : Buffer.concat(unsent));
+  };
+
   end(bytes: Buffer): void {
-    this.#socket.end(bytes);
+    this.write(bytes);
+    this.flush();
+    this.#socket.destroySoon();
   }
 
   #deliver(): void {
     const waiting = this.#waiting!;
     try {
-      const message = this.#splitter.next();
+      const message = this.take();
       if (message === null && !this.closed) {
+        this.#waiting = waiting;
         this.#socket.resume();
         return;
       }
-      this.#waiting = null;
       waiting.resolve(message);
     } catch (error) {
-      this.#waiting = null;
       waiting.reject(error);
     }
   }

@@ -2,7 +2,6 @@
  * A coordinator accepts clients, and executes their statements on the gtm and the datanodes. It
  * stores nothing, so a cluster can have any number of coordinators.
  */
-import { randomUUID } from 'node:crypto';
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
 import { admission, type AccessRules } from '../router/access.ts';
@@ -18,7 +17,7 @@ import { CancelKeys } from '../wire/cancel.ts';
 import type { RemoteTls } from '../wire/remote-tls.ts';
 import { ClientError, ServerConnection } from '../wire/server.ts';
 import { Barrier } from './barrier.ts';
-import { SESSION_NAME, watchDeadlocks } from './deadlocks.ts';
+import { watchDeadlocks } from './deadlocks.ts';
 import { Database } from './database.ts';
 import { Session } from './session.ts';
 import { SharedLock } from './shared-lock.ts';
@@ -39,28 +38,43 @@ export interface CoordinatorOptions {
   connect: (node: string, database: string) => Promise<Backend>;
   /** Whether the cluster has other coordinators. */
   isShared: boolean;
+  /** Whether queries may see a part of a transaction, so that commits never wait for them. */
+  isEventual?: boolean;
 }
+
+/** A database with the number of its sessions, and the connections that former ones have left. */
+interface Used {
+  database: Database;
+  sessions: number;
+  idle: Set<Backend>;
+  timer?: NodeJS.Timeout;
+}
+
+/**
+ * The connections to a database are closed this long after its last session has ended. DROP
+ * DATABASE waits five seconds for that (CountOtherDBBackends() in storage/ipc/procarray.c). ms
+ */
+const LINGER_MS = 2_000;
 
 export class Coordinator {
   readonly #options: CoordinatorOptions;
   /** One for each address. */
   readonly #servers: Server[] = [];
   readonly #cancelKeys = new CancelKeys();
-  readonly #lock: SharedLock | null;
   readonly #barrier: Barrier;
   readonly #deadlocks: Lifecycle;
-  readonly #databases = new Map<string, Database>();
+  readonly #databases = new Map<string, Used>();
   readonly #sessions = new Set<Session>();
   /** The connections of clients that have not logged in yet. */
   readonly #strangers = new Set<Socket>();
 
   constructor(options: CoordinatorOptions) {
     this.#options = options;
-    this.#lock = options.isShared ? new SharedLock(() => options.connect(GTM, 'postgres')) : null;
-    this.#barrier = new Barrier(this.#lock);
+    const lock = options.isShared ? new SharedLock(() => options.connect(GTM, 'postgres')) : null;
+    this.#barrier = new Barrier(lock, options.isEventual);
     this.#deadlocks = watchDeadlocks(
       () => this.#sessions,
-      (ask) => this.#onDatanodes(ask),
+      (ask) => this.#onNodes(ask),
     );
   }
 
@@ -93,8 +107,8 @@ export class Coordinator {
     for (const socket of this.#strangers) socket.destroy();
     await closed;
     await this.#deadlocks.stop();
-    this.#lock?.close();
-    for (const database of this.#databases.values()) database.close();
+    this.#barrier.close();
+    for (const name of this.#databases.keys()) this.#closeDatabase(name);
   }
 
   async #accept(socket: Socket): Promise<void> {
@@ -125,70 +139,85 @@ export class Coordinator {
   ): Promise<void> {
     if (this.#sessions.size >= this.#options.sessions)
       throw new ClientError('53300', 'sorry, too many clients already');
-    const id = randomUUID();
+    if (parameters.has('replication'))
+      throw new ClientError('0A000', 'a coordinator does not accept replication connections');
     const login = loginOf(parameters, client.keys, this.#options.remoteTls);
-    const nodes = this.#nodesFor(login, id);
-    const gtm = await nodes.acquire(GTM, NO_STATE);
-    nodes.release(GTM, gtm, true);
+    const name = parameters.get('database') || login.user;
+    const used = this.#use(name);
+    const nodes = this.#nodesFor(login, used.idle);
     let session: Session | null = null;
     const key = this.#cancelKeys.issue(client.minor, async () => session?.cancel());
-    await client.welcome(Object.fromEntries(gtm.parameters), key);
-    session = new Session({
-      id,
-      client: client.detach(),
-      nodes,
-      barrier: this.#barrier,
-      database: this.#databaseOf(parameters.get('database') ?? parameters.get('user') ?? ''),
-      onClose: () => {
-        this.#cancelKeys.revoke(key);
-        this.#sessions.delete(session!);
-      },
-    });
-    this.#strangers.delete(socket);
-    this.#sessions.add(session);
-    await session.run();
+    try {
+      const gtm = await nodes.acquire(GTM, NO_STATE);
+      nodes.release(GTM, gtm, true);
+      await client.welcome(Object.fromEntries(gtm.parameters), key);
+      const { database } = used;
+      session = new Session({ client: client.detach(), nodes, barrier: this.#barrier, database });
+      this.#strangers.delete(socket);
+      this.#sessions.add(session);
+      await session.run();
+    } finally {
+      this.#cancelKeys.revoke(key);
+      if (session !== null) this.#sessions.delete(session);
+      used.sessions -= 1;
+      if (used.sessions === 0 && this.#databases.has(name))
+        used.timer = setTimeout(() => this.#closeDatabase(name), LINGER_MS);
+    }
   }
 
-  #onDatanodes<T>(ask: (backend: Backend) => Promise<T>): Promise<T[]> {
+  /** Returns the answers of the nodes that can be reached. */
+  async #onNodes<T>(ask: (backend: Backend, isGtm: boolean) => Promise<T>): Promise<T[]> {
     const { nodes, connect } = this.#options;
-    return Promise.all(
-      [...nodes.keys()]
-        .filter((node) => node !== GTM)
-        .map(async (node) => {
-          const backend = await connect(node, 'postgres');
-          try {
-            return await ask(backend);
-          } finally {
-            nodes.get(node)!.release(backend, true);
-          }
-        }),
+    const answers = await Promise.allSettled(
+      [...nodes].map(async ([node, servers]) => {
+        const backend = await connect(node, 'postgres');
+        try {
+          return await ask(backend, node === GTM);
+        } finally {
+          servers.release(backend, true);
+        }
+      }),
     );
+    return answers.filter((one) => one.status === 'fulfilled').map(({ value }) => value);
   }
 
-  #databaseOf(name: string): Database {
-    let database = this.#databases.get(name);
-    if (database === undefined) {
-      const { nodes, connect } = this.#options;
-      database = new Database(
+  #use(name: string): Used {
+    const { nodes, connect } = this.#options;
+    const used = this.#databases.get(name) ?? {
+      database: new Database(
         [...nodes.keys()].filter((node) => node !== GTM),
         () => connect(GTM, name),
-      );
-      this.#databases.set(name, database);
-    }
-    return database;
+      ),
+      sessions: 0,
+      idle: new Set(),
+    };
+    this.#databases.set(name, used);
+    clearTimeout(used.timer);
+    used.sessions += 1;
+    return used;
   }
 
-  #nodesFor(login: Login, session: string): Nodes {
+  #closeDatabase(name: string): void {
+    const { database, idle, timer } = this.#databases.get(name)!;
+    this.#databases.delete(name);
+    clearTimeout(timer);
+    database.close();
+    for (const backend of idle) backend.close();
+  }
+
+  #nodesFor(login: Login, idle: Set<Backend>): Nodes {
     const serversOf = (node: string): Servers => this.#options.nodes.get(node)!;
     return {
       acquire: async (node, state) => {
         const wish = { need: 'write', state, after: null, member: null } as const;
         const backend = await serversOf(node).acquire(login, wish);
-        if (node !== GTM) await backend.run(`set application_name = '${SESSION_NAME}${session}'`);
+        for (const one of idle) if (one === backend || one.closed) idle.delete(one);
         return backend;
       },
-      rests: (node, backend) => serversOf(node).rests(backend),
-      release: (node, backend, usable) => serversOf(node).release(backend, usable),
+      release: (node, backend, usable) => {
+        if (usable) idle.add(backend);
+        serversOf(node).release(backend, usable);
+      },
     };
   }
 }

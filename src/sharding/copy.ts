@@ -1,59 +1,99 @@
-/** COPY between a client and distributed tables. The rows pass the gtm, which reads all formats. */
-import type { CopyStmt } from 'libpg-query';
+/**
+ * COPY between a client and distributed tables. The usual formats go directly between the client
+ * and the datanodes. All others pass the gtm, which reads and writes every format.
+ */
+import type { CopyStmt, DefElem } from 'libpg-query';
 import { quoteIdent } from '../engine/quote.ts';
-import { deparse } from './deparse.ts';
+import { copyDone, query as simpleQuery } from '../wire/frontend.ts';
+import { lockCopies, relay, sumOfTags } from './answers.ts';
 import type { Context } from './context.ts';
+import { nodesWithAllRows } from './distribution.ts';
+import { callsIn } from './routines.ts';
 import { prepareQuery } from './select.ts';
+import { beginIsolated } from './snapshot.ts';
+import { formatOf, splitRows } from './split-rows.ts';
+import { SqlText } from './sql-text.ts';
 import { createStage, distributeRows } from './staging.ts';
-import { columnList, fullName, type Relation } from './tables.ts';
+import { targetOf } from './statement.ts';
+import { fullName, writableColumns, type Relation } from './tables.ts';
 import { GTM } from './transaction.ts';
 import { nameOf } from './tree.ts';
 
-/** Copies the rows that a COPY TO needs to the gtm, and returns the statement for the gtm. */
-export async function copyOut(
-  text: string,
-  statement: CopyStmt,
-  table: Relation | undefined,
-  context: Context,
-  isNew: boolean,
-): Promise<string> {
-  const { query } = statement;
-  const source =
-    query === undefined
-      ? `select ${columnsOf(statement, table!)} from ${fullName(table!)}`
-      : deparse(query);
-  const prepared = await prepareQuery(source, context, isNew);
-  return `copy (${prepared}) ${optionsOf(text)}`;
-}
-
-const columnsOf = ({ attlist }: CopyStmt, table: Relation): string =>
-  attlist?.map((one) => quoteIdent(nameOf(one) ?? '')).join(', ') ?? columnList(table);
-
-/** Returns the rest of a COPY statement, from TO or FROM on. */
-function optionsOf(text: string): string {
-  const found = /\)?\s*\b((?:to|from)\s+(?:stdin|stdout)\b[^]*)$/i.exec(text);
-  return (found?.[1] ?? 'to stdout').replace(/;\s*$/, '');
-}
-
-/**
- * Executes a COPY FROM.
- * @param pass executes a COPY FROM on the gtm with the client's data, and returns CommandComplete
- * @param failed whether that COPY has failed
- */
-export async function copyIn(
-  text: string,
-  statement: CopyStmt,
-  table: Relation,
-  context: Context,
-  pass: (sql: string) => Promise<Buffer>,
-  failed: () => boolean,
-): Promise<Buffer> {
-  const { backend: gtm } = await context.transaction.on(GTM);
-  const stage = context.newName();
-  await createStage(gtm, table, stage);
-  const end = await pass(
-    `copy pg_temp.${stage} (${columnsOf(statement, table)}) ${optionsOf(text)}`,
+/** @returns the end of the answer */
+export function copy(text: string, statement: CopyStmt, context: Context): Promise<Buffer> {
+  const { transaction } = context;
+  const { query, relation, attlist, is_from: isFrom, filename, options: list = [] } = statement;
+  const sql = new SqlText(text);
+  const onGtm = async (command: string): Promise<Buffer> =>
+    (await transaction.on(GTM, isFrom)).pass({ bytes: simpleQuery(command), dues: ['query'] });
+  const rest = sql.slice(sql.find(0, 'from', 'to'));
+  const throughGtm = async (source: string): Promise<Buffer> =>
+    onGtm(`copy (${await prepareQuery(source, context)}) ${rest}`);
+  if (query !== undefined)
+    return transaction.within(() => throughGtm(sql.slice(2, sql.find(1, ')'))));
+  const table = targetOf({ CopyStmt: statement }, context);
+  if (table === null) return onGtm(text);
+  const columns = attlist?.map((one) => nameOf(one)!) ?? writableColumns(table);
+  const options = new Map(
+    list.map((one) => {
+      const { defname, arg } = (one as { DefElem: DefElem }).DefElem;
+      return [defname!, arg === undefined || 'Boolean' in arg ? 'on' : (nameOf(arg) ?? '?')];
+    }),
   );
-  if (!failed()) await distributeRows(`pg_temp.${stage}`, table, table.distribution!, context);
-  return end;
+  if (isFrom !== true) {
+    const canAppend =
+      filename === undefined && !options.has('header') && options.get('format') !== 'binary';
+    return transaction.within(async () => {
+      // COPY takes its snapshot when it runs, so the transaction must already have one.
+      if (canAppend && transaction.isolated) return appendCopies(text, table, context);
+      return throughGtm(
+        `select ${columns.map(quoteIdent).join(', ')} from only ${fullName(table)}`,
+      );
+    }, 'begin isolation level repeatable read');
+  }
+  return transaction.within(async () => {
+    await lockCopies(table, context);
+    const format = filename === undefined ? formatOf(options) : null;
+    if (format !== null && !needsDefaults(table, columns, context))
+      return splitRows(text, table, columns, format, context);
+    const stage = context.newName();
+    await createStage((await transaction.on(GTM, true)).backend, table, stage);
+    const at = sql.at(relation!.location);
+    const end = await onGtm(sql.with([sql.replacement(at, sql.afterName(at), `pg_temp.${stage}`)]));
+    await distributeRows(`pg_temp.${stage}`, table, table.distribution!, context);
+    return end;
+  });
+}
+
+/** Whether the gtm has to compute the value of a column that the client does not send. */
+function needsDefaults(table: Relation, sent: readonly string[], context: Context): boolean {
+  const { method, column } = table.distribution!;
+  const { routines } = context.analyst().tables;
+  return table.columns.some(
+    ({ name, default: value }) =>
+      !sent.includes(name) &&
+      (name === column ||
+        (value !== null && (method === 'replication' || routines.needGtm(callsIn(value))))),
+  );
+}
+
+/** Executes COPY TO on one datanode after the other, as one COPY for the client. */
+async function appendCopies(text: string, table: Relation, context: Context): Promise<Buffer> {
+  const nodes = nodesWithAllRows(table.distribution!);
+  await beginIsolated(context, nodes);
+  const ends: Buffer[] = [];
+  for (const node of nodes) {
+    const { backend } = await context.transaction.on(node);
+    const end = await relay(
+      backend,
+      (hear) =>
+        backend.exchange(simpleQuery(text), (type, bytes) => {
+          if (type === 'H' && ends.length === 0) context.write(bytes);
+          else hear(type, bytes);
+        }),
+      context.write,
+    );
+    ends.push(end);
+  }
+  return Buffer.concat([copyDone(), sumOfTags(ends)]);
 }

@@ -5,23 +5,29 @@
 import { quoteLiteral } from '../engine/quote.ts';
 import type { Backend, BackendUser } from '../router/backend.ts';
 import { sleep } from '../system/lifecycle.ts';
+import { UpstreamError } from '../wire/client.ts';
 import { ClientError } from '../wire/server.ts';
 import { Analyst } from './analysis.ts';
-import { READ_BUILT_IN, READ_TABLES } from './catalog.sql.ts';
-import { readBuiltIn, Tables, type BuiltIn, type SearchPath } from './tables.ts';
+import { READ_BUILT_IN } from './definitions.sql.ts';
+import { readBuiltIn, type BuiltIn } from './routines.ts';
+import { Tables, type SearchPath } from './tables.ts';
 
-/** With this search path, PostgreSQL prints expressions with qualified names. */
-const QUALIFIED = 'pg_catalog, pg_temp';
 /**
  * The application_name of the connection with which a coordinator reads definitions. A number
  * follows, which changes each time the coordinator has read them.
  */
 const NAME = 'pgorbit definitions';
 const CHANNEL = 'pgorbit_definitions';
+/**
+ * The payload of a notification after which all definitions have to be read again: the name of an
+ * object is a part of the definitions of others.
+ */
+const RENAMED = 'renamed';
 /** Returns these connections of all other coordinators. */
 const OTHERS = `
 select pid, application_name from pg_catalog.pg_stat_activity
-where datname = pg_catalog.current_database() and application_name like '${NAME}%' and pid <> pg_catalog.pg_backend_pid()`;
+where datname = pg_catalog.current_database() and usename = current_user
+  and application_name like '${NAME}%' and pid <> pg_catalog.pg_backend_pid()`;
 const POLL_MS = 5;
 /**
  * The time that a coordinator has to read a change. After that, its connection is terminated, so
@@ -29,6 +35,8 @@ const POLL_MS = 5;
  */
 const PATIENCE_MS = 2_000;
 const RETRY_MS = 200;
+const ATTEMPTS = 5;
+const KEPT_PATHS = 100;
 
 export class Database {
   /** The names of all datanodes. */
@@ -39,6 +47,8 @@ export class Database {
   #builtIn: BuiltIn | null = null;
   #tables: Tables | null = null;
   #loading: Promise<void> = Promise.resolve();
+  /** What the next reading has to read, if one is waiting for its turn. */
+  #queued: 'all' | 'changes' | null = null;
   #changes = 0;
   #closed = false;
   readonly #analysts = new Map<string, Analyst>();
@@ -63,16 +73,28 @@ export class Database {
    */
   async ready(): Promise<void> {
     await this.#open();
-    await this.#loading;
+  }
+
+  /** The committed definitions. They are available after ready(). */
+  get tables(): Tables {
+    return this.#tables!;
+  }
+
+  /** Whether the gtm has recorded the commit of one of these distributed transactions. */
+  async hasCommitted(gids: readonly string[]): Promise<boolean> {
+    const backend = await this.#open();
+    const decided = await backend.run(
+      `select from pgxc_transaction where commits and gid in (${gids.map(quoteLiteral).join(', ')})`,
+    );
+    return decided.length > 0;
   }
 
   #open(): Promise<Backend> {
     if (this.#control === null) {
       const opening = this.#connect().then(async (backend) => {
         backend.user = this.#listener();
-        await backend.run(`set search_path = ${QUALIFIED}; listen ${CHANNEL}`);
-        this.#loading = this.#load(backend);
-        await this.#loading;
+        await backend.run(`set search_path = pg_catalog, pg_temp; listen ${CHANNEL}`);
+        await this.#load(backend, true);
         return backend;
       });
       this.#control = opening;
@@ -87,7 +109,7 @@ export class Database {
   #listener(): BackendUser {
     return {
       reply: (bytes) => {
-        if (bytes.includes(CHANNEL)) void this.#reload();
+        if (bytes.includes(CHANNEL)) void this.reload(bytes.includes(RENAMED));
         return true;
       },
       lost: () => {
@@ -108,18 +130,29 @@ export class Database {
     }
   }
 
-  async #reload(): Promise<void> {
-    try {
-      const backend = await this.#open();
-      this.#loading = this.#loading.then(() => this.#load(backend));
-      await this.#loading;
-    } catch {
-      // The connection is lost. lost() opens a new one and reads all definitions again.
-    }
+  /** Reads the definitions that have changed, or all of them. */
+  reload(all = false): Promise<void> {
+    const isQueued = this.#queued !== null;
+    this.#queued = all || this.#queued === 'all' ? 'all' : 'changes';
+    if (isQueued) return this.#loading;
+    this.#loading = this.#loading.then(async () => {
+      const wanted = this.#queued;
+      this.#queued = null;
+      for (let attempt = 0; attempt < ATTEMPTS; attempt += 1)
+        try {
+          return await this.#load(await this.#open(), wanted === 'all');
+        } catch (error) {
+          // Reading fails if somebody drops an object at the same time. If the connection is lost,
+          // lost() opens a new one and reads all definitions.
+          if (!(error instanceof UpstreamError)) return;
+        }
+    });
+    return this.#loading;
   }
 
-  async #load(backend: Backend): Promise<void> {
-    this.#tables = await this.#read(backend);
+  async #load(backend: Backend, all: boolean): Promise<void> {
+    this.#builtIn ??= readBuiltIn((await backend.run(READ_BUILT_IN))[0]![0]!);
+    this.#tables = await this.readIn(backend, all ? null : this.#tables);
     this.#analysts.clear();
     this.#changes += 1;
     await backend.run(`set application_name = '${NAME} ${this.#changes}'`);
@@ -129,12 +162,12 @@ export class Database {
    * To be called after a transaction that has changed definitions. Resolves when all coordinators
    * have read them again.
    */
-  async announce(): Promise<void> {
+  async announce(renames = true): Promise<void> {
     const backend = await this.#open();
     const before = new Map((await backend.run(OTHERS)).map(([pid, name]) => [pid, name]));
-    await this.#reload();
+    await this.reload(renames);
     if (before.size === 0) return;
-    await backend.run(`notify ${CHANNEL}`);
+    await backend.run(`notify ${CHANNEL}, '${renames ? RENAMED : ''}'`);
     const deadline = performance.now() + PATIENCE_MS;
     for (;;) {
       const late = (await backend.run(OTHERS)).filter(
@@ -151,29 +184,23 @@ export class Database {
     }
   }
 
-  /** Reads the definitions within a transaction on the gtm, which sees its own changes. */
-  async readIn(gtm: Backend): Promise<Tables> {
-    const [[path = ''] = []] = await gtm.run("select pg_catalog.current_setting('search_path')");
-    const setPath = (value: string): string =>
-      `select pg_catalog.set_config('search_path', ${quoteLiteral(value)}, false)`;
-    await gtm.run(setPath(QUALIFIED));
-    try {
-      return await this.#read(gtm);
-    } finally {
-      await gtm.run(setPath(path ?? ''));
-    }
+  /**
+   * Reads the definitions on a connection to the gtm, which sees the changes of its transaction.
+   * @param before definitions that are not read again unless they have changed
+   */
+  async readIn(gtm: Backend, before: Tables | null): Promise<Tables> {
+    const known = before?.versions.join(',') ?? '';
+    const [[document] = []] = await gtm.run(`select pg_catalog.pgxc_definitions('{${known}}')`);
+    return new Tables(document!, this.#builtIn!, before);
   }
 
-  async #read(gtm: Backend): Promise<Tables> {
-    const text = async (query: string): Promise<string> => (await gtm.run(query))[0]?.[0] ?? '';
-    this.#builtIn ??= readBuiltIn(await text(READ_BUILT_IN));
-    return new Tables(await text(READ_TABLES), this.#builtIn);
-  }
-
+  /** Sessions with the same search path share an analyst, unless they have temporary relations. */
   analyst(path: SearchPath): Analyst {
-    const key = JSON.stringify([path.schemas, [...path.temporary]]);
+    if (path.temporary.size > 0) return new Analyst(this.tables, path);
+    const key = JSON.stringify(path.schemas);
     let analyst = this.#analysts.get(key);
     if (analyst === undefined) {
+      if (this.#analysts.size >= KEPT_PATHS) this.#analysts.clear();
       analyst = new Analyst(this.#tables!, path);
       this.#analysts.set(key, analyst);
     }

@@ -5,7 +5,18 @@
 import type { Backend } from '../router/backend.ts';
 import { Lifecycle } from '../system/lifecycle.ts';
 
-/** The application_name of a session's connections to datanodes. */
+/** The same error as in PostgreSQL's DeadLockReport(). */
+export const DEADLOCK = {
+  severity: 'ERROR',
+  code: '40P01',
+  message: 'deadlock detected',
+  detail: 'Transactions wait for each other on several nodes.',
+};
+
+/**
+ * The application_name of a session's connections to datanodes. The ID of the session's process on
+ * the gtm follows.
+ */
 export const SESSION_NAME = 'pgorbit session ';
 
 const LOOK_MS = 500;
@@ -14,12 +25,11 @@ const DEADLOCK_TIMEOUT_MS = 1_000;
 
 /** Returns the sessions that wait for a lock, each with a session that holds it. */
 const WAITING = `
-select waiter.application_name, holder.application_name
+select waiter.pid, holder.pid, waiter.application_name, holder.application_name
 from pg_catalog.pg_stat_activity as waiter,
   pg_catalog.unnest(pg_catalog.pg_blocking_pids(waiter.pid)) as blocking(pid)
   join pg_catalog.pg_stat_activity as holder on holder.pid operator(pg_catalog.=) blocking.pid
-where waiter.wait_event_type operator(pg_catalog.=) 'Lock'
-  and waiter.application_name operator(pg_catalog.~~) '${SESSION_NAME}%'`;
+where waiter.wait_event_type operator(pg_catalog.=) 'Lock'`;
 
 /** A session of this coordinator. */
 export interface Waiting {
@@ -42,6 +52,7 @@ export function victimsOf(waits: readonly (readonly [waiter: string, holder: str
   for (const [waiter, holder] of waits)
     holders.set(waiter, [...(holders.get(waiter) ?? []), holder]);
   const victims = new Set<string>();
+  const visited = new Set<string>();
   const visit = (session: string, path: readonly string[]): void => {
     const at = path.indexOf(session);
     if (at >= 0) {
@@ -49,27 +60,43 @@ export function victimsOf(waits: readonly (readonly [waiter: string, holder: str
       if (!cycle.some((one) => victims.has(one))) victims.add([...cycle].sort().at(-1)!);
       return;
     }
+    if (visited.has(session)) return;
+    visited.add(session);
     for (const holder of holders.get(session) ?? []) visit(holder, [...path, session]);
   };
   for (const session of holders.keys()) visit(session, []);
   return [...victims];
 }
 
+async function waitsOn(backend: Backend, isGtm: boolean): Promise<[string, string][]> {
+  const idOf = (pid: string, name: string): string => {
+    if (isGtm) return pid;
+    // Other processes sort first, so that they are never chosen as the victim.
+    return name.startsWith(SESSION_NAME)
+      ? name.slice(SESSION_NAME.length)
+      : ` ${backend.connection.where} ${pid}`;
+  };
+  return (await backend.run(WAITING)).map(([waiter, holder, waiterName, holderName]) => [
+    idOf(waiter!, waiterName ?? ''),
+    idOf(holder!, holderName ?? ''),
+  ]);
+}
+
 /** Looks for deadlocks while a session of this coordinator waits for longer than the timeout. */
 export function watchDeadlocks(
   sessions: () => Iterable<Waiting>,
-  /** Runs a query on each datanode, with an account that sees all sessions. */
-  onDatanodes: <T>(ask: (backend: Backend) => Promise<T>) => Promise<T[]>,
+  /** Runs a query on each node that answers, with an account that sees all sessions. */
+  onNodes: <T>(ask: (backend: Backend, isGtm: boolean) => Promise<T>) => Promise<T[]>,
 ): Lifecycle {
   const life = new Lifecycle(() => undefined);
   life.every(LOOK_MS, 'looking for deadlocks', async () => {
     const limit = performance.now() - DEADLOCK_TIMEOUT_MS;
     const isLate = ({ waitsSince }: Waiting): boolean => waitsSince !== null && waitsSince < limit;
     if (![...sessions()].some(isLate)) return;
-    const rows = (await onDatanodes((backend) => backend.run(WAITING))).flat();
-    const idOf = (name: string | null | undefined): string =>
-      (name ?? '').slice(SESSION_NAME.length);
-    const victims = victimsOf(rows.map(([waiter, holder]) => [idOf(waiter), idOf(holder)]));
+    const waits = await onNodes(waitsOn);
+    // PostgreSQL itself ends a deadlock within one server, and may choose another victim.
+    const local = new Set(waits.flatMap(victimsOf));
+    const victims = victimsOf(waits.flat().filter(([waiter]) => !local.has(waiter)));
     for (const session of sessions())
       if (victims.includes(session.id)) await session.breakDeadlock();
   });

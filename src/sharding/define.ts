@@ -3,23 +3,45 @@
  * PostgreSQL checks the statement and takes its locks. The datanodes execute it in the same
  * transaction.
  */
-import type { CreateStmt, Node } from 'libpg-query';
+import type { AlterTableCmd, AlterTableStmt, CreateTableAsStmt, Node } from 'libpg-query';
 import { quoteIdent, quoteLiteral } from '../engine/quote.ts';
 import type { Backend } from '../router/backend.ts';
-import { commandComplete } from '../wire/backend.ts';
+import { commandComplete, noticeResponse } from '../wire/backend.ts';
 import { query } from '../wire/frontend.ts';
 import { formatVerifier, makeVerifier } from '../wire/scram.ts';
-import { ClientError } from '../wire/server.ts';
+import { parseTag, relay } from './answers.ts';
 import type { Context } from './context.ts';
-import { familyOf, type Distribution } from './distribution.ts';
-import { replaceIn } from './gather.ts';
+import { placeExpression } from './distribution.ts';
+import { ALL_AS_TEXT, describe } from './exchange.ts';
+import { forDatanodes } from './gtm-objects.ts';
+import { functionsIn, inspect, notSupported } from './inspect.ts';
+import { withValues } from './parameter.ts';
+import {
+  clausesFor,
+  findViolation,
+  NO_CLAUSE,
+  nodesOfGroup,
+  placeNewTables,
+  record,
+  remedyFor,
+} from './placement.ts';
 import type { Request } from './request.ts';
+import { callsIn } from './routines.ts';
+import { headingOf } from './select.ts';
+import { SqlText } from './sql-text.ts';
+import { runStatement, targetOf } from './statement.ts';
 import type { DistributionClause } from './syntax.ts';
-import { LOCATORS } from './tables.ts';
+import { fullName } from './tables.ts';
 import { GTM } from './transaction.ts';
-import { parseStatement } from './tree.ts';
+import { kindOf, nameOf, parseStatement, walk } from './tree.ts';
 
-const NO_CLAUSE: DistributionClause = { method: null, column: null, nodes: null, group: null };
+const CREATES_TABLES = /^(?:Create|CreateTableAs|CreateSchema|Do)Stmt$/;
+/** Statements after which a table may have a definition that its distribution does not allow. */
+const CONSTRAINS = /^(?:Create|CreateForeignTable|CreateSchema|AlterTable|Index|Do)Stmt$/;
+const RENAMES = /^(?:Rename|AlterObjectSchema|AlterEnum|AlterDomain|AlterExtension|Do)Stmt$/;
+const WRITES_NOTHING = /^(?:Lock|ConstraintsSet)Stmt$/;
+/** Statements after which the coordinators need not read the definitions again. */
+const KEEPS_DEFINITIONS = /^(?:Lock|ConstraintsSet|Truncate|Index|\w+Role|AlterOwner)Stmt$/;
 
 /**
  * @param text the statement without the clauses DISTRIBUTE BY and TO of Postgres-XC
@@ -31,53 +53,234 @@ export async function define(
   text = request.text,
   clause = NO_CLAUSE,
 ): Promise<Buffer> {
-  const { transaction, database } = context;
-  const isImplicit = transaction.status === 'I';
-  if (isImplicit) transaction.begin('begin');
-  const statement = parseStatement(text);
-  const sql = withoutPasswords(text, statement);
-  const { backend: gtm } = await transaction.on(GTM, true);
-  const tag = await tagOf(gtm, sql);
-  if ('CreateStmt' in statement) await distribute(statement.CreateStmt, clause, gtm, context);
-  if ('CreateTableAsStmt' in statement)
-    await distribute({ relation: statement.CreateTableAsStmt.into!.rel! }, clause, gtm, context);
-  await verify(gtm);
-  const lines = await Promise.all(database.datanodes.map((node) => transaction.on(node, true)));
-  await Promise.all(lines.map(({ backend }) => backend.run(sql)));
-  if (isImplicit) await transaction.commit();
-  if (!KEEPS_DEFINITIONS.has(Object.keys(statement)[0]!)) await context.definitionsChanged();
-  return Buffer.concat([request.opening(null), tag]);
-}
-
-/** Statements after which the coordinators need not read the definitions again. */
-const KEEPS_DEFINITIONS = new Set([
-  'TruncateStmt',
-  'LockStmt',
-  'CommentStmt',
-  'GrantStmt',
-  'ConstraintsSetStmt',
-]);
-
-/** Executes a statement that is not allowed in a transaction block on one node after the other. */
-export async function maintain(request: Request, context: Context): Promise<Buffer> {
-  const { transaction, database } = context;
-  const { backend: gtm } = await transaction.on(GTM);
-  const tag = await tagOf(gtm, request.text);
-  for (const node of database.datanodes) {
-    const { backend } = await transaction.on(node);
-    await backend.run(request.text);
-  }
-  await context.definitionsChanged();
-  return Buffer.concat([request.opening(null), tag]);
-}
-
-/** Executes a statement, and returns its CommandComplete message. */
-async function tagOf(backend: Backend, sql: string): Promise<Buffer> {
-  let tag = commandComplete('OK');
-  await backend.exchange(query(sql), (type, bytes) => {
-    if (type === 'C') tag = Buffer.from(bytes);
+  const { transaction } = context;
+  const gtm = (await transaction.reach(GTM)).backend;
+  // A statement with Postgres-XC's clauses may still have a syntax error, which the gtm reports.
+  if (clause !== NO_CLAUSE) await describe(gtm, text, request.types);
+  const isQuery = /^(?:Select|CreateTableAs)Stmt$/.test(kindOf(parseStatement(text)));
+  // Outside a transaction block, PostgreSQL reports that LOCK is not allowed there.
+  if (transaction.status === 'I' && /^\s*lock\b/i.test(text)) await gtm.run(text);
+  const end = await transaction.within(async (isNew) => {
+    if (!isQuery) return defineEverywhere(text, clause, context, isNew);
+    const { parameters } = await describe(gtm, text, request.types);
+    return createAs(await withValues({ ...request, text }, parameters, gtm), clause, context);
   });
-  return tag;
+  return Buffer.concat([request.opening(null), end]);
+}
+
+/**
+ * @param isLast whether the transaction ends with this statement
+ * @param forOthers the statement for the datanodes, if it differs
+ */
+async function defineEverywhere(
+  text: string,
+  clause: DistributionClause,
+  context: Context,
+  isLast: boolean,
+  forOthers?: string,
+): Promise<Buffer> {
+  const { transaction, database } = context;
+  const statement = parseStatement(text);
+  const kind = kindOf(statement);
+  const sql = withoutPasswords(text, statement);
+  const remote = forOthers ?? forDatanodes(sql, statement, context.analyst());
+  const writes = !WRITES_NOTHING.test(kind);
+  const { backend: gtm } = await transaction.on(GTM, writes);
+  const end = await defineOnGtm(gtm, sql, kind, clause, context);
+  if (remote !== null) {
+    const lines = await Promise.all(database.datanodes.map((node) => transaction.on(node, writes)));
+    await Promise.all(lines.map(({ backend }) => backend.run(remote)));
+  }
+  const computes =
+    'AlterTableStmt' in statement && computedColumns(statement.AlterTableStmt).length > 0;
+  if (remote === null && kind !== 'CreateFunctionStmt') context.sessionChanged();
+  else if (!KEEPS_DEFINITIONS.test(kind))
+    await context.definitionsChanged({ renames: RENAMES.test(kind), isLast: isLast && !computes });
+  if (computes) await checkComputedValues(statement, context);
+  return end;
+}
+
+/** Executes a statement, and returns its notices and its CommandComplete message. */
+export async function answerOf(backend: Backend, sql: string): Promise<Buffer> {
+  const notices: Buffer[] = [];
+  const end = await relay(
+    backend,
+    (hear) => backend.exchange(query(sql), hear),
+    (notice) => notices.push(notice) > 0,
+  );
+  return Buffer.concat([...notices, end]);
+}
+
+/**
+ * Executes the statement on the gtm, and distributes the tables that it creates. If the statement
+ * needs another distribution of a table than the coordinator has chosen, the table gets it first.
+ */
+async function defineOnGtm(
+  gtm: Backend,
+  sql: string,
+  kind: string,
+  clause: DistributionClause,
+  context: Context,
+): Promise<Buffer> {
+  const { database } = context;
+  const nodes =
+    clause.nodes ??
+    (clause.group === null ? database.datanodes : await nodesOfGroup(gtm, clause.group));
+  database.checkDatanodes(nodes);
+  if (!CONSTRAINS.test(kind) && !CREATES_TABLES.test(kind)) return answerOf(gtm, sql);
+  const moved = new Set<string>();
+  attempts: for (;;) {
+    const [, end] = await Promise.all([gtm.run('savepoint pgorbit_define'), answerOf(gtm, sql)]);
+    const created = CREATES_TABLES.test(kind)
+      ? await placeNewTables(gtm, clause, [...new Set(nodes)])
+      : [];
+    for (let found = await findViolation(gtm); found !== null; found = await findViolation(gtm)) {
+      const remedy = await remedyFor(gtm, found, database.datanodes);
+      if (remedy === null) throw found.error;
+      const { table, to } = remedy;
+      const step = `${table.oid} ${clausesFor(to)}`;
+      if (moved.has(step)) throw found.error;
+      moved.add(step);
+      const isNew = created.includes(table.oid);
+      if (!isNew) {
+        await gtm.run('rollback to pgorbit_define; release pgorbit_define');
+        await context.run(`alter table ${table.name} ${clausesFor(to)}`);
+      }
+      await record(gtm, table.oid, to, true);
+      context.write(
+        noticeResponse({
+          severity: 'NOTICE',
+          code: '00000',
+          message: `table ${table.name} is now distributed by ${to.method}${to.column === null ? '' : ` (${to.column})`}`,
+          detail: `With its former distribution: ${found.error.message}.`,
+        }),
+      );
+      if (!isNew) continue attempts;
+    }
+    await gtm.run('release pgorbit_define');
+    return end;
+  }
+}
+
+/** CREATE TABLE AS and SELECT INTO: creates an empty table on all nodes, then inserts the rows. */
+async function createAs(
+  text: string,
+  clause: DistributionClause,
+  context: Context,
+): Promise<Buffer> {
+  const statement = parseStatement(text);
+  const sql = new SqlText(text);
+  if ('SelectStmt' in statement) {
+    const into = sql.find(0, 'into');
+    if (sql.word(into) === '') throw notSupported('SELECT INTO is not supported in parentheses');
+    let name = into + 1;
+    while (/^(?:local|global|temp|temporary|unlogged|table)$/.test(sql.word(name))) name += 1;
+    const options = sql.slice(into + 1, name).replace(/table$/i, '');
+    const after = sql.afterName(name);
+    const create = `create ${options} table ${sql.slice(name, after)} as ${sql.slice(0, into)} ${sql.slice(after)}`;
+    return createAs(create, clause, context);
+  }
+  const {
+    objtype,
+    into,
+    query: source,
+  } = (statement as { CreateTableAsStmt: CreateTableAsStmt }).CreateTableAsStmt;
+  const { isLocal, relations } = inspect(source, context.analyst());
+  const isTemporary = forDatanodes(text, statement, context.analyst()) === null;
+  if (objtype === 'OBJECT_MATVIEW' && !isLocal)
+    throw notSupported(
+      'materialized views of distributed tables are not supported',
+      'Use CREATE TABLE AS instead.',
+    );
+  if (objtype === 'OBJECT_MATVIEW' || (isLocal && isTemporary))
+    return defineEverywhere(text, clause, context, false);
+  const nameAt = sql.at(into!.rel!.location);
+  const queryAt = sql.find(nameAt, 'as') + 1;
+  const { length } = sql.tokens;
+  const saysWithData = sql.word(length - 2) === 'with' && sql.word(length - 1) === 'data';
+  const select = sql.slice(queryAt, length - (into!.skipData ? 3 : saysWithData ? 2 : 0));
+  const head = sql.slice(0, queryAt);
+  // The datanodes know neither the session's temporary relations nor the catalogs of the gtm.
+  const columns =
+    !isTemporary && [...relations.values()].some(({ oid }) => oid === '')
+      ? (await headingOf(select, context)).map(
+          ({ name, type }) => `null::${type} as ${quoteIdent(name)}`,
+        )
+      : null;
+  const end = await defineEverywhere(
+    `${head} ${select} with no data`,
+    clause,
+    context,
+    false,
+    columns === null ? undefined : `${head} select ${columns.join(', ')} with no data`,
+  );
+  // With IF NOT EXISTS, a notice with the code duplicate_table says that the table is an old one.
+  if (into!.skipData || end.includes('\0C42P07\0')) return end;
+  const { schemaname = context.analyst().path.schemas[0]!, relname } = into!.rel!;
+  const table = `${isTemporary ? 'pg_temp' : quoteIdent(schemaname)}.${quoteIdent(relname!)}`;
+  // The names in the query have to keep their meaning, although the new table may hide one of them.
+  const qualified = sql.with([
+    sql.replacement(0, queryAt, `insert into ${table}`),
+    ...(saysWithData ? [sql.replacement(length - 2, length, '')] : []),
+    ...[...relations]
+      .filter(([node]) => node.relname === relname && node.schemaname === undefined)
+      .map(([{ location }, one]) =>
+        sql.replacement(sql.at(location), sql.at(location) + 1, fullName(one)),
+      ),
+  ]);
+  return commandComplete(
+    `SELECT ${parseTag(await runStatement(qualified, ALL_AS_TEXT, context)).count}`,
+  );
+}
+
+/** Returns the parts of an ALTER TABLE with which each datanode computes values for its rows. */
+const computedColumns = ({ cmds = [] }: AlterTableStmt): AlterTableCmd[] =>
+  cmds
+    .map((one) => (one as { AlterTableCmd: AlterTableCmd }).AlterTableCmd)
+    .filter(({ subtype }) => subtype === 'AT_AddColumn' || subtype === 'AT_AlterColumnType');
+
+/**
+ * Moves rows whose distribution column has got another value, and makes the copies of a replicated
+ * table equal again.
+ * @throws ClientError if the values should have come from the gtm
+ */
+async function checkComputedValues(
+  statement: { AlterTableStmt: AlterTableStmt },
+  context: Context,
+): Promise<void> {
+  const table = targetOf(statement, context);
+  if (table === null) return;
+  const { tables } = context.analyst();
+  const distribution = table.distribution!;
+  const { method, column: key, nodes } = distribution;
+  const commands = computedColumns(statement.AlterTableStmt);
+  const functions = functionsIn(commands, tables);
+  walk(commands, (kind, { colname }) => {
+    const added = kind === 'ColumnDef' && table.columns.find(({ name }) => name === colname);
+    if (added) functions.push(...callsIn(added.default ?? ''));
+  });
+  const hasRows = async (condition: (index: number) => string): Promise<boolean> => {
+    for (const [i, node] of nodes.entries()) {
+      const { backend } = await context.transaction.on(node);
+      const rows = await backend.run(
+        `select from ${fullName(table)} where ${condition(i)} limit 1`,
+      );
+      if (rows.length > 0) return true;
+    }
+    return false;
+  };
+  tables.routines.check(functions);
+  if (tables.routines.writeOnGtm(functions) && (await hasRows(() => 'true')))
+    throw notSupported(
+      'ALTER TABLE cannot fill a column of a distributed table from a sequence',
+      'Create a new table with the column, and copy the rows with INSERT … SELECT.',
+    );
+  const hasToMove =
+    method === 'replication'
+      ? functions.some((name) => !tables.routines.isPortable(name))
+      : commands.some(({ name }) => name === key) &&
+        (await hasRows((i) => `${placeExpression(distribution, quoteIdent(key!))} <> ${i}`));
+  if (hasToMove) await context.run(`alter table ${fullName(table)} ${clausesFor(distribution)}`);
 }
 
 /**
@@ -85,162 +288,15 @@ async function tagOf(backend: Backend, sql: string): Promise<Buffer> {
  * in to each node with the keys that it has received in the client's own login.
  */
 function withoutPasswords(text: string, statement: Node): string {
-  const options =
-    'CreateRoleStmt' in statement
-      ? statement.CreateRoleStmt.options
-      : 'AlterRoleStmt' in statement
-        ? statement.AlterRoleStmt.options
-        : undefined;
-  const bytes = Buffer.from(text);
-  const changes = (options ?? []).flatMap((option) => {
-    if (!('DefElem' in option) || option.DefElem.defname !== 'password') return [];
-    const { arg, location = 0 } = option.DefElem;
-    const password = arg !== undefined && 'String' in arg ? (arg.String.sval ?? '') : '';
-    const found = /^(?:encrypted\s+)?password\s+(E?'(?:[^'\\]|''|\\.)*')/i.exec(
-      bytes.toString('utf8', location),
-    );
-    if (found === null || password === '' || password.startsWith('SCRAM-SHA-256$')) return [];
-    const end = location + Buffer.byteLength(found[0]);
-    return [
-      {
-        start: end - Buffer.byteLength(found[1]!),
-        end,
-        text: quoteLiteral(formatVerifier(makeVerifier(password))),
-      },
-    ];
+  if (!/^(?:Create|Alter)RoleStmt$/.test(kindOf(statement))) return text;
+  const sql = new SqlText(text);
+  let result = text;
+  walk(statement, (_, { defname, arg, location }) => {
+    const password = defname === 'password' ? nameOf(arg as Node | undefined) : undefined;
+    if (!password || /^(?:SCRAM-SHA-256\$|md5[\da-f]{32}$)/.test(password)) return;
+    const at = sql.find(sql.at(location as number), "'");
+    const verifier = quoteLiteral(formatVerifier(makeVerifier(password)));
+    result = sql.with([sql.replacement(at, at + 1, verifier)]);
   });
-  return replaceIn(text, changes);
-}
-
-/** Decides how the rows of a new table are distributed, and records it in pgxc_class. */
-async function distribute(
-  { relation, inhRelations }: CreateStmt,
-  clause: DistributionClause,
-  gtm: Backend,
-  context: Context,
-): Promise<void> {
-  const { schemaname, relname = '' } = relation ?? {};
-  const name = [schemaname, relname]
-    .filter((part) => part !== undefined)
-    .map(quoteIdent)
-    .join('.');
-  const [[oid = null] = []] = await gtm.run(
-    `select pg_catalog.to_regclass(${quoteLiteral(name)})::pg_catalog.oid`,
-  );
-  const known = await gtm.run(
-    `select from pg_catalog.pgxc_class where pcrelid operator(pg_catalog.=) ${oid}`,
-  );
-  // With IF NOT EXISTS, the table may be an old one.
-  if (known.length > 0) return;
-  const parent = inhRelations?.[0];
-  if (parent !== undefined && 'RangeVar' in parent) {
-    const { tables, path } = context.analyst();
-    const inherited = tables.find(
-      parent.RangeVar.schemaname,
-      parent.RangeVar.relname ?? '',
-      path,
-    )?.distribution;
-    if (inherited != null) return record(gtm, oid!, inherited);
-  }
-  const { nodes, group } = clause;
-  const chosen =
-    nodes ?? (group === null ? context.database.datanodes : await nodesOfGroup(gtm, group));
-  context.database.checkDatanodes(chosen);
-  await record(gtm, oid!, { ...(await chooseMethod(gtm, oid!, clause, relname)), nodes: chosen });
-}
-
-export async function nodesOfGroup(gtm: Backend, group: string): Promise<string[]> {
-  const rows = await gtm.run(
-    `select pg_catalog.unnest(group_members) from pg_catalog.pgxc_group where group_name operator(pg_catalog.=) ${quoteLiteral(group)}`,
-  );
-  if (rows.length === 0) throw new ClientError('42704', `node group "${group}" does not exist`);
-  return rows.map(([node]) => node ?? '');
-}
-
-type Choice = Omit<Distribution, 'nodes'>;
-
-/**
- * Returns the distribution that the clause requests. Without a clause, the first column that
- * belongs to all unique constraints and has a suitable type is the distribution column.
- */
-export async function chooseMethod(
-  gtm: Backend,
-  oid: string,
-  { method, column }: DistributionClause,
-  table: string,
-): Promise<Choice> {
-  const columns = (
-    await gtm.run(
-      `select attname, pg_catalog.format_type(atttypid, null), coalesce(bool_and(attnum = any (indkey::int2[])), true)
-       from pg_catalog.pg_attribute left join pg_catalog.pg_index on indrelid = attrelid and indisunique
-       where attrelid = ${oid} and attnum > 0 and not attisdropped group by attnum, attname, atttypid
-       order by coalesce(bool_or(indisprimary and attnum = any (indkey::int2[])), false) desc, attnum`,
-    )
-  ).map(([name, type, unique]) => ({
-    name: name ?? '',
-    family: familyOf(type ?? ''),
-    unique: unique === 't',
-  }));
-  if (method === 'replication' || method === 'roundrobin')
-    return { method, column: null, family: null };
-  if (column !== null) {
-    const chosen = columns.find(({ name }) => name === column);
-    if (chosen === undefined)
-      throw new ClientError('42703', `column "${column}" of relation "${table}" does not exist`);
-    if (chosen.family === null || (method === 'modulo' && chosen.family !== 'integer'))
-      throw new ClientError(
-        '0A000',
-        `column "${column}" cannot be the distribution column because of its type`,
-        { detail: 'HASH supports integers, text, varchar and uuid. MODULO supports integers.' },
-      );
-    return { method: method ?? 'hash', column, family: chosen.family };
-  }
-  const usable = columns.find(({ family, unique }) => family !== null && unique);
-  if (usable !== undefined) return { method: 'hash', column: usable.name, family: usable.family };
-  const hasKeys = columns.some(({ unique }) => !unique);
-  return { method: hasKeys ? 'replication' : 'roundrobin', column: null, family: null };
-}
-
-export async function record(
-  gtm: Backend,
-  oid: string,
-  { method, column, nodes }: Distribution,
-): Promise<void> {
-  await gtm.run(
-    `select pg_catalog.pgxc_distribute(${oid}, '${LOCATORS[method]}',
-      coalesce((select attnum from pg_catalog.pg_attribute where attrelid = ${oid} and attname = ${column === null ? 'null' : quoteLiteral(column)}), 0::int2),
-      array[${nodes.map(quoteLiteral).join(', ')}]::name[])`,
-  );
-}
-
-/**
- * Returns the message and the hint for one definition that a distributed table cannot have, such as
- * a constraint that a datanode cannot check because it has only a part of the rows.
- */
-const VIOLATIONS = `
-select pg_catalog.format('unique constraint %s on table %s must include the distribution column',
-    indexrelid::regclass, indrelid::regclass),
-  'Add the column to the constraint, or distribute the table by REPLICATION.'
-from pg_catalog.pgxc_class join pg_catalog.pg_index on indrelid = pcrelid
-where indisunique and pclocatortype <> 'R' and pcattnum <> all (indkey::int2[])
-union all
-select pg_catalog.format('foreign key constraint %s on table %s references rows on other datanodes', conname, conrelid::regclass),
-  pg_catalog.format('Distribute %s by REPLICATION, or both tables by the columns of the foreign key.', confrelid::regclass)
-from pg_catalog.pg_constraint join pg_catalog.pgxc_class a on a.pcrelid = conrelid
-join pg_catalog.pgxc_class b on b.pcrelid = confrelid
-where contype = 'f' and b.pclocatortype <> 'R' and not (
-  a.pclocatortype in ('H', 'M') and a.pclocatortype = b.pclocatortype and a.pcnodes = b.pcnodes
-  and exists (select from unnest(conkey, confkey) as pair(x, y) where x = a.pcattnum and y = b.pcattnum))
-union all
-select pg_catalog.format('cannot drop the distribution column of table %s', pcrelid::regclass), ''
-from pg_catalog.pgxc_class join pg_catalog.pg_attribute on attrelid = pcrelid and attnum = pcattnum
-where attisdropped
-limit 1`;
-
-/** @throws ClientError if a distributed table has a definition that it cannot have */
-export async function verify(gtm: Backend): Promise<void> {
-  const [violation] = await gtm.run(VIOLATIONS);
-  if (violation === undefined) return;
-  const [text, hint] = violation;
-  throw new ClientError('0A000', text ?? '', hint ? { hint } : {});
+  return result;
 }

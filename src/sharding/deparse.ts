@@ -6,24 +6,28 @@ import { deparseSync } from 'pgsql-deparser';
 export class NotFaithful extends Error {}
 
 /** Returns a string that is the same for equal trees, whatever their positions in the text are. */
-export const canonical = (tree: unknown): string =>
-  JSON.stringify(tree, (_, value: unknown) => {
-    if (value === null || typeof value !== 'object' || Array.isArray(value)) return value;
-    return Object.fromEntries(
-      Object.entries(value)
-        .filter(([key]) => !/^(?:location|.*_location|list_.*|rexpr_list_.*)$/.test(key))
-        .sort(([a], [b]) => (a < b ? -1 : 1)),
-    );
-  });
+export function canonical(tree: unknown): string {
+  if (tree === null || typeof tree !== 'object') return JSON.stringify(tree);
+  if (Array.isArray(tree)) return `[${tree.map(canonical).join(',')}]`;
+  let text = '{';
+  for (const key of Object.keys(tree).sort()) {
+    const value = (tree as Record<string, unknown>)[key];
+    if (value !== undefined && !POSITION.test(key)) text += `${key}:${canonical(value)},`;
+  }
+  return `${text}}`;
+}
+
+const POSITION = /location$|^(?:rexpr_)?list_/;
 
 /**
  * Converts a statement to SQL, and checks that PostgreSQL's parser reads the same tree from it.
  * @throws NotFaithful
  */
 export function deparse(statement: Node): string {
-  const text = deparseSync(statement).replace(/;\s*$/, '');
+  let text = '';
   let read: Node | undefined;
   try {
+    text = deparseSync(statement, { pretty: false }).replace(/;\s*$/, '');
     read = parseSync(text).stmts?.[0]?.stmt;
   } catch (error) {
     throw new NotFaithful(text, { cause: error });

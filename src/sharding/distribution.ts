@@ -13,6 +13,8 @@ export interface Distribution {
   /** The distribution column and the family of its type, for `hash` and `modulo`. */
   column: string | null;
   family: KeyFamily | null;
+  /** The maximum length of a `varchar` column. PostgreSQL removes blanks that exceed it. */
+  length?: number;
   /** The names of the datanodes. Their order matters. */
   nodes: readonly string[];
 }
@@ -50,25 +52,28 @@ export const areColocated = (a: Distribution, b: Distribution): boolean =>
  * column, such as `1.5` for an integer.
  * @param key the value of the distribution column as text; null for NULL
  */
-export function nodeOf({ method, family, nodes }: Distribution, key: string | null): string | null {
+export function nodeOf(distribution: Distribution, key: string | null): string | null {
+  const { method, family, nodes, length = Infinity } = distribution;
   if (key === null) return nodes[0]!;
   if (family === 'integer') {
     if (!INTEGER.test(key)) return null;
     const value = Number(key);
-    if (method === 'modulo')
-      return nodes[
-        Number.isSafeInteger(value)
-          ? Math.abs(value % nodes.length)
-          : Math.abs(Number(BigInt(key.trim()) % BigInt(nodes.length)))
-      ]!;
-    return nodes[hashInteger(value, key) % nodes.length]!;
+    if (value === (value | 0)) return nodes[placeOfInteger(distribution, value)]!;
+    const wide = BigInt(key.trim());
+    const place = method === 'modulo' ? Number(wide % BigInt(nodes.length)) : hashInt8(wide);
+    return nodes[Math.abs(place) % nodes.length]!;
   }
   if (family === 'uuid') {
     const digits = key.replaceAll(/[-{}]/g, '');
     return UUID.test(digits) ? nodes[hashBytes(Buffer.from(digits, 'hex')) % nodes.length]! : null;
   }
-  return nodes[hashBytes(Buffer.from(key)) % nodes.length]!;
+  const stored = key.length > length ? [...key].slice(0, length).join('') : key;
+  return nodes[hashBytes(Buffer.from(stored)) % nodes.length]!;
 }
+
+/** Returns the index in `nodes` for a key that is an integer of 32 bits. */
+export const placeOfInteger = ({ method, nodes }: Distribution, key: number): number =>
+  (method === 'modulo' ? Math.abs(key) : hashInt4(key)) % nodes.length;
 
 const INTEGER = /^\s*[+-]?\d+\s*$/;
 const UUID = /^[\da-f]{32}$/i;
@@ -102,14 +107,16 @@ function finish(a: number, b: number, c: number): number {
   return ((c ^ b) - rotate(b, 24)) >>> 0;
 }
 
-/** hashint8(), which equals hashint4() and hashint2() for values that these types have. */
-function hashInteger(value: number, text: string): number {
+function hashInt4(value: number): number {
   const start = (START + 4) | 0;
-  if (value === (value | 0)) return finish((start + value) | 0, start, start);
-  const wide = BigInt.asIntN(64, BigInt(text.trim().replace('+', '')));
-  const low = Number(wide & 0xffff_ffffn);
-  const high = Number((wide >> 32n) & 0xffff_ffffn);
-  return finish((start + (low ^ (wide >= 0n ? high : ~high))) | 0, start, start);
+  return finish((start + value) | 0, start, start);
+}
+
+/** hashint8(), which equals hashint4() and hashint2() for values that these types have. */
+function hashInt8(value: bigint): number {
+  const low = Number(value & 0xffff_ffffn);
+  const high = Number((value >> 32n) & 0xffff_ffffn);
+  return hashInt4(low ^ (value >= 0n ? high : ~high));
 }
 
 /** hash_bytes(), on a machine with little-endian integers. */

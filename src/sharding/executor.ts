@@ -1,483 +1,222 @@
 /** Executes the statements of one session, and sends their results to the client. */
-import type {
-  CopyStmt,
-  CreateTableAsStmt,
-  ExecuteStmt,
-  InsertStmt,
-  Node,
-  SelectStmt,
-  TransactionStmt,
-} from 'libpg-query';
-import { commandComplete } from '../wire/backend.ts';
-import { cstring, message } from '../wire/buffer.ts';
+import type { ExecuteStmt } from 'libpg-query';
+import { quoteLiteral } from '../engine/quote.ts';
+import { commandComplete, noticeResponse } from '../wire/backend.ts';
+import { UpstreamError } from '../wire/client.ts';
 import { ClientError } from '../wire/server.ts';
-import { traitsOf } from '../router/statement.ts';
-import { nodeOfPins, type Analysis } from './analysis.ts';
-import { replaceParameters, withValues, type Context } from './context.ts';
-import { change } from './change.ts';
+import type { Analysis } from './analysis.ts';
+import { runOn } from './answers.ts';
+import { citusCallIn, runCitusCall } from './citus-functions.ts';
 import { runClusterCommand } from './cluster.ts';
-import { copyIn, copyOut } from './copy.ts';
-import { deparse, deparseExpression, NotFaithful } from './deparse.ts';
-import { define, maintain } from './define.ts';
-import { explainQuery, planRows, splitExplain } from './explain.ts';
-import { fetchRows } from './exchange.ts';
-import { quoteIdent } from '../engine/quote.ts';
-import type { Message } from './client-stream.ts';
-import type { Due } from './line.ts';
-import { insert } from './insert.ts';
-import {
-  encode,
-  namedBy,
-  prepareOn,
-  simpleRequest,
-  type Prepared,
-  type Request,
-} from './request.ts';
+import type { Context } from './context.ts';
+import { copy } from './copy.ts';
+import { define } from './define.ts';
+import { close, describe, SYNC, withFormats, type Description } from './exchange.ts';
+import { explain } from './explain.ts';
+import { maintain } from './maintain.ts';
+import { literal, withValues } from './parameter.ts';
+import { rewritten, type Prepared, type Request } from './request.ts';
 import { prepareQuery } from './select.ts';
-import { parameterText } from './parameter.ts';
-import { splitColumns, splitRows } from './split-rows.ts';
-import { takeSnapshot } from './snapshot.ts';
-import { GTM, isConnectionLost } from './transaction.ts';
+import type { SessionView } from './session-view.ts';
+import { beginIsolated } from './snapshot.ts';
+import { replaceParameters, SqlText } from './sql-text.ts';
+import { runStatement } from './statement.ts';
+import { controlTransaction, modesIn } from './transaction-control.ts';
+import { GTM } from './transaction.ts';
 import { parseStatement } from './tree.ts';
 
-const NOTHING = Buffer.alloc(0);
+/** Statements that must not be preceded by a query, because that would take a snapshot. */
+const BEFORE_SNAPSHOT = /^\s*(?:set|begin|start|commit|end|rollback|abort)\b/i;
 
 export class Executor {
+  /** The statements that the client has prepared with Parse messages, by name. */
+  readonly prepared = new Map<string, Prepared>();
   readonly #context: Context;
-  /** Forwards the client's COPY data to the server that waits for it. */
-  readonly #copiesIn: (node: string) => void;
-  /** Reads the session's settings again, because its search path may have changed. */
-  readonly #refresh: () => Promise<void>;
-  /** The statements that the client has prepared with PREPARE, by name. */
-  readonly #prepared = new Map<string, string>();
-  /** The nodes of portals from which the client fetches some rows at a time. */
-  readonly #portals = new Map<string, string>();
-  /** Whether the last answer contains an error. */
-  failed = false;
+  readonly #view: SessionView;
 
-  constructor(context: Context, copiesIn: (node: string) => void, refresh: () => Promise<void>) {
+  constructor(context: Context, view: SessionView) {
     this.#context = context;
-    this.#copiesIn = copiesIn;
-    this.#refresh = refresh;
+    this.#view = view;
   }
 
   /**
    * Executes one statement.
-   * @returns the last message of the answer, CommandComplete or ErrorResponse, which the caller
-   * sends
+   * @returns the end of the answer, which the caller sends
    * @throws UpstreamError, ClientError or Lost. The client may have received rows before.
    */
   async run(request: Request): Promise<Buffer> {
-    try {
-      return await this.#run(request);
-    } catch (error) {
-      if (!(error instanceof NotFaithful)) throw error;
-      throw new ClientError(
-        '0A000',
-        'the statement contains an expression that is not supported for distributed tables',
-        { hint: 'Evaluate the expression in a separate statement.' },
-      );
-    }
-  }
-
-  async #run(request: Request): Promise<Buffer> {
-    const { transaction, analyst } = this.#context;
-    this.failed = false;
-    const analysis = analyst().analyse(request.text);
-    if (transaction.status === 'E') checkFailed(analysis);
-    await this.#openIsolated(analysis);
-    switch (analysis.kind) {
-      case 'transaction':
-        return Buffer.concat([
-          request.opening(null),
-          await this.#control(analysis.statement, request.text),
-        ]);
-      case 'gtm':
-        return this.#passOn(GTM, request, analysis.writes);
-      case 'pinned': {
-        const node = this.#nodeOf(analysis, request);
-        if (node !== null) return this.#passOn(node, request, analysis.writes);
-        return this.#planned(request);
-      }
-      case 'replicated': {
-        const joined = analysis.nodes.find((node) => transaction.has(node));
-        const any = analysis.nodes[Math.floor(Math.random() * analysis.nodes.length)]!;
-        return this.#passOn(joined ?? any, request, false);
-      }
-      case 'define':
-        return define(request, this.#context);
-      case 'cluster':
-        return runClusterCommand(request, this.#context);
-      case 'maintain':
-        return maintain(request, this.#context);
-      case 'planned':
-        return this.#planned(request);
-    }
-  }
-
-  /**
-   * Takes the snapshots of all datanodes when a REPEATABLE READ or SERIALIZABLE transaction uses
-   * one of them for the first time, so that it sees the same transactions on all of them.
-   */
-  async #openIsolated({ kind }: Analysis): Promise<void> {
-    const { transaction, database } = this.#context;
-    if (!transaction.isolated || kind === 'transaction' || kind === 'gtm') return;
-    if (!database.datanodes.some((node) => transaction.has(node)))
-      await takeSnapshot(this.#context, database.datanodes);
-  }
-
-  #nodeOf(
-    { pins }: Extract<Analysis, { kind: 'pinned' }>,
-    { text, parameters }: Request,
-  ): string | null {
-    return nodeOfPins(pins, text, (number, { distribution }) => {
-      const parameter = parameters[number - 1];
-      return parameter === undefined ? undefined : parameterText(parameter, distribution.family);
-    });
-  }
-
-  /** Forwards a statement to a node that can execute it unchanged. */
-  async #passOn(node: string, request: Request, writes: boolean): Promise<Buffer> {
-    const { transaction } = this.#context;
-    // Without a transaction block, the datanode would commit without the barrier.
-    const own = transaction.status === 'I' && writes && node !== GTM;
-    if (own) transaction.begin('begin');
-    const line = await transaction.on(node, writes);
-    const { bytes, dues } = request.messagesFor(line.backend);
-    if (request.maxRows > 0) this.#portals.set(request.portal, node);
-    const rest = await line.pass(bytes, dues, () => this.#copiesIn(node));
-    this.failed = line.failed;
-    if (line.backend.status === 'E') {
-      if (own) await transaction.rollback();
-      else await transaction.fail();
-    } else if (own) await transaction.commit();
-    if (node === GTM && traitsOf(request.text).leavesState) await this.#refresh();
-    return rest;
-  }
-
-  /** Returns more rows of a portal that is still open: an earlier Execute had a limit. */
-  async fetchMore(execute: Message): Promise<Buffer> {
-    const { name } = parsedName(execute);
-    const line = await this.#context.transaction.on(this.#portals.get(name) ?? GTM);
-    const end = await line.pass(Buffer.concat([encode(execute), message('S')]), ['sync']);
-    this.failed = line.failed;
-    return end;
-  }
-
-  /**
-   * Handles messages that prepare, describe or close statements, but execute none. The gtm can
-   * answer them, because it has the definitions of all tables.
-   * @returns the last message of the answer, which the caller sends
-   */
-  async describe(
-    messages: readonly Message[],
-    prepared: ReadonlyMap<string, Prepared>,
-  ): Promise<Buffer> {
-    const line = await this.#context.transaction.on(GTM);
-    const { backend } = line;
-    const parts: Buffer[] = [];
-    const dues: Due[] = [];
-    for (const one of messages) {
-      if (one.type === 'B' || one.type === 'E')
-        throw new ClientError('0A000', 'Bind and Execute messages must be sent together');
-      const { name } = one.type === 'P' ? parsedName(one) : namedBy(one);
-      const known = prepared.get(name);
-      if (one.type === 'P') {
-        if (name !== '' && backend.statements.has(name)) {
-          parts.push(message('C', Buffer.from('S'), cstring(name)));
-          dues.push({ name, hidden: true });
-        }
-        backend.statements.set(name, encode(one));
-        dues.push({ name, hidden: false });
-      } else if (one.type === 'C') {
-        backend.statements.delete(name);
-        dues.push('close');
-      } else if (known !== undefined) {
-        const before = prepareOn(backend, name, known.parse);
-        parts.push(...before.bytes);
-        dues.push(...before.dues);
-      }
-      parts.push(encode(one));
-    }
-    const end = await line.pass(Buffer.concat([...parts, message('S')]), [...dues, 'sync']);
-    this.failed = line.failed;
-    return end;
-  }
-
-  async #control(
-    { kind, savepoint_name: savepoint = '' }: TransactionStmt,
-    text: string,
-  ): Promise<Buffer> {
-    const { transaction } = this.#context;
-    const name = quoteIdent(savepoint);
-    const failed = transaction.status === 'E';
-    const needsBlock = (): void => {
-      if (transaction.status === 'I')
-        throw new ClientError('25P01', 'SAVEPOINT can only be used in transaction blocks');
-    };
-    switch (kind) {
-      case 'TRANS_STMT_BEGIN':
-      case 'TRANS_STMT_START':
-        if (transaction.status === 'I') transaction.begin(text.replace(/;\s*$/, ''), true);
-        return commandComplete(kind === 'TRANS_STMT_BEGIN' ? 'BEGIN' : 'START TRANSACTION');
-      case 'TRANS_STMT_COMMIT':
-        if (failed) await transaction.rollback();
-        else if (transaction.status === 'T') await transaction.commit();
-        return commandComplete(failed ? 'ROLLBACK' : 'COMMIT');
-      case 'TRANS_STMT_ROLLBACK':
-        await transaction.rollback();
-        return commandComplete('ROLLBACK');
-      case 'TRANS_STMT_SAVEPOINT':
-        needsBlock();
-        await transaction.everywhere(`savepoint ${name}`);
-        return commandComplete('SAVEPOINT');
-      case 'TRANS_STMT_RELEASE':
-        needsBlock();
-        await transaction.everywhere(`release savepoint ${name}`);
-        return commandComplete('RELEASE');
-      case 'TRANS_STMT_ROLLBACK_TO':
-        needsBlock();
-        await transaction.rollBackTo(savepoint);
-        return commandComplete('ROLLBACK');
-      default:
-        throw new ClientError(
-          '0A000',
-          'commands for prepared transactions are not supported in a sharded cluster',
-          { detail: 'The coordinators themselves use prepared transactions.' },
-        );
-    }
-  }
-
-  async #planned(request: Request): Promise<Buffer> {
-    const { transaction } = this.#context;
-    const { backend: gtm } = await transaction.on(GTM);
-    const text = await withValues(request, gtm);
-    const statement = parseStatement(text);
-    if ('SelectStmt' in statement && statement.SelectStmt.intoClause === undefined)
-      return this.#select(text, request);
-    if ('CopyStmt' in statement) return this.#copy(text, statement.CopyStmt, request);
-    if ('InsertStmt' in statement)
-      return this.#within('repeatable read', (isNew) =>
-        insert(text, statement.InsertStmt, request, this.#context, isNew),
-      );
-    if ('UpdateStmt' in statement || 'DeleteStmt' in statement)
-      return this.#within('read committed', () => change(text, statement, request, this.#context));
-    if ('ExplainStmt' in statement) return this.#explain(text, request);
-    if ('SelectStmt' in statement) return this.#createAs(selectInto(statement.SelectStmt), request);
-    if ('CreateTableAsStmt' in statement)
-      return this.#createAs(statement.CreateTableAsStmt, request);
-    if ('DeclareCursorStmt' in statement) return this.#declare(text, request);
-    if ('PrepareStmt' in statement) {
-      const { name = '', query } = statement.PrepareStmt;
-      const end = await this.#passOn(GTM, request, false);
-      if (!this.failed) this.#prepared.set(name, deparse(query!));
-      return end;
-    }
-    if ('ExecuteStmt' in statement) return this.#execute(statement.ExecuteStmt, request);
-    if ('DoStmt' in statement || 'CallStmt' in statement) return this.#program(text, request);
-    throw notSupported(statement);
-  }
-
-  async #explain(text: string, request: Request): Promise<Buffer> {
-    const { explain, statement } = splitExplain(text);
-    const { transaction, analyst } = this.#context;
-    const analysis = analyst().analyse(statement);
-    const where = async (node: string, query: string): Promise<string[]> => {
-      const { backend } = await transaction.on(node);
-      return (await backend.run(`${explain} ${query}`)).map(([line]) => line ?? '');
-    };
-    if (analysis.kind === 'gtm') return this.#passOn(GTM, request, false);
-    const node =
-      analysis.kind === 'replicated'
-        ? analysis.nodes[0]!
-        : analysis.kind === 'pinned'
-          ? this.#nodeOf(analysis, simpleRequest(statement))
-          : null;
-    const lines =
-      node === null
-        ? await explainQuery(statement, this.#context, where)
-        : [`On ${node}:`, ...(await where(node, statement)).map((line) => `  ${line}`)];
-    return planRows(lines, request);
-  }
-
-  /** CREATE TABLE AS: creates an empty table on all nodes, and then inserts the rows. */
-  async #createAs(statement: CreateTableAsStmt, request: Request): Promise<Buffer> {
-    const { objtype, into, query } = statement;
     const context = this.#context;
-    if (objtype === 'OBJECT_MATVIEW')
-      throw new ClientError('0A000', 'materialized views of distributed tables are not supported', {
-        hint: 'Use CREATE TABLE AS instead.',
-      });
-    const rel = into!.rel!;
-    return this.#within('repeatable read', async (isNew) => {
-      if (rel.relpersistence === 't') {
-        const prepared = await prepareQuery(deparse(query!), context, isNew);
-        const create = deparse({
-          CreateTableAsStmt: { ...statement, query: parseStatement(prepared) },
-        });
-        const end = await this.#passOn(GTM, simpleRequest(create), true);
-        return Buffer.concat([request.opening(null), end]);
-      }
-      const empty = deparse({
-        CreateTableAsStmt: { ...statement, into: { ...into!, skipData: true } },
-      });
-      const end = await define(request, context, empty);
-      if (into!.skipData === true) return end;
-      const name = [rel.schemaname, rel.relname].flatMap((part) =>
-        part === undefined ? [] : [quoteIdent(part)],
-      );
-      const insertion = `insert into ${name.join('.')} ${deparse(query!)}`;
-      const { InsertStmt: parsed } = parseStatement(insertion) as {
-        InsertStmt: InsertStmt;
-      };
-      return insert(insertion, parsed, request, context, false);
-    });
+    const { transaction } = context;
+    if (this.#view.isStale && transaction.status !== 'E' && !BEFORE_SNAPSHOT.test(request.text))
+      await this.#view.refresh();
+    let analysis = this.#view.analyst.analyse(request.text);
+    if (analysis.kind === 'transaction') {
+      const tag = await controlTransaction(analysis.statement, request.text, context);
+      if (tag === 'ROLLBACK') this.#view.rolledBack();
+      return done(request, tag);
+    }
+    transaction.refuseIfFailed();
+    if (!this.#view.usesUtf8 && (analysis.kind !== 'gtm' || request.text.includes('\uFFFD')))
+      throw new ClientError('0A000', 'a sharded cluster supports only the client encoding UTF8');
+    if (analysis.kind === 'refused') analysis = await this.#analyseAgain(request);
+    if (analysis.kind === 'modes') return this.#setModes(request);
+    if (analysis.kind === 'gtm') return this.#onGtm(request, analysis);
+    if (analysis.kind === 'execute') return this.#execute(request, analysis.statement);
+    if (transaction.isolated) await beginIsolated(context);
+    if (analysis.kind === 'define') return define(request, context);
+    if (analysis.kind === 'cluster') return runClusterCommand(request, context);
+    if (analysis.kind === 'maintain') return maintain(request, context);
+    const node = this.#view.analyst.route(analysis, request, transaction);
+    if (node === null || analysis.kind !== 'routed') return this.#planned(request);
+    const forwarded = analysis.hasUserTypes ? { ...request, messagesFor: null } : request;
+    // Outside a transaction block, the datanode would commit without the barrier.
+    if (analysis.writes && transaction.status === 'I' && !context.barrier.isOff)
+      return transaction.within(() => this.#forward(node, forwarded, true));
+    return this.#forward(node, forwarded, analysis.writes);
   }
 
-  async #declare(text: string, request: Request): Promise<Buffer> {
-    const [head = '', query = ''] =
-      /^([^]*?\bcursor\b[^]*?\bfor\b)([^]*)$/i.exec(text)?.slice(1) ?? [];
-    if (this.#context.analyst().analyse(query).kind === 'gtm')
-      return this.#passOn(GTM, request, false);
-    if (this.#context.transaction.status === 'I')
-      throw new ClientError('25P01', 'DECLARE CURSOR can only be used in transaction blocks');
-    const prepared = await prepareQuery(query, this.#context, false);
-    return this.#passOn(GTM, simpleRequest(`${head} ${prepared}`), false);
-  }
-
-  /** EXECUTE: runs the prepared statement with the arguments in place of its parameters. */
-  async #execute({ name = '', params }: ExecuteStmt, request: Request): Promise<Buffer> {
-    const text = this.#prepared.get(name);
-    if (text === undefined) return this.#passOn(GTM, request, false);
-    const values = (params ?? []).map(deparseExpression);
-    return this.run({ ...request, ...simpleRequest(replaceParameters(text, values)) });
-  }
-
-  /** DO and CALL: code that uses no distributed table runs on the gtm. */
-  async #program(text: string, request: Request): Promise<Buffer> {
-    if (this.#context.analyst().tables.mentionsTables(text))
-      throw new ClientError('0A000', 'DO and CALL cannot use distributed tables', {
-        hint: 'Send the statements of the code to the coordinator one by one.',
-      });
-    if (/\b(?:create|alter|drop|grant|revoke)\b/i.test(text)) return define(request, this.#context);
-    return this.#passOn(GTM, request, true);
-  }
-
-  /** Runs `work` in the client's transaction block, or in a new transaction if there is none. */
-  async #within(isolation: string, work: (isNew: boolean) => Promise<Buffer>): Promise<Buffer> {
-    const { transaction } = this.#context;
-    const own = transaction.status === 'I';
-    if (own) transaction.begin(`begin isolation level ${isolation}`);
-    const end = await work(own);
-    if (own) await transaction.commit();
-    return end;
-  }
-
-  async #select(text: string, request: Request): Promise<Buffer> {
-    const { transaction } = this.#context;
-    // A query that calls only built-in functions writes nothing but temporary tables, so its
-    // transaction can be rolled back.
-    const reads = traitsOf(text).functions.every((name) => this.#isBuiltIn(name));
-    return this.#within('repeatable read', async (isNew) => {
-      const query = await this.#prepare(text, isNew);
-      const { backend: gtm } = await transaction.on(GTM);
-      const end = await this.#fetch(gtm, query, request);
-      if (isNew && reads) await transaction.rollback();
-      return end;
-    });
-  }
-
-  async #copy(text: string, statement: CopyStmt, request: Request): Promise<Buffer> {
-    const { transaction, analyst } = this.#context;
-    const { tables, path } = analyst();
-    const { relation, query, is_from: isFrom } = statement;
-    const table =
-      relation === undefined
-        ? undefined
-        : tables.find(relation.schemaname, relation.relname ?? '', path);
-    if (query === undefined && table?.distribution == null)
-      return this.#passOn(GTM, request, isFrom === true);
-    const columns = isFrom === true ? splitColumns(statement, table!) : null;
-    return this.#within('repeatable read', async (isNew) => {
-      if (columns !== null) return splitRows(table!, columns, this.#context);
-      const pass = async (sql: string): Promise<Buffer> => {
-        const line = await transaction.on(GTM);
-        const { bytes, dues } = simpleRequest(sql).messagesFor(line.backend);
-        const end = await line.pass(bytes, dues, () => this.#copiesIn(GTM));
-        this.failed = line.failed;
-        return end;
-      };
-      if (isFrom === true)
-        return copyIn(text, statement, table!, this.#context, pass, () => this.failed);
-      return pass(await copyOut(text, statement, table, this.#context, isNew));
-    });
+  /** Forgets a statement that the client has prepared with a Parse message. */
+  async deallocate(name: string): Promise<void> {
+    this.prepared.delete(name);
+    for (const { backend } of this.#context.transaction.lines)
+      if (backend.statements.delete(name) && !backend.closed)
+        await backend.exchange(Buffer.concat([close('S', name), SYNC]), () => undefined);
   }
 
   /**
-   * Prepares a query. If a server stops meanwhile, a query outside a transaction block starts
-   * again, because the client has received nothing yet.
+   * Before a statement is refused, PostgreSQL gets the chance to report an error in it. If it finds
+   * none, the statement may use a table that another coordinator has just created.
    */
-  async #prepare(text: string, isNew: boolean): Promise<string> {
-    for (;;) {
-      try {
-        return await prepareQuery(text, this.#context, isNew);
-      } catch (error) {
-        if (!isNew || !isConnectionLost(error)) throw error;
-        await this.#context.transaction.restart();
-      }
+  async #analyseAgain({ text, types }: Request): Promise<Analysis> {
+    const { transaction, database } = this.#context;
+    await describe((await transaction.reach(GTM)).backend, text, types);
+    await database.reload();
+    await this.#view.refresh();
+    const analysis = this.#view.analyst.analyse(text);
+    if (analysis.kind === 'refused') throw analysis.error;
+    return analysis;
+  }
+
+  /** SET TRANSACTION. */
+  async #setModes(request: Request): Promise<Buffer> {
+    const { transaction, write } = this.#context;
+    const message = 'SET TRANSACTION can only be used in transaction blocks';
+    if (transaction.status !== 'I') await transaction.setModes(modesIn(request.text));
+    else write(noticeResponse({ severity: 'WARNING', code: '25P01', message }));
+    return done(request, 'SET');
+  }
+
+  async #onGtm(request: Request, analysis: Extract<Analysis, { kind: 'gtm' }>): Promise<Buffer> {
+    const { writes, changesSession, deallocates } = analysis;
+    if (deallocates !== null && this.prepared.has(deallocates)) {
+      await this.deallocate(deallocates);
+      return done(request, 'DEALLOCATE');
+    }
+    this.#noteSettings(request, changesSession);
+    const end = await this.#forward(GTM, request, writes);
+    if (deallocates === 'all') for (const name of this.prepared.keys()) await this.deallocate(name);
+    return end;
+  }
+
+  /** @param code the source code of the functions that may change settings; null if nothing does */
+  #noteSettings({ text, parameters }: Request, code: string | null): void {
+    if (code !== null)
+      this.#view.changed([code, text, ...parameters.map(({ value }) => value)].join(' '));
+  }
+
+  /** Has a node execute a statement as it is. */
+  async #forward(node: string, request: Request, writes: boolean): Promise<Buffer> {
+    const { transaction } = this.#context;
+    const { messagesFor, maxRows, portal } = request;
+    if (messagesFor === null || (maxRows > 0 && portal === '' && transaction.status !== 'I'))
+      return this.#described(request, (text) => runOn(node, text, request, this.#context, writes));
+    const line = await transaction.on(node, writes);
+    if (maxRows > 0) transaction.portals.set(portal, { node, portal });
+    return line.pass(messagesFor(line.backend));
+  }
+
+  /**
+   * Has the gtm check the statement and describe its result for the client, and then runs `work`,
+   * which gets the statement with values in place of its parameters.
+   */
+  async #described(
+    request: Request,
+    work: (text: string, description: Description) => Promise<Buffer>,
+  ): Promise<Buffer> {
+    const { transaction, write } = this.#context;
+    const { backend: gtm } = await transaction.reach(GTM);
+    const description = await describe(gtm, request.text, request.types);
+    try {
+      const text = await withValues(request, description.parameters, gtm);
+      write(request.opening(withFormats(description, request.formats)));
+      return await work(text, description);
+    } catch (error) {
+      // The position refers to a statement of the coordinator, which the client has never seen.
+      if (error instanceof UpstreamError) delete error.error.others?.['P'];
+      throw error;
     }
   }
 
-  #isBuiltIn(name: string): boolean {
-    return this.#context.analyst().tables.builtIn.functions.has(name);
-  }
-
-  async #fetch(
-    backend: Parameters<typeof fetchRows>[0],
-    query: string,
-    request: Request,
-  ): Promise<Buffer> {
-    const { write } = this.#context;
-    let end: Buffer = NOTHING;
-    if (request.maxRows > 0) this.#portals.set(request.portal, GTM);
-    await fetchRows(backend, query, request, (type, bytes) => {
-      if (type === 'T' || type === 'n') write(request.opening(type === 'T' ? bytes : null));
-      else if (type === 'C' || type === 's') end = Buffer.from(bytes);
-      else if (!write(bytes)) backend.pause();
+  #planned(request: Request): Promise<Buffer> {
+    const context = this.#context;
+    return this.#described(request, (text, description) => {
+      const statement = parseStatement(text);
+      if ('CopyStmt' in statement) return copy(text, statement.CopyStmt, context);
+      const call = citusCallIn(statement);
+      if (call !== null) return runCitusCall(call, context);
+      return context.transaction.within((isNew) => {
+        if (/\bset_config\b/i.test(text)) this.#noteSettings(request, '');
+        if ('ExplainStmt' in statement)
+          return explain(text, statement.ExplainStmt, request, context);
+        if ('DeclareCursorStmt' in statement) return this.#declare(text, request, isNew);
+        return runStatement(text, request, context, { description, isNew });
+      });
     });
-    return end;
+  }
+
+  /** A cursor is on the gtm, with all rows that its query needs. */
+  async #declare(text: string, request: Request, isNew: boolean): Promise<Buffer> {
+    const sql = new SqlText(text);
+    const at = sql.find(0, 'for') + 1;
+    if (isNew && sql.word(at - 3) !== 'with')
+      throw new ClientError('25P01', 'DECLARE CURSOR can only be used in transaction blocks');
+    const query = await prepareQuery(sql.slice(at), this.#context);
+    return runOn(GTM, `${sql.slice(0, at)} ${query}`, request, this.#context, false);
+  }
+
+  /**
+   * EXECUTE, also within EXPLAIN and CREATE TABLE AS: runs the statement that is prepared on the
+   * gtm, with the values of the arguments in place of its parameters.
+   */
+  async #execute(request: Request, { name = '', params = [] }: ExecuteStmt): Promise<Buffer> {
+    const { backend: gtm } = await this.#context.transaction.on(GTM);
+    const [[source, json] = []] = await gtm.run(
+      `select statement, pg_catalog.to_json(array(
+        select pg_catalog.format_type(type, -1) from pg_catalog.unnest(parameter_types) as type))
+      from pg_catalog.pg_prepared_statements where name operator(pg_catalog.=) ${quoteLiteral(name)}`,
+    );
+    const types = JSON.parse(json ?? '[]') as string[];
+    // PostgreSQL reports these errors.
+    if (source == null || (types.length > 0 && types.length !== params.length))
+      return this.#forward(GTM, request, false);
+    const prepared = new SqlText(source);
+    const query = prepared.slice(prepared.word(0) === 'prepare' ? prepared.find(0, 'as') + 1 : 0);
+    const sql = new SqlText(request.text);
+    const at = sql.find(0, 'execute');
+    const analysis = this.#view.analyst.analyse(query);
+    if (analysis.kind === 'gtm' && sql.word(0) !== 'create') return this.#onGtm(request, analysis);
+    const written = params.length > 0 ? sql.list(at + 2) : [];
+    const [values = []] = await gtm.run(
+      `select ${types.map((type, i) => `(${written[i]})::${type}`).join(', ')}`,
+    );
+    const text = replaceParameters(
+      query,
+      values.map((value, i) => `(${literal(value)}::${types[i]})`),
+    );
+    const end = params.length > 0 ? sql.find(at + 2, ')') + 1 : at + 2;
+    return this.run(rewritten(request, sql.with([sql.replacement(at, end, text)])));
   }
 }
 
-const parsedName = ({ payload }: Message): { name: string } => ({
-  name: payload.toString('utf8', 0, payload.indexOf(0)),
-});
-
-/** A failed transaction accepts only COMMIT, ROLLBACK and ROLLBACK TO SAVEPOINT. */
-function checkFailed(analysis: Analysis): void {
-  if (
-    analysis.kind !== 'transaction' ||
-    !['TRANS_STMT_COMMIT', 'TRANS_STMT_ROLLBACK', 'TRANS_STMT_ROLLBACK_TO'].includes(
-      analysis.statement.kind ?? '',
-    )
-  )
-    throw new ClientError(
-      '25P02',
-      'current transaction is aborted, commands ignored until end of transaction block',
-    );
-}
-
-/** SELECT INTO is an old form of CREATE TABLE AS. */
-const selectInto = ({ intoClause, ...query }: SelectStmt): CreateTableAsStmt => ({
-  query: { SelectStmt: query },
-  into: intoClause!,
-  objtype: 'OBJECT_TABLE',
-});
-
-const notSupported = (statement: Node): ClientError => {
-  const [kind = ''] = Object.keys(statement);
-  return new ClientError(
-    '0A000',
-    `${kind.replace(/Stmt$/, '')} statements are not supported for distributed tables`,
-  );
-};
+const done = (request: Request, tag: string): Buffer =>
+  Buffer.concat([request.opening(null), commandComplete(tag)]);

@@ -1,55 +1,88 @@
 /** EXPLAIN for statements on distributed tables. It shows the query of each node. */
-import { commandComplete, dataRow, rowDescription, TEXT_OID } from '../wire/backend.ts';
-import { ClientError } from '../wire/server.ts';
+import type { DefElem, ExplainStmt } from 'libpg-query';
+import { commandComplete, dataRow } from '../wire/backend.ts';
+import { runOn } from './answers.ts';
+import { planChange } from './change.ts';
+import type { Part } from './collect.ts';
 import type { Context } from './context.ts';
-import type { Request } from './request.ts';
+import { ALL_AS_TEXT, type Wanted } from './exchange.ts';
+import { fill, type Plan } from './gather.ts';
+import { CHANGES, notSupported } from './inspect.ts';
+import { simpleRequest } from './request.ts';
 import { planQuery } from './select.ts';
-import { parseStatement } from './tree.ts';
-
-/** EXPLAIN with its options. */
-const EXPLAIN = /^\s*explain\b\s*(?:\([^)]*\)|(?:(?:analyze|analyse|verbose)\b\s*)*)/i;
-
-/** Divides the text into EXPLAIN with its options and the statement that it explains. */
-export function splitExplain(text: string): { explain: string; statement: string } {
-  const [explain = ''] = EXPLAIN.exec(text) ?? [];
-  return { explain, statement: text.slice(explain.length) };
-}
-
-/** @param explainOn returns PostgreSQL's plan for a query on a node */
-export async function explainQuery(
-  text: string,
-  context: Context,
-  explainOn: (node: string, query: string) => Promise<string[]>,
-): Promise<string[]> {
-  const statement = parseStatement(text);
-  if (!('SelectStmt' in statement))
-    throw new ClientError(
-      '0A000',
-      'EXPLAIN supports only SELECT and statements that run on a single datanode',
-    );
-  const plan = planQuery(text, statement, context);
-  const indent = (lines: readonly string[], by: number): string[] =>
-    lines.map((line) => ' '.repeat(by) + line);
-  if (plan.scatter !== null) {
-    const { nodes, part } = plan.scatter;
-    return [
-      'Merge on the gtm',
-      `  ->  On each of ${nodes.join(', ')}: ${oneLine(part)}`,
-      ...indent(await explainOn(nodes[0]!, part), 8),
-    ];
-  }
-  const copies = plan.copies.map(({ query, relation: { distribution } }) => {
-    const { method, nodes } = distribution!;
-    return `  ->  Copy from ${method === 'replication' ? nodes[0] : nodes.join(', ')}: ${oneLine(query)}`;
-  });
-  return [`Run on the gtm: ${oneLine(plan.text)}`, ...copies];
-}
+import { SqlText } from './sql-text.ts';
+import { runStatement, targetOf } from './statement.ts';
+import { kindOf, nameOf } from './tree.ts';
 
 const oneLine = (sql: string): string => sql.replaceAll(/\s+/g, ' ').trim();
+const textOf = (plan: Plan): string =>
+  oneLine(
+    fill(
+      plan,
+      plan.parts.map((_, i) => `part ${i + 1}`),
+    ),
+  );
 
-export const planRows = (lines: readonly string[], request: Request): Buffer =>
-  Buffer.concat([
-    request.opening(rowDescription([{ name: 'QUERY PLAN', type: TEXT_OID }])),
-    ...lines.map((line) => dataRow([line])),
-    commandComplete('EXPLAIN'),
-  ]);
+/** @returns the rows and CommandComplete */
+export async function explain(
+  text: string,
+  { query, options = [] }: ExplainStmt,
+  wanted: Wanted,
+  context: Context,
+): Promise<Buffer> {
+  if (kindOf(query!) !== 'SelectStmt' && !CHANGES.has(kindOf(query!)))
+    throw notSupported('EXPLAIN supports only SELECT, INSERT, UPDATE and DELETE on datanodes');
+  const sql = new SqlText(text);
+  const from =
+    options.length > 0 && sql.word(1) === '(' ? sql.find(1, ')') + 1 : 1 + options.length;
+  const statement = sql.slice(from);
+  const values = new Map(
+    options.map((one) => {
+      const { defname, arg } = (one as { DefElem: DefElem }).DefElem;
+      const isZero = arg !== undefined && 'Integer' in arg && !arg.Integer.ival;
+      return [defname, nameOf(arg)?.toLowerCase() ?? (isZero ? 'off' : 'on')];
+    }),
+  );
+  const analyzes = !['off', 'false'].includes(values.get('analyze') ?? 'off');
+  const isText = (values.get('format') ?? 'text') === 'text';
+  const analyst = context.analyst();
+  const node = analyst.route(analyst.analyse(statement), simpleRequest(statement));
+  if (node !== null) {
+    if (isText) context.write(dataRow([`On ${node}:`]));
+    return runOn(node, text, wanted, context, analyzes);
+  }
+  if (!isText) throw notSupported('EXPLAIN supports only the text format for several datanodes');
+  const target = targetOf(query!, context);
+  let lines: string[];
+  let parts: readonly Part[] = [];
+  if (target === null) {
+    const plan = await planQuery(statement, context);
+    const headlines = {
+      append: 'Append on the coordinator',
+      merge: 'Merge on the gtm',
+      gather: `Run on the gtm: ${textOf(plan)}`,
+    };
+    [lines, parts] = [[headlines[plan.method]], plan.parts];
+  } else if ('InsertStmt' in query!) {
+    const { nodes, method } = target.distribution!;
+    lines = [`Insert on ${nodes.join(', ')}, distributed by ${method}`];
+  } else {
+    const plan = planChange(statement, context);
+    lines = [`On each of ${target.distribution!.nodes.join(', ')}: ${textOf(plan)}`];
+    parts = plan.parts;
+  }
+  for (const [i, { nodes, query: part }] of parts.entries()) {
+    const { backend } = await context.transaction.on(nodes[0]!);
+    const rows = await backend.run(`${sql.slice(0, from)} ${part}`);
+    lines.push(
+      `  ->  Part ${i + 1}, on ${nodes.join(', ')}: ${oneLine(part)}`,
+      ...rows.map(([line]) => `        ${line}`),
+    );
+  }
+  if (analyzes) {
+    const begun = performance.now();
+    await runStatement(statement, ALL_AS_TEXT, { ...context, write: () => true });
+    lines.push(`Execution Time: ${(performance.now() - begun).toFixed(3)} ms`);
+  }
+  return Buffer.concat([...lines.map((line) => dataRow([line])), commandComplete('EXPLAIN')]);
+}

@@ -1,134 +1,155 @@
 /**
- * Rewrites a query so that the gtm can execute it on copies of the distributed tables. Each copy
- * has only the columns that the query uses, and only the rows that satisfy the conditions on this
- * table.
+ * Rewrites a statement so that it reads copies of the distributed tables. Each copy has only the
+ * columns that the statement uses, and only the rows that satisfy the conditions on this table.
  */
-import type { FuncCall, Node, RangeVar, SelectStmt } from 'libpg-query';
+import type { ColumnRef, FuncCall, Node, RangeVar, SelectStmt } from 'libpg-query';
 import { quoteIdent } from '../engine/quote.ts';
-import { ClientError } from '../wire/server.ts';
+import type { Part } from './collect.ts';
 import { deparseExpression, NotFaithful } from './deparse.ts';
+import { nodesWithAllRows } from './distribution.ts';
+import { CHANGES, functionsIn, inspect, notSupported, type Scope } from './inspect.ts';
 import { levelOf, sourceOf } from './pins.ts';
-import { NAME } from './syntax.ts';
-import { fullName, type Relation, type SearchPath, type Tables } from './tables.ts';
-import { nameOf, parseStatement, usesIn, walk } from './tree.ts';
+import { SqlText, type Replacement } from './sql-text.ts';
+import { fullName, type Column, type Relation, type Tables } from './tables.ts';
+import { GTM } from './transaction.ts';
+import { lastName, nameOf, parseStatement, walk } from './tree.ts';
 
-export interface Copy {
-  /** The name of the temporary table. */
-  table: string;
-  relation: Relation;
-  /**
-   * The query whose rows are copied: from all datanodes, or from one if the table is replicated.
-   */
-  query: string;
-}
-
-export interface Gathering {
-  /** The query, which reads the copies instead of the tables. */
+/** A statement with a placeholder for the rows of each part. */
+export interface Plan {
   text: string;
-  copies: readonly Copy[];
+  parts: Part[];
 }
+
+/** No statement can contain the character zero. */
+export const placeholder = (index: number): string => `\0${index}\0`;
+
+/** @param queries a query for the rows of each part */
+export const fill = ({ text }: Plan, queries: readonly string[]): string =>
+  text
+    .split('\0')
+    .map((piece, i) => (i % 2 === 0 ? piece : queries[Number(piece)]))
+    .join('');
+
+type Relations = ReadonlyMap<RangeVar, Relation>;
 
 const SYSTEM_COLUMNS = new Set(['ctid', 'tableoid', 'xmin', 'xmax', 'cmin', 'cmax']);
-const NO_PATH: SearchPath = { schemas: [], temporary: new Set() };
-
-interface Change {
-  /** The positions are in bytes, as in the parse tree. */
-  start: number;
-  end: number;
-  text: string;
-}
-
-export function replaceIn(text: string, changes: readonly Change[]): string {
-  const bytes = Buffer.from(text);
-  const pieces: Buffer[] = [];
-  let at = 0;
-  for (const { start, end, text: piece } of [...changes].sort((a, b) => a.start - b.start)) {
-    pieces.push(bytes.subarray(at, start), Buffer.from(piece));
-    at = end;
-  }
-  return Buffer.concat([...pieces, bytes.subarray(at)]).toString();
-}
 
 /**
- * Returns the position after a qualified name, in bytes.
- * @param parts the number of identifiers in the name: 2 for `schema.table`
- */
-export function endOfName(bytes: Buffer, start: number, parts: number): number {
-  const pattern = new RegExp(
-    `^${Array.from({ length: parts }, () => NAME).join(String.raw`\s*\.\s*`)}`,
-    'u',
-  );
-  const found = pattern.exec(bytes.toString('utf8', start));
-  if (found === null)
-    throw new ClientError('0A000', 'the statement contains an unsupported form of identifier', {
-      hint: 'Write identifiers without Unicode escapes.',
-    });
-  return start + Buffer.byteLength(found[0]);
-}
-
-/**
- * @param kept whether a table is not copied, because the query can read it where it runs
- * @param placeOf returns the SQL that stands for a copy in the query
- * @throws ClientError if the query would have another result on copies
+ * @param isThere whether a relation needs no copy, because the statement can read it where it runs.
+ * By default, it runs on the gtm.
+ * @throws ClientError if the statement would have another result on copies
  */
 export function gather(
-  text: string,
-  statement: Node,
-  tables: Tables,
-  path: SearchPath,
-  newName: () => string,
-  kept: (node: RangeVar, relation: Relation) => boolean = () => false,
-  placeOf: (table: string) => string = (table) => `pg_temp.${table}`,
-): Gathering {
-  const copies: Copy[] = [];
-  const rewrite = (sql: string, tree: Node, searchPath: SearchPath): string => {
-    const bytes = Buffer.from(sql);
-    const { relations } = usesIn(tree, tables, searchPath);
+  statement: string,
+  scope: Scope,
+  isThere = (_: RangeVar, { kind }: Relation): boolean => kind === 'local',
+): Plan {
+  const parts: Part[] = [];
+  const rewrite = (text: string, isView: boolean): string => {
+    const sql = new SqlText(text);
+    const tree = parseStatement(text);
+    const { relations } = inspect(tree, scope);
+    const copied = new Map(
+      [...relations].filter(([node, one]) => !isThere(isView ? {} : node, one)),
+    );
+    if (copied.size > 0) checkCopies(tree, copied);
     const needs = needsOf(tree, relations);
-    const filters = filtersOf(tree, relations, tables);
-    const changes: Change[] = [];
-    for (const [node, relation] of relations) {
-      if (relation.kind === 'local' || kept(node, relation)) continue;
-      const start = node.location ?? 0;
-      const parts = [node.catalogname, node.schemaname, node.relname].filter(
-        (one) => one !== undefined,
-      );
-      const end = endOfName(bytes, start, parts.length);
-      let place: string;
-      if (relation.kind === 'view') {
-        const definition = relation.definition!.replace(/;\s*$/, '');
-        place = `(${rewrite(definition, parseStatement(definition), NO_PATH)})`;
-      } else {
-        const table = newName();
-        place = placeOf(table);
-        copies.push({
-          table,
-          relation,
-          query: copyQuery(relation, needs, filters.get(node) ?? []),
-        });
-      }
-      const isCommand = /\btable\s+(?:only\s+)?$/i.test(bytes.toString('utf8', 0, start));
-      const alias =
-        node.alias === undefined && !isCommand ? ` as ${quoteIdent(relation.name)}` : '';
-      changes.push({ start, end, text: place + alias });
-    }
-    walk(tree, (kind, fields) => {
-      if (kind !== 'ColumnRef') return;
-      const { fields: names, location = 0 } = fields as { fields?: Node[]; location?: number };
-      if (SYSTEM_COLUMNS.has(nameOf(names?.at(-1)) ?? ''))
-        throw new ClientError(
-          '0A000',
-          `system column "${nameOf(names!.at(-1))}" is supported only in queries that run on a single datanode`,
-        );
-      // The copies are in another schema, so `schema.table.column` becomes `table.column`.
-      if (names?.length !== 3) return;
-      const schemaEnd = endOfName(bytes, location, 1);
-      const dot = bytes.indexOf('.', schemaEnd);
-      changes.push({ start: location, end: dot + 1, text: '' });
+    const columnsOf = ({ columns }: Relation): Column[] =>
+      columns.filter(({ name }) => needs?.has(name) !== false);
+    const filters = filtersOf(tree, relations, scope.tables);
+    const replacements = [...copied].map(([node, relation]) => {
+      if (relation.kind === 'view')
+        return inPlaceOf(node, rewrite(relation.definition!, true), sql);
+      const columns = columnsOf(relation);
+      const { distribution } = relation;
+      const list = distribution === null ? ['*'] : columns.map(({ name }) => quoteIdent(name));
+      const where = filters.get(node)?.join(' and ');
+      parts.push({
+        query: `select ${list.join(', ')} from ${node.inh ? '' : 'only '}${fullName(relation)}${where ? ` where ${where}` : ''}`,
+        nodes: distribution === null ? [GTM] : nodesWithAllRows(distribution),
+        columns,
+      });
+      return inPlaceOf(node, placeholder(parts.length - 1), sql);
     });
-    return replaceIn(sql, changes);
+    walk([tree], (kind, fields) => {
+      if ('groupClause' in fields)
+        replacements.push(...dependentColumns(fields, relations, columnsOf, sql));
+      // A copy has no schema, so `schema.table.column` becomes `table.column`.
+      const { fields: names, location } = fields as ColumnRef;
+      if (kind === 'ColumnRef' && names?.length === 3)
+        replacements.push(sql.replacement(sql.at(location), sql.at(location) + 2, ''));
+    });
+    return sql.with(replacements);
   };
-  return { text: rewrite(text, statement, path), copies };
+  return { text: rewrite(statement, false), parts };
+}
+
+/** Replaces a relation by a subquery, also in the forms `ONLY (t)`, `t *` and `TABLE t`. */
+function inPlaceOf(
+  { location, alias, relname }: RangeVar,
+  query: string,
+  sql: SqlText,
+): Replacement {
+  let from = sql.at(location);
+  let to = sql.afterName(from);
+  if (sql.word(from - 1) === '(' && sql.word(from - 2) === 'only') [from, to] = [from - 2, to + 1];
+  else if (sql.word(from - 1) === 'only') from -= 1;
+  else if (sql.word(to) === '*') to += 1;
+  const subquery = `(${query})${alias === undefined ? ` as ${quoteIdent(relname!)}` : ''}`;
+  return sql.word(from - 1) === 'table'
+    ? sql.replacement(from - 1, to, `select * from ${subquery}`)
+    : sql.replacement(from, to, subquery);
+}
+
+function checkCopies(tree: Node, copied: Relations): void {
+  const refuse = (what: string): never => {
+    throw notSupported(
+      `${what} is not supported in a statement that copies rows between nodes`,
+      'Compare the distribution column with a constant, or join tables on their distribution columns.',
+    );
+  };
+  walk([tree], (kind, fields) => {
+    if (kind === 'LockingClause') refuse('FOR UPDATE or FOR SHARE');
+    if (kind === 'RangeTableSample') refuse('TABLESAMPLE');
+    if (CHANGES.has(kind) && copied.has(fields['relation'] as RangeVar))
+      refuse('a nested INSERT, UPDATE or DELETE');
+    const name = kind === 'ColumnRef' ? lastName((fields as ColumnRef).fields) : '';
+    if (SYSTEM_COLUMNS.has(name)) refuse(`system column "${name}"`);
+  });
+}
+
+/**
+ * A query that groups by a table's primary key may use all columns of the table. A copy has no
+ * primary key, so these columns are added to GROUP BY, if their types can be compared.
+ */
+function dependentColumns(
+  { fromClause, groupClause = [], targetList = [] }: SelectStmt,
+  relations: Relations,
+  columnsOf: (relation: Relation) => Column[],
+  sql: SqlText,
+): Replacement[] {
+  const level = { ...levelOf(fromClause, undefined, undefined, relations), opaque: false };
+  const grouped = groupClause.flatMap((item) => {
+    const output = 'A_Const' in item ? targetList[(item.A_Const.ival?.ival ?? 0) - 1] : undefined;
+    const value = output !== undefined && 'ResTarget' in output ? output.ResTarget.val! : item;
+    const found = 'ColumnRef' in value ? sourceOf(value.ColumnRef, level) : undefined;
+    const { location } = Object.values(item)[0] as { location?: number };
+    return found === undefined ? [] : [{ ...found, at: sql.at(location) }];
+  });
+  return level.sources.flatMap((source) => {
+    const { alias, relation } = source;
+    const own = grouped.filter((one) => one.source === source);
+    const { primaryKey } = relation;
+    if (
+      primaryKey.length === 0 ||
+      primaryKey.some((name) => !own.some((one) => one.column === name))
+    )
+      return [];
+    const added = columnsOf(relation)
+      .filter(({ type }) => !/^(?:json|xml|point|line|lseg|box|path|polygon|circle)\b/.test(type))
+      .map(({ name }) => `${quoteIdent(alias)}.${quoteIdent(name)},`);
+    return [sql.replacement(own[0]!.at, own[0]!.at, added.join(' '))];
+  });
 }
 
 /**
@@ -146,6 +167,7 @@ function needsOf(
   );
   walk(tree, (kind, fields) => {
     all ||= kind === 'A_Star' || fields['isNatural'] === true || 'colnames' in fields;
+    if (kind === 'JoinExpr') all ||= 'alias' in fields;
     if (kind === 'String') names.add(String(fields['sval'] ?? ''));
     // The alias of a table, used like a column, means the whole row.
     if (kind !== 'ColumnRef') return;
@@ -155,23 +177,6 @@ function needsOf(
   return all ? null : names;
 }
 
-function copyQuery(
-  relation: Relation,
-  needs: ReadonlySet<string> | null,
-  filters: readonly Node[],
-): string {
-  const { columns } = relation;
-  const needed = columns.filter((column) => needs?.has(column.name) !== false);
-  // Even `select count(*)` needs the rows, so the copy has at least one column.
-  const list = (needed.length > 0 ? needed : columns.slice(0, 1)).map(({ name }) =>
-    quoteIdent(name),
-  );
-  const from = `select ${list.join(', ')} from ${fullName(relation)}`;
-  return filters.length === 0
-    ? from
-    : `${from} where ${filters.map(deparseExpression).join(' and ')}`;
-}
-
 /**
  * Returns the conditions on each table alone. Their columns are written without the table's alias.
  */
@@ -179,12 +184,12 @@ function filtersOf(
   tree: Node,
   relations: ReadonlyMap<RangeVar, Relation>,
   tables: Tables,
-): Map<RangeVar, Node[]> {
-  const filters = new Map<RangeVar, Node[]>();
+): Map<RangeVar, string[]> {
+  const filters = new Map<RangeVar, string[]>();
   const visit = ({ fromClause, whereClause }: SelectStmt): void => {
     const level = levelOf(fromClause, whereClause, undefined, relations);
     for (const { condition: filter, only } of level.conditions) {
-      if (only !== null) continue;
+      if (only !== null || tables.routines.needGtm(functionsIn(filter, tables))) continue;
       const owners = new Set<RangeVar | null>();
       walk([filter], (kind, fields) => {
         if (kind === 'ColumnRef') {
@@ -194,33 +199,26 @@ function filtersOf(
       });
       const [owner] = owners;
       if (owners.size !== 1 || owner == null) continue;
-      const bare = withoutAliases(filter);
       try {
-        deparseExpression(bare);
+        const sql = deparseExpression(withoutAliases(filter));
+        filters.set(owner, [...(filters.get(owner) ?? []), sql]);
       } catch (error) {
-        if (error instanceof NotFaithful) continue;
-        throw error;
+        if (!(error instanceof NotFaithful)) throw error;
       }
-      filters.set(owner, [...(filters.get(owner) ?? []), bare]);
     }
   };
   walk([tree], (kind, fields) => {
-    if (kind === 'SelectStmt' || 'limitOption' in fields) visit(fields as SelectStmt);
+    if (kind === 'UpdateStmt' || 'limitOption' in fields) visit(fields);
+    if (kind === 'DeleteStmt') visit({ ...fields, fromClause: fields['usingClause'] as Node[] });
   });
   return filters;
 }
 
 /** Whether a part of an expression has the same value on every node. */
-function isImmutable(
-  kind: string,
-  fields: Record<string, unknown>,
-  { builtIn, functions }: Tables,
-): boolean {
+function isImmutable(kind: string, fields: Record<string, unknown>, { routines }: Tables): boolean {
   if (['SubLink', 'SQLValueFunction', 'ParamRef', 'SetToDefault', 'GroupingFunc'].includes(kind))
     return false;
-  if (kind !== 'FuncCall') return true;
-  const name = nameOf((fields as FuncCall).funcname?.at(-1)) ?? '';
-  return builtIn.immutable.has(name) || functions.get(name)?.immutable === true;
+  return kind !== 'FuncCall' || routines.isPortable(lastName((fields as FuncCall).funcname));
 }
 
 function withoutAliases<T>(tree: T): T {

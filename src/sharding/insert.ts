@@ -1,204 +1,222 @@
 /** Executes an INSERT that stores rows on several datanodes, or needs values from the gtm. */
-import type { InsertStmt, Node } from 'libpg-query';
+import type { InsertStmt, List, Node, ResTarget, SelectStmt } from 'libpg-query';
 import { quoteIdent } from '../engine/quote.ts';
-import type { Backend } from '../router/backend.ts';
 import { commandComplete } from '../wire/backend.ts';
-import { ClientError } from '../wire/server.ts';
-import { needsGtm, valueOf } from './analysis.ts';
-import { runOnNodes } from './answers.ts';
+import { valueOf } from './analysis.ts';
+import { lockCopies, parseTag, runOn, runOnAll, sumOfTags } from './answers.ts';
+import { checkFunctions } from './change.ts';
+import { TEXT_BYTES, tooManyRows } from './collect.ts';
 import type { Context } from './context.ts';
-import { deparse, deparseExpression } from './deparse.ts';
 import { nodeOf, type Distribution } from './distribution.ts';
-import { endOfName } from './gather.ts';
-import type { Request } from './request.ts';
+import { ALL_AS_TEXT, type Wanted } from './exchange.ts';
+import { functionsIn, inspect, nodesWithCopies, notSupported } from './inspect.ts';
+import { literal } from './parameter.ts';
+import { constantOf } from './pins.ts';
+import { callsIn } from './routines.ts';
 import { prepareQuery } from './select.ts';
+import { SqlText } from './sql-text.ts';
 import { createStage, distributeRows } from './staging.ts';
-import { usesSequence, type Column, type Relation } from './tables.ts';
+import { columnList, writableColumns, type Relation } from './tables.ts';
 import { GTM } from './transaction.ts';
-import { lastName, usesIn, walk } from './tree.ts';
+import { parseStatement } from './tree.ts';
 
-const constant = (sval: string | null): Node => ({
-  A_Const: sval === null ? { isnull: true } : { sval: { sval } },
-});
-const isConstant = (node: Node): boolean => 'A_Const' in node;
-
-/** @param sql the text of `statement`, with values in place of its parameters */
-export async function insert(
-  sql: string,
-  statement: InsertStmt,
-  request: Request,
-  context: Context,
-  isNew: boolean,
-): Promise<Buffer> {
-  const { transaction } = context;
-  const { tables, path } = context.analyst();
-  const { relations } = usesIn(statement, tables, path);
-  const relation = relations.get(statement.relation!);
-  if (relation?.distribution == null)
-    throw new ClientError(
-      '0A000',
-      'INSERT cannot copy rows of distributed tables into a table that only the gtm has',
-    );
-  const gtm = (await transaction.on(GTM)).backend;
-  const source = statement.selectStmt;
-  const values =
-    source !== undefined && 'SelectStmt' in source ? source.SelectStmt.valuesLists : undefined;
-  const { onConflictClause, returningClause, withClause, cols } = statement;
-  const names =
-    cols?.flatMap((one) => ('ResTarget' in one ? [one.ResTarget.name ?? ''] : [])) ?? null;
-  if (values !== undefined && relations.size === 1 && withClause === undefined)
-    return insertValues(statement, rowsOf(values), names, relation, request, context, gtm);
-  if (onConflictClause === undefined && returningClause === undefined && withClause === undefined) {
-    const query =
-      source === undefined ? null : await prepareQuery(queryIn(sql, statement), context, isNew);
-    const stage = context.newName();
-    await createStage(gtm, relation, stage);
-    const list = names === null ? '' : ` (${names.map(quoteIdent).join(', ')})`;
-    await gtm.run(`insert into pg_temp.${stage}${list} ${query ?? 'default values'}`);
-    const [[count = '0'] = []] = await gtm.run(`select count(*) from pg_temp.${stage}`);
-    await distributeRows(`pg_temp.${stage}`, relation, relation.distribution, context);
-    context.write(request.opening(null));
-    return commandComplete(`INSERT 0 ${count}`);
-  }
-  // Only the datanodes can execute ON CONFLICT and RETURNING, so each gets an INSERT with its rows.
-  if (withClause !== undefined || source === undefined)
-    throw new ClientError('0A000', 'this form of INSERT is not supported for distributed tables', {
-      hint: 'Put WITH after INSERT INTO, before SELECT. Use VALUES instead of DEFAULT VALUES.',
-    });
-  const query = await prepareQuery(deparse(source), context, isNew);
-  const rows = await gtm.run(query);
-  const targets = names ?? relation.columns.slice(0, rows[0]?.length ?? 0).map(({ name }) => name);
-  return insertValues(
-    statement,
-    rows.map((row) => row.map(constant)),
-    targets,
-    relation,
-    request,
-    context,
-    gtm,
-  );
-}
-
-/** Returns the text of the query in an INSERT that has no clause after the query. */
-function queryIn(sql: string, { relation, cols }: InsertStmt): string {
-  const { schemaname, location = 0 } = relation!;
-  const bytes = Buffer.from(sql);
-  const rest = bytes.toString('utf8', endOfName(bytes, location, schemaname === undefined ? 1 : 2));
-  const before =
-    cols === undefined
-      ? /^\s*(?:overriding\s+\w+\s+value\b)?/i
-      : /^[^(]*\((?:[^()"]|"(?:[^"]|"")*")*\)\s*(?:overriding\s+\w+\s+value\b)?/i;
-  return rest.replace(before, '').replace(/;\s*$/, '');
-}
-
-const rowsOf = (lists: readonly Node[]): Node[][] =>
-  lists.map((list) => ('List' in list ? (list.List.items ?? []) : []));
-
-async function insertValues(
-  statement: InsertStmt,
-  rows: readonly (readonly Node[])[],
-  names: readonly string[] | null,
-  relation: Relation,
-  request: Request,
-  context: Context,
-  gtm: Backend,
-): Promise<Buffer> {
-  const distribution = relation.distribution!;
-  const { columns } = relation;
-  const width = Math.max(0, ...rows.map(({ length }) => length));
-  const given = names ?? columns.slice(0, width).map(({ name }) => name);
-  const missing = columns.filter(
-    ({ name, default: value, generated }) => value !== null && !generated && !given.includes(name),
-  );
-  const all = [...given, ...missing.map(({ name }) => name)];
-  const columnOf = new Map<string, Column>(columns.map((column) => [column.name, column]));
-  const replicated = distribution.method === 'replication';
-  /**
-   * The expressions that the gtm has to evaluate: sequences, values of the distribution column, and
-   * all whose values could differ between the datanodes of a replicated table.
-   */
-  const asked: { row: number; at: number; sql: string }[] = [];
-  const complete = rows.map((row, i) =>
-    all.map((name, at): Node => {
-      const column = columnOf.get(name);
-      const node = row[at] ?? { SetToDefault: {} };
-      const isDefault = 'SetToDefault' in node;
-      const value = column?.default ?? null;
-      if (isDefault && value === null) return constant(null);
-      const computed = isDefault
-        ? usesSequence(column!) || replicated || name === distribution.column
-        : !isConstant(node) && (replicated || name === distribution.column || callsGtm(node));
-      if (column === undefined || !computed) return node;
-      const sql = isDefault ? value! : deparseExpression(node);
-      asked.push({ row: i, at, sql: `(${sql})::${column.type}::text` });
-      return constant(null);
-    }),
-  );
-  const known = complete.map((row) => [...row]);
-  for (let from = 0; from < asked.length; from += ASKED_AT_ONCE) {
-    const some = asked.slice(from, from + ASKED_AT_ONCE);
-    const [answers = []] = await gtm.run(`select ${some.map(({ sql }) => sql).join(', ')}`);
-    some.forEach(({ row, at }, i) => (known[row]![at] = constant(answers[i] ?? null)));
-  }
-  const parts = new Map<string, Node[]>();
-  const keyAt = all.indexOf(distribution.column ?? '');
-  for (const row of known) {
-    const list: Node = { List: { items: row } };
-    for (const node of nodesFor(row[keyAt], distribution, relation))
-      parts.set(node, [...(parts.get(node) ?? []), list]);
-  }
-  const cols = all.map((name): Node => ({ ResTarget: { name } }));
-  const statements = new Map(
-    [...parts].map(([node, valuesLists]) => [
-      node,
-      deparse({
-        InsertStmt: {
-          ...statement,
-          cols,
-          // The gtm may have computed values of identity columns, which need this clause.
-          ...(asked.length > 0 && statement.override === 'OVERRIDING_NOT_SET'
-            ? { override: 'OVERRIDING_SYSTEM_VALUE' }
-            : {}),
-          selectStmt: {
-            SelectStmt: { valuesLists, limitOption: 'LIMIT_OPTION_DEFAULT', op: 'SETOP_NONE' },
-          },
-        },
-      }),
-    ]),
-  );
-  if (statements.size === 0) {
-    context.write(request.opening(null));
-    return commandComplete('INSERT 0 0');
-  }
-  return runOnNodes(statements, request, context, replicated);
+/** New rows: the SQL expressions of each, and the value of its distribution column as text. */
+interface NewRows {
+  columns: readonly string[];
+  rows: { values: string[]; key: string | null }[];
 }
 
 /** The maximum number of expressions in one query to the gtm. */
 const ASKED_AT_ONCE = 1_000;
+const DATA_ROW = 'D'.charCodeAt(0);
 
-function callsGtm(expression: Node): boolean {
-  let found = false;
-  walk([expression], (kind, fields) => {
-    found ||= kind === 'FuncCall' && needsGtm(lastName((fields as { funcname?: Node[] }).funcname));
-  });
-  return found;
+/** @returns CommandComplete */
+export async function insert(text: string, wanted: Wanted, context: Context): Promise<Buffer> {
+  const scope = context.analyst();
+  const tree = parseStatement(text) as { InsertStmt: InsertStmt };
+  const statement = tree.InsertStmt;
+  const { relations } = inspect(tree, scope);
+  const table = relations.get(statement.relation!)!;
+  checkClauses(statement, table, context);
+  const sql = new SqlText(text);
+  const nameAt = sql.at(statement.relation!.location);
+  const nameEnd = sql.afterName(nameAt) + (statement.relation!.alias === undefined ? 0 : 2);
+  const clausesAt =
+    statement.onConflictClause === undefined
+      ? sql.find(nameEnd, 'returning')
+      : sql.at(statement.onConflictClause.location);
+  const clauses = sql.slice(clausesAt);
+  await lockCopies(table, context);
+  let found = relations.size === 1 ? await listedRows(statement, sql, table, context) : null;
+  if (found === null) {
+    const name = context.newName();
+    const stage = `pg_temp.${name}`;
+    const { backend: gtm } = await context.transaction.on(GTM, true);
+    await createStage(gtm, table, name);
+    const filling = `${sql.slice(0, nameAt)} ${stage} ${sql.slice(nameEnd, clausesAt)}`;
+    const end = await runOn(GTM, await prepareQuery(filling, context), ALL_AS_TEXT, context, true);
+    if (statement.override === 'OVERRIDING_USER_VALUE')
+      for (const column of table.columns)
+        if (column.default?.startsWith('pg_catalog.pgxc_nextval('))
+          await gtm.run(`update ${stage} set ${quoteIdent(column.name)} = default`);
+    // COPY is faster, but supports neither these clauses nor row security.
+    if (clauses === '' && !table.hasRowSecurity && parseTag(end).count > ASKED_AT_ONCE) {
+      await distributeRows(stage, table, table.distribution!, context);
+      return end;
+    }
+    found = await stagedRows(stage, table, context);
+  }
+  const { columns } = found;
+  // The gtm has checked whether the statement may override the values of identity columns.
+  const statementFor = (rows: NewRows['rows']): string =>
+    columns.length === 0
+      ? `insert into ${sql.slice(nameAt, nameEnd)} select from pg_catalog.generate_series(1, ${rows.length}) ${clauses}`
+      : `insert into ${sql.slice(nameAt, nameEnd)} (${columns.map(quoteIdent).join(', ')}) overriding system value
+        values ${rows.map(({ values }) => `(${values.join(', ')})`).join(', ')} ${clauses}`;
+  if (found.rows.length === 0) return commandComplete('INSERT 0 0');
+  if (table.distribution!.method === 'replication')
+    return runOnAll(table, statementFor(found.rows), wanted, context);
+  return insertByKey(found.rows, statementFor, table.distribution!, wanted, context);
 }
 
-function nodesFor(
-  key: Node | undefined,
-  distribution: Distribution,
-  { name }: Relation,
-): readonly string[] {
-  const { method, nodes, column } = distribution;
-  if (method === 'replication') return nodes;
-  if (method === 'roundrobin') return [nodes[Math.floor(Math.random() * nodes.length)]!];
-  const found =
-    key === undefined ? { value: null } : 'A_Const' in key ? valueOf(key.A_Const) : null;
-  const node = found !== null && 'value' in found ? nodeOf(distribution, found.value) : null;
-  if (node === null)
-    throw new ClientError(
-      '22P02',
-      `invalid value for distribution column "${column}" of table "${name}"`,
+/** The datanodes execute ON CONFLICT and RETURNING, so these can use only what they have. */
+function checkClauses(statement: InsertStmt, table: Relation, context: Context): void {
+  const scope = context.analyst();
+  const { relations, unknown, functions } = inspect(
+    [statement.onConflictClause, statement.returningClause],
+    scope,
+  );
+  const complete = nodesWithCopies([...relations.values()]);
+  const isThere = table.distribution!.nodes.every((node) => complete.includes(node));
+  if (unknown.length > 0 || (relations.size > 0 && !isThere))
+    throw notSupported('subqueries in ON CONFLICT and RETURNING can read only replicated tables');
+  checkFunctions(functions, table.distribution!.method === 'replication', scope.tables);
+}
+
+/**
+ * Returns the rows of a plain VALUES list, or null for any other source. The gtm evaluates only
+ * what a datanode cannot: sequences, the distribution column, and everything that could differ
+ * between the copies of a replicated table.
+ */
+async function listedRows(
+  { cols, selectStmt, withClause, relation, override }: InsertStmt,
+  sql: SqlText,
+  table: Relation,
+  context: Context,
+): Promise<NewRows | null> {
+  const source = (selectStmt as { SelectStmt: SelectStmt } | undefined)?.SelectStmt;
+  const targets = cols?.map((one) => (one as { ResTarget: ResTarget }).ResTarget);
+  const lists = source === undefined ? [[]] : listsOf(source);
+  let at = sql.find(sql.afterName(sql.at(relation!.location)), 'values');
+  if (lists === null || sql.word(at) === '' || withClause !== undefined) return null;
+  if (override === 'OVERRIDING_USER_VALUE' || targets?.some((one) => 'indirection' in one))
+    return null;
+  const { tables } = context.analyst();
+  const distribution = table.distribution!;
+  const isReplicated = distribution.method === 'replication';
+  const given = (targets ?? table.columns)
+    .slice(0, lists[0]!.length)
+    .map(({ name }) => table.columns.find((one) => one.name === name)!);
+  const defaultsOnGtm = table.columns.filter(
+    ({ name, default: value }) =>
+      value !== null &&
+      (isReplicated || name === distribution.column || tables.routines.needGtm(callsIn(value))),
+  );
+  const columns = [...new Set([...given, ...defaultsOnGtm])];
+  const asked: { expression: string; use: (value: string | null) => void }[] = [];
+  const rows = lists.map((nodes) => {
+    const written = nodes.length === 0 ? [] : sql.list(at + 1);
+    if (nodes.length > 0) at = sql.find(at + 1, ')') + 1;
+    const row: NewRows['rows'][number] = { values: written, key: null };
+    for (const [i, column] of columns.entries()) {
+      const node = nodes[i] ?? { SetToDefault: {} };
+      const isKey = column.name === distribution.column;
+      const known = isKey ? keyIn(node, distribution) : undefined;
+      if (known !== undefined) row.key = known;
+      const isAsked =
+        'SetToDefault' in node
+          ? defaultsOnGtm.includes(column)
+          : (isKey && known === undefined) ||
+            (isReplicated && (!('A_Const' in node) || /^'\s*now\s*'$/i.test(written[i]!))) ||
+            tables.routines.needGtm(functionsIn(node, tables));
+      if (!isAsked) continue;
+      asked.push({
+        expression: `(${'SetToDefault' in node ? column.default : written[i]})::${column.baseType}`,
+        use: (value) => {
+          row.values[i] = literal(value);
+          if (isKey) row.key = value;
+        },
+      });
+    }
+    return row;
+  });
+  for (let from = 0; from < asked.length; from += ASKED_AT_ONCE) {
+    const some = asked.slice(from, from + ASKED_AT_ONCE);
+    // A value of a sequence has to be durable on the gtm before a datanode commits it. Outside the
+    // transaction it is so at once.
+    const { transaction } = context;
+    const line = await (transaction.has(GTM) ? transaction.on(GTM, true) : transaction.reach(GTM));
+    const answers = await line.backend.run(
+      `select ${some.map(({ expression }) => expression).join(', ')}`,
     );
-  return [node];
+    // A set-returning function has made several rows out of one.
+    if (answers.length !== 1) return null;
+    for (const [i, { use }] of some.entries()) use(answers[0]![i] ?? null);
+  }
+  return { columns: columns.map(({ name }) => name), rows };
+}
+
+function listsOf(select: SelectStmt): Node[][] | null {
+  const { valuesLists, withClause, sortClause, limitCount, limitOffset } = select;
+  if (valuesLists === undefined || (withClause ?? sortClause ?? limitCount ?? limitOffset))
+    return null;
+  return valuesLists.map((one) => (one as { List: List }).List.items!);
+}
+
+/** Returns the value of a distribution column if it is a constant that needs no conversion. */
+function keyIn(node: Node, distribution: Distribution): string | null | undefined {
+  const key = constantOf(node, distribution.family, valueOf);
+  const value = key !== null && 'value' in key ? key.value : undefined;
+  return value === undefined || nodeOf(distribution, value) === null ? undefined : value;
+}
+
+async function stagedRows(stage: string, table: Relation, context: Context): Promise<NewRows> {
+  const { backend: gtm } = await context.transaction.on(GTM);
+  const [[bytes] = []] = await gtm.run(`select pg_catalog.pg_table_size('${stage}')`);
+  if (Number(bytes) > TEXT_BYTES) throw tooManyRows(TEXT_BYTES);
+  const columns = writableColumns(table);
+  const keyAt = columns.indexOf(table.distribution!.column ?? '');
+  const rows = await gtm.run(`select ${columnList(table)} from ${stage}; drop table ${stage}`);
+  return {
+    columns,
+    rows: rows.map((row) => ({ values: row.map(literal), key: row[keyAt] ?? null })),
+  };
+}
+
+/** Sends each datanode its rows. RETURNING keeps the order of the rows, on which ORMs rely. */
+async function insertByKey(
+  rows: NewRows['rows'],
+  statementFor: (rows: NewRows['rows']) => string,
+  distribution: Distribution,
+  wanted: Wanted,
+  context: Context,
+): Promise<Buffer> {
+  const { method, nodes } = distribution;
+  const first = Math.floor(Math.random() * nodes.length);
+  const places = rows.map(({ key }, i) =>
+    method === 'roundrobin' ? nodes[(first + i) % nodes.length]! : nodeOf(distribution, key)!,
+  );
+  const returned = new Map(places.map((node): [string, Buffer[]] => [node, []]));
+  const ends = await Promise.all(
+    [...returned].map(([node, answers]) => {
+      const write = (bytes: Buffer): boolean =>
+        bytes[0] === DATA_ROW ? answers.push(bytes) > 0 : context.write(bytes);
+      const sql = statementFor(rows.filter((_, i) => places[i] === node));
+      return runOn(node, sql, { ...wanted, maxRows: 0 }, { ...context, write }, true);
+    }),
+  );
+  for (const answers of returned.values()) answers.reverse();
+  const ordered = places.flatMap((node) => returned.get(node)!.pop() ?? []);
+  for (const row of [...ordered, ...[...returned.values()].flat().toReversed()]) context.write(row);
+  return sumOfTags(ends);
 }

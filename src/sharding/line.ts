@@ -1,7 +1,7 @@
 /** A session's connection to one node: the gtm or a datanode. */
 import type { Backend, BackendUser, Loss } from '../router/backend.ts';
-import { errorResponse } from '../wire/backend.ts';
-import type { ClientStream } from './client-stream.ts';
+import { parseError } from '../wire/backend.ts';
+import { UpstreamError } from '../wire/client.ts';
 
 /** The connection was lost while the client waited for an answer. */
 export class Lost extends Error {
@@ -16,112 +16,91 @@ export class Lost extends Error {
 /** A message that the client expects: ReadyForQuery, ParseComplete or CloseComplete (Backend). */
 export type Due = Parameters<Backend['expect']>[0];
 
+/** What a connection needs from its session. */
+export interface LineOwner {
+  /** Sends messages to the client. Returns false if the client does not keep up. */
+  write(bytes: Buffer): boolean;
+  /** Sends messages that belong to no statement, such as notifications, between two statements. */
+  notify(bytes: Buffer): void;
+  /** Forwards the client's COPY data. */
+  copyIn(backend: Backend): void;
+}
+
 /** The length of a ReadyForQuery message. */
 const READY_BYTES = 6;
-/** The same error as in PostgreSQL's DeadLockReport(). */
-const DEADLOCK = errorResponse({
-  severity: 'ERROR',
-  code: '40P01',
-  message: 'deadlock detected',
-  detail: 'Transactions wait for each other on several datanodes.',
-});
-const NOTHING = Buffer.alloc(0);
+const HEAD = 5;
+const NOTHING: Buffer = Buffer.alloc(0);
 
 export class Line implements BackendUser {
   readonly node: string;
   readonly backend: Backend;
-  readonly #client: () => ClientStream;
-  /** Releases the connection for another session. Returns false if this session is using it. */
-  readonly #yields: (line: Line) => boolean;
+  readonly #owner: LineOwner;
   #passing: { resolve: (rest: Buffer) => void; reject: (error: unknown) => void } | null = null;
-  /**
-   * performance.now() when the client began to wait for the current answer; null if it does not.
-   */
-  waitsSince: number | null = null;
-  /** Whether the statement was canceled to end a deadlock. */
-  #isVictim = false;
-  /** Whether the last answer contains an error. */
-  failed = false;
-  /**
-   * The last part of the answer that has arrived. reply() sends it when more arrives. At the end of
-   * the answer, the caller of pass() sends it.
-   */
-  #held: Buffer = NOTHING;
-  #copying: (() => void) | null = null;
+  /** The last part of the answer that has arrived. After an error, it begins with the error. */
+  #held = NOTHING;
+  #hasFailed = false;
 
-  constructor(
-    node: string,
-    backend: Backend,
-    client: () => ClientStream,
-    yields: (line: Line) => boolean,
-  ) {
+  constructor(node: string, backend: Backend, owner: LineOwner) {
     this.node = node;
     this.backend = backend;
-    this.#client = client;
-    this.#yields = yields;
+    this.#owner = owner;
     backend.user = this;
   }
 
   /**
    * Forwards the client's messages to the server, and the answers to the client.
-   * @param copies is called when the server waits for COPY data, and forwards it
-   * @returns the end of the answer without ReadyForQuery, which the caller has to send to the
-   * client
-   * @throws Lost
+   * @returns the end of the answer without ReadyForQuery. The caller sends it after the commit.
+   * @throws UpstreamError with the server's error, and Lost
    */
-  pass(messages: Buffer, dues: readonly Due[], copies?: () => void): Promise<Buffer> {
+  pass({ bytes, dues }: { bytes: Buffer; dues: readonly Due[] }): Promise<Buffer> {
     return new Promise((resolve, reject) => {
       if (this.backend.closed)
         return reject(new Lost(this.node, { error: null, unanswered: 1, partly: false }));
       this.#passing = { resolve, reject };
-      this.waitsSince = performance.now();
-      this.#copying = copies ?? null;
-      this.backend.failed = false;
+      this.backend.failed = this.#hasFailed = false;
       for (const due of dues) this.backend.expect(due);
-      this.backend.send(messages);
+      this.backend.send(bytes);
     });
   }
 
   reply(bytes: Buffer): boolean {
-    const before = this.#held;
-    this.#held = bytes;
-    // The client gets the error of the deadlock in place of the answer.
-    if (this.#isVictim) return true;
-    return this.#client().write(before);
-  }
-
-  /** Cancels the statement, and reports a deadlock to the client. */
-  async breakDeadlock(): Promise<void> {
-    // A second cancel request could reach the next statement.
-    if (this.#isVictim) return;
-    this.#isVictim = true;
-    await this.backend.connection.cancel();
+    if (this.#passing === null) this.#owner.notify(bytes);
+    else if (this.#hasFailed || (!this.backend.failed && bytes.length <= READY_BYTES))
+      this.#held = Buffer.concat([this.#held, bytes]);
+    else {
+      const before = this.#held;
+      this.#held = bytes;
+      // Backend begins a new part with each error.
+      this.#hasFailed = this.backend.failed;
+      return this.#owner.write(before);
+    }
+    return true;
   }
 
   answered(): void {
-    const rest =
-      this.#isVictim && this.backend.failed
-        ? DEADLOCK
-        : this.#held.subarray(0, Math.max(0, this.#held.length - READY_BYTES));
-    this.#isVictim = false;
-    this.waitsSince = null;
-    this.#held = NOTHING;
     const passing = this.#passing;
+    if (passing === null) return;
+    const rest = this.#held.subarray(0, -READY_BYTES);
+    this.#held = NOTHING;
     this.#passing = null;
-    this.failed = this.backend.failed;
-    passing?.resolve(rest);
+    if (!this.#hasFailed) return passing.resolve(rest);
+    const end = 1 + rest.readInt32BE(1);
+    passing.reject(new UpstreamError(this.node, parseError(rest.subarray(HEAD, end))));
   }
 
   copiesIn(): void {
-    this.#client().write(this.#held);
-    this.#held = NOTHING;
-    this.#copying?.();
+    if (!this.#hasFailed) {
+      this.#owner.write(this.#held);
+      this.#held = NOTHING;
+      this.#owner.copyIn(this.backend);
+    }
   }
 
   lost(loss: Loss): void {
-    this.waitsSince = null;
     const passing = this.#passing;
     this.#passing = null;
+    // The client may already have the beginning of a message that ends in this part.
+    if (!this.#hasFailed) this.#owner.write(this.#held);
     this.#held = NOTHING;
     passing?.reject(new Lost(this.node, loss));
   }
@@ -129,7 +108,8 @@ export class Line implements BackendUser {
   notPrepared(): void {}
   drained(): void {}
 
+  /** A session keeps its connections until it ends. */
   async yieldBackend(): Promise<boolean> {
-    return this.#yields(this);
+    return false;
   }
 }

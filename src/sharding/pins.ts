@@ -150,8 +150,12 @@ const TYPES: Record<string, readonly string[]> = {
   uuid: ['uuid'],
 };
 
-function constantOf(node: Node, family: string | null, keyOf: KeyOf): Key | null {
-  if ('A_Const' in node) return keyOf(node.A_Const);
+/** Returns the constant or parameter that an expression is, if it has a type of the family. */
+export function constantOf(node: Node, family: string | null, keyOf: KeyOf): Key | null {
+  if ('A_Const' in node) {
+    const { sval, isnull } = node.A_Const;
+    return family === 'integer' || sval !== undefined || isnull ? keyOf(node.A_Const) : null;
+  }
   if ('ParamRef' in node) return { parameter: node.ParamRef.number ?? 0 };
   if (!('TypeCast' in node)) return null;
   const { arg, typeName } = node.TypeCast;
@@ -199,6 +203,7 @@ function pinLevel(
       const known = column === undefined ? undefined : outer.get(alias ?? '');
       if (
         known !== undefined &&
+        !level.opaque &&
         !level.sources.some((one) => one.alias === alias) &&
         isKey({ source: known.source, column: column! }) &&
         sameFamily(source, known.source)
@@ -253,7 +258,16 @@ export function pinsOf(statement: Node, relations: Relations, keyOf: KeyOf): Pin
       if (key === undefined) return false;
       found.push({ distribution, key });
     }
-    return inside(fields, new Map([...outer, ...pins]));
+    // An alias of this level hides the same alias of an outer one.
+    const visible = [...outer].filter(
+      ([alias]) => !level.opaque && !level.sources.some((one) => one.alias === alias),
+    );
+    // Subqueries in FROM and WITH do not see the tables of this level.
+    const { fromClause, usingClause, withClause, ...expressions } = fields;
+    return (
+      inside({ fromClause, usingClause, withClause }, new Map(visible)) &&
+      inside(expressions, new Map([...visible, ...pins]))
+    );
   };
   const inside = (fields: Fields, outer: Known): boolean => {
     let all = true;

@@ -1,7 +1,7 @@
 /** Changes the distribution of a table, and moves its rows in the same transaction. */
 import { quoteLiteral } from '../engine/quote.ts';
 import { ClientError } from '../wire/server.ts';
-import { chooseMethod, nodesOfGroup, record, verify } from './define.ts';
+import { chooseMethod, nodesOfGroup, record, verify } from './placement.ts';
 import type { Context } from './context.ts';
 import { nodesWithAllRows, type Distribution } from './distribution.ts';
 import { createStage, distributeRows } from './staging.ts';

@@ -1,43 +1,43 @@
 /** A client's statement, sent as a simple query or with the extended query protocol. */
 import type { Backend } from '../router/backend.ts';
 import { bindComplete, noData, parseComplete } from '../wire/backend.ts';
-import { cstring, Fields, message } from '../wire/buffer.ts';
+import { Fields, message } from '../wire/buffer.ts';
 import { query } from '../wire/frontend.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Message } from './client-stream.ts';
+import { FIRST_USER_OID } from './definitions.sql.ts';
+import { close, parse, SYNC, type Parameter, type Wanted } from './exchange.ts';
 import type { Due } from './line.ts';
 
-export interface Parameter {
-  /** 0: text, 1: binary */
-  format: number;
-  value: Buffer | null;
+/** Messages for a server, and the answers that they are going to get. */
+export interface Outgoing {
+  bytes: Buffer;
+  dues: Due[];
 }
 
-export interface Request {
+export interface Request extends Wanted {
   text: string;
   parameters: readonly Parameter[];
+  /** The types that the client has declared for the parameters. */
+  types: readonly number[];
   /**
-   * Returns messages that execute the statement unchanged on a server, and the expected answers.
+   * Returns the client's own messages, which execute the statement on a server. It is null if the
+   * server's answers to them would not be those that the client expects.
    */
-  messagesFor(backend: Backend): { bytes: Buffer; dues: Due[] };
+  messagesFor: ((backend: Backend) => Outgoing) | null;
   /**
    * Returns the messages that the client expects before the rows.
    * @param description RowDescription; null if the statement returns no rows
    */
   opening(description: Buffer | null): Buffer;
-  /** The format codes of the result's columns, as in Bind. */
-  formats: readonly number[];
-  /** The name of the portal that the client has bound. */
-  portal: string;
-  /** The maximum number of rows to return; 0 means all. */
-  maxRows: number;
 }
 
-const NOTHING = Buffer.alloc(0);
+export const NOTHING: Buffer = Buffer.alloc(0);
 
 export const simpleRequest = (text: string): Request => ({
   text,
   parameters: [],
+  types: [],
   messagesFor: () => ({ bytes: query(text), dues: ['query'] }),
   opening: (description) => description ?? NOTHING,
   formats: [],
@@ -45,112 +45,112 @@ export const simpleRequest = (text: string): Request => ({
   maxRows: 0,
 });
 
-/** A statement that the client has prepared: its text, and the Parse message. */
+/** Returns a request that answers the client with another statement, which has no parameters. */
+export const rewritten = (request: Request, text: string): Request => ({
+  ...request,
+  text,
+  parameters: [],
+  types: [],
+  messagesFor: null,
+});
+
+export const encode = ({ type, payload }: Message): Buffer => message(type, payload);
+
+/** A statement that the client has prepared with a Parse message. */
 export interface Prepared {
+  name: string;
   text: string;
+  types: readonly number[];
   parse: Buffer;
 }
 
-export const encode = ({ type, payload }: Message): Buffer => message(type, payload);
-const SYNC = message('S');
-const STATEMENT = 'S'.charCodeAt(0);
-
-/** Returns the name of the statement or portal in a Describe or Close message. */
-export const namedBy = ({ payload }: Message): { isStatement: boolean; name: string } => ({
-  isStatement: payload[0] === STATEMENT,
-  name: payload.toString('utf8', 1, payload.length - 1),
-});
-
-function readBind(
-  payload: Buffer,
-): Pick<Request, 'portal' | 'parameters' | 'formats'> & { statement: string } {
+export function readParse({ payload }: Message): Prepared {
   const fields = new Fields(payload);
+  const [name, text] = [fields.cstring(), fields.cstring()];
+  const types = Array.from({ length: fields.int16() & 0xffff }, () => fields.int32() >>> 0);
+  return { name, text, types, parse: parse(name, text, types) };
+}
+
+/** A portal that the client has created with a Bind message. */
+export interface Bound extends Pick<Request, 'portal' | 'parameters' | 'formats'> {
+  statement: Prepared;
+}
+
+/** @throws ClientError if the statement does not exist */
+export function statementNamed(name: string, prepared: ReadonlyMap<string, Prepared>): Prepared {
+  const statement = prepared.get(name);
+  if (statement !== undefined) return statement;
+  throw new ClientError('26000', `prepared statement "${name}" does not exist`);
+}
+
+/** @throws ClientError if the statement does not exist */
+export function readBind({ payload }: Message, prepared: ReadonlyMap<string, Prepared>): Bound {
+  const fields = new Fields(payload);
+  const readFormats = (): number[] => {
+    const formats: number[] = [];
+    for (let left = fields.int16() & 0xffff; left > 0; left -= 1) formats.push(fields.int16());
+    return formats;
+  };
   const portal = fields.cstring();
-  const statement = fields.cstring();
-  const codes = Array.from({ length: fields.int16() }, () => fields.int16());
-  const parameters = Array.from({ length: fields.int16() }, (_, i) => {
+  const statement = statementNamed(fields.cstring(), prepared);
+  const codes = readFormats();
+  const parameters: Parameter[] = [];
+  for (let i = 0, count = fields.int16() & 0xffff; i < count; i += 1) {
     const length = fields.int32();
-    return {
+    parameters.push({
       format: codes[codes.length === 1 ? 0 : i] ?? 0,
       value: length < 0 ? null : fields.bytes(length),
-    };
-  });
-  return {
-    portal,
-    statement,
-    parameters,
-    formats: Array.from({ length: fields.int16() }, () => fields.int16()),
-  };
+    });
+  }
+  return { portal, statement, parameters, formats: readFormats() };
 }
 
 /**
- * Returns messages that prepare a client's statement on a server process, if it does not have it
- * yet. If another session has left a statement of the same name there, they close it first.
- */
-export function prepareOn(
-  backend: Backend,
-  name: string,
-  parse: Buffer,
-): { bytes: Buffer[]; dues: Due[] } {
-  const present = backend.statements.get(name);
-  if (present === parse || present?.equals(parse) === true) return { bytes: [], dues: [] };
-  const bytes =
-    present === undefined ? [parse] : [message('C', Buffer.from('S'), cstring(name)), parse];
-  backend.statements.set(name, parse);
-  return { bytes, dues: bytes.map(() => ({ name, hidden: true })) };
-}
-
-/**
- * Returns the request that the messages make, or null if they do not contain one Bind and one
- * Execute message.
- * @param prepared all statements of the session, with those that `messages` prepare
- * @throws ClientError if the statement does not exist
+ * Returns the request for an Execute message.
+ * @param messages this message, after those for the same portal that have not been answered yet:
+ * Parse, Bind and Describe
  */
 export function extendedRequest(
+  { portal, statement, parameters, formats }: Bound,
   messages: readonly Message[],
-  prepared: ReadonlyMap<string, Prepared>,
-): Request | null {
-  const binds = messages.filter(({ type }) => type === 'B');
-  const executes = messages.filter(({ type }) => type === 'E');
-  if (binds.length !== 1 || executes.length !== 1) return null;
-  const { statement, ...bind } = readBind(binds[0]!.payload);
-  const known = prepared.get(statement);
-  if (known === undefined)
-    throw new ClientError('26000', `prepared statement "${statement}" does not exist`);
-  const parses = messages.some(({ type }) => type === 'P');
-  const describes = messages.some(({ type }) => type === 'D');
-  const execute = executes[0]!.payload;
+): Request {
+  const { name, text, types } = statement;
+  const has = (wanted: string): boolean => messages.some(({ type }) => type === wanted);
+  const { payload } = messages.at(-1)!;
+  const maxRows = payload.readInt32BE(payload.length - 4);
+  const messagesFor = (backend: Backend): Outgoing => {
+    const parts: Buffer[] = [];
+    const dues: Due[] = [];
+    // The coordinator's own queries replace the unnamed statement, so it is always sent again.
+    if (has('P') || name === '' || backend.statements.get(name) !== statement.parse) {
+      if (name !== '') {
+        parts.push(close('S', name));
+        dues.push({ name, hidden: true });
+        backend.statements.set(name, statement.parse);
+      }
+      parts.push(statement.parse);
+      dues.push({ name, hidden: !has('P') });
+    }
+    for (const one of messages) if (one.type !== 'P') parts.push(encode(one));
+    parts.push(SYNC);
+    dues.push('sync');
+    return { bytes: Buffer.concat(parts), dues };
+  };
+  // The OIDs of users' types are those of the gtm, which datanodes do not know.
+  const canForward = has('B') && types.every((type) => type < FIRST_USER_OID);
   return {
-    text: known.text,
-    ...bind,
-    maxRows: execute.readInt32BE(execute.length - 4),
-    messagesFor(backend) {
-      const before = parses ? { bytes: [], dues: [] } : prepareOn(backend, statement, known.parse);
-      const dues: Due[] = [];
-      const bytes = messages.map((one) => {
-        const raw = encode(one);
-        if (one.type === 'P') {
-          const name = one.payload.toString('utf8', 0, one.payload.indexOf(0));
-          if (name !== '' && backend.statements.has(name)) {
-            before.bytes.push(message('C', Buffer.from('S'), cstring(name)));
-            before.dues.push({ name, hidden: true });
-          }
-          backend.statements.set(name, known.parse);
-          dues.push({ name, hidden: false });
-        }
-        if (one.type === 'C') dues.push('close');
-        return raw;
-      });
-      return {
-        bytes: Buffer.concat([...before.bytes, ...bytes, SYNC]),
-        dues: [...before.dues, ...dues, 'sync'],
-      };
-    },
+    text,
+    types,
+    portal,
+    parameters,
+    formats,
+    maxRows,
+    messagesFor: canForward ? messagesFor : null,
     opening: (description) =>
       Buffer.concat([
-        ...(parses ? [parseComplete()] : []),
-        bindComplete(),
-        ...(describes ? [description ?? noData()] : []),
+        has('P') ? parseComplete() : NOTHING,
+        has('B') ? bindComplete() : NOTHING,
+        has('D') ? (description ?? noData()) : NOTHING,
       ]),
   };
 }

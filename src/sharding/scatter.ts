@@ -11,7 +11,7 @@ import type {
   SelectStmt,
   SortBy,
 } from 'libpg-query';
-import { areColocated } from './distribution.ts';
+import { areColocated, type Distribution } from './distribution.ts';
 import { canonical, deparse, NotFaithful } from './deparse.ts';
 import { equalityOf, isKey, levelOf, sourceOf, type Level, type Source } from './pins.ts';
 import type { Relation, Tables } from './tables.ts';
@@ -21,14 +21,17 @@ export interface Scatter {
   nodes: readonly string[];
   /** The query for each datanode. Its columns are called c0, c1, … */
   part: string;
+  /** If the rows of the datanodes need no final query: how they are distributed. Otherwise null. */
+  distribution: Distribution | null;
   /**
-   * Returns the final query, or null if the results can't be merged exactly.
-   * @param table the temporary table with the results of all datanodes
-   * @param names the names of the columns that the client gets
-   * @param types the types of the table's columns, such as `int8`
+   * Returns the final query, which reads PARTS, or null if the results can't be merged exactly.
+   * @param types the types of the part's columns by their names, such as `bigint`
    */
-  final(table: string, names: readonly string[], types: ReadonlyMap<string, string>): string | null;
+  final(types: ReadonlyMap<string, string>): string | null;
 }
+
+/** The name under which the final query reads the rows of all datanodes. */
+export const PARTS = 'pgorbit_parts';
 
 /** The query cannot be divided. The gtm has to execute it on copies of the tables (gather.ts). */
 class Indivisible extends Error {}
@@ -56,6 +59,9 @@ const INDIVISIBLE = new Set([
   'GroupingFunc',
   'ParamRef',
   'WindowDef',
+  'CollateClause',
+  'JsonArrayAgg',
+  'JsonObjectAgg',
 ]);
 
 const column = (...names: string[]): Node => ({
@@ -81,19 +87,25 @@ const call = (name: string, arg: Node): Node => ({
 });
 /** For each result type of sum(), the type in which it is divided by count() to merge avg(). */
 const AVERAGES: Record<string, string | undefined> = {
-  int8: 'numeric',
+  bigint: 'numeric',
   numeric: 'numeric',
-  float8: 'float8',
+  'double precision': 'float8',
 };
 
-/** Returns null if the query can't be divided. */
-export function scatter(
+/**
+ * Returns null if the query can't be divided.
+ * @param names the names of the query's output columns
+ */
+export const scatter = (
   select: SelectStmt,
   relations: ReadonlyMap<RangeVar, Relation>,
   tables: Tables,
-): Scatter | null {
+  names: readonly string[],
+): Scatter | null => unlessIndivisible(() => divide(select, relations, tables, names));
+
+function unlessIndivisible<T>(work: () => T): T | null {
   try {
-    return divide(select, relations, tables);
+    return work();
   } catch (error) {
     if (error instanceof Indivisible || error instanceof NotFaithful) return null;
     throw error;
@@ -104,35 +116,63 @@ function divide(
   select: SelectStmt,
   relations: ReadonlyMap<RangeVar, Relation>,
   tables: Tables,
+  names: readonly string[],
 ): Scatter {
-  const { op, withClause, valuesLists, lockingClause, windowClause, intoClause, fromClause } =
-    select;
-  if (
-    op !== 'SETOP_NONE' ||
-    [withClause, valuesLists, lockingClause, windowClause, intoClause].some(
-      (one) => one !== undefined,
-    )
-  )
-    throw new Indivisible();
+  const { op, withClause, valuesLists, windowClause, fromClause, distinctClause } = select;
+  if (op !== 'SETOP_NONE' || (withClause ?? valuesLists ?? windowClause)) throw new Indivisible();
+  // DISTINCT ON depends on the order of rows from different datanodes.
+  if (distinctClause?.some((one) => Object.keys(one).length > 0)) throw new Indivisible();
   const aggregates = checkExpressions(select, tables);
   const level = levelOf(fromClause, select.whereClause, undefined, relations);
   const nodes = nodesOf(level, fromClause ?? [], relations.size);
-  const targets = expandStars(select.targetList ?? [], level);
+  const outputs = expandStars(select.targetList ?? [], level);
+  if (outputs.length !== names.length) throw new Indivisible();
+  const targets = names.map((name, i) => target(name, valueAt(outputs, i)));
   const groups = (select.groupClause ?? []).map((group) => groupOf(group, targets, level));
   const isAggregate = aggregates || groups.length > 0 || select.havingClause !== undefined;
-  const wholeGroups = groups.some((group) => {
-    const found = 'ColumnRef' in group ? sourceOf(group.ColumnRef, level) : undefined;
-    return found !== undefined && !found.source.nullable && isKey(found);
-  });
+  const keyOf = (value: Node): Distribution | null => {
+    const found = 'ColumnRef' in value ? sourceOf(value.ColumnRef, level) : undefined;
+    const isKnown = found !== undefined && !found.source.nullable && isKey(found);
+    return isKnown ? found.source.relation.distribution : null;
+  };
+  // In GROUP BY, a constant would be taken for the number of an output column.
+  if (groups.some((group) => 'A_Const' in group || 'RowExpr' in group)) throw new Indivisible();
   const base: SelectStmt = { ...select, targetList: targets, groupClause: groups };
-  return { nodes, ...(!isAggregate || wholeGroups ? rows(base) : merged(base)) };
+  const mergesGroups = isAggregate && !groups.some((group) => keyOf(group) !== null);
+  const { part, final } = mergesGroups ? merged(base) : rows(base);
+  let distribution: Distribution | null = null;
+  if (
+    mergesGroups ||
+    (distinctClause ?? select.sortClause ?? select.limitCount ?? select.limitOffset)
+  )
+    checkCollations([targets, groups, select.sortClause, select.havingClause], level);
+  else {
+    const keys = names.map((_, i) => keyOf(valueAt(targets, i)));
+    const at = keys.findIndex((key) => key !== null);
+    distribution =
+      at < 0
+        ? { method: 'roundrobin', column: null, family: null, nodes }
+        : { ...keys[at]!, column: names[at]! };
+  }
+  return { nodes, part, distribution, final: (types) => unlessIndivisible(() => final(types)) };
+}
+
+/** The final query compares with the default collation. */
+function checkCollations(expressions: unknown, { sources }: Level): void {
+  const collated = sources
+    .flatMap(({ relation }) => relation.columns)
+    .filter(({ collation, type }) => collation !== null && type !== 'name');
+  walk(expressions, (kind, fields) => {
+    if (kind === 'String' && collated.some(({ name }) => name === fields['sval']))
+      throw new Indivisible();
+  });
 }
 
 /**
  * @returns whether the query has aggregates
  * @throws Indivisible if an expression could have another value on the datanodes
  */
-function checkExpressions(select: SelectStmt, { builtIn, functions }: Tables): boolean {
+function checkExpressions(select: SelectStmt, { routines }: Tables): boolean {
   let aggregates = false;
   walk(select, (kind, fields) => {
     if (INDIVISIBLE.has(kind)) throw new Indivisible();
@@ -141,9 +181,10 @@ function checkExpressions(select: SelectStmt, { builtIn, functions }: Tables): b
     const name = lastName(funcname);
     if (over !== undefined || agg_distinct || agg_order !== undefined || agg_within_group)
       throw new Indivisible();
-    if (MERGED_BY[name] !== undefined && builtIn.functions.has(name)) aggregates = true;
-    else if (!builtIn.immutable.has(name) && functions.get(name)?.immutable !== true)
+    const isMerged = Object.hasOwn(MERGED_BY, name);
+    if (isMerged ? routines.named(name).length > 0 : !routines.isPortable(name))
       throw new Indivisible();
+    aggregates ||= isMerged;
   });
   return aggregates;
 }
@@ -158,12 +199,13 @@ function nodesOf(level: Level, from: readonly Node[], relationCount: number): re
   const distributed = sources.filter(
     ({ relation: { distribution } }) => distribution?.method !== 'replication',
   );
-  const [first, ...others] = distributed;
-  if (first === undefined) throw new Indivisible();
   from.forEach((item) => checkOuterJoins(item, sources));
-  const joined = joinedByKey(first, level);
-  if (others.some((source) => !joined.has(source))) throw new Indivisible();
-  return first.relation.distribution!.nodes;
+  const first = distributed.find((one) => joinedByKey(one, level).size === distributed.length);
+  const nodes = first?.relation.distribution!.nodes ?? [];
+  const isEverywhere = ({ relation }: Source): boolean =>
+    nodes.every((node) => relation.distribution!.nodes.includes(node));
+  if (first === undefined || !sources.every(isEverywhere)) throw new Indivisible();
+  return nodes;
 }
 
 /**
@@ -174,15 +216,16 @@ export function joinedByKey(first: Source, level: Level): ReadonlySet<Source> {
   const joined = new Set([first]);
   for (let size = 0; size !== joined.size;) {
     size = joined.size;
-    for (const { condition } of level.conditions) {
+    for (const { condition, only } of level.conditions) {
       const sides = (equalityOf(condition) ?? []).map((side) =>
         'ColumnRef' in side ? sourceOf(side.ColumnRef, level) : undefined,
       );
       const [a, b] = sides;
       if (a === undefined || b === undefined || !isKey(a) || !isKey(b)) continue;
       if (!areColocated(a.source.relation.distribution!, b.source.relation.distribution!)) continue;
-      if (joined.has(a.source)) joined.add(b.source);
-      else if (joined.has(b.source)) joined.add(a.source);
+      // The condition of an outer join does not restrict the side whose rows are all kept.
+      if (joined.has(a.source) && only?.has(b.source) !== false) joined.add(b.source);
+      if (joined.has(b.source) && only?.has(a.source) !== false) joined.add(a.source);
     }
   }
   return joined;
@@ -285,7 +328,6 @@ const withoutEmpty = (select: SelectStmt): SelectStmt =>
   ) as SelectStmt;
 
 function finalQuery(
-  table: string,
   { distinctClause, limitCount, limitOffset, limitOption }: SelectStmt,
   parts: Partial<SelectStmt>,
 ): string {
@@ -296,19 +338,24 @@ function finalQuery(
       limitOffset,
       limitOption,
       op: 'SETOP_NONE',
-      fromClause: [
-        { RangeVar: { schemaname: 'pg_temp', relname: table, inh: true, relpersistence: 'p' } },
-      ],
+      fromClause: [{ RangeVar: { relname: PARTS, inh: true, relpersistence: 'p' } }],
       ...parts,
     } as SelectStmt),
   });
 }
 
+/** Returns the value of an integer constant, also of one like `'5'::bigint`. Otherwise it is NaN. */
+function integerIn(node: Node | undefined): number {
+  if (node !== undefined && 'TypeCast' in node) return integerIn(node.TypeCast.arg);
+  if (node === undefined || !('A_Const' in node)) return NaN;
+  const { ival, sval } = node.A_Const;
+  if (ival !== undefined) return ival.ival ?? 0;
+  return /^\d{1,9}$/.test(sval?.sval ?? '') ? Number(sval!.sval) : NaN;
+}
+
 /** For queries without aggregates, or whose groups each are on one datanode: no rows are merged. */
-function rows(select: SelectStmt): Omit<Scatter, 'nodes'> {
+function rows(select: SelectStmt): Pick<Scatter, 'part' | 'final'> {
   const { targetList: targets = [], distinctClause, limitCount, limitOffset } = select;
-  // DISTINCT ON depends on the order of rows from different datanodes.
-  if (distinctClause?.some((one) => Object.keys(one).length > 0)) throw new Indivisible();
   const columns = targets.map((_, i) => target(`c${i}`, valueAt(targets, i)));
   const sorts = sortsOf(select).map((sort) => {
     let at = sortedTarget(sort, targets);
@@ -318,8 +365,10 @@ function rows(select: SelectStmt): Omit<Scatter, 'nodes'> {
     }
     return { sort, at };
   });
-  const limited =
-    limitCount !== undefined && limitOffset === undefined && distinctClause === undefined;
+  // Each datanode returns as many rows as the final query may need from it.
+  const [count, skipped] = [limitCount, limitOffset ?? position(0)].map(integerIn);
+  const limit = limitOffset === undefined ? limitCount : position(count! + skipped!);
+  const limited = limitOffset === undefined ? limit !== undefined : count! + skipped! > 0;
   const { limitCount: _, limitOffset: __, sortClause: ___, ...rest } = select;
   const part = deparse({
     SelectStmt: withoutEmpty({
@@ -327,7 +376,7 @@ function rows(select: SelectStmt): Omit<Scatter, 'nodes'> {
       targetList: columns,
       ...(limited
         ? {
-            limitCount,
+            limitCount: limit!,
             sortClause: sorts.map(({ sort, at }): Node => ({
               SortBy: { ...sort, node: position(at + 1) },
             })),
@@ -337,15 +386,13 @@ function rows(select: SelectStmt): Omit<Scatter, 'nodes'> {
   });
   return {
     part,
-    final: (table, names) =>
-      names.length !== targets.length
-        ? null
-        : finalQuery(table, select, {
-            targetList: names.map((name, i) => target(name, column(`c${i}`))),
-            sortClause: sorts.map(({ sort, at }): Node => ({
-              SortBy: { ...sort, node: column(`c${at}`) },
-            })),
-          }),
+    final: () =>
+      finalQuery(select, {
+        targetList: targets.map((one, i) => target(resTarget(one).name!, column(`c${i}`))),
+        sortClause: sorts.map(({ sort, at }): Node => ({
+          SortBy: { ...sort, node: column(PARTS, `c${at}`) },
+        })),
+      }),
   };
 }
 
@@ -353,7 +400,7 @@ function rows(select: SelectStmt): Omit<Scatter, 'nodes'> {
  * For queries with aggregates: each datanode returns a row per group, and the final query merges
  * them.
  */
-function merged(select: SelectStmt): Omit<Scatter, 'nodes'> {
+function merged(select: SelectStmt): Pick<Scatter, 'part' | 'final'> {
   const { targetList: targets = [], groupClause: groups = [], havingClause } = select;
   const columns = new Map<string, { name: string; val: Node }>();
   const put = (val: Node): string => {
@@ -369,7 +416,7 @@ function merged(select: SelectStmt): Omit<Scatter, 'nodes'> {
       put({ FuncCall: { ...fields, funcname: [{ String: { sval: other } }] } });
     if (name === 'avg') {
       const [sum, count] = [as('sum'), as('count')];
-      const type = AVERAGES[types.get(sum) ?? 'int8'];
+      const type = AVERAGES[types.get(sum) ?? 'bigint'];
       if (type === undefined) throw new Indivisible();
       const total = (of: string): Node => cast(call('sum', column(of)), type);
       // If the count is 0, the result is NULL instead of an error.
@@ -390,7 +437,9 @@ function merged(select: SelectStmt): Omit<Scatter, 'nodes'> {
       };
     }
     const one = as(name);
-    const total = cast(call(MERGED_BY[name]!, column(one)), types.get(one) ?? 'int8');
+    const all = call(MERGED_BY[name]!, column(one));
+    // The sum of bigint values would be numeric.
+    const total = types.get(one) === 'bigint' ? cast(all, 'int8') : all;
     return name === 'count'
       ? { CoalesceExpr: { args: [total, { A_Const: { ival: {} } }] } }
       : total;
@@ -399,7 +448,7 @@ function merged(select: SelectStmt): Omit<Scatter, 'nodes'> {
     if (tree === null || typeof tree !== 'object') return tree;
     if (Array.isArray(tree)) return tree.map((one: unknown) => merge(one, types)) as T;
     const group = groupNames.get(canonical(tree));
-    if (group !== undefined) return column(group) as T;
+    if (group !== undefined) return column(PARTS, group) as T;
     if ('FuncCall' in tree) {
       const fields = tree.FuncCall as FuncCall;
       if (MERGED_BY[lastName(fields.funcname)] !== undefined) return mergeCall(fields, types) as T;
@@ -409,12 +458,9 @@ function merged(select: SelectStmt): Omit<Scatter, 'nodes'> {
       Object.entries(tree).map(([key, value]) => [key, merge(value as unknown, types)]),
     ) as T;
   };
-  const parts = (
-    names: readonly string[] | null,
-    types: ReadonlyMap<string, string>,
-  ): Partial<SelectStmt> => ({
-    targetList: targets.map((_, i) =>
-      target(names?.[i] ?? `r${i}`, merge(valueAt(targets, i), types)),
+  const parts = (types: ReadonlyMap<string, string>): Partial<SelectStmt> => ({
+    targetList: targets.map((one, i) =>
+      target(resTarget(one).name!, merge(valueAt(targets, i), types)),
     ),
     groupClause: [...groupNames.values()].map((name) => column(name)),
     ...(havingClause === undefined ? {} : { havingClause: merge(havingClause, types) }),
@@ -425,7 +471,7 @@ function merged(select: SelectStmt): Omit<Scatter, 'nodes'> {
     }),
   });
   // This call only fills `columns` with what the datanodes have to return.
-  parts(null, new Map());
+  parts(new Map());
   if (columns.size === 0) throw new Indivisible();
   const { fromClause, whereClause } = select;
   const part = deparse({
@@ -433,21 +479,10 @@ function merged(select: SelectStmt): Omit<Scatter, 'nodes'> {
       targetList: [...columns.values()].map(({ name, val }) => target(name, val)),
       fromClause,
       whereClause,
-      groupClause: groups,
+      groupClause: [...groupNames.keys()].map((_, i) => position(i + 1)),
       limitOption: 'LIMIT_OPTION_DEFAULT',
       op: 'SETOP_NONE',
     } as SelectStmt),
   });
-  return {
-    part,
-    final(table, names, types) {
-      if (names.length !== targets.length) return null;
-      try {
-        return finalQuery(table, select, parts(names, types));
-      } catch (error) {
-        if (error instanceof Indivisible || error instanceof NotFaithful) return null;
-        throw error;
-      }
-    },
-  };
+  return { part, final: (types) => finalQuery(select, parts(types)) };
 }

@@ -1,122 +1,105 @@
-/** Executes a SELECT that needs rows of several datanodes. */
-import type { Node, SelectStmt } from 'libpg-query';
-import type { Backend } from '../router/backend.ts';
-import { ClientError } from '../wire/server.ts';
+/** Executes a query that needs rows of several datanodes. */
+import { relay, runOn, sumOfTags } from './answers.ts';
+import { collect, type Heading } from './collect.ts';
 import type { Context } from './context.ts';
-import { copyRows } from './copy-rows.ts';
-import { describe } from './exchange.ts';
-import { gather, type Copy } from './gather.ts';
-import { scatter, type Scatter } from './scatter.ts';
+import { describe, typeNames, type Description, type Wanted } from './exchange.ts';
+import { fill, gather, placeholder, type Plan } from './gather.ts';
+import { inspect } from './inspect.ts';
+import { PARTS, scatter } from './scatter.ts';
 import { readTogether } from './snapshot.ts';
-import { GTM } from './transaction.ts';
-import { parseStatement, usesIn } from './tree.ts';
+import { GTM, isConnectionLost } from './transaction.ts';
+import { parseStatement } from './tree.ts';
 
-const selectOf = (statement: Node): SelectStmt | null =>
-  'SelectStmt' in statement ? statement.SelectStmt : null;
-
-/** How a query is executed. EXPLAIN prints it. */
-export interface QueryPlan {
-  scatter: Scatter | null;
-  text: string;
-  copies: readonly Copy[];
+export interface QueryPlan extends Plan {
+  /**
+   * - `append`: the result consists of the rows of the only part, in any order.
+   * - `merge`: the gtm computes the result from the rows of the only part (scatter.ts).
+   * - `gather`: the gtm executes the query on copies of its tables (gather.ts).
+   */
+  method: 'append' | 'merge' | 'gather';
+  /** Whether it may write on the gtm, for example by calling nextval(). */
+  writes: boolean;
 }
 
-export function planQuery(
+/** Returns the names and types of a statement's result. */
+export async function headingOf(text: string, { transaction }: Context): Promise<Heading> {
+  const { backend: gtm } = await transaction.reach(GTM);
+  const { columns } = await describe(gtm, text);
+  const types = await typeNames(gtm, columns);
+  return columns.map(({ name }, i) => ({ name, type: types[i]!, collation: null }));
+}
+
+/** Types whose values cannot be read back from text. */
+const PSEUDO_TYPES = /^(?:record|void|cstring|any|pg_)/;
+
+/** @param description that of the query, if the caller has it */
+export async function planQuery(
   text: string,
-  statement: Node,
   context: Context,
-  divisible = true,
-): QueryPlan {
-  const { tables, path } = context.analyst();
-  const { relations } = usesIn(statement, tables, path);
-  const select = selectOf(statement);
-  const divided = divisible && select !== null ? scatter(select, relations, tables) : null;
-  if (divided !== null) return { scatter: divided, text, copies: [] };
-  if (select?.lockingClause !== undefined)
-    throw new ClientError(
-      '0A000',
-      'FOR UPDATE and FOR SHARE are supported only in queries that run on a single datanode',
-      { hint: 'Compare the distribution column with a constant.' },
-    );
-  return { scatter: null, ...gather(text, statement, tables, path, () => context.newName()) };
+  description?: Description,
+): Promise<QueryPlan> {
+  const scope = context.analyst();
+  const statement = parseStatement(text);
+  const { relations, functions, targets } = inspect(statement, scope);
+  const writes = targets.length > 0 || scope.tables.routines.writeOnGtm(functions);
+  if ('SelectStmt' in statement && !scope.tables.routines.needGtm(functions)) {
+    description ??= await describe((await context.transaction.reach(GTM)).backend, text);
+    const names = description.columns.map(({ name }) => name);
+    const divided = scatter(statement.SelectStmt, relations, scope.tables, names);
+    const columns = divided === null ? [] : await headingOf(divided.part, context);
+    const final = divided?.final(new Map(columns.map(({ name, type }) => [name, type])));
+    if (final != null && !columns.some(({ type }) => PSEUDO_TYPES.test(type)))
+      return {
+        method: divided!.distribution === null ? 'merge' : 'append',
+        text: `with ${PARTS} as (${placeholder(0)}) ${final}`,
+        parts: [{ query: divided!.part, nodes: divided!.nodes, columns }],
+        writes,
+      };
+  }
+  return { method: 'gather', ...gather(text, scope), writes };
 }
 
 /**
- * Copies the rows that a query needs to temporary tables on the gtm, in the open transaction.
- * @param isNew whether the transaction has not executed a statement yet
- * @returns a query on these temporary tables, which the gtm can execute
+ * Collects the rows that a statement reads from distributed tables, in the open transaction.
+ * @returns a statement for the gtm that has the same result
  */
-export async function prepareQuery(
-  text: string,
-  context: Context,
-  isNew: boolean,
-): Promise<string> {
-  const statement = parseStatement(text);
-  const { transaction } = context;
-  // The gtm has the definitions of all tables, so it reports errors in the query as PostgreSQL
-  // does.
-  const { columns } = await describe((await transaction.reach(GTM)).backend, text);
-  const plan = planQuery(text, statement, context);
-  if (plan.scatter !== null) {
-    const { part, nodes, final } = plan.scatter;
-    const table = context.newName();
-    const sources = await readTogether(
-      context,
-      nodes.map((node) => ({ node, query: part })),
-      isNew,
-    );
-    const { backend: gtm } = await transaction.on(GTM);
-    const types = await createLike(gtm, table, part);
-    const query = final(table, columns ?? [], types);
-    if (query !== null) {
-      await copyRows(gtm, table, sources);
-      return query;
-    }
-    for (const { backend, cursor } of sources)
-      if (cursor !== undefined) await backend.run(`close ${cursor}`);
-    const gathered = planQuery(text, statement, context, false);
-    await copyTables(gathered.copies, context, false);
-    return gathered.text;
-  }
-  await copyTables(plan.copies, context, isNew);
-  return plan.text;
+export async function prepareQuery(text: string, context: Context): Promise<string> {
+  const plan = await planQuery(text, context);
+  await context.transaction.on(GTM, plan.writes);
+  return fill(plan, await collect(plan.parts, context, true));
 }
 
-/** Creates an empty temporary table with the columns of a query, and returns their types. */
-async function createLike(
-  gtm: Backend,
-  table: string,
-  query: string,
-): Promise<Map<string, string>> {
-  const rows = await gtm.run(
-    `create temporary table ${table} on commit drop as ${query} with no data;
-     select attname, typname from pg_catalog.pg_attribute join pg_catalog.pg_type t on t.oid operator(pg_catalog.=) atttypid
-     where attrelid operator(pg_catalog.=) 'pg_temp.${table}'::pg_catalog.regclass and attnum operator(pg_catalog.>) 0`,
-  );
-  return new Map(rows.map(([name, type]) => [name ?? '', type ?? '']));
-}
-
-async function copyTables(
-  copies: readonly Copy[],
+/**
+ * Executes a statement that changes no distributed table, and sends its rows to the client.
+ * @param isNew whether the transaction consists of this statement. If so, the statement starts
+ * again when a server stops before the client has received a row.
+ */
+export async function select(
+  plan: QueryPlan,
+  wanted: Wanted,
   context: Context,
-  isNew: boolean,
-): Promise<void> {
-  const { transaction } = context;
-  const nodesOf = ({ relation: { distribution } }: Copy): readonly string[] => {
-    const { method, nodes } = distribution!;
-    return method === 'replication' ? nodes.slice(0, 1) : nodes;
+  isNew = false,
+): Promise<Buffer> {
+  let hasAnswered = false;
+  const write = (bytes: Buffer): boolean => {
+    hasAnswered = true;
+    return context.write(bytes);
   };
-  const parts = copies.flatMap((copy) =>
-    nodesOf(copy).map((node) => ({ node, query: copy.query, copy })),
-  );
-  const sources = await readTogether(context, parts, isNew);
-  const { backend: gtm } = await transaction.on(GTM);
-  for (const copy of copies) {
-    await createLike(gtm, copy.table, copy.query);
-    await copyRows(
-      gtm,
-      copy.table,
-      sources.filter((_, i) => parts[i]!.copy === copy),
-    );
-  }
+  for (let attempt = 1; ; attempt += 1)
+    try {
+      // Binary arrays and rows contain the OIDs of types, which have to be those of the gtm.
+      if (plan.method !== 'append' || wanted.maxRows > 0 || wanted.formats.includes(1)) {
+        const sql = fill(plan, await collect(plan.parts, context, true));
+        return await runOn(GTM, sql, wanted, { ...context, write }, plan.writes);
+      }
+      const [readings = []] = await readTogether(context, plan.parts);
+      return sumOfTags(
+        await Promise.all(readings.map(({ backend, fetch }) => relay(backend, fetch, write))),
+      );
+    } catch (error) {
+      // A query that crashes its server must not do so again and again.
+      if (!isNew || attempt > 2 || !isConnectionLost(error)) throw error;
+      await context.transaction.restart();
+      if (hasAnswered) throw error;
+    }
 }

@@ -2,68 +2,67 @@
  * A client's session with a coordinator: reads the client's messages, has the executor run their
  * statements, and reports errors.
  */
-import { parseSync } from 'libpg-query';
+import type { Backend } from '../router/backend.ts';
 import { outcomeOf } from '../router/lost-backend.ts';
 import { serverErrorOf } from '../router/session.ts';
-import { readState } from '../router/session-state.ts';
-import { shapeOf } from '../router/statement.ts';
-import { emptyQueryResponse, errorResponse } from '../wire/backend.ts';
+import { errorResponse, parameterStatus, type ServerError } from '../wire/backend.ts';
 import { message } from '../wire/buffer.ts';
 import type { DetachedSocket } from '../wire/forward.ts';
 import { ClientError } from '../wire/server.ts';
-import { Analyst } from './analysis.ts';
 import type { Barrier } from './barrier.ts';
 import { ClientStream, type Message } from './client-stream.ts';
 import type { Context } from './context.ts';
 import type { Database } from './database.ts';
-import type { Waiting } from './deadlocks.ts';
+import { DEADLOCK, type Waiting } from './deadlocks.ts';
 import { Executor } from './executor.ts';
-import { Line, Lost } from './line.ts';
-import { encode, extendedRequest, namedBy, simpleRequest, type Prepared } from './request.ts';
-import type { SearchPath } from './tables.ts';
+import { ExtendedProtocol, nextStep } from './extended-protocol.ts';
+import { Line, Lost, type LineOwner } from './line.ts';
+import { encode, NOTHING, simpleRequest } from './request.ts';
+import { SessionView } from './session-view.ts';
+import { statementsIn } from './sql-text.ts';
 import { GTM, isConnectionLost, rolledBack, Transaction, type Nodes } from './transaction.ts';
 
 export interface SessionOptions {
-  /** Unique among the sessions of all coordinators. */
-  id: string;
   client: DetachedSocket;
   nodes: Nodes;
   barrier: Barrier;
   database: Database;
-  onClose: () => void;
 }
 
-const NOTHING = Buffer.alloc(0);
-const READ_PATH = `
-select pg_catalog.array_to_json(pg_catalog.current_schemas(false)),
-  (select pg_catalog.json_agg(relname) from pg_catalog.pg_class
-   where relnamespace operator(pg_catalog.=) pg_catalog.pg_my_temp_schema())`;
+const ready = (status: string): Buffer => message('Z', Buffer.from(status));
+const READY = { I: ready('I'), T: ready('T'), E: ready('E') };
+const QUERY_CANCELED = '57014';
+/** Messages of the extended query protocol are answered when this many bytes wait, at the latest. */
+const BATCH_BYTES = 1024 * 1024;
 
 export class Session implements Waiting {
-  readonly id: string;
+  waitsSince: number | null = null;
   readonly #client: ClientStream;
-  readonly #database: Database;
   readonly #transaction: Transaction;
+  readonly #view: SessionView;
   readonly #executor: Executor;
-  readonly #prepared = new Map<string, Prepared>();
-  #path: SearchPath = { schemas: ['public'], temporary: new Set() };
-  /** Knows the definitions that the open transaction has changed; null if it has changed none. */
-  #uncommitted: Analyst | null = null;
+  readonly #protocol: ExtendedProtocol;
+  /** Notifications that have arrived while a statement ran. */
+  #notifications: Buffer[] = [];
+  /** Whether the current statement has been canceled to end a deadlock. */
+  #isVictim = false;
+  /** Whether the request has read COPY data. If so, a Sync before the data does not count. */
+  #hasCopied = false;
   #names = 0;
 
-  constructor({ id, client, nodes, barrier, database, onClose }: SessionOptions) {
-    this.id = id;
-    this.#database = database;
+  constructor({ client, nodes, barrier, database }: SessionOptions) {
+    const owner: LineOwner = {
+      write: (bytes) => this.#client.write(bytes),
+      notify: (bytes) => {
+        if (this.waitsSince === null) this.#client.write(bytes);
+        else this.#notifications.push(bytes);
+      },
+      copyIn: (backend) => void this.#copyIn(backend),
+    };
     const transaction = new Transaction(
       nodes,
       barrier,
-      (node, backend) =>
-        new Line(
-          node,
-          backend,
-          () => this.#client,
-          (line) => transaction.yields(line),
-        ),
+      (node, backend) => new Line(node, backend, owner),
     );
     this.#transaction = transaction;
     this.#client = new ClientStream(
@@ -71,50 +70,45 @@ export class Session implements Waiting {
       () => {
         for (const { backend } of transaction.lines) backend.resume();
       },
-      () => {
-        transaction.leave();
-        onClose();
-      },
+      () => transaction.abandon(),
     );
+    const view = new SessionView(database, transaction);
+    this.#view = view;
     const context: Context = {
       transaction,
       barrier,
       database,
-      analyst: () => this.#uncommitted ?? database.analyst(this.#path),
-      next: () => this.#client.next(),
-      write: (bytes) => this.#client.write(bytes),
-      definitionsChanged: () => this.#definitionsChanged(),
+      analyst: () => view.analyst,
+      next: () => {
+        this.#hasCopied = true;
+        return this.#client.next();
+      },
+      write: owner.write,
+      run: async (sql) => void (await this.#executor.run(simpleRequest(sql))),
+      definitionsChanged: (change = { renames: true, isLast: false }) =>
+        view.definitionsChanged(change),
+      sessionChanged: () => view.changed(),
       newName: () => `pgorbit_${(this.#names += 1)}`,
     };
-    this.#executor = new Executor(
-      context,
-      (node) => void this.#copyIn(node),
-      () => this.#refresh(),
-    );
+    this.#executor = new Executor(context, view);
+    this.#protocol = new ExtendedProtocol(context, this.#executor);
+  }
+
+  get id(): string {
+    return this.#transaction.sessionId;
   }
 
   /** Serves the client until it disconnects. */
   async run(): Promise<void> {
-    await this.#refresh();
-    let batch: Message[] = [];
-    for (let next = await this.#client.next(); next !== null; next = await this.#client.next()) {
-      const { type } = next;
-      if (type === 'X') break;
-      if (type === 'Q') {
-        await this.#simple(next.payload.toString('utf8', 0, next.payload.length - 1));
-      } else if (type === 'S' || type === 'H') {
-        const failed = await this.#extended(batch);
-        batch = [];
-        if (type === 'H' && failed) await this.#skipToSync();
-        if (type === 'S' || failed) await this.#ready();
-      } else if ('PBDEC'.includes(type)) batch.push(next);
-      else if (!'dcf'.includes(type)) {
-        const error = new ClientError('0A000', `messages of type "${type}" are not supported`);
-        this.#client.end(error.response('FATAL'));
-        return;
-      }
+    try {
+      await this.#view.refresh();
+      await this.#serve();
+      this.#client.end(NOTHING);
+    } catch (error) {
+      this.#client.end(errorResponse({ ...serverErrorOf(error), severity: 'FATAL' }));
+    } finally {
+      this.#transaction.leave();
     }
-    this.#client.end(NOTHING);
   }
 
   /** Reports an error to the client, and ends the session. */
@@ -122,190 +116,143 @@ export class Session implements Waiting {
     this.#client.end(error.response('FATAL'));
   }
 
-  /** performance.now() when the client began to wait for a node; null if it does not wait. */
-  get waitsSince(): number | null {
-    const waiting = [...this.#transaction.lines].map((line) => line.waitsSince ?? Infinity);
-    const first = Math.min(Infinity, ...waiting);
-    return first === Infinity ? null : first;
-  }
-
   async breakDeadlock(): Promise<void> {
-    for (const line of this.#transaction.lines)
-      if (line.waitsSince !== null) await line.breakDeadlock();
+    // A second cancel request could reach the next statement.
+    if (this.#isVictim || this.waitsSince === null) return;
+    this.#isVictim = true;
+    await this.cancel();
   }
 
-  async cancel(): Promise<void> {
-    await Promise.all(
-      [...this.#transaction.lines]
-        .filter(({ backend }) => !backend.isAnswered)
-        .map(({ backend }) => backend.connection.cancel()),
-    );
+  cancel(): Promise<void> {
+    return this.#transaction.cancel();
   }
 
-  // ------------------------------------------------------------------ requests
-
-  async #simple(text: string): Promise<void> {
-    const transaction = this.#transaction;
-    let end: Buffer = NOTHING;
-    try {
-      const statements = statementsIn(text);
-      if (statements.length === 0) end = emptyQueryResponse();
-      // PostgreSQL executes several statements of one message in one transaction.
-      const isImplicit = statements.length > 1 && transaction.status === 'I';
-      if (isImplicit) transaction.begin('begin');
-      for (const statement of statements) {
-        this.#client.write(end);
-        end = await this.#executor.run(simpleRequest(statement));
-        if (this.#executor.failed) break;
+  async #serve(): Promise<void> {
+    const client = this.#client;
+    let batch: Message[] = [];
+    let bytes = 0;
+    /** After an error, the messages before the next Sync are ignored. */
+    let hasFailed = false;
+    for (;;) {
+      const next = client.take() ?? (await client.next());
+      if (next === null || next.type === 'X') return;
+      const { type, payload } = next;
+      if ('dcf'.includes(type) || (hasFailed && type !== 'S')) continue;
+      if ('PBDEC'.includes(type)) {
+        batch.push(next);
+        bytes += payload.length + 5;
+        if (bytes < BATCH_BYTES) continue;
+      } else if (!'QSHF'.includes(type))
+        throw new ClientError('08P01', `invalid frontend message type ${type.charCodeAt(0)}`);
+      let endsRequest = 'QSF'.includes(type);
+      this.waitsSince = performance.now();
+      let end = NOTHING;
+      try {
+        this.#hasCopied = false;
+        if (batch.length > 0) end = await this.#extended(batch, type === 'S');
+        endsRequest &&= !this.#hasCopied;
+        if (type === 'Q' || type === 'F') {
+          client.write(end);
+          end = await (type === 'Q' ? this.#simple(payload) : this.#functionCall(next));
+        }
+        if (endsRequest && this.#transaction.isImplicit) await this.#transaction.commit();
+      } catch (error) {
+        end = errorResponse(await this.#failed(error));
+        hasFailed = true;
+        endsRequest &&= type !== 'S' || !this.#hasCopied;
       }
-      if (isImplicit && this.#executor.failed) await transaction.rollback();
-      else if (isImplicit && transaction.status === 'T') await transaction.commit();
-    } catch (error) {
-      end = await this.#failed(error);
+      batch = [];
+      bytes = 0;
+      if (endsRequest && this.#view.hasPendingChanges) end = await this.#afterChanges(end);
+      client.write(end);
+      while (this.#notifications.length > 0) client.write(this.#notifications.shift()!);
+      if (endsRequest) client.write(READY[this.#transaction.status]);
+      client.flush();
+      hasFailed &&= !endsRequest;
+      this.waitsSince = null;
+      this.#isVictim = false;
     }
-    await this.#ready(end);
   }
 
-  async #ready(before: Buffer = NOTHING): Promise<void> {
-    if (this.#transaction.status === 'I' && this.#uncommitted !== null) {
-      this.#uncommitted = null;
-      await this.#definitionsChanged();
+  async #simple(payload: Buffer): Promise<Buffer> {
+    const statements = statementsIn(payload.toString('utf8', 0, payload.length - 1));
+    let end = NOTHING;
+    for (const statement of statements) {
+      this.#client.write(end);
+      if (statements.length > 1) await this.#beginImplicitly();
+      end = await this.#executor.run(simpleRequest(statement));
     }
-    this.#client.write(
-      Buffer.concat([before, message('Z', Buffer.from(this.#transaction.status))]),
-    );
+    return end;
+  }
+
+  /** @param isComplete whether Sync follows the messages */
+  async #extended(batch: readonly Message[], isComplete: boolean): Promise<Buffer> {
+    let executions = 0;
+    for (const { type } of batch) if (type === 'E') executions += 1;
+    let end = NOTHING;
+    for (let at = 0; at < batch.length;) {
+      const step = nextStep(batch, at);
+      at += step.length;
+      this.#client.write(end);
+      if (step.at(-1)!.type === 'E' && (executions > 1 || !isComplete))
+        await this.#beginImplicitly();
+      end = await this.#protocol.answer(step);
+    }
+    return end;
+  }
+
+  /** PostgreSQL executes all statements of one request in one transaction. */
+  async #beginImplicitly(): Promise<void> {
+    if (this.#view.hasPendingChanges) await this.#view.refresh();
+    if (this.#transaction.status === 'I') this.#transaction.begin('begin');
+  }
+
+  /** libpq sends FunctionCall messages for large objects, which are stored on the gtm. */
+  async #functionCall(call: Message): Promise<Buffer> {
+    this.#transaction.refuseIfFailed();
+    const line = await this.#transaction.on(GTM, true);
+    return line.pass({ bytes: encode(call), dues: ['query'] });
+  }
+
+  /** Forwards the client's COPY data to a server. */
+  async #copyIn(backend: Backend): Promise<void> {
+    this.#hasCopied = true;
+    try {
+      for (let next = await this.#client.next(); next !== null; next = await this.#client.next()) {
+        if (!backend.send(encode(next))) await backend.drained();
+        if (next.type === 'c' || next.type === 'f' || !backend.copiesIn) return;
+      }
+    } catch {
+      this.end(new ClientError('08P01', 'invalid message during COPY'));
+    }
   }
 
   /**
-   * @returns whether a message has failed, so that all messages before the next Sync are ignored
+   * Makes committed definitions known to all coordinators, and adds the settings that clients
+   * follow to the answer, because the end of a transaction may have changed them.
    */
-  async #extended(batch: readonly Message[]): Promise<boolean> {
-    const transaction = this.#transaction;
-    const isImplicit =
-      transaction.status === 'I' && batch.filter(({ type }) => type === 'E').length > 1;
-    if (isImplicit) transaction.begin('begin');
+  async #afterChanges(answer: Buffer): Promise<Buffer> {
     try {
-      let from = 0;
-      for (const [i, { type }] of batch.entries()) {
-        if (type !== 'E' && i < batch.length - 1) continue;
-        const failed = await this.#segment(batch.slice(from, i + 1));
-        from = i + 1;
-        if (!failed) continue;
-        if (isImplicit) await transaction.rollback();
-        return true;
-      }
-      if (isImplicit) await transaction.commit();
-      return false;
-    } catch (error) {
-      this.#client.write(await this.#failed(error));
-      return true;
+      await this.#view.refresh();
+      const { parameters } = (await this.#transaction.reach(GTM)).backend;
+      return Buffer.concat([answer, ...[...parameters].map((one) => parameterStatus(...one))]);
+    } catch {
+      // The outcome of the statement stands. The next statement tries again and reports the error.
+      return answer;
     }
   }
-
-  /**
-   * Handles messages of which only the last one may be Execute.
-   * @returns whether one of them has failed
-   */
-  async #segment(messages: readonly Message[]): Promise<boolean> {
-    for (const one of messages) {
-      if (one.type === 'P') {
-        const end = one.payload.indexOf(0);
-        this.#prepared.set(one.payload.toString('utf8', 0, end), {
-          text: one.payload.toString('utf8', end + 1, one.payload.indexOf(0, end + 1)),
-          parse: encode(one),
-        });
-      }
-      const named = one.type === 'C' ? namedBy(one) : null;
-      if (named?.isStatement === true) this.#prepared.delete(named.name);
-    }
-    const [first] = messages;
-    if (first?.type === 'E') {
-      this.#client.write(await this.#executor.fetchMore(first));
-      return this.#executor.failed;
-    }
-    const request = extendedRequest(messages, this.#prepared);
-    this.#client.write(
-      await (request === null
-        ? this.#executor.describe(messages, this.#prepared)
-        : this.#executor.run(request)),
-    );
-    return this.#executor.failed;
-  }
-
-  async #skipToSync(): Promise<void> {
-    for (let next = await this.#client.next(); next !== null; next = await this.#client.next())
-      if (next.type === 'S') return;
-  }
-
-  /** Forwards the client's COPY data to a node. */
-  async #copyIn(node: string): Promise<void> {
-    const { backend } = await this.#transaction.on(node);
-    for (let next = await this.#client.next(); next !== null; next = await this.#client.next()) {
-      if (!backend.send(encode(next))) await backend.drained();
-      if (next.type === 'c' || next.type === 'f') return;
-    }
-  }
-
-  // ------------------------------------------------------------------ errors and state
 
   /** Rolls back what the failed statement began, and returns the client's error. */
-  async #failed(error: unknown): Promise<Buffer> {
+  async #failed(error: unknown): Promise<ServerError> {
     const transaction = this.#transaction;
-    const isOpen = transaction.status !== 'I';
+    const { status } = transaction;
+    if (transaction.isImplicit) await transaction.rollback();
+    else if (status !== 'I') await transaction.fail();
     if (error instanceof Lost) {
       if (error.loss.partly) this.#client.end(NOTHING);
-      const outcome = outcomeOf({
-        status: transaction.isExplicit ? 'T' : 'I',
-        commits: false,
-        begins: false,
-        cause: error.loss.error,
-      });
-      if (isOpen && !transaction.isExplicit) await transaction.rollback();
-      else if (isOpen) await transaction.fail();
-      return errorResponse(outcome.error);
+      return outcomeOf({ status, commits: false, begins: false, cause: error.loss.error }).error;
     }
-    if (isOpen && transaction.isExplicit) await transaction.fail();
-    else if (isOpen) await transaction.rollback();
-    return errorResponse(serverErrorOf(isConnectionLost(error) ? rolledBack() : error));
-  }
-
-  async #definitionsChanged(): Promise<void> {
-    const { backend } = await this.#transaction.on(GTM);
-    if (this.#transaction.status === 'I') {
-      await this.#database.announce();
-      await this.#refresh();
-    } else this.#uncommitted = new Analyst(await this.#database.readIn(backend), this.#path);
-  }
-
-  /** Reads the session's search path, temporary tables and settings from the gtm. */
-  async #refresh(): Promise<void> {
-    const { backend } = await this.#transaction.on(GTM);
-    await this.#database.ready();
-    const [[schemas, temporary] = []] = await backend.run(READ_PATH);
-    this.#path = {
-      schemas: JSON.parse(schemas ?? '[]') as string[],
-      temporary: new Set(JSON.parse(temporary ?? '[]') as string[]),
-    };
-    if (this.#transaction.status === 'I') {
-      this.#transaction.state = { ...(await readState(backend, [])), tie: null };
-      backend.state = this.#transaction.state;
-    }
-  }
-}
-
-const SEVERAL = /;\s*\S/;
-
-/** Divides the text of a simple query into its statements. */
-function statementsIn(text: string): string[] {
-  const shape = shapeOf(text);
-  if (/^[\s;]*$/.test(text)) return [];
-  if (!SEVERAL.test(shape)) return [text];
-  try {
-    const bytes = Buffer.from(text);
-    return (parseSync(text).stmts ?? []).map(({ stmt_location: start = 0, stmt_len: length }) =>
-      bytes.toString('utf8', start, length === undefined ? bytes.length : start + length),
-    );
-  } catch {
-    return [text];
+    const report = serverErrorOf(isConnectionLost(error) ? rolledBack() : error);
+    return this.#isVictim && report.code === QUERY_CANCELED ? DEADLOCK : report;
   }
 }

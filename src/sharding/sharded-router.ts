@@ -45,6 +45,7 @@ export class ShardedRouter {
           { need: 'write', state: NO_STATE, after: null, member: null },
         ),
       isShared: config.isShared === true,
+      isEventual: config.consistency === 'eventual',
     });
   }
 

@@ -1,9 +1,9 @@
 /** Tests a coordinator with real PostgreSQL servers, without agents. */
+import { join } from 'node:path';
 import type { Client } from 'pg';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { failure, value } from '../router/testing/test-router.ts';
-import { suiteVersions } from '../wal/testing/postgres.ts';
-import { Barrier } from './barrier.ts';
+import { command, suiteVersions, TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
 import { nodeOf } from './distribution.ts';
 import { finishTransactions, type Connect } from './recovery.ts';
 import { TestShards } from './testing/test-shards.ts';
@@ -12,11 +12,32 @@ import { GTM } from './transaction.ts';
 const NODES = ['dn1', 'dn2', 'dn3'];
 const ACCOUNTS = 60;
 
+const SHOP = `
+create schema sales;
+create type state as enum ('open', 'paid');
+create table customers (email text unique, id serial primary key, data jsonb);
+create table sales.orders (note text, id bigint generated always as identity primary key,
+  customer int references customers on delete cascade, state state, tags text[]);
+create table sales.lines (order_id bigint references sales.orders, n int,
+  twice int generated always as (n * 2) stored, primary key (order_id, n));
+create table events (id int, day int) partition by range (day);
+create table early partition of events for values from (0) to (50);
+create table late partition of events default;
+create index on events (day);
+create view paid as select * from sales.orders where state = 'paid';
+create function orders() returns bigint language sql as 'select count(*) from sales.orders';
+insert into customers (email, data) select i || '@example.org', '{"ä": 1}' from generate_series(1, 20) i;
+insert into sales.orders (note, customer, state, tags)
+  select E'a\\n' || i, 1 + i % 20, 'paid', '{x,NULL}' from generate_series(1, 300) i;
+insert into sales.lines select id, n from sales.orders, generate_series(1, 2) n;
+insert into events select i, i from generate_series(1, 99) i;
+select lo_from_bytea(4711, 'large object')`;
+
 describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version) => {
   let shards: TestShards;
   let client: Client;
   beforeAll(async () => {
-    shards = await TestShards.start(version);
+    shards = await TestShards.start(version, { isShared: true });
     client = await shards.connect();
   });
   afterAll(() => shards?.stop());
@@ -119,6 +140,100 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
     await client.query('drop view both_names; drop table s');
   });
 
+  it('has the functions of Citus', async () => {
+    await client.query("select create_reference_table('t')");
+    expect(await countsOn('t')).toEqual([90, 90, 90]);
+    await client.query("select create_distributed_table($1, distribution_column => 'id')", ['t']);
+    expect(total(await countsOn('t'))).toBe(90);
+    expect(await failure(client.query("select create_distributed_table('t', 'x')"))).toBe('42703');
+  });
+
+  it('explains where statements run', async () => {
+    const plan = (sql: string): Promise<unknown> => value(client, `explain ${sql}`);
+    expect(await plan('select * from t where id = 1')).toMatch(/^On dn\d:/);
+    expect(await plan('select * from t')).toBe('Append on the coordinator');
+    expect(await plan('(analyze) select count(*) from t')).toBe('Merge on the gtm');
+    expect(await plan('select count(distinct name) from t')).toMatch(/^Run on the gtm/);
+    expect(await plan('delete from t')).toMatch(/^On each of dn1, dn2, dn3/);
+    expect(total(await countsOn('t'))).toBe(90);
+  });
+
+  it('keeps the copies of a replicated table equal under concurrent changes', async () => {
+    await Promise.all(
+      [1, 2, 3].map(async (n) => {
+        const writer = await shards.connect();
+        for (let i = 0; i < 10; i += 1) {
+          await writer.query(`insert into r values (${n * 100 + i}, random())`);
+          await writer.query('update r set label = md5(label || now())');
+        }
+        await writer.end();
+      }),
+    );
+    const digest = "select md5(string_agg(label, '' order by id)) from r";
+    const copies = await Promise.all(NODES.map((node) => shards.servers.get(node)!.value(digest)));
+    expect(new Set(copies).size).toBe(1);
+  });
+
+  it('delivers notifications to an idle session', async () => {
+    const listener = await shards.connect();
+    const heard = new Promise((resolve) => listener.once('notification', resolve));
+    await listener.query('listen news');
+    await client.query("notify news, 'hello'");
+    expect(await heard).toMatchObject({ payload: 'hello' });
+    await listener.end();
+  });
+
+  it('keeps the role of a session that has lost its connection to the gtm', async () => {
+    const session = await shards.connect();
+    await session.query('set role pg_monitor');
+    const pid = await value(session, 'select pg_backend_pid()');
+    await client.query(`select pg_terminate_backend(${String(pid)}, 10000)`);
+    expect(await value(session, 'select current_user')).toBe('pg_monitor');
+    await session.end();
+  });
+
+  // pg_dump cannot dump a newer server, and the embedded PostgreSQL has no client programs.
+  it.runIf(version === 15)(
+    'restores the dump of one server, and dumps the same again',
+    async () => {
+      const tool = (name: string, ...args: string[]): Promise<string> =>
+        command(join(VERSIONS[15]!, name), args);
+      const single = await TestPostgres.create(15, { settings: { fsync: 'off' } });
+      const plain = (name: string): string =>
+        `postgresql://postgres@127.0.0.1:${single.port}/${name}`;
+      const sharded = shards.uri.replace(/postgres$/, 'shop');
+      const move = async (from: string, to: string): Promise<void> => {
+        await tool('pg_dump', '-Fc', '-f', join(single.dir, 'dump'), from);
+        await tool(
+          'pg_restore',
+          '--no-owner',
+          '--exit-on-error',
+          '-d',
+          to,
+          join(single.dir, 'dump'),
+        );
+      };
+      const linesOf = async (uri: string): Promise<string[]> =>
+        (await tool('pg_dump', '--no-owner', uri))
+          .split('\n')
+          .filter((line) => !line.includes('restrict '))
+          .sort();
+      try {
+        await tool('psql', '-c', SHOP, '-c', 'create database again', plain('postgres'));
+        await shards.createDatabase('shop');
+        await move(plain('postgres'), sharded);
+        const counts =
+          "execute direct on (dn1, dn2, dn3) 'select count(*) > 50 and count(*) < 150 from sales.orders'";
+        expect(await tool('psql', '-Atc', counts, sharded)).toBe('t\nt\nt\n');
+        await move(sharded, plain('again'));
+        expect(await linesOf(plain('again'))).toEqual(await linesOf(plain('postgres')));
+        await client.query('drop database shop');
+      } finally {
+        await single.destroy();
+      }
+    },
+  );
+
   it('applies the access rules of the manifest to its clients', async () => {
     expect(await failure(shards.connect({ user: 'stranger' }))).toBe('28000');
   });
@@ -164,18 +279,32 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
     }
   });
 
+  it('ends a deadlock between the gtm and a datanode', async () => {
+    const [a, b] = await Promise.all([shards.connect(), shards.connect()]);
+    await a.query('begin; select pg_advisory_xact_lock(1)');
+    await b.query("begin; update t set name = 'b'");
+    const results = await Promise.all([
+      failure(a.query("update t set name = 'a'")),
+      failure(b.query('select pg_advisory_xact_lock(1)')),
+    ]);
+    await Promise.all([a.end(), b.end()]);
+    expect(results.filter((code) => code !== undefined)).toEqual(['40P01']);
+  });
+
   /**
    * Moves money between accounts on different datanodes while another session sums all accounts.
    * Returns the number of wrong sums.
    */
-  const wrongSums = async (isolation = ''): Promise<number> => {
+  const wrongSums = async (ports: readonly number[], isolation = ''): Promise<number> => {
     await client.query('drop table if exists accounts');
     await client.query(
       'create table accounts (id int primary key, balance int) distribute by hash(id)',
     );
     await client.query(`insert into accounts select i, 100 from generate_series(1, ${ACCOUNTS}) i`);
-    const writers = await Promise.all([1, 2, 3, 4].map(() => shards.connect()));
-    const reader = await shards.connect();
+    const writers = await Promise.all(
+      [1, 2, 3, 4].map((i) => shards.connect({ port: ports[i % ports.length]! })),
+    );
+    const reader = await shards.connect({ port: ports[0]! });
     let open = true;
     const writing = writers.map(async (writer, seed) => {
       for (let i = 0; open; i += 1) {
@@ -198,20 +327,17 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
     }
     open = false;
     await Promise.all(writing);
+    await Promise.all([reader, ...writers].map((one) => one.end()));
     return wrong;
   };
   const SUMS = 40;
 
   it('never shows a part of a transaction, which would happen without the barrier', async () => {
-    expect(await wrongSums()).toBe(0);
-    expect(await wrongSums('read committed')).toBe(0);
-    expect(await wrongSums('repeatable read')).toBe(0);
-    const { run } = Barrier.prototype;
-    Barrier.prototype.run = (_, work) => work();
-    try {
-      await expect.poll(() => wrongSums()).toBeGreaterThan(0);
-    } finally {
-      Barrier.prototype.run = run;
-    }
+    const ports = [shards.port, await shards.addCoordinator({ isShared: true })];
+    expect(await wrongSums(ports)).toBe(0);
+    expect(await wrongSums(ports, 'read committed')).toBe(0);
+    expect(await wrongSums(ports, 'repeatable read')).toBe(0);
+    const withoutBarrier = await shards.addCoordinator({ isEventual: true });
+    await expect.poll(() => wrongSums([withoutBarrier])).toBeGreaterThan(0);
   });
 });

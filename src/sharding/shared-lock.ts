@@ -9,6 +9,9 @@ export type Phase = 'commit' | 'snapshot';
 
 const MODES: Record<Phase, string> = { commit: 'row exclusive', snapshot: 'share' };
 
+/** The gtm takes the lock from a coordinator that is frozen or cut off for this time. */
+const FROZEN = '3s';
+
 export class SharedLock {
   readonly #connect: () => Promise<Backend>;
   #backend: Backend | null = null;
@@ -20,19 +23,27 @@ export class SharedLock {
   }
 
   /**
-   * Waits for the lock and takes it. If the connection is lost later, so is the lock. The next
+   * Releases the lock if it is held, waits for it behind other coordinators, and takes it. If the connection is lost later, so is the lock. The next
    * snapshot then finds a commit in progress, because a datanode still lists the prepared
    * transaction.
    * @throws PgorbitError if the gtm can't be reached
    */
   take(phase: Phase): Promise<void> {
     this.#last = this.#last.then(async () => {
-      if (this.#backend === null || this.#backend.closed) this.#backend = await this.#connect();
-      await this.#backend.run(`begin; lock table pg_catalog.pgxc_barrier in ${MODES[phase]} mode`);
+      if (this.isLost) {
+        this.#backend = await this.#connect();
+        await this.#backend.run(`set idle_in_transaction_session_timeout = '${FROZEN}'`);
+      }
+      const begin = this.#backend!.status === 'I' ? 'begin' : 'rollback and chain';
+      await this.#backend!.run(`${begin}; lock pg_catalog.pgxc_barrier in ${MODES[phase]} mode`);
     });
     const taken = this.#last;
     this.#last = taken.catch(() => undefined);
     return taken;
+  }
+
+  get isLost(): boolean {
+    return this.#backend === null || this.#backend.closed;
   }
 
   /** Releases the lock. The next take() waits until this is done. */

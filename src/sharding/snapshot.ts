@@ -1,92 +1,111 @@
 /** Takes snapshots on several datanodes that contain the same transactions. */
-import { quoteLiteral } from '../engine/quote.ts';
-import type { Backend } from '../router/backend.ts';
+import type { Backend, Hear } from '../router/backend.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { Late } from './barrier.ts';
 import type { Context } from './context.ts';
-import type { Source } from './copy-rows.ts';
+import { bind, close, execute, parse, SYNC } from './exchange.ts';
 import { GID_PREFIX, GTM } from './transaction.ts';
 
-/** Returns the distributed transactions that are prepared on a datanode. */
-const PREPARED = `select gid from pg_catalog.pg_prepared_xacts where pg_catalog.starts_with(gid, '${GID_PREFIX}')`;
+/** Returns the transactions that are prepared on a datanode. */
+const PREPARED = 'select gid from pg_catalog.pg_prepared_xact()';
 const RETRY_MS = 20;
+const ignore: Hear = () => undefined;
+
+/** A query that has its snapshot, and has not returned rows yet. */
+export interface Reading {
+  backend: Backend;
+  /** Executes the query. `hear` receives all messages of the answer. */
+  fetch(hear: Hear): Promise<void>;
+}
 
 /**
- * Prepares queries on several datanodes, so that they see the same transactions.
- * @param isNew whether the transaction has not executed a statement yet. If so, this function takes
- * the snapshot of the transaction. Otherwise this declares a cursor for each query, because a
- * cursor keeps the snapshot of its declaration.
+ * Begins queries in the open transaction, so that all of them see the same transactions. PostgreSQL
+ * locks the tables of a query at Parse, and takes its snapshot at Bind (exec_bind_message() in
+ * tcop/postgres.c). Only Bind therefore has to pass the barrier.
+ * @returns the readings of each query, one for each of its nodes
  */
 export async function readTogether(
   context: Context,
-  parts: readonly { node: string; query: string }[],
-  isNew: boolean,
-): Promise<Source[]> {
+  queries: readonly { query: string; nodes: readonly string[] }[],
+): Promise<Reading[][]> {
   const { transaction } = context;
-  const nodes = [...new Set(parts.map(({ node }) => node))];
-  const sourceOf = async ({ node, query }: { node: string; query: string }): Promise<Source> => ({
-    backend: (await transaction.on(node)).backend,
-    query,
-  });
-  if (isNew) await takeSnapshot(context, nodes);
-  if (isNew || transaction.isolated || nodes.length < 2) return Promise.all(parts.map(sourceOf));
-  const sources = await Promise.all(parts.map(sourceOf));
-  await together(context, nodes, async () => {
-    await Promise.all(
-      sources.map(async (source) => {
-        source.cursor ??= context.newName();
-        const { backend, query, cursor } = source;
-        await backend.run(`declare ${cursor} no scroll cursor for ${query}`);
+  if (queries.length > 0) await beginIsolated(context);
+  const backends = new Map<string, Backend>();
+  for (const node of new Set(queries.flatMap(({ nodes }) => nodes)))
+    backends.set(node, (await transaction.on(node)).backend);
+  const nameOf = (index: number): string => `pgorbit_part_${index}`;
+  const sendAll = (messages: (name: string, query: string) => Buffer[]): Promise<unknown> =>
+    Promise.all(
+      [...backends].map(([node, backend]) => {
+        const all = queries.flatMap(({ query, nodes }, i) =>
+          nodes.includes(node) ? messages(nameOf(i), query) : [],
+        );
+        return backend.exchange(Buffer.concat([...all, SYNC]), ignore);
       }),
     );
-  });
-  return sources;
+  await sendAll((name, query) => [close('S', name), parse(name, query)]);
+  const bindAll = (): Promise<unknown> => sendAll((name) => [close('P', name), bind(name, name)]);
+  if (transaction.isolated || queries.flatMap(({ nodes }) => nodes).length < 2) await bindAll();
+  else {
+    const datanodes = [...backends].flatMap(([node, backend]) => (node === GTM ? [] : [backend]));
+    for (let attempt = 1; !(await inBarrier(context, datanodes, bindAll, attempt)); attempt += 1);
+  }
+  return queries.map(({ nodes }, i) =>
+    nodes.map((node) => {
+      const backend = backends.get(node)!;
+      const messages = Buffer.concat([execute(nameOf(i)), close('P', nameOf(i)), SYNC]);
+      return { backend, fetch: (hear) => backend.exchange(messages, hear) };
+    }),
+  );
 }
 
-/** Begins the transaction on these nodes, with snapshots that contain the same transactions. */
-export async function takeSnapshot(context: Context, nodes: readonly string[]): Promise<void> {
-  const { transaction } = context;
-  await together(context, nodes, async () => {
-    const lines = await Promise.all(nodes.map((node) => transaction.on(node)));
-    await Promise.all(lines.map(({ backend }) => backend.run('select 1')));
-  });
-}
-
-/** Runs `look` while no transaction is committed on only some of the datanodes. */
-async function together(
-  { transaction, barrier }: Context,
-  nodes: readonly string[],
-  look: () => Promise<void>,
+/**
+ * Takes the snapshots of a REPEATABLE READ or SERIALIZABLE transaction, unless it has them already.
+ * @param nodes all datanodes that the transaction may use
+ */
+export async function beginIsolated(
+  context: Context,
+  nodes = context.database.datanodes,
 ): Promise<void> {
-  for (;;) {
+  const { transaction } = context;
+  if (!transaction.isolated || nodes.some((node) => transaction.has(node))) return;
+  const begin = (): Promise<unknown> =>
+    Promise.all(nodes.map(async (node) => (await transaction.on(node)).backend.run('select')));
+  for (let attempt = 1; ; attempt += 1) {
     // Connecting before the barrier means that only this session waits for a datanode that is down.
     const lines = await Promise.all(nodes.map((node) => transaction.reach(node)));
-    const gtm = await transaction.reach(GTM);
-    const isDone = await barrier
-      .run('snapshot', async () => {
-        // The list is read first: a transaction that commits after that is visible to `look`.
-        const found = await Promise.all(lines.map(({ backend }) => backend.run(PREPARED)));
-        const gids = new Set(found.flat().map(([gid]) => gid ?? ''));
-        if (gids.size > 0 && (await hasCommitted(gtm.backend, [...gids]))) return false;
-        await look();
-        return true;
-      })
-      .catch((error: unknown) => {
-        if (error instanceof Late) return false;
-        throw error;
-      });
-    if (isDone) return;
-    // A datanode was down, and still has a prepared transaction whose commit the gtm has recorded.
-    // The coordinator or recovery.ts will commit it there.
-    if (!transaction.isExplicit) await transaction.restart();
-    await sleep(RETRY_MS);
+    const backends = lines.map(({ backend }) => backend);
+    if (await inBarrier(context, backends, begin, attempt)) return;
+    await transaction.restart(lines);
   }
 }
 
-/** Whether the gtm has recorded the commit of one of these transactions. */
-async function hasCommitted(gtm: Backend, gids: readonly string[]): Promise<boolean> {
-  const decided = await gtm.run(
-    `select from pg_catalog.pgxc_transaction where commits and gid operator(pg_catalog.=) any (array[${gids.map(quoteLiteral).join(', ')}])`,
-  );
-  return decided.length > 0;
+/**
+ * Runs `takeSnapshots` in the barrier.
+ * @returns false if the snapshots may contain only a part of a transaction: a coordinator or a
+ * datanode has stopped during its commit, and recovery.ts has not finished it yet
+ */
+async function inBarrier(
+  { barrier, database }: Context,
+  datanodes: readonly Backend[],
+  takeSnapshots: () => Promise<unknown>,
+  attempt: number,
+): Promise<boolean> {
+  if (barrier.isOff) return takeSnapshots().then(() => true);
+  if (attempt > 1) await sleep(RETRY_MS);
+  const work = async (): Promise<boolean> => {
+    // Each datanode lists its prepared transactions before it takes the snapshot, and the gtm is
+    // asked last. A transaction that is in only some snapshots is therefore listed and committed.
+    for (const backend of datanodes) backend.cork();
+    const [lists] = await Promise.all([
+      Promise.all(datanodes.map((backend) => backend.run(PREPARED))),
+      takeSnapshots(),
+    ]);
+    const gids = lists.flat(2).filter((gid): gid is string => gid!.startsWith(GID_PREFIX));
+    return gids.length === 0 || !(await database.hasCommitted(gids));
+  };
+  return barrier.run('snapshot', work, attempt).catch((error: unknown) => {
+    if (error instanceof Late) return false;
+    throw error;
+  });
 }

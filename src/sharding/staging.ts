@@ -8,7 +8,7 @@ import { copyData, copyDone, copyFail, query } from '../wire/frontend.ts';
 import { parseTag } from './answers.ts';
 import type { Context } from './context.ts';
 import { placeExpression, type Distribution } from './distribution.ts';
-import { columnList, fullName, usesSequence, type Relation } from './tables.ts';
+import { columnList, fullName, type Relation } from './tables.ts';
 import { GTM } from './transaction.ts';
 
 const HEAD = 5;
@@ -16,16 +16,14 @@ const TAB = '\t'.charCodeAt(0);
 
 /** Creates an empty staging table for `relation`. */
 export async function createStage(gtm: Backend, relation: Relation, name: string): Promise<void> {
-  // LIKE does not copy the sequence of an identity column.
-  const defaults = relation.columns
-    .filter(usesSequence)
-    .map(
-      (one) =>
-        `; alter table pg_temp.${name} alter ${quoteIdent(one.name)} set default ${one.default!}`,
-    );
-  await gtm.run(
-    `create temporary table ${name} (like ${fullName(relation)} including defaults including generated) on commit drop${defaults.join('')}`,
+  // The datanodes check constraints and compute generated columns.
+  const columns = relation.columns.map(
+    (one) =>
+      `${quoteIdent(one.name)} ${one.generated ? one.baseType : one.type}` +
+      (one.generated ? ' generated always as (null) stored' : '') +
+      (one.default === null ? '' : ` default (${one.default})`),
   );
+  await gtm.run(`create temporary table ${name} (${columns.join(', ')}) on commit drop`);
 }
 
 /** Returns an SQL expression for the index of a row's datanode. */
@@ -60,18 +58,18 @@ export async function distributeRows(
       query(`copy (select ${placeOf(distribution)}, ${columns} from ${from}) to stdout`),
       (type, bytes) => {
         if (type !== 'd') return;
-        const batches = new Map<Backend, Buffer[]>();
+        const batches = new Map(backends.map((backend): [Backend, Buffer[]] => [backend, []]));
         for (let at = 0; at < bytes.length;) {
           const end = at + 1 + bytes.readInt32BE(at + 1);
           const tab = bytes.indexOf(TAB, at + HEAD);
           const place = Number(bytes.toString('latin1', at + HEAD, tab));
-          const row = copyData(bytes.subarray(tab + 1, end));
+          const row = bytes.subarray(tab + 1, end);
           for (const backend of method === 'replication' ? backends : [backends[place]!])
-            batches.set(backend, [...(batches.get(backend) ?? []), row]);
+            batches.get(backend)!.push(row);
           at = end;
         }
         for (const [backend, rows] of batches)
-          if (!backend.send(Buffer.concat(rows))) {
+          if (!backend.send(copyData(Buffer.concat(rows)))) {
             gtm.pause();
             void backend.drained().then(() => gtm.resume());
           }

@@ -16,7 +16,7 @@ it.each([
     'CREATE TABLE t (a int) DISTRIBUTE BY REPLICATION TO GROUP g;',
     {
       kind: 'create-table',
-      sql: 'CREATE TABLE t (a int);',
+      sql: 'CREATE TABLE t (a int)',
       clause: { ...clause, method: 'replication', group: 'g' },
     },
   ],

@@ -1,5 +1,6 @@
 /** Reads the statements and clauses of Postgres-XC that PostgreSQL's parser does not know. */
 import type { Method } from './distribution.ts';
+import { SqlText } from './sql-text.ts';
 
 /** The clauses DISTRIBUTE BY and TO of a table. What they do not specify is null. */
 export interface DistributionClause {
@@ -25,7 +26,7 @@ export type ClusterCommand =
   | { kind: 'execute-direct'; nodes: readonly string[]; sql: string };
 
 /** A regular expression for an identifier, which may be quoted. */
-export const NAME = String.raw`(?:"(?:[^"]|"")+"|[\p{L}_][\p{L}\p{N}_$]*)`;
+const NAME = String.raw`(?:"(?:[^"]|"")+"|[\p{L}_][\p{L}\p{N}_$]*)`;
 const NAMES = String.raw`\(?\s*(${NAME}(?:\s*,\s*${NAME})*)\s*\)?`;
 const pattern = (text: string): RegExp => new RegExp(text, 'iu');
 
@@ -73,7 +74,8 @@ function takeClause(sql: string): { clause: DistributionClause; rest: string } |
  * Reads a statement that PostgreSQL's parser has refused. Returns null if it is not one of
  * Postgres-XC's.
  */
-export function readClusterCommand(text: string): ClusterCommand | null {
+export function readClusterCommand(statement: string): ClusterCommand | null {
+  const text = new SqlText(statement).slice(0);
   const node = NODE.exec(text);
   if (node !== null) return { kind: 'node', action: actionOf(node[1]!), name: unquote(node[2]!) };
   const group = GROUP.exec(text);

@@ -3,11 +3,18 @@
  */
 import { quoteIdent } from '../engine/quote.ts';
 import { familyOf, type Distribution, type Method } from './distribution.ts';
+import { Routines, type BuiltIn, type Routine } from './routines.ts';
 
 export interface Column {
   name: string;
-  /** The name of the type without its length, such as `character varying`. */
+  /** The type as it is written in SQL, such as `character varying(20)`. */
   type: string;
+  /** The type without its length, or the base type of a domain. A cast to it truncates nothing. */
+  baseType: string;
+  /** Whether the type is not built in. Such a type has another OID on each node. */
+  hasUserType: boolean;
+  /** Null for the default collation. */
+  collation: string | null;
   /** An SQL expression with qualified names, or null. */
   default: string | null;
   /** Whether it is a generated column, which cannot be written. */
@@ -15,37 +22,35 @@ export interface Column {
 }
 
 export interface Relation {
+  /** Its OID on the gtm. */
+  oid: string;
   schema: string;
   name: string;
-  /** `local` relations exist on the gtm only: catalogs, temporary tables and materialized views. */
+  /** The rows of `local` relations are on the gtm: catalogs, sequences and temporary tables. */
   kind: 'table' | 'view' | 'local';
   /** Null if the relation is not on the datanodes. */
   distribution: Distribution | null;
   columns: readonly Column[];
-  /** The query of a view. All names in it are qualified. */
+  primaryKey: readonly string[];
+  /** The query of a view. All names in it are qualified, except those of temporary relations. */
   definition: string | null;
+  hasRowSecurity: boolean;
+  hasRules: boolean;
+  /** The expressions of its row security policies, and of its CHECK constraints. */
+  policies: readonly string[];
+  checks: readonly string[];
+  /** The names of its triggers' functions. */
+  triggers: readonly string[];
+  /** The OIDs of its parents, and of the tables whose changes cascade to it. */
+  changedBy: readonly string[];
 }
 
-/** The functions of one name that are not built in. */
-export interface UserFunction {
-  immutable: boolean;
-  /** The source code; null for functions in C, which are assumed not to use tables. */
-  body: string | null;
-}
-
-/** The names of PostgreSQL's own relations and functions. */
-export interface BuiltIn {
-  relations: ReadonlySet<string>;
-  functions: ReadonlySet<string>;
-  immutable: ReadonlySet<string>;
-}
-
-/** The schemas and temporary tables in which the session finds a name without a schema. */
+/** The schemas and temporary relations in which the session finds a name without a schema. */
 export interface SearchPath {
   /** As current_schemas(false) returns them. */
   schemas: readonly string[];
-  /** The names of the session's temporary tables. */
-  temporary: ReadonlySet<string>;
+  /** The session's temporary relations by name, with the query of each view. */
+  temporary: ReadonlyMap<string, string | null>;
 }
 
 /** The values of `pclocatortype` in pgxc_class. */
@@ -55,7 +60,7 @@ export const LOCATORS: Record<Method, string> = {
   roundrobin: 'N',
   replication: 'R',
 };
-const METHODS = new Map(
+export const METHODS = new Map(
   Object.entries(LOCATORS).map(([method, locator]) => [locator, method as Method]),
 );
 
@@ -70,149 +75,126 @@ export const writableColumns = ({ columns }: Relation): string[] =>
 export const columnList = (relation: Relation): string =>
   writableColumns(relation).map(quoteIdent).join(', ');
 
-/** Whether the column's default is the next value of a sequence. Only the gtm has sequences. */
-export const usesSequence = ({ default: value }: Column): boolean =>
-  value?.includes('nextval(') === true;
+/** Returns the column's COLLATE clause, if it needs one. */
+export const collateClause = ({ collation }: Pick<Column, 'collation'>): string =>
+  collation === null ? '' : ` collate ${collation}`;
 
-interface RelationRow {
-  schema: string;
-  name: string;
+interface RelationRow extends Omit<Relation, 'kind' | 'distribution'> {
   kind: string;
-  columns: Column[] | null;
-  definition: string | null;
   method: string | null;
   key: string | null;
   nodes: string[] | null;
 }
-interface FunctionRow {
-  name: string;
-  volatility: string;
-  body: string | null;
+
+/** The result of pgxc_definitions(). */
+interface Definitions {
+  versions: number[];
+  relations: (RelationRow & { version: number })[];
+  routines: (Routine & { version: number })[];
+  operators: [name: string, implementation: string][];
 }
 
-const local = (schema: string, name: string): Relation => ({
+const local = (schema: string, name: string, definition: string | null = null): Relation => ({
+  oid: '',
   schema,
   name,
-  kind: 'local',
+  kind: definition === null ? 'local' : 'view',
   distribution: null,
   columns: [],
-  definition: null,
+  primaryKey: [],
+  definition,
+  hasRowSecurity: false,
+  hasRules: false,
+  policies: [],
+  checks: [],
+  triggers: [],
+  changedBy: [],
 });
 
 export class Tables {
-  readonly builtIn: BuiltIn;
-  readonly functions = new Map<string, UserFunction>();
-  readonly #relations = new Map<string, Relation>();
-  /** The names of functions that may read tables of the datanodes. */
-  readonly #readers = new Set<string>();
-  /** Source code with one of these words, in lower case, may use such tables. */
-  readonly #suspects = new Set(['execute', 'query_to_xml', 'table_to_xml']);
+  readonly routines: Routines;
+  readonly #builtIn: BuiltIn;
+  readonly #byVersion = new Map<number, Relation | Routine>();
+  readonly #byName = new Map<string, Relation[]>();
+  readonly #operators: Definitions['operators'];
 
   /**
-   * @param document the result of READ_TABLES
-   * @param builtIn the result of READ_BUILT_IN, read by readBuiltIn()
+   * @param document the result of pgxc_definitions()
+   * @param before the definitions whose versions were passed to that function
    */
-  constructor(document: string, builtIn: BuiltIn) {
-    this.builtIn = builtIn;
-    const { relations, functions } = JSON.parse(document) as {
-      relations: RelationRow[];
-      functions: FunctionRow[];
-    };
-    for (const row of relations) this.#relations.set(`${row.schema}.${row.name}`, relationOf(row));
-    for (const { name, volatility, body } of functions) {
-      const known = this.functions.get(name);
-      this.functions.set(name, {
-        immutable: volatility === 'i' && known?.immutable !== false,
-        body: known?.body == null ? body : `${known.body}\n${body}`,
-      });
+  constructor(document: string, builtIn: BuiltIn, before: Tables | null) {
+    const { versions, relations, routines, operators } = JSON.parse(document) as Definitions;
+    this.#builtIn = builtIn;
+    this.#operators = operators;
+    for (const row of relations) this.#byVersion.set(row.version, relationOf(row));
+    for (const row of routines) this.#byVersion.set(row.version, row);
+    const all: Routine[] = [];
+    for (const version of versions) {
+      const one = this.#byVersion.get(version) ?? before!.#byVersion.get(version)!;
+      this.#byVersion.set(version, one);
+      if ('body' in one) all.push(one);
+      else this.#byName.set(one.name, [...this.#named(one.name), one]);
     }
-    this.#findReaders();
+    this.routines = new Routines(all, builtIn, (name) =>
+      this.#named(name).some(({ kind, schema }) => kind !== 'local' && schema !== 'pgorbit'),
+    );
+  }
+
+  get versions(): number[] {
+    return [...this.#byVersion.keys()];
+  }
+
+  get relations(): Relation[] {
+    return [...this.#byName.values()].flat();
+  }
+
+  #named(name: string): readonly Relation[] {
+    return this.#byName.get(name) ?? [];
   }
 
   /**
    * Returns undefined if the relation does not exist, or did not when the definitions were read.
    */
   find(schema: string | undefined, name: string, path: SearchPath): Relation | undefined {
-    if (schema !== undefined) {
-      const system = schema.startsWith('pg_') || schema === 'information_schema';
-      return system ? local(schema, name) : this.#relations.get(`${schema}.${name}`);
-    }
-    if (path.temporary.has(name)) return local('pg_temp', name);
-    if (this.builtIn.relations.has(name)) return local('pg_catalog', name);
-    for (const one of path.schemas) {
-      const found = this.#relations.get(`${one}.${name}`);
+    if ((schema ?? 'pg_temp').startsWith('pg_temp') && path.temporary.has(name))
+      return local('pg_temp', name, path.temporary.get(name));
+    if (schema === undefined && this.#builtIn.relations.has(name)) return local('pg_catalog', name);
+    if (schema !== undefined && /^(?:pg_|information_schema$|pgorbit$)/.test(schema))
+      return local(schema, name);
+    for (const one of schema === undefined ? path.schemas : [schema]) {
+      const found = this.#named(name).find((relation) => relation.schema === one);
       if (found !== undefined) return found;
     }
-    return undefined;
+    return schema === undefined && path.schemas.includes('information_schema')
+      ? local('information_schema', name)
+      : undefined;
   }
 
-  /** Whether the source code may read or write tables of the datanodes. */
-  mentionsTables(body: string): boolean {
-    return wordsIn(body).some((word) => this.#suspects.has(word));
+  /** Returns the names of the functions that implement the users' operators of this name. */
+  functionsOfOperator(name: string): string[] {
+    return this.#operators.filter(([one]) => one === name).map(([, routine]) => routine);
   }
 
-  /**
-   * Whether a function may read or write tables of the datanodes. On the gtm it would find them
-   * empty, and on a datanode it would find a part of their rows.
-   */
-  readsTables(functionName: string): boolean {
-    return this.#readers.has(functionName);
-  }
-
-  /**
-   * Finds functions whose definitions contain the name of a distributed table, of a view or of
-   * another such function, or that execute dynamic SQL.
-   */
-  #findReaders(): void {
-    const suspects = this.#suspects;
-    for (const { name, distribution, kind } of this.#relations.values())
-      if (distribution !== null || kind === 'view') suspects.add(name.toLowerCase());
-    const bodies = [...this.functions].map(
-      ([name, { body }]) => [name, new Set(wordsIn(body ?? ''))] as const,
-    );
-    for (let size = -1; size !== this.#readers.size;) {
-      size = this.#readers.size;
-      for (const [name, words] of bodies)
-        if (![...words].every((word) => !suspects.has(word) || word === name.toLowerCase())) {
-          this.#readers.add(name);
-          suspects.add(name.toLowerCase());
-        }
-    }
+  /** Returns a table, and all tables whose rows a statement on it may change. */
+  changedWith(table: Relation): Relation[] {
+    const dependent = this.relations.filter(({ changedBy }) => changedBy.length > 0);
+    const found = new Set([table]);
+    for (const { oid } of found)
+      for (const one of dependent) if (one.changedBy.includes(oid)) found.add(one);
+    return [...found];
   }
 }
 
-const wordsIn = (text: string): string[] =>
-  text.toLowerCase().match(/[\p{L}_][\p{L}\p{N}_]*/gu) ?? [];
-
-function relationOf(row: RelationRow): Relation {
-  const { schema, name, definition } = row;
-  const columns = row.columns ?? [];
-  const method = METHODS.get(row.method ?? '');
-  const type = columns.find((column) => column.name === row.key)?.type;
+function relationOf({ kind, method: locator, key, nodes, ...row }: RelationRow): Relation {
+  const method = METHODS.get(locator ?? '');
+  const type = row.columns.find(({ name }) => name === key)?.type ?? '';
+  const length = Number(/\d+/.exec(type)?.[0] ?? Infinity);
   return {
-    schema,
-    name,
-    columns,
-    definition,
-    kind: row.kind === 'v' ? 'view' : method === undefined ? 'local' : 'table',
+    ...row,
+    kind: kind === 'v' ? 'view' : method === undefined ? 'local' : 'table',
     distribution:
       method === undefined
         ? null
-        : {
-            method,
-            column: row.key,
-            family: type === undefined ? null : familyOf(type),
-            nodes: row.nodes ?? [],
-          },
-  };
-}
-
-/** @param document the result of READ_BUILT_IN */
-export function readBuiltIn(document: string): BuiltIn {
-  const { relations, all, immutable } = JSON.parse(document) as Record<string, string[]>;
-  return {
-    relations: new Set(relations),
-    functions: new Set(all),
-    immutable: new Set(immutable),
+        : { method, column: key, family: familyOf(type), length, nodes: nodes ?? [] },
   };
 }

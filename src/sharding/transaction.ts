@@ -4,6 +4,7 @@
  * decision, and the datanodes commit.
  */
 import { randomUUID } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import type { Backend, TransactionStatus } from '../router/backend.ts';
 import { restoreState, NO_STATE, type SessionState } from '../router/session-state.ts';
 import { PgorbitError } from '../system/errors.ts';
@@ -12,7 +13,8 @@ import { UpstreamError } from '../wire/client.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Barrier } from './barrier.ts';
 import { quoteIdent } from '../engine/quote.ts';
-import { Line } from './line.ts';
+import { SESSION_NAME } from './deadlocks.ts';
+import type { Line } from './line.ts';
 
 /** The name of the gtm among the nodes. */
 export const GTM = 'gtm';
@@ -23,11 +25,11 @@ export const GID_PREFIX = 'pgorbit_';
 export interface Nodes {
   /** Returns a connection that has the given session state, or that of a new connection. */
   acquire(node: string, state: SessionState): Promise<Backend>;
-  /** To be called when a transaction has ended: another session may now take the connection. */
-  rests(node: string, backend: Backend): void;
   release(node: string, backend: Backend, usable: boolean): void;
 }
 
+const ISOLATED = /(?:repeatable|serializable)(?!.*committed)/;
+const READ_ONLY = /read only(?!.*read write)/;
 const RETRY_MS = 50;
 /** SQLSTATE undefined_object: recovery.ts has already finished the prepared transaction. */
 const UNDEFINED_OBJECT = '42704';
@@ -54,18 +56,28 @@ export class Transaction {
   status: TransactionStatus = 'I';
   /** The session's settings on the gtm. Its connections to datanodes get the same settings. */
   state: SessionState = NO_STATE;
+  /** The ID of the session's process on the gtm, which identifies it among all coordinators. */
+  sessionId = '';
+  /** Whether the connection to the gtm has been replaced since the last call of useSession(). */
+  hasNewGtm = false;
+  /** Whether the client has begun the transaction. Otherwise the coordinator has. */
+  isExplicit = false;
+  /** The modes of the transaction in lower case, such as `read only`. Later ones take precedence. */
+  modes = '';
+  /** The client's portals that are open on a node, with the names that they have there. */
+  readonly portals = new Map<string, { node: string; portal: string }>();
   readonly #nodes: Nodes;
   readonly #barrier: Barrier;
   readonly #newLine: (node: string, backend: Backend) => Line;
   readonly #lines = new Map<string, Line>();
   readonly #joined = new Set<Line>();
   readonly #writers = new Set<Line>();
-  /**
-   * Whether the client has begun the transaction. Otherwise the coordinator has, for one statement.
-   */
-  isExplicit = false;
-  /** The statements that a node executes when it joins: BEGIN, savepoints and local settings. */
-  #opening: string[] = [];
+  /** Each savepoint has the modes to which the transaction returns when it ends. */
+  #savepoints: { name: string; modes: string }[] = [];
+  #defaultModes = '';
+  /** The session's settings before the transaction; null if it has not changed them. */
+  #stateBefore: SessionState | null = null;
+  #isCommitting = false;
 
   constructor(nodes: Nodes, barrier: Barrier, newLine: (node: string, backend: Backend) => Line) {
     this.#nodes = nodes;
@@ -77,9 +89,17 @@ export class Transaction {
     return this.#lines.values();
   }
 
+  get isImplicit(): boolean {
+    return this.status !== 'I' && !this.isExplicit;
+  }
+
   /** Whether all statements of the transaction use the same snapshot. */
   get isolated(): boolean {
-    return this.status === 'T' && /repeatable|serializable/i.test(this.#opening[0] ?? '');
+    return this.status === 'T' && ISOLATED.test(`${this.#defaultModes} ${this.modes}`);
+  }
+
+  get isReadOnly(): boolean {
+    return READ_ONLY.test(`${this.#defaultModes} ${this.modes}`);
   }
 
   /** Whether the transaction has used the node. */
@@ -88,22 +108,49 @@ export class Transaction {
     return line !== undefined && this.#joined.has(line);
   }
 
+  /** Sets what the gtm has reported about the session. */
+  useSession(id: string, settings: Record<string, string>, defaultModes: string): void {
+    if (this.status === 'I') this.#defaultModes = defaultModes;
+    this.hasNewGtm = false;
+    if (id === this.sessionId && isDeepStrictEqual(settings, this.state.settings)) return;
+    if (this.status !== 'I') this.#stateBefore ??= this.state;
+    this.sessionId = id;
+    this.state = { settings, tie: null };
+  }
+
+  // ------------------------------------------------------------------ connections
+
   /** Returns a connection to a node, but does not make the node a part of the transaction. */
   async reach(node: string): Promise<Line> {
     let line = this.#lines.get(node);
-    if (line === undefined || line.backend.closed || !this.#fits(line)) {
-      if (line !== undefined) {
-        if (this.#joined.has(line))
-          throw new ClientError('40001', `connection to ${node} was lost during the transaction`);
-        this.#giveUp(line, !line.backend.closed);
-      }
-      const backend = await this.#nodes.acquire(node, this.state);
-      if (node !== GTM && backend.state !== this.state) await restoreState(backend, this.state);
-      backend.state = this.state;
-      line = this.#newLine(node, backend);
+    if (line !== undefined && this.#joined.has(line)) {
+      if (line.backend.closed) throw rolledBack();
+    } else if (line === undefined || line.backend.closed || line.backend.retired) {
+      if (line !== undefined) this.#giveUp(line, false);
+      line = this.#newLine(node, await this.#nodes.acquire(node, this.state));
       this.#lines.set(node, line);
+      if (node === GTM) {
+        const { backend } = line;
+        this.hasNewGtm = true;
+        await restoreState(backend, this.state).catch((error: unknown) => {
+          backend.close();
+          throw error;
+        });
+      }
     }
+    if (node !== GTM && line.backend.state !== this.state) await this.#applyState(line.backend);
     return line;
+  }
+
+  async #applyState(backend: Backend): Promise<void> {
+    const { state } = this;
+    const settings = { ...state.settings, application_name: SESSION_NAME + this.sessionId };
+    backend.state = null;
+    await Promise.all([
+      backend.run('reset session authorization; reset role; reset all'),
+      restoreState(backend, { ...state, settings }),
+    ]);
+    backend.state = state;
   }
 
   /**
@@ -112,59 +159,110 @@ export class Transaction {
    */
   async on(node: string, writes = false): Promise<Line> {
     const line = await this.reach(node);
-    if (this.status !== 'I' && !this.#joined.has(line)) {
+    if (this.status === 'I') return line;
+    if (!this.#joined.has(line)) {
       this.#joined.add(line);
-      // The server executes these statements before those of the caller. If one of them fails, the
-      // caller's statements fail, too.
-      line.backend.run(this.#opening.join(';')).catch(() => undefined);
+      const { backend } = line;
+      backend.cork();
+      // The server executes this before the caller's statements. If it fails, they must not run.
+      backend.run(this.#opening()).catch(() => backend.close());
     }
-    if (writes) this.#writers.add(line);
+    if (writes && !this.isReadOnly) this.#writers.add(line);
     return line;
   }
 
-  #fits({ node, backend }: Line): boolean {
-    if (this.status !== 'I') return true;
-    return !backend.retired && (node === GTM || backend.state === this.state);
-  }
-
-  /**
-   * Releases a connection that is not in use, for another session. Returns false if it is in use.
-   */
-  yields(line: Line): boolean {
-    if (line.node === GTM || this.#joined.has(line) || !line.backend.isAnswered) return false;
-    this.#giveUp(line, true);
-    return true;
+  /** Returns the statements with which a node joins the transaction. */
+  #opening(): string {
+    const savepoints = this.#savepoints;
+    const modes = [...savepoints.map((one) => one.modes), this.modes];
+    return savepoints.reduce(
+      (sql, { name }, i) =>
+        `${sql}; savepoint ${quoteIdent(name)}` +
+        (modes[i + 1] === modes[i] ? '' : `; set transaction ${modes[i + 1]}`),
+      `begin ${modes[0]}`,
+    );
   }
 
   #giveUp(line: Line, usable: boolean): void {
     this.#lines.delete(line.node);
-    this.#joined.delete(line);
     line.backend.user = null;
     this.#nodes.release(line.node, line.backend, usable);
   }
 
-  /** Releases all connections, because the session ends. */
+  /** Cancels the statements that are running. A commit is always finished. */
+  async cancel(): Promise<void> {
+    if (this.#isCommitting) return;
+    const busy = [...this.lines].filter(({ backend }) => !backend.isAnswered);
+    await Promise.all(busy.map(({ backend }) => backend.connection.cancel()));
+  }
+
+  /** Makes the running statement fail, because the client has disconnected. */
+  abandon(): void {
+    for (const line of this.lines) {
+      line.backend.resume();
+      if (this.#isCommitting || line.backend.isAnswered) continue;
+      line.backend.close();
+      line.lost({ error: null, unanswered: 1, partly: false });
+    }
+  }
+
+  /** Releases all connections, because the session has ended. */
   leave(): void {
-    for (const line of this.#lines.values())
+    for (const line of this.lines)
       this.#giveUp(line, this.status === 'I' && line.node !== GTM && line.backend.isAnswered);
   }
 
-  /** @param statement BEGIN or START TRANSACTION, with its options */
+  // ------------------------------------------------------------------ beginning and end
+
+  /** @param statement `begin` with the transaction's modes, in lower case */
   begin(statement: string, isExplicit = false): void {
     this.isExplicit = isExplicit;
     this.status = 'T';
-    this.#opening = [statement];
+    this.modes = statement.slice('begin '.length);
+  }
+
+  /** Runs `work` in the open transaction, or in a new one if there is none. */
+  async within<T>(work: (isNew: boolean) => Promise<T>, statement = 'begin'): Promise<T> {
+    if (this.status !== 'I') return work(false);
+    this.begin(statement);
+    const result = await work(true);
+    await this.commit();
+    return result;
+  }
+
+  /** SET TRANSACTION. */
+  async setModes(modes: string): Promise<void> {
+    await this.runOnJoined(`set transaction ${modes}`);
+    this.modes += ` ${modes}`;
+  }
+
+  /** @throws ClientError if the transaction has failed */
+  refuseIfFailed(): void {
+    if (this.status === 'E')
+      throw new ClientError(
+        '25P02',
+        'current transaction is aborted, commands ignored until end of transaction block',
+      );
   }
 
   /**
-   * Rolls the transaction back on all nodes, but does not end it: each node begins it again when it
-   * is used, with a new snapshot.
+   * Rolls the transaction back on some nodes, by default on all, but does not end it: each of them
+   * begins it again when it is used, with a new snapshot.
    */
-  async restart(): Promise<void> {
+  async restart(lines: readonly Line[] = [...this.#joined]): Promise<void> {
+    this.#forgetStates();
     await Promise.all(
-      [...this.#joined].map(({ backend }) => backend.run('rollback').catch(() => backend.close())),
+      lines.map(({ backend }) => backend.run('rollback').catch(() => backend.close())),
     );
-    this.#joined.clear();
+    for (const line of lines) {
+      this.#joined.delete(line);
+      this.#writers.delete(line);
+    }
+  }
+
+  /** A rollback takes back the settings that were applied within the transaction. */
+  #forgetStates(): void {
+    if (this.#stateBefore !== null) for (const { backend } of this.#joined) backend.state = null;
   }
 
   /**
@@ -173,41 +271,46 @@ export class Transaction {
    */
   async fail(): Promise<void> {
     this.status = 'E';
-    const savepoint = this.#opening.findLast((statement) => statement.startsWith('savepoint '));
+    const savepoint = this.#savepoints.at(-1);
     if (savepoint === undefined) return this.restart();
     await Promise.all(
       [...this.#joined].map(({ backend }) =>
-        backend.run(`rollback to ${savepoint}`).catch(() => undefined),
+        backend.run(`rollback to ${quoteIdent(savepoint.name)}`).catch(() => backend.close()),
       ),
     );
-  }
-
-  /** Executes a statement on all nodes of the transaction, and on those that join it later. */
-  async everywhere(statement: string): Promise<void> {
-    this.#opening.push(statement);
-    await this.runOnJoined(statement);
   }
 
   async runOnJoined(statement: string): Promise<void> {
     await Promise.all([...this.#joined].map(({ backend }) => backend.run(statement)));
   }
 
-  /** ROLLBACK TO SAVEPOINT. */
-  async rollBackTo(savepoint: string): Promise<void> {
-    const at = this.#opening.lastIndexOf(`savepoint ${quoteIdent(savepoint)}`);
-    if (at < 0) throw new ClientError('3B001', `savepoint "${savepoint}" does not exist`);
-    // A node that joined after the savepoint has it, too: it has executed all of #opening.
-    await this.runOnJoined(`rollback to savepoint ${quoteIdent(savepoint)}`);
-    this.#opening.length = at + 1;
+  async savepoint(name: string): Promise<void> {
+    await this.runOnJoined(`savepoint ${quoteIdent(name)}`);
+    this.#savepoints.push({ name, modes: this.modes });
+  }
+
+  async release(name: string): Promise<void> {
+    await this.#leaveSavepoint('release savepoint', name);
+    this.#savepoints.pop();
+  }
+
+  async rollBackTo(name: string): Promise<void> {
+    this.#forgetStates();
+    await this.#leaveSavepoint('rollback to savepoint', name);
     this.status = 'T';
   }
 
+  async #leaveSavepoint(command: string, name: string): Promise<void> {
+    const at = this.#savepoints.findLastIndex((one) => one.name === name);
+    if (at < 0) throw new ClientError('3B001', `savepoint "${name}" does not exist`);
+    await this.runOnJoined(`${command} ${quoteIdent(name)}`);
+    this.#savepoints.length = at + 1;
+    this.modes = this.#savepoints[at]!.modes;
+  }
+
   async rollback(): Promise<void> {
-    try {
-      await this.restart();
-    } finally {
-      this.#end();
-    }
+    await this.restart();
+    this.#end();
   }
 
   /**
@@ -215,16 +318,26 @@ export class Transaction {
    * @throws ClientError 08007 if the outcome is not known
    */
   async commit(): Promise<void> {
-    const writers = [...this.#writers].filter((line) => this.#joined.has(line));
-    const readers = [...this.#joined].filter((line) => !writers.includes(line));
+    const writers = [...this.#writers];
+    const [only] = writers;
+    this.#isCommitting = true;
     try {
-      await Promise.all(
-        readers.map(({ backend }) => backend.run('commit').catch(() => backend.close())),
-      );
-      const [only] = writers;
+      // A node that has only been read counts, too, because the transaction may rely on its locks.
+      for (const { backend } of this.#joined)
+        if (backend.status === 'E' || (backend.closed && only !== undefined)) throw rolledBack();
       if (writers.length > 1) await this.#commitInTwoPhases(writers);
       else if (only !== undefined)
-        await this.#barrier.run('commit', () => only.backend.run('commit')).catch(unknownIfLost);
+        await this.#barrier.run('commit', () => only.backend.run('commit').catch(unknownIfLost));
+      // The nodes that have only been read keep their locks until the changes are visible.
+      const readers = [...this.#joined].filter(({ backend }) => backend.status !== 'I');
+      if (readers.length > 0)
+        await Promise.all(
+          readers.map(({ backend }) =>
+            backend.run('commit').catch((error: unknown) => {
+              if (only === undefined && !isConnectionLost(error)) throw error;
+            }),
+          ),
+        );
     } catch (error) {
       await this.rollback();
       throw error;
@@ -234,15 +347,21 @@ export class Transaction {
 
   #end(): void {
     this.status = 'I';
+    this.modes = '';
+    this.isExplicit = this.#isCommitting = false;
+    // If the transaction has changed settings for good, the session reads them from the gtm next.
+    this.state = this.#stateBefore ?? this.state;
+    this.#stateBefore = null;
     this.#joined.clear();
     this.#writers.clear();
-    this.#opening = [];
-    for (const { node, backend } of this.#lines.values()) this.#nodes.rests(node, backend);
+    if (this.portals.size > 0) this.portals.clear();
+    this.#savepoints = [];
   }
 
   async #commitInTwoPhases(writers: readonly Line[]): Promise<void> {
     const gid = GID_PREFIX + randomUUID();
     const datanodes = writers.filter(({ node }) => node !== GTM);
+    const { backend: gtm } = await this.reach(GTM);
     const prepared = await Promise.allSettled(
       datanodes.map(({ backend }) => backend.run(`prepare transaction '${gid}'`)),
     );
@@ -257,19 +376,18 @@ export class Transaction {
       throw isConnectionLost(failed.reason) ? rolledBack() : failed.reason;
     }
     await this.#barrier.run('commit', async () => {
-      await this.#decide(gid, datanodes);
+      await this.#decide(gid, gtm, datanodes);
       await Promise.all(datanodes.map((line) => this.#commitPrepared(line, gid)));
     });
   }
 
   /** Records on the gtm that the transaction is committed. This decides its outcome. */
-  async #decide(gid: string, datanodes: readonly Line[]): Promise<void> {
-    const gtm = this.#lines.get(GTM);
-    const backend =
-      gtm !== undefined && !gtm.backend.closed ? gtm.backend : (await this.on(GTM)).backend;
+  async #decide(gid: string, gtm: Backend, datanodes: readonly Line[]): Promise<void> {
+    const begin = this.has(GTM) ? '' : 'begin read write; ';
     try {
-      await backend.run(`select pg_catalog.pgxc_commit('${gid}'); commit`);
+      await gtm.run(`${begin}select pg_catalog.pgxc_commit('${gid}'); commit`);
     } catch (error) {
+      await gtm.run('rollback').catch(() => gtm.close());
       // The gtm may have recorded the decision before it stopped. Its new primary then has the
       // record.
       if (!(error instanceof UpstreamError) && (await this.#isDecided(gid))) return;
@@ -293,9 +411,13 @@ export class Transaction {
   async #isDecided(gid: string): Promise<boolean> {
     try {
       const gtm = await this.#nodes.acquire(GTM, this.state);
-      const [[commits = 'f'] = []] = await gtm.run(`select pg_catalog.pgxc_settle('${gid}')`);
-      this.#nodes.release(GTM, gtm, true);
-      return commits === 't';
+      try {
+        await restoreState(gtm, this.state);
+        const [[commits] = []] = await gtm.run(`select pg_catalog.pgxc_settle('${gid}')`);
+        return commits === 't';
+      } finally {
+        this.#nodes.release(GTM, gtm, false);
+      }
     } catch (error) {
       throw new ClientError(
         '08007',

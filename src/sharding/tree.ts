@@ -7,6 +7,9 @@ export type Fields = Record<string, unknown>;
 /** Parses a text that contains one statement. */
 export const parseStatement = (text: string): Node => parseSync(text).stmts![0]!.stmt!;
 
+/** Returns the kind of a node, such as `SelectStmt`. */
+export const kindOf = (node: Node): string => Object.keys(node)[0]!;
+
 /**
  * Calls `visit` with the kind and the fields of each node. The kind is '' where the tree does not
  * name it, because a field always has the same kind of node. If `visit` returns false, the nodes
@@ -36,6 +39,9 @@ export interface Uses {
   /** The names for which no relation is known. */
   unknown: readonly RangeVar[];
 }
+
+/** Fields whose names are those of WITH queries, aliases and new tables. */
+const NOT_USES = new Set(['withClause', 'lockingClause', 'into', 'intoClause']);
 
 /** Finds the relations that a statement uses. The names of WITH queries do not count. */
 export function usesIn(statement: unknown, tables: Tables, path: SearchPath): Uses {
@@ -70,7 +76,9 @@ export function usesIn(statement: unknown, tables: Tables, path: SearchPath): Us
       }
       inner = known;
     }
-    for (const [key, value] of Object.entries(tree)) if (key !== 'withClause') visit(value, inner);
+    for (const [key, value] of Object.entries(tree))
+      // The target of a statement is never a WITH query.
+      if (!NOT_USES.has(key)) visit(value, key === 'relation' ? new Set() : inner);
   };
   visit(statement, new Set());
   return { relations, unknown };

@@ -69,29 +69,34 @@ export interface ServerError {
   message: string;
   detail?: string;
   hint?: string;
+  /** The other fields by their codes ("Error and Notice Message Fields" in PostgreSQL's manual). */
+  others?: Record<string, string>;
 }
 
-const FIELD_CODES = { severity: 'S', code: 'C', message: 'M', detail: 'D', hint: 'H' } as const;
-
-export function errorResponse(error: ServerError): Buffer {
-  const fields = Object.entries(FIELD_CODES).flatMap(([key, letter]) => {
-    const value = error[key as keyof ServerError];
-    return value === undefined ? [] : [Buffer.from(letter), cstring(value)];
-  });
-  return message('E', ...fields, Buffer.from('V'), cstring(error.severity), Buffer.from([0]));
+function report(type: 'E' | 'N', error: ServerError): Buffer {
+  const { severity: S, code: C, message: M, detail: D, hint: H, others } = error;
+  const fields = Object.entries({ S, C, M, D, H, ...others, V: S }).flatMap(([letter, value]) =>
+    value === undefined ? [] : [cstring(letter + value)],
+  );
+  return message(type, ...fields, Buffer.from([0]));
 }
+
+export const errorResponse = (error: ServerError): Buffer => report('E', error);
+export const noticeResponse = (notice: ServerError): Buffer => report('N', notice);
 
 /** Parses an ErrorResponse or a NoticeResponse. */
 export function parseError(payload: Buffer): ServerError {
   const fields = new Fields(payload);
   const found: Record<string, string> = {};
   while (fields.left > 1) found[String.fromCharCode(fields.byte())] = fields.cstring();
+  const { V, S, C = 'XX000', M = '', D, H, ...others } = found;
   return {
-    severity: found['V'] ?? found['S'] ?? 'ERROR',
-    code: found['C'] ?? 'XX000',
-    message: found['M'] ?? '',
-    ...(found['D'] === undefined ? {} : { detail: found['D'] }),
-    ...(found['H'] === undefined ? {} : { hint: found['H'] }),
+    severity: V ?? S ?? 'ERROR',
+    code: C,
+    message: M,
+    ...(D === undefined ? {} : { detail: D }),
+    ...(H === undefined ? {} : { hint: H }),
+    ...(Object.keys(others).length === 0 ? {} : { others }),
   };
 }
 

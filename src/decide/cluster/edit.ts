@@ -37,10 +37,24 @@ export function editCluster(edit: ClusterEdit, current: Current): Edited & { tex
     return { ...nothing, text: without(edit.members, current), removed: edit.members };
   const group = spec.groups[chooseGroup(Object.keys(spec.groups), edit.group)]!;
   if (edit.kind === 'set') {
-    const settings = Object.entries(edit.settings);
+    // `consistency` belongs to the group's router. All other names are PostgreSQL's.
+    const { consistency, ...others } = edit.settings;
+    if (consistency !== undefined && !group.router)
+      throw new PgorbitError(
+        'usage',
+        `group ${group.name} has no router, so it has no consistency`,
+        {
+          hint: 'name a group with `router` or `sharding` in the manifest',
+        },
+      );
+    const routed =
+      consistency === undefined
+        ? text
+        : setSetting(text, group.name, 'consistency', consistency, 'router');
+    const settings = Object.entries(others);
     return {
       ...nothing,
-      text: settings.reduce((t, [name, value]) => setSetting(t, group.name, name, value), text),
+      text: settings.reduce((t, [name, value]) => setSetting(t, group.name, name, value), routed),
       restarts: settings
         .filter(
           ([name, value]) =>

@@ -11,19 +11,17 @@ export function generator(seed: number): Random {
   };
 }
 
-export const TABLES = [
-  ['create table customers (id int primary key, name text, city int)', 'distribute by hash(id)'],
-  [
-    'create table orders (id int primary key, customer int, item text, amount numeric(10,2), day date)',
-    'distribute by hash(id)',
+/** The columns of each table, and those by which it can be distributed. */
+const COLUMNS: Record<string, [definition: string, keys: string[]]> = {
+  customers: ['id int primary key, name text, city int', ['id']],
+  orders: ['id int primary key, customer int, item text, amount numeric(10,2), day date', ['id']],
+  lines: [
+    'order_id int, n int, qty int, price numeric(8,2), primary key (order_id, n)',
+    ['order_id', 'order_id', 'n'],
   ],
-  [
-    'create table lines (order_id bigint, n int, qty int, price numeric(8,2), primary key (order_id, n))',
-    'distribute by hash(order_id)',
-  ],
-  ['create table cities (id int primary key, name text, size float8)', 'distribute by replication'],
-  ['create table visits (at int, who int, what text)', 'distribute by roundrobin'],
-] as const;
+  cities: ['id int primary key, name text, size float8', ['id']],
+  visits: ['at int, who int, what text', ['at']],
+};
 
 interface Table {
   name: string;
@@ -68,6 +66,44 @@ export class RandomSql {
     return this.#random(100) < percent;
   }
 
+  /** Statements that create the tables, with random types, partitions and distributions. */
+  schema(): string[] {
+    return Object.entries(COLUMNS).flatMap(([name, [definition, keys]]) => {
+      const columns = definition
+        .replaceAll(/\bint\b/g, () => this.#one(['int', 'int', 'bigint', 'smallint']))
+        .replaceAll(/\btext\b/g, () => this.#one(['text', 'varchar', 'text collate "C"']));
+      const key = this.#one(keys);
+      const method =
+        name === 'visits' && this.#chance(50)
+          ? 'roundrobin'
+          : this.#one([
+              `hash(${key})`,
+              `hash(${key})`,
+              `hash(${key})`,
+              `modulo(${key})`,
+              'replication',
+            ]);
+      const nodes = this.#chance(80)
+        ? ''
+        : ` to node (${this.#one(['dn2', 'dn1, dn2', 'dn3, dn2, dn1'])})`;
+      const partitions = this.#chance(20) ? [0, 1] : [];
+      const partitioning = partitions.length > 0 ? `partition by hash (${key})` : '';
+      return [
+        `create table ${name} (${columns}) ${partitioning} distribute by ${method}${nodes}`,
+        ...partitions.map(
+          (i) =>
+            `create table ${name}${i} partition of ${name} for values with (modulus 2, remainder ${i})`,
+        ),
+        `create view ${name}_view as select ${this.#one(['', '', 'distinct'])} * from ${name} where ${key} <> 3`,
+      ];
+    });
+  }
+
+  /** The name of a table, or of a view with the same columns. */
+  #named({ name }: Table): string {
+    return this.#chance(10) ? `${name}_view` : name;
+  }
+
   /** Statements that fill the tables. */
   fill(): string[] {
     const rows = (count: number, row: (i: number) => string): string =>
@@ -103,7 +139,7 @@ export class RandomSql {
 
   #from(): { from: string; sources: Named[] } {
     const sources: Named[] = [{ alias: 'a', table: this.#one(ALL) }];
-    let from = `${sources[0]!.table.name} a`;
+    let from = `${this.#named(sources[0]!.table)} a`;
     for (const alias of ['b', 'c']) {
       if (!this.#chance(alias === 'b' ? 45 : 25)) break;
       const table = this.#one(ALL);
@@ -112,8 +148,8 @@ export class RandomSql {
       const on = this.#chance(60)
         ? `${alias}.${table.key} = ${other.alias}.${other.table.key}`
         : `${alias}.${this.#one(table.integers)} = ${this.#integer([other])}`;
-      const more = this.#chance(20) ? ` and ${this.#condition([next], 0)}` : '';
-      from += ` ${this.#one(['join', 'join', 'join', 'left join', 'right join', 'full join'])} ${table.name} ${alias} on ${on}${more}`;
+      const more = this.#chance(20) ? ` and ${this.#condition([this.#one([next, other])], 0)}` : '';
+      from += ` ${this.#one(['join', 'join', 'join', 'left join', 'right join', 'full join'])} ${this.#named(table)} ${alias} on ${on}${more}`;
       sources.push(next);
     }
     return { from, sources };
@@ -198,6 +234,10 @@ export class RandomSql {
       : kind === 9
         ? ['*']
         : Array.from({ length: 1 + this.#random(3) }, () => this.#value(sources));
+    if (kind === 8)
+      list.push(
+        `rank() over (partition by ${this.#value(sources)} order by ${this.#value(sources)})`,
+      );
     const group = keys.length > 0 ? ` group by ${keys.map((_, i) => i + 1).join(', ')}` : '';
     const having = isGrouped && this.#chance(20) ? ` having count(*) > ${this.#random(4)}` : '';
     const distinct = !isGrouped && this.#chance(10) ? 'distinct ' : '';
@@ -242,7 +282,7 @@ export class RandomSql {
       case 2:
         return `insert into orders(id, customer, item) values (${id()}, 1, 'a'), (${id()}, 2, 'b') on conflict do nothing returning id`;
       case 3:
-        return `insert into visits select ${this.#integer([one])}, ${id()}, 'copied' from ${table.name} t where ${this.#condition([one], 1)} limit 0`;
+        return `insert into visits select ${this.#integer([one])}, ${id()}, 'copied' from ${table.name} t where ${this.#condition([one], 1)} order by 1 limit 2`;
       case 4: {
         const other = { alias: 'o', table: this.#one(ALL) };
         if (change === null) break;

@@ -3,14 +3,14 @@ import { Client, type ClientConfig } from 'pg';
 import { SqlSession, type Sql } from '../../engine/sql.ts';
 import { loadParser } from '../../router/statement.ts';
 import { AccessRules } from '../../router/access.ts';
-import { Backend } from '../../router/backend.ts';
+import { loginOf } from '../../router/login.ts';
+import { NO_STATE } from '../../router/session-state.ts';
 import { Servers } from '../../router/servers.ts';
 import { Users } from '../../router/users.ts';
 import { TestPostgres } from '../../wal/testing/postgres.ts';
-import { ClientConnection } from '../../wire/client.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
 import { SET_UP_CATALOG } from '../catalog.sql.ts';
-import { Coordinator } from '../coordinator.ts';
+import { Coordinator, type CoordinatorOptions } from '../coordinator.ts';
 import { GTM } from '../transaction.ts';
 
 const PASSWORD = 'secret';
@@ -21,16 +21,22 @@ const SETTINGS = {
   fsync: 'off',
 };
 
+export type CoordinatorChoices = Partial<Pick<CoordinatorOptions, 'isShared' | 'isEventual'>>;
+
 export class TestShards {
   readonly servers = new Map<string, TestPostgres>();
   readonly #pools = new Map<string, Servers>();
-  #coordinator: Coordinator | null = null;
+  readonly #coordinators: Coordinator[] = [];
+  readonly #verifier = formatVerifier(makeVerifier(PASSWORD));
   readonly #clients: Client[] = [];
   port = 0;
 
   static async start(
     version: number,
-    options: { datanodes?: string[]; isShared?: boolean } = {},
+    options: CoordinatorChoices & {
+      datanodes?: string[];
+      settings?: Record<string, string | number>;
+    } = {},
   ): Promise<TestShards> {
     const { datanodes = ['dn1', 'dn2', 'dn3'] } = options;
     await loadParser();
@@ -38,11 +44,14 @@ export class TestShards {
     try {
       await Promise.all(
         [GTM, ...datanodes].map(async (name) => {
-          const server = await TestPostgres.create(version, { settings: SETTINGS });
+          const server = await TestPostgres.create(version, {
+            settings: { ...SETTINGS, ...options.settings },
+          });
           shards.servers.set(name, server);
         }),
       );
-      await shards.#begin(datanodes, options);
+      await shards.#begin(datanodes);
+      shards.port = await shards.addCoordinator(options);
     } catch (error) {
       await shards.stop();
       throw error;
@@ -50,11 +59,10 @@ export class TestShards {
     return shards;
   }
 
-  async #begin(datanodes: readonly string[], options: { isShared?: boolean }): Promise<void> {
-    const verifier = formatVerifier(makeVerifier(PASSWORD));
+  async #begin(datanodes: readonly string[]): Promise<void> {
     for (const [name, server] of this.servers) {
       const admin = await server.connect();
-      await admin.query(`create role ann superuser login password '${verifier}'`);
+      await admin.query(`create role ann superuser login password '${this.#verifier}'`);
       if (name === GTM) await admin.query(SET_UP_CATALOG);
       await admin.end();
       await server.requirePasswords();
@@ -72,25 +80,27 @@ export class TestShards {
       });
       this.#pools.set(name, pool);
     }
-    this.#coordinator = new Coordinator({
+  }
+
+  /** @returns the port of the new coordinator */
+  addCoordinator({ isShared = false, isEventual = false }: CoordinatorChoices): Promise<number> {
+    const coordinator = new Coordinator({
       nodes: this.#pools,
-      users: new Users(async () => ({ verifier, isSuperuser: true })),
+      users: new Users(async () => ({ verifier: this.#verifier, isSuperuser: true })),
       sessions: 100,
-      isShared: options.isShared === true,
+      isShared,
+      isEventual,
       access: new AccessRules(['host all stranger all reject'], async () => false),
-      connect: async (node, database) =>
-        new Backend(
-          await ClientConnection.connect({
-            host: '127.0.0.1',
-            port: this.servers.get(node)!.port,
-            user: 'postgres',
-            applicationName: 'coordinator',
-            parameters: { database },
-            timeoutMs: 10_000,
-          }),
-        ),
+      connect: (node, database) =>
+        this.#pools
+          .get(node)!
+          .acquire(
+            loginOf(new Map(Object.entries({ user: 'postgres', database })), null, undefined),
+            { need: 'write', state: NO_STATE, after: null, member: null },
+          ),
     });
-    this.port = await this.#coordinator.listen(0, '127.0.0.1');
+    this.#coordinators.push(coordinator);
+    return coordinator.listen(0, '127.0.0.1');
   }
 
   get uri(): string {
@@ -112,15 +122,22 @@ export class TestShards {
     return client;
   }
 
+  /** Creates a database with the catalogs that an agent would add. */
+  async createDatabase(name: string): Promise<void> {
+    await (await this.connect()).query(`create database ${name}`);
+    const gtm = this.sqlOf(GTM, name);
+    await gtm.query(SET_UP_CATALOG).finally(() => gtm.close());
+  }
+
   /** A superuser's session on one server. */
-  sqlOf(node: string): Sql {
+  sqlOf(node: string, database = 'postgres'): Sql {
     const { port } = this.servers.get(node)!;
-    return new SqlSession({ host: '127.0.0.1', port, user: 'postgres', password: '' });
+    return new SqlSession({ host: '127.0.0.1', port, user: 'postgres', password: '', database });
   }
 
   async stop(): Promise<void> {
     await Promise.all(this.#clients.map((client) => client.end().catch(() => undefined)));
-    await this.#coordinator?.close();
+    await Promise.all(this.#coordinators.map((coordinator) => coordinator.close()));
     await Promise.all([...this.#pools.values()].map((pool) => pool.close()));
     await Promise.all([...this.servers.values()].map((server) => server.destroy()));
   }

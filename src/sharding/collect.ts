@@ -1,0 +1,131 @@
+/**
+ * Collects the rows of queries on datanodes, for a statement that runs elsewhere. Few rows become a
+ * part of that statement's text. Many rows go into a temporary table on the gtm.
+ */
+import { quoteIdent, quoteLiteral } from '../engine/quote.ts';
+import type { Backend } from '../router/backend.ts';
+import { parseDataRow } from '../wire/backend.ts';
+import { copyData, copyDone, copyFail, query as simpleQuery } from '../wire/frontend.ts';
+import { ClientError } from '../wire/server.ts';
+import type { Context } from './context.ts';
+import { readTogether, type Reading } from './snapshot.ts';
+import { collateClause, type Column } from './tables.ts';
+import { GTM } from './transaction.ts';
+
+export type Heading = readonly Pick<Column, 'name' | 'type' | 'collation'>[];
+export type Row = (string | null)[];
+
+/** A query whose rows are collected from each of `nodes`. */
+export interface Part {
+  query: string;
+  nodes: readonly string[];
+  columns: Heading;
+}
+
+const MB = 1024 ** 2;
+/** Rows up to this size are cheaper in the text of a statement than in a temporary table. Bytes. */
+const FEW_BYTES = MB / 4;
+/** The maximum size of rows in the text of a statement, and in a temporary table. Bytes. */
+export const TEXT_BYTES = 64 * MB;
+const TABLE_BYTES = 4096 * MB;
+const HEAD = 5;
+
+export const tooManyRows = (limit: number): ClientError =>
+  new ClientError('54000', `the statement has to copy more than ${limit / MB} MB between nodes`, {
+    hint: 'Join tables on their distribution columns, distribute small tables by REPLICATION, or use fewer rows and columns.',
+  });
+
+/**
+ * @param isForGtm whether the gtm is going to execute the statement
+ * @returns a query for the collected rows of each part
+ * @throws ClientError 54000 if there are too many rows
+ */
+export async function collect(
+  parts: readonly Part[],
+  context: Context,
+  isForGtm: boolean,
+): Promise<string[]> {
+  const { transaction } = context;
+  const readings = await readTogether(context, parts);
+  // A read-only transaction cannot create temporary tables.
+  const gtm = isForGtm && !transaction.isReadOnly ? (await transaction.on(GTM)).backend : null;
+  const queries: string[] = [];
+  for (const [i, { columns }] of parts.entries())
+    queries.push(await collectPart(readings[i]!, columns, gtm, context));
+  return queries;
+}
+
+async function collectPart(
+  readings: readonly Reading[],
+  columns: Heading,
+  gtm: Backend | null,
+  { newName, transaction, write }: Context,
+): Promise<string> {
+  const limit = gtm === null ? TEXT_BYTES : TABLE_BYTES;
+  const table = `pg_temp.${newName()}`;
+  let rows: Row[] = [];
+  let [bytes, storedBytes] = [0, 0];
+  /** What runs beside the readings: the COPY into the table, and a request to cancel them. */
+  const pending: Promise<unknown>[] = [];
+  let storeError: unknown = null;
+  const store = (to: Backend): boolean => {
+    if (storedBytes === 0) {
+      const list = columns.map((one) => `${quoteIdent(one.name)} ${one.type}${collateClause(one)}`);
+      const sql = `create temporary table ${table} (${list.join(', ')}) on commit drop; copy ${table} from stdin`;
+      pending.push(
+        to
+          .exchange(simpleQuery(sql), () => undefined)
+          .catch((error: unknown) => (storeError = error)),
+      );
+    }
+    const data = copyData(Buffer.from(rows.map(copyLine).join('')));
+    [rows, storedBytes] = [[], bytes];
+    return to.send(data);
+  };
+  const results = await Promise.allSettled(
+    readings.map(({ backend, fetch }) =>
+      fetch((type, message) => {
+        if (type === 'N') write(message);
+        if (type !== 'D' || bytes > limit) return;
+        bytes += message.length;
+        rows.push(parseDataRow(message.subarray(HEAD)));
+        if (bytes > limit) pending.push(Promise.allSettled([transaction.cancel()]));
+        else if (gtm !== null && bytes - storedBytes > FEW_BYTES && !store(gtm)) {
+          backend.pause();
+          void gtm.drained().then(() => backend.resume());
+        }
+      }),
+    ),
+  );
+  const error: unknown =
+    bytes > limit ? tooManyRows(limit) : results.find((one) => one.status === 'rejected')?.reason;
+  if (storedBytes > 0) {
+    store(gtm!);
+    gtm!.send(error === undefined ? copyDone() : copyFail('the rows could not be read'));
+  }
+  await Promise.all(pending);
+  if ((error ?? storeError) !== null) throw error ?? storeError;
+  return storedBytes > 0 ? `select * from ${table}` : queryFor(rows, columns);
+}
+
+/** Returns a query that contains the rows, as an array of text for each column. */
+export function queryFor(rows: readonly Row[], columns: Heading): string {
+  if (columns.length === 0) return `select from pg_catalog.generate_series(1, ${rows.length})`;
+  const element = (value: string | null | undefined): string =>
+    value == null ? 'NULL' : `"${value.replace(/["\\]/g, '\\$&')}"`;
+  const arrays = columns.map((_, i) => {
+    const array = quoteLiteral(`{${rows.map((row) => element(row[i])).join(',')}}`);
+    return `pg_catalog.unnest(${array}::pg_catalog.text[])`;
+  });
+  const list = columns.map(
+    (one, i) => `c${i}::${one.type}${collateClause(one)} as ${quoteIdent(one.name)}`,
+  );
+  const names = columns.map((_, i) => `c${i}`).join(', ');
+  return `select ${list.join(', ')} from rows from (${arrays.join(', ')}) as collected(${names})`;
+}
+
+const ESCAPES: Record<string, string> = { '\\': '\\\\', '\n': '\\n', '\r': '\\r', '\t': '\\t' };
+
+/** "Text Format" in PostgreSQL's manual on COPY. */
+const copyLine = (row: Row): string =>
+  `${row.map((value) => value?.replace(/[\\\n\r\t]/g, (found) => ESCAPES[found]!) ?? '\\N').join('\t')}\n`;

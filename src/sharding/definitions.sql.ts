@@ -1,0 +1,209 @@
+/**
+ * The functions on the gtm with which coordinators read and check definitions. They are written in
+ * PL/pgSQL, which keeps their plans, and have a search path of their own, so that they print
+ * qualified names and call no function of a user.
+ */
+
+/** The comment by which the owner of a function declares that it uses no distributed table. */
+export const USES_NO_TABLES = 'pgorbit: uses no tables';
+
+const HEADER = 'language plpgsql stable set search_path = pg_catalog, pg_temp set jit = off';
+/** FirstNormalObjectId: users' objects have this OID or a higher one. */
+export const FIRST_USER_OID = 16_384;
+
+/** The catalogs that describe a relation, each with its column for the relation's OID. */
+const RELATION_CATALOGS = {
+  pg_class: 'oid',
+  pg_attribute: 'attrelid',
+  pg_attrdef: 'adrelid',
+  pg_constraint: 'conrelid',
+  pg_inherits: 'inhrelid',
+  pg_policy: 'polrelid',
+  pg_rewrite: 'ev_class',
+  pg_trigger: 'tgrelid',
+  pgxc_class: 'pcrelid',
+};
+/** A number that changes whenever the row of a catalog is updated. */
+const versionOf = (row: string): string =>
+  `(hashtidextended(${row}.ctid, ${row}.xmin::text::int8 * 65536 + ${row}.tableoid::int8) >> 16)`;
+const RELATION_ROWS = Object.entries(RELATION_CATALOGS)
+  .map(
+    ([catalog, id]) =>
+      `select ${id}, ${versionOf('r')} from ${catalog} r where ${id} >= ${FIRST_USER_OID}`,
+  )
+  .join(' union all ');
+
+/**
+ * Returns the JSON document that Tables reads: the versions of all relations and routines, and the
+ * definitions of those whose versions the caller does not know yet.
+ */
+const DEFINITIONS = `
+create or replace function pg_catalog.pgxc_definitions(known int8[]) returns json ${HEADER}
+set plan_cache_mode = force_generic_plan as $$ begin return (
+with relations as (
+  select c.*, nspname, version
+  from (select id, bit_xor(one) from (${RELATION_ROWS}) as parts(id, one) group by id) as v(id, version)
+  join pg_class c on c.oid = id join pg_namespace n on n.oid = relnamespace
+  where relkind in ('r', 'p', 'v', 'm', 'f', 'S') and not starts_with(nspname, 'pg_')
+), routines as (
+  select p.oid, ${versionOf('p')} + marked::int as version, marked
+  from pg_proc p, lateral (select p.oid in (select objoid from pg_description
+    where objoid >= ${FIRST_USER_OID} and strpos(description, '${USES_NO_TABLES}') > 0)) as m(marked)
+  where p.oid >= ${FIRST_USER_OID} and not (pronamespace = 'pg_catalog'::regnamespace and proname ~ '^(pgxc|create)_')
+)
+select json_build_object(
+  'versions', array(select version from relations union all select version from routines),
+  'relations', array(select json_build_object(
+    'version', version, 'oid', c.oid, 'schema', nspname, 'name', relname, 'kind', relkind,
+    'columns', array(
+      select json_build_object(
+        'name', attname,
+        'type', format_type(atttypid, atttypmod),
+        'baseType', format_type(coalesce(nullif(typbasetype, 0), atttypid), -1),
+        'hasUserType', atttypid >= ${FIRST_USER_OID},
+        'collation', case when attcollation not in (0, 100) then attcollation::regcollation end,
+        'default', case
+          when attidentity <> '' then format('pg_catalog.pgxc_nextval(%s, %L)', c.oid, attname)
+          when attgenerated = '' then coalesce(pg_get_expr(adbin, adrelid), pg_get_expr(typdefaultbin, 0)) end,
+        'generated', attgenerated <> '')
+      from pg_attribute join pg_type t on t.oid = atttypid
+      left join pg_attrdef on adrelid = attrelid and adnum = attnum
+      where attrelid = c.oid and attnum > 0 and not attisdropped order by attnum),
+    'primaryKey', array(select attname from pg_constraint join pg_attribute
+      on attrelid = conrelid and attnum = any (conkey) where conrelid = c.oid and contype = 'p'),
+    'definition', case when relkind = 'v' then pg_get_viewdef(c.oid) end,
+    'hasRowSecurity', relrowsecurity,
+    'policies', array(select concat_ws(' and ', pg_get_expr(polqual, c.oid), pg_get_expr(polwithcheck, c.oid))
+      from pg_policy where polrelid = c.oid and relrowsecurity),
+    'hasRules', exists (select from pg_rewrite where ev_class = c.oid and ev_type <> '1'),
+    'triggers', array(select proname from pg_trigger join pg_proc p on p.oid = tgfoid
+      where tgrelid = c.oid and not tgisinternal and tgenabled <> 'D'),
+    'checks', array(select pg_get_expr(conbin, conrelid) from pg_constraint
+      where conrelid = c.oid and contype = 'c'),
+    'changedBy', array(select inhparent from pg_inherits where inhrelid = c.oid
+      union all select confrelid from pg_constraint where conrelid = c.oid
+        and (confdeltype in ('c', 'n', 'd') or confupdtype in ('c', 'n', 'd'))),
+    'method', pclocatortype,
+    'key', (select attname from pg_attribute where attrelid = c.oid and attnum = pcattnum),
+    'nodes', pcnodes)
+    from relations c left join pgxc_class on pcrelid = c.oid
+    where version not in (select unnest(known))),
+  'routines', array(select json_build_object(
+    'version', version, 'name', proname, 'usesNoTables', marked,
+    'immutable', provolatile = 'i' and prokind = 'f',
+    'body', case
+      when prokind = 'a' then (select concat_ws('() ', aggtransfn, aggfinalfn, aggmtransfn, '')
+        from pg_aggregate where aggfnoid = p.oid)
+      when prolang in (select oid from pg_language where lanname in ('c', 'internal')) then ''
+      else coalesce(pg_get_function_sqlbody(p.oid), prosrc) end)
+    from routines join pg_proc p using (oid) where version not in (select unnest(known))),
+  'operators', array(select array[oprname, proname] from pg_operator o
+    join pg_proc p on p.oid = oprcode where o.oid >= ${FIRST_USER_OID}))
+); end $$;`;
+
+/** Returns the session's temporary relations by name, with the query of each view. */
+const TEMPORARY = `
+create or replace function pg_catalog.pgxc_temporary() returns json ${HEADER} as $$ begin
+  return (select json_object_agg(relname, case when relkind = 'v' then pg_get_viewdef(oid) end)
+    from pg_class where relnamespace = pg_my_temp_schema() and pg_my_temp_schema() <> 0);
+end $$;`;
+
+/** The next value of an identity column. It requires the privilege to insert, as in PostgreSQL. */
+const NEXTVAL = `
+create or replace function pg_catalog.pgxc_nextval(relation oid, attribute text) returns int8
+language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  if not has_any_column_privilege(coalesce(nullif(current_setting('role'), 'none'), session_user), relation, 'INSERT')
+    or not exists (select from pg_attribute where attrelid = relation and attname = attribute and attidentity <> '') then
+    raise insufficient_privilege using message = 'permission denied for table ' || relation::regclass;
+  end if;
+  return nextval(coalesce(pg_get_serial_sequence(relation::regclass::text, attribute),
+    pg_get_serial_sequence(pg_partition_root(relation)::text, attribute)));
+end $$;`;
+
+/**
+ * Returns the columns that can be the distribution column of a table, if their types allow it. The
+ * best one comes first. `fits` says whether a column belongs to all unique constraints.
+ */
+const CANDIDATES = `
+create or replace function pg_catalog.pgxc_candidates(relation oid)
+returns table (name name, type text, fits bool) ${HEADER} as $$ begin return query
+  select attname,
+    case when attgenerated = '' and collisdeterministic is not false then format_type(atttypid, null) else '' end,
+    not exists (select from pg_index where indrelid = relation and (indisunique or indisexclusion)
+      and not pgxc_is_key(indexrelid, attnum))
+  from pg_attribute left join pg_collation c on c.oid = attcollation
+  where attrelid = relation and attnum > 0 and not attisdropped
+  order by exists (select from pg_constraint join pgxc_class on pcrelid = confrelid
+      where conrelid = relation and attnum = conkey[array_position(confkey, pcattnum)]) desc,
+    (select array_position(conkey, attnum) from pg_constraint where conrelid = relation and contype = 'p'),
+    attnum;
+end $$;
+
+create or replace function pg_catalog.pgxc_is_key(index oid, attribute int2) returns bool ${HEADER}
+as $$ begin return exists (
+  select from pg_index, generate_series(1, indnkeyatts) as n
+  where indexrelid = index and indkey[n - 1] = attribute and (not indisexclusion or exists (
+    select from pg_constraint join pg_operator o on o.oid = conexclop[n] where conindid = index and oprname = '=')));
+end $$;`;
+
+/**
+ * Returns the definitions that distributed tables cannot have, such as constraints that a datanode
+ * cannot check because it has only a part of the rows. Another distribution of the table `culprit`
+ * would allow the definition: that of the table `model`, if there is one.
+ */
+const VIOLATIONS = `
+create or replace function pg_catalog.pgxc_violations()
+returns table (message text, hint text, kind text, culprit oid, model oid) ${HEADER} as $$ begin return query
+  select format('table %s must be distributed like its parent %s', inhrelid::regclass, inhparent::regclass),
+    'Use the same DISTRIBUTE BY clause for both. Temporary and foreign tables cannot be distributed.',
+    'parent', inhrelid, inhparent
+  from pg_inherits left join pgxc_class a on a.pcrelid = inhrelid left join pgxc_class b on b.pcrelid = inhparent
+  where (a.pclocatortype, a.pcnodes, (select attname from pg_attribute where attrelid = a.pcrelid and attnum = a.pcattnum))
+    is distinct from (b.pclocatortype, b.pcnodes, (select attname from pg_attribute where attrelid = b.pcrelid and attnum = b.pcattnum))
+  union all
+  select format('%s constraint %s on table %s must include the distribution column',
+      case when indisunique then 'unique' else 'exclusion' end, indexrelid::regclass, indrelid::regclass),
+    'Add the column to the constraint, or distribute the table by REPLICATION.', 'unique', indrelid, null
+  from pgxc_class join pg_index on indrelid = pcrelid
+  where case when pclocatortype = 'R' or not (indisunique or indisexclusion) then false
+    when not indisexclusion and indkey[0] = pcattnum and pcattnum > 0 then false
+    else pcattnum = 0 or not pgxc_is_key(indexrelid, pcattnum) end
+  union all
+  select format('foreign key constraint %s on table %s references rows on other datanodes', conname, conrelid::regclass),
+    format('Distribute %s by REPLICATION, or both tables by the columns of the foreign key.', confrelid::regclass),
+    'foreign key', confrelid, null
+  from pg_constraint left join pgxc_class a on a.pcrelid = conrelid left join pgxc_class b on b.pcrelid = confrelid
+  where contype = 'f' and coalesce(a.pcrelid, b.pcrelid) is not null
+    and (b.pclocatortype = 'R' and a.pcnodes <@ b.pcnodes
+      or a.pclocatortype in ('H', 'M') and a.pclocatortype = b.pclocatortype and a.pcnodes = b.pcnodes
+      and a.pcattnum = conkey[array_position(confkey, b.pcattnum)]) is not true
+  union all
+  select format('foreign key constraint %s would update the distribution column of table %s', conname, conrelid::regclass),
+    'Distribute the table by another column, or remove the action of the foreign key.', 'action', conrelid, null
+  from pg_constraint join pgxc_class a on a.pcrelid = conrelid join pgxc_class b on b.pcrelid = confrelid
+  where contype = 'f' and a.pcattnum = any (conkey)
+    and (confdeltype in ('n', 'd') and a.pcattnum = any (coalesce(confdelsetcols, conkey))
+      or confupdtype in ('n', 'd') or confupdtype = 'c' and b.pclocatortype = 'R')
+  union all
+  select format('cannot drop the distribution column of table %s, or give it this type', pcrelid::regclass),
+    'Distribute the table by another column first.', 'column', pcrelid, null
+  from pgxc_class join pg_attribute on attrelid = pcrelid and attnum = pcattnum
+  where atttypid <> all (case pclocatortype when 'M' then '{int2,int4,int8}'::regtype[]
+      else '{int2,int4,int8,text,varchar,uuid}' end)
+    or attcollation > 100 and not (select collisdeterministic from pg_collation where oid = attcollation);
+end $$;`;
+
+export const DEFINITION_FUNCTIONS = DEFINITIONS + TEMPORARY + NEXTVAL + CANDIDATES + VIOLATIONS;
+
+/**
+ * Returns the names of PostgreSQL's own relations and functions, as the JSON document that
+ * readBuiltIn() reads. It needs the search path `pg_catalog`.
+ */
+export const READ_BUILT_IN = `
+select json_build_object(
+  'relations', array(select relname from pg_class where relnamespace = 'pg_catalog'::regnamespace),
+  'immutable', array(select proname from pg_proc where pronamespace = 'pg_catalog'::regnamespace
+    group by proname having bool_and(provolatile = 'i' and prokind = 'f')),
+  'volatile', array(select distinct proname from pg_proc
+    where pronamespace = 'pg_catalog'::regnamespace and provolatile = 'v'))`;

@@ -1,0 +1,128 @@
+/**
+ * What a session sees: its settings, its search path and the definitions of tables. The session's
+ * connection to the gtm is the authority for all of them. They are read from there again after each
+ * statement that may have changed them.
+ */
+import { quoteLiteral } from '../engine/quote.ts';
+import { Analyst } from './analysis.ts';
+import type { DefinitionChange } from './context.ts';
+import type { Database } from './database.ts';
+import type { SearchPath, Tables } from './tables.ts';
+import { GTM, type Transaction } from './transaction.ts';
+
+/**
+ * pg_settings has neither custom settings, such as `app.tenant`, nor the role, so they are read by
+ * name. The role comes last, because other settings may need the privileges of the login role.
+ */
+const readSession = (custom: Iterable<string>): string => `
+select pg_catalog.pg_backend_pid(), pg_catalog.to_json(pg_catalog.current_schemas(false)), pg_catalog.pgxc_temporary(),
+  pg_catalog.current_setting('default_transaction_isolation'), pg_catalog.current_setting('default_transaction_read_only'),
+  pg_catalog.json_object_agg(name, setting)
+from (
+  select name, setting from pg_catalog.pg_settings where source operator(pg_catalog.=) 'session'
+    and name operator(pg_catalog.!~) '^transaction_(isolation|read_only|deferrable)'
+  union all
+  select name, pg_catalog.current_setting(name, true)
+  from pg_catalog.unnest(array[${[...custom, 'session_authorization', 'role'].map(quoteLiteral).join(', ')}]) as name
+) as settings where setting is not null`;
+
+const CUSTOM_SETTING = /[a-z_]\w*(?:\.[a-z_][\w$]*)+/gi;
+
+export class SessionView {
+  /** The coordinator reads statements and rows as UTF-8, so the client has to use this encoding. */
+  usesUtf8 = true;
+  readonly #database: Database;
+  readonly #transaction: Transaction;
+  #path: SearchPath = { schemas: [], temporary: new Map() };
+  /** Names that may be those of custom settings. */
+  readonly #customSettings = new Set<string>();
+  #isStale = true;
+  /** Whether the open transaction has changed the session, which its end may take back. */
+  #isProvisional = false;
+  /** The definitions as the open transaction has changed them; null if it has changed none. */
+  #uncommitted: Tables | null = null;
+  #hasRenamed = false;
+  /** The database's definitions when the session was last read. */
+  #shared: Tables | null = null;
+  #analyst: Analyst | null = null;
+
+  constructor(database: Database, transaction: Transaction) {
+    this.#database = database;
+    this.#transaction = transaction;
+  }
+
+  get analyst(): Analyst {
+    const own = this.#uncommitted;
+    if (this.#analyst?.tables !== (own ?? this.#database.tables))
+      this.#analyst =
+        own === null ? this.#database.analyst(this.#path) : new Analyst(own, this.#path);
+    return this.#analyst;
+  }
+
+  /** Whether refresh() has to be called before the next statement is analysed. */
+  get isStale(): boolean {
+    return (
+      this.#isStale ||
+      this.#transaction.hasNewGtm ||
+      this.#shared !== this.#database.tables ||
+      this.hasPendingChanges
+    );
+  }
+
+  /** Whether a statement or transaction has ended that has changed the session or definitions. */
+  get hasPendingChanges(): boolean {
+    return this.#transaction.status === 'I' && (this.#isStale || this.#isProvisional);
+  }
+
+  /** @param code text that contains the names of the custom settings that may have changed */
+  changed(code = ''): void {
+    for (const [name] of code.replaceAll('"', '').matchAll(CUSTOM_SETTING))
+      this.#customSettings.add(name.toLowerCase());
+    this.#isStale = true;
+    this.#isProvisional ||= this.#transaction.status !== 'I';
+  }
+
+  /** To be called after ROLLBACK TO SAVEPOINT. */
+  rolledBack(): void {
+    this.#isStale ||= this.#isProvisional;
+  }
+
+  async definitionsChanged({ renames, isLast }: DefinitionChange): Promise<void> {
+    this.#uncommitted ??= this.#database.tables;
+    this.#hasRenamed ||= renames;
+    this.changed();
+    if (!isLast) await this.refresh();
+  }
+
+  async refresh(): Promise<void> {
+    const transaction = this.#transaction;
+    const { backend: gtm } = await transaction.reach(GTM);
+    await this.#database.ready();
+    if (transaction.status === 'I') {
+      if (this.#uncommitted !== null) await this.#database.announce(this.#hasRenamed);
+      this.#uncommitted = null;
+      this.#isProvisional = this.#hasRenamed = false;
+    }
+    const shared = this.#database.tables;
+    if (this.#uncommitted !== null)
+      this.#uncommitted = await this.#database.readIn(
+        gtm,
+        this.#hasRenamed ? null : this.#uncommitted,
+      );
+    const [[pid, schemas, temporary, isolation, readOnly, json] = []] = await gtm.run(
+      readSession(this.#customSettings),
+    );
+    const settings = JSON.parse(json!) as Record<string, string>;
+    for (const name of this.#customSettings)
+      if (!(name in settings)) this.#customSettings.delete(name);
+    transaction.useSession(pid!, settings, `${isolation} ${readOnly === 'on' ? 'read only' : ''}`);
+    this.#path = {
+      schemas: JSON.parse(schemas!) as string[],
+      temporary: new Map(Object.entries(JSON.parse(temporary ?? '{}') as Record<string, null>)),
+    };
+    this.usesUtf8 = /^(?:UTF8|UNICODE|SQL_ASCII)$/.test(gtm.parameters.get('client_encoding')!);
+    this.#analyst = null;
+    this.#shared = shared;
+    this.#isStale = false;
+  }
+}

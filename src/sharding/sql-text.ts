@@ -1,0 +1,177 @@
+/**
+ * The text of a statement as a list of tokens, for cutting it and replacing parts of it ("Lexical
+ * Structure" in PostgreSQL's manual). Positions are in bytes, as in parse trees.
+ */
+
+export interface Token {
+  start: number;
+  end: number;
+  /** The token in lower case. For string constants and quoted identifiers, only the quote. */
+  word: string;
+  /** The number of parentheses and brackets around the token. */
+  depth: number;
+}
+
+export interface Replacement {
+  start: number;
+  end: number;
+  text: string;
+}
+
+const TOKEN =
+  /[ \t\n\r\f\v]+|--[^\n\r]*|\/\*|e'|u&["']|\$(?:[a-z_\x80-\xff][\w\x80-\xff]*)?\$|\$\d+|[\w\x80-\xff][\w$\x80-\xff]*|[^]/iy;
+
+export class SqlText {
+  /** Without comments, and without semicolons at the end. */
+  readonly tokens: Token[] = [];
+  readonly #bytes: Buffer;
+
+  constructor(text: string) {
+    this.#bytes = Buffer.from(text);
+    const source = this.#bytes.toString('latin1');
+    let depth = 0;
+    for (let start = 0, end = 0; start < source.length; start = end) {
+      TOKEN.lastIndex = start;
+      const [found] = TOKEN.exec(source)!;
+      let word = found.toLowerCase();
+      end = start + found.length;
+      if (word === '/*') end = endOfComment(source, end);
+      if (word === '/*' || word.startsWith('--') || word[0]! <= ' ') continue;
+      const last = word.at(-1)!;
+      if (last === "'" || last === '"') {
+        end = endOfQuoted(source, end, last, word === "e'");
+        word = last;
+      } else if (word.length > 1 && word[0] === '$' && last === '$') {
+        const closing = source.indexOf(found, end);
+        end = closing < 0 ? source.length : closing + found.length;
+        word = "'";
+      }
+      if (word === ')' || word === ']') depth -= 1;
+      this.tokens.push({ start, end, word, depth });
+      if (word === '(' || word === '[') depth += 1;
+    }
+    while (this.tokens.at(-1)?.word === ';') this.tokens.pop();
+  }
+
+  word(index: number): string {
+    return this.tokens[index]?.word ?? '';
+  }
+
+  /** Returns the index of the token at a location of the parse tree. */
+  at(location = 0): number {
+    let [low, high] = [0, this.tokens.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (this.tokens[middle]!.end <= location) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /**
+   * Returns the index of the first of `words` from the token `from` on, outside further
+   * parentheses, or the number of tokens if there is none.
+   */
+  find(from: number, ...words: string[]): number {
+    const depth = this.tokens[from]?.depth;
+    let at = from;
+    while (at < this.tokens.length) {
+      if (this.tokens[at]!.depth === depth && words.includes(this.word(at))) break;
+      at += 1;
+    }
+    return at;
+  }
+
+  /** Returns the index after the name, which may be qualified, that begins with the token `from`. */
+  afterName(from: number): number {
+    let at = from + 1;
+    while (this.word(at) === '.') at += 2;
+    return at;
+  }
+
+  /** Returns the text of the tokens from `from` up to, but not including, `to`. */
+  slice(from: number, to = this.tokens.length): string {
+    if (from >= to) return '';
+    return this.#bytes.toString('utf8', this.tokens[from]!.start, this.tokens[to - 1]!.end);
+  }
+
+  /** Returns the items of the list in the parentheses that the token `open` opens. */
+  list(open: number): string[] {
+    const close = this.find(open, ')');
+    const items: string[] = [];
+    const depth = this.tokens[open]!.depth + 1;
+    for (let from = open + 1, at = from; at <= close; at += 1) {
+      if (at < close && (this.word(at) !== ',' || this.tokens[at]!.depth !== depth)) continue;
+      items.push(this.slice(from, at));
+      from = at + 1;
+    }
+    return items;
+  }
+
+  /** Replaces the tokens from `from` up to `to`. If both are equal, inserts text before `from`. */
+  replacement(from: number, to: number, text: string): Replacement {
+    const { start } = this.tokens[from]!;
+    return { start, end: from === to ? start : this.tokens[to - 1]!.end, text: ` ${text} ` };
+  }
+
+  /** Returns the text after the replacements, which must not overlap. */
+  with(replacements: readonly Replacement[]): string {
+    let result = '';
+    let at = 0;
+    for (const { start, end, text } of replacements.toSorted(
+      (a, b) => a.start - b.start || a.end - b.end,
+    )) {
+      result += this.#bytes.toString('utf8', at, start) + text;
+      at = end;
+    }
+    return result + this.#bytes.toString('utf8', at, this.tokens.at(-1)?.end);
+  }
+}
+
+function endOfComment(source: string, from: number): number {
+  let at = from;
+  for (let depth = 1; depth > 0 && at < source.length;) {
+    const pair = source.slice(at, at + 2);
+    const change = pair === '/*' ? 1 : pair === '*/' ? -1 : 0;
+    depth += change;
+    at += change === 0 ? 1 : 2;
+  }
+  return at;
+}
+
+function endOfQuoted(source: string, from: number, quote: string, hasEscapes: boolean): number {
+  for (let at = from; at < source.length; at += 1) {
+    if (hasEscapes && source[at] === '\\') at += 1;
+    else if (source[at] === quote && source[(at += 1)] !== quote) return at;
+  }
+  return source.length;
+}
+
+/** Divides the text of a simple query into its statements, as psql's psqlscan.l does. */
+export function statementsIn(text: string): string[] {
+  if (!/;\s*\S/.test(text)) return [text];
+  const sql = new SqlText(text);
+  const statements: string[] = [];
+  let from = 0;
+  /** Within BEGIN ATOMIC, the number of ENDs that are still to come. */
+  let blocks = 0;
+  for (const [at, { word, depth }] of sql.tokens.entries()) {
+    if (word === 'atomic' && sql.word(at - 1) === 'begin') blocks += 1;
+    else if (blocks > 0) blocks += word === 'case' ? 1 : word === 'end' ? -1 : 0;
+    else if (word === ';' && depth === 0) {
+      if (at > from) statements.push(sql.slice(from, at));
+      from = at + 1;
+    }
+  }
+  return statements.length === 0 ? [text] : [...statements, sql.slice(from)];
+}
+
+/** @param values an SQL expression for each parameter */
+export function replaceParameters(text: string, values: readonly string[]): string {
+  const sql = new SqlText(text);
+  return sql.with(
+    sql.tokens.flatMap(({ word }, at) =>
+      /^\$\d/.test(word) ? [sql.replacement(at, at + 1, values[Number(word.slice(1)) - 1]!)] : [],
+    ),
+  );
+}

@@ -1,0 +1,130 @@
+/** Executes a SELECT, INSERT, UPDATE or DELETE that no single node can execute as it is. */
+import type { CommonTableExpr, Node, RangeVar, WithClause } from 'libpg-query';
+import { parseDataRow } from '../wire/backend.ts';
+import { change } from './change.ts';
+import { queryFor, TEXT_BYTES, tooManyRows, type Row } from './collect.ts';
+import type { Context } from './context.ts';
+import { ALL_AS_TEXT, type Description, type Wanted } from './exchange.ts';
+import { insert } from './insert.ts';
+import { CHANGES, inspect, isTime, notSupported } from './inspect.ts';
+import { headingOf, planQuery, select } from './select.ts';
+import { SqlText, type Replacement } from './sql-text.ts';
+import type { Relation } from './tables.ts';
+import { GTM } from './transaction.ts';
+import { kindOf, parseStatement, walk, type Fields } from './tree.ts';
+
+/**
+ * Executes the statement in the open transaction, and sends its rows without their description.
+ * @param known what the caller knows: the description of the statement, and whether the
+ * transaction consists of this statement
+ * @returns the last message of the answer
+ */
+export async function runStatement(
+  original: string,
+  wanted: Wanted,
+  context: Context,
+  known: { description?: Description; isNew?: boolean } = {},
+): Promise<Buffer> {
+  const statement = parseStatement(original);
+  const target = targetOf(statement, context);
+  if (target !== null && 'MergeStmt' in statement)
+    throw notSupported('MERGE cannot change distributed tables', 'Use INSERT with ON CONFLICT.');
+  if (withQueriesOf(statement).some(({ ctequery }) => CHANGES.has(kindOf(ctequery!))))
+    return runStatement(await runWithQueries(original, statement, context), wanted, context);
+  const text = await withTime(original, statement, context);
+  if (target === null)
+    return select(await planQuery(text, context, known.description), wanted, context, known.isNew);
+  return ('InsertStmt' in statement ? insert : change)(text, wanted, context);
+}
+
+/** Returns the distributed table that a statement changes, not counting its WITH queries. */
+export function targetOf(statement: Node, context: Context): Relation | null {
+  const { relation } = Object.values(statement)[0] as { relation?: RangeVar };
+  const { tables, path } = context.analyst();
+  const found = relation && tables.find(relation.schemaname, relation.relname!, path);
+  return found?.kind === 'table' ? found : null;
+}
+
+const withQueriesOf = (statement: Node): CommonTableExpr[] =>
+  ((Object.values(statement)[0] as { withClause?: WithClause }).withClause?.ctes ?? []).map(
+    (one) => (one as { CommonTableExpr: CommonTableExpr }).CommonTableExpr,
+  );
+
+/**
+ * Replaces now() and its relatives in conditions and assignments by the time on the gtm, so that
+ * datanodes can evaluate them, and all get the same result.
+ */
+async function withTime(text: string, statement: Node, context: Context): Promise<string> {
+  const locations = new Set<number>();
+  const search = (tree: unknown): void =>
+    walk([tree], (kind, fields) => {
+      if (isTime(kind, fields)) locations.add(fields['location'] as number);
+      return kind !== 'SelectStmt';
+    });
+  walk([statement], (kind, fields: Fields) => {
+    search([fields['whereClause'], fields['onConflictClause']]);
+    if (kind === 'UpdateStmt') search(fields['targetList']);
+  });
+  if (locations.size === 0) return text;
+  const sql = new SqlText(text);
+  const calls = [...locations].map((location): [number, number] => {
+    const end = sql.afterName(sql.at(location));
+    return [sql.at(location), sql.word(end) === '(' ? sql.find(end, ')') + 1 : end];
+  });
+  const list = calls
+    .map((call) => sql.slice(...call))
+    .map((call) => `pg_catalog.format('(%L::%s)', ${call}, pg_catalog.pg_typeof(${call}))`);
+  const { backend: gtm } = await context.transaction.on(GTM);
+  const [values = []] = await gtm.run(`select ${list.join(', ')}`);
+  return sql.with(calls.map((call, i) => sql.replacement(...call, values[i]!)));
+}
+
+/**
+ * Executes the WITH queries one by one, up to the last one that changes rows.
+ * @returns the statement with their results in place of these queries
+ */
+async function runWithQueries(text: string, statement: Node, context: Context): Promise<string> {
+  const sql = new SqlText(text);
+  const scope = context.analyst();
+  const { relations } = inspect(statement, scope);
+  const queries = withQueriesOf(statement);
+  const last = queries.findLastIndex(({ ctequery }) => CHANGES.has(kindOf(ctequery!)));
+  const replacements: Replacement[] = [];
+  const results: string[] = [];
+  for (const { location, ctequery } of queries.slice(0, last + 1)) {
+    const open = sql.find(sql.find(sql.at(location), 'as'), '(');
+    const close = sql.find(open, ')');
+    // In PostgreSQL, the rest of the statement would not see the changes of this query.
+    const changed = inspect(ctequery, scope).targets.flatMap((one) =>
+      scope.tables.changedWith(one),
+    );
+    const isSeen = [...relations].some(
+      ([node, one]) =>
+        sql.at(node.location) > close &&
+        changed.length > 0 &&
+        (one.definition !== null ||
+          scope.tables.changedWith(one).some(({ name }) => changed.some((c) => c.name === name))) &&
+        sql.word(sql.at(node.location) - 1) !== 'into',
+    );
+    if (isSeen || sql.word(1) === 'recursive' || withQueriesOf(ctequery!).length > 0)
+      throw notSupported(
+        'this data-modifying WITH query is not supported for distributed tables',
+        'WITH must be neither recursive nor nested, and the rest of the statement must not read the changed table.',
+      );
+    const query = `${results.length > 0 ? `with ${results.join(', ')}` : ''} ${sql.slice(open + 1, close)}`;
+    const columns = await headingOf(query, context);
+    const rows: Row[] = [];
+    let bytes = 0;
+    const write = (message: Buffer): boolean => {
+      if (message.toString('latin1', 0, 1) !== 'D') return context.write(message);
+      if ((bytes += message.length) <= TEXT_BYTES) rows.push(parseDataRow(message.subarray(5)));
+      return true;
+    };
+    await runStatement(query, ALL_AS_TEXT, { ...context, write });
+    if (bytes > TEXT_BYTES) throw tooManyRows(TEXT_BYTES);
+    const result = queryFor(rows, columns);
+    results.push(`${sql.slice(sql.at(location), open)} (${result})`);
+    replacements.push(sql.replacement(open + 1, close, result));
+  }
+  return sql.with(replacements);
+}
