@@ -19,6 +19,7 @@ const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   up: () => import('./up.ts'),
   scale: () => import('./scale.ts'),
   router: () => import('./router.ts'),
+  'router-failover': () => import('./router-failover.ts'),
   sharding: () => import('./sharding.ts'),
 };
 

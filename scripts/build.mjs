@@ -14,6 +14,7 @@ const PROGRAMS = {
   logger: 'src/wal/logger/main.ts',
   archiver: 'src/backup/archive/main.ts',
   router: 'src/router/main.ts',
+  'router-worker': 'src/router/worker.ts',
   sharding: 'src/sharding/main.ts',
 };
 

@@ -115,16 +115,14 @@ test('a superuser changes the leader by SQL, and nobody else does', async () => 
   await cluster.waitHealthy({ members: 3 });
 });
 
-test('a router with new settings takes the place of the old one between two transactions', async () => {
+test('workers with new settings take the place of the old one between two transactions', async () => {
   const [before] = (await cluster.group()).routers;
   const [open, idle] = [await connect('rw'), await connect('rw')];
   await open.query('begin; create table kept (a int)');
-  const changed = manifest.replace('router: {', 'router: { connections: 40,');
+  const changed = manifest.replace('router: {', 'router: { workers: 2,');
   await cluster.up(changed);
-  await expect
-    .poll(async () => (await cluster.group()).routers)
-    .toMatchObject([{ pid: expect.not.toBeOneOf([before!.pid, null]), error: null }]);
-  await expect(idle.query('select 1')).rejects.toThrow('connection');
+  await expect.poll(() => idle.query('select 1').catch(String)).toContain('connection');
+  expect((await cluster.group()).routers).toMatchObject([{ pid: before!.pid, error: null }]);
   await open.query('insert into kept values (1)');
   await open.query('commit');
   const { rows } = await (await connect('rw')).query('select a from kept');

@@ -1,5 +1,5 @@
 /** The memory and processor time of a process: proc_pid_status(5), proc_pid_stat(5). */
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 
 /** Resident memory in bytes. */
 export function residentBytes(pid: number): number {
@@ -24,4 +24,21 @@ export function cpuSeconds(pid: number): number {
 export function ticksOf(stat: string): number {
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return Number(fields[11]) + Number(fields[12]);
+}
+
+/** A process and its children. */
+export function familyOf(pid: number): number[] {
+  const isChild = (other: number): boolean => {
+    try {
+      return readFileSync(`/proc/${other}/status`, 'utf8').includes(`\nPPid:\t${pid}\n`);
+    } catch {
+      return false; // It has ended meanwhile.
+    }
+  };
+  return [
+    pid,
+    ...readdirSync('/proc')
+      .map(Number)
+      .filter((other) => other > 0 && isChild(other)),
+  ];
 }

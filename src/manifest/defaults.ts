@@ -40,10 +40,11 @@ export const GROUP: Omit<GroupSpec, 'name' | 'volume' | 'settings' | 'members'> 
   router: null,
 };
 
-export const ROUTER: RouterSettings = {
+export const ROUTER: Required<RouterSettings> = {
   hosts: null,
   ports: { rw: null, ro: null, split: null },
   consistency: 'session',
+  workers: 1,
   connections: 50,
   clients: 10_000,
   waitMs: 120_000,

@@ -343,6 +343,7 @@ const routerFields = (
           String(port ?? 'automatic'),
         ]),
         ['consistency', router.consistency],
+        ['workers', String(router.workers ?? 1)],
         ['connections', String(router.connections)],
         ['clients', String(router.clients)],
         ['wait', formatDuration(router.waitMs)],

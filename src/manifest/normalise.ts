@@ -161,6 +161,7 @@ function router(value: unknown): RouterSettings | null {
     consistency:
       (text(full['consistency']) as RouterSettings['consistency'] | undefined) ??
       ROUTER.consistency,
+    workers: number(full['workers']) ?? ROUTER.workers,
     connections: number(full['connections']) ?? ROUTER.connections,
     clients: number(full['clients']) ?? ROUTER.clients,
     waitMs: duration(full['wait']) ?? ROUTER.waitMs,

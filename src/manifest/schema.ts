@@ -353,6 +353,11 @@ const Router = z.union(
           `What reads on replicas see through \`split\`. session: the session's own writes. global: every commit that was acknowledged to anybody before. eventual: some earlier state. Default ${ROUTER.consistency}.`,
         )
         .optional(),
+      workers: count(
+        16,
+        ROUTER.workers,
+        'How many processes of a router serve clients. A coordinator always has one.',
+      ),
       connections: count(
         10_000,
         ROUTER.connections,

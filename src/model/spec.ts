@@ -103,6 +103,8 @@ export interface RouterSettings {
   ports: Record<RouterEndpoint, number | null>;
   /** What reads through `split` see that run on a replica. */
   consistency: 'session' | 'global' | 'eventual';
+  /** The processes of one router that serve clients. Missing in the documents of earlier versions. */
+  workers?: number;
   /** Connections of one router to one member at most. */
   connections: number;
   /** Clients of one endpoint at most. */

@@ -2,6 +2,7 @@
  * The database `pgorbit` of a router, in which administrators look at it and hold it up. The
  * commands are those that users of pgbouncer know.
  */
+import { once } from 'node:events';
 import {
   commandComplete,
   dataRow,
@@ -18,10 +19,10 @@ export type Table = Record<string, string | number | boolean | null>[];
 
 export interface Administered {
   /** By the name after SHOW, in upper case. */
-  tables: Record<string, () => Table>;
-  /** Holds new requests back. Resolves when no server connection is in use. */
-  pause(signal: AbortSignal): Promise<void>;
-  resume(): void;
+  tables: Record<string, () => Promise<Table>>;
+  /** See Servers.pause(). */
+  pause(): Promise<boolean>;
+  resume(): Promise<void>;
   /** Reads the configuration again. */
   reload(): Promise<void>;
 }
@@ -30,7 +31,7 @@ export interface Administered {
 export async function administer(client: ServerConnection, router: Administered): Promise<void> {
   const gone = new AbortController();
   client.onArrival(() => {
-    if (client.closed) gone.abort(new ClientError('57014', 'the client has disconnected'));
+    if (client.closed) gone.abort();
   });
   for (let message = await client.next(); message !== null; message = await client.next()) {
     if (message.type === 'X') break;
@@ -64,16 +65,41 @@ async function run(text: string, router: Administered, signal: AbortSignal): Pro
     .toUpperCase()
     .split(/\s+/);
   if (command === 'SHOW' && more.length === 0) {
-    const table = argument === 'HELP' ? helpOf(router) : router.tables[argument]?.();
+    const table = argument === 'HELP' ? helpOf(router) : await router.tables[argument]?.();
     if (table !== undefined) return tableOf(table);
   }
   if (argument === '') {
-    if (command === 'PAUSE') await router.pause(signal);
-    if (command === 'RESUME') router.resume();
+    if (command === 'PAUSE') await pause(router, signal);
+    if (command === 'RESUME') await router.resume();
     if (command === 'RELOAD') await router.reload();
     if (['PAUSE', 'RESUME', 'RELOAD'].includes(command)) return commandComplete(command);
   }
   throw new ClientError('42601', 'unknown command', { hint: 'SHOW HELP lists the commands.' });
+}
+
+/** A pause that is not complete ends when its administrator disconnects. */
+async function pause(router: Administered, gone: AbortSignal): Promise<void> {
+  const isPaused = await Promise.race([router.pause(), once(gone, 'abort')]);
+  if (isPaused === true) return;
+  if (gone.aborted) await router.resume();
+  throw new ClientError('57014', 'the pause was ended before all transactions had finished');
+}
+
+/** SHOW POOLS from the rows of SHOW CLIENTS. The columns have the names that pgbouncer uses. */
+export function poolsOf(clients: Table): Table {
+  const pools = new Map<string, Table>();
+  for (const client of clients) {
+    const key = JSON.stringify([client['database'], client['user']]);
+    if (!pools.has(key)) pools.set(key, []);
+    pools.get(key)!.push(client);
+  }
+  return [...pools.values()].map((rows) => ({
+    database: rows[0]!['database']!,
+    user: rows[0]!['user']!,
+    cl_active: rows.filter(({ state }) => state !== 'waiting').length,
+    cl_waiting: rows.filter(({ state }) => state === 'waiting').length,
+    sv_active: rows.filter(({ member }) => member !== null).length,
+  }));
 }
 
 const helpOf = ({ tables }: Administered): Table =>

@@ -2,6 +2,7 @@
  * The connections to one server. A session keeps its connection while no other needs it. When all
  * connections are in use, the session that has rested for the longest time gives up its own.
  */
+import { PgorbitError } from '../system/errors.ts';
 import { UpstreamError } from '../wire/client.ts';
 import type { Backend } from './backend.ts';
 import { NO_STATE, type SessionState } from './session-state.ts';
@@ -16,18 +17,27 @@ export interface Kind {
 interface Free {
   backend: Backend;
   key: string;
+  /** performance.now() when sweep() first found it unused. */
+  since: number | null;
 }
 
 interface Waiting {
   kind: Kind;
   /** What the session has set: a connection where this is still in force is preferred. */
   state: SessionState;
-  signal: AbortSignal;
+  /** performance.now() when the session gives up. */
+  until: number;
   resolve: (backend: Backend) => void;
   reject: (error: unknown) => void;
 }
 
+export const TIMED_OUT = new Error('the time is up');
+const vacated = (): PgorbitError =>
+  new PgorbitError('host-unreachable', 'the server is not used any more');
+
 const FULL_MS = 1_000;
+/** How long a connection may still take to open when the session's time is up. */
+const OPEN_MS = 1_000;
 
 /** too_many_connections in "PostgreSQL Error Codes": the limit of the server, a role or a database. */
 const isFull = (error: unknown): boolean =>
@@ -41,7 +51,9 @@ export class BackendPool {
   /** Connections whose sessions may give them up, in the order in which those began to rest. */
   readonly #resting = new Set<Backend>();
   /** The sessions that wait for a connection. The first one is served first. */
-  readonly #waiting: Waiting[] = [];
+  #waiting: Waiting[] = [];
+  /** The sessions for which a connection is being opened. */
+  readonly #opening = new Map<Waiting, AbortController>();
   #serving = false;
   /** Whether something has changed since the first waiting session could not be served. */
   #changed = false;
@@ -67,33 +79,29 @@ export class BackendPool {
 
   /**
    * Returns a connection that no session uses. It has the given state, or none.
-   * @throws the errors of `open`, and the reason of `signal`
+   * @param until performance.now() after which sweep() ends the wait
+   * @throws the errors of `open`, TIMED_OUT, and `host-unreachable` after vacate()
    */
-  acquire(kind: Kind, state: SessionState, signal: AbortSignal): Promise<Backend> {
+  acquire(kind: Kind, state: SessionState, until: number): Promise<Backend> {
     return new Promise((resolve, reject) => {
-      if (signal.aborted) return reject(signal.reason as Error);
-      const end = (): void => {
-        signal.removeEventListener('abort', aborted);
-        this.#forget(waiting);
-      };
-      const aborted = (): void => waiting.reject(signal.reason);
-      const waiting: Waiting = {
-        kind,
-        state,
-        signal,
-        resolve: (backend) => {
-          end();
-          resolve(backend);
-        },
-        reject: (error) => {
-          end();
-          reject(error as Error);
-        },
-      };
-      signal.addEventListener('abort', aborted, { once: true });
-      this.#waiting.push(waiting);
+      this.#waiting.push({ kind, state, until, resolve, reject });
       this.#serve();
     });
+  }
+
+  /**
+   * Ends the waits whose time is up, and closes connections that no session has had for `unusedMs`.
+   * To be called regularly: a timer for each wait would cost more than a short transaction.
+   */
+  sweep(now: number, unusedMs: number): void {
+    for (const { until, reject } of this.#waiting) if (until <= now) reject(TIMED_OUT);
+    this.#waiting = this.#waiting.filter(({ until }) => until > now);
+    for (const [{ until }, opening] of this.#opening)
+      if (until + OPEN_MS <= now) opening.abort(TIMED_OUT);
+    for (const free of this.#free) free.since ??= now;
+    for (const { backend } of this.#free.filter(({ since }) => now - since! >= unusedMs))
+      backend.close();
+    this.#serve();
   }
 
   /** The session that uses the connection may have to give it up from now on. */
@@ -112,9 +120,11 @@ export class BackendPool {
     const key = this.#keys.get(backend);
     if (key === undefined) return;
     this.#resting.delete(backend);
+    // The last client may have been slow to read.
+    backend.resume();
     const free = (): void => {
       if (backend.retired) backend.close();
-      else if (!backend.closed) this.#free.push({ backend, key });
+      else if (!backend.closed) this.#free.push({ backend, key, since: null });
       this.#serve();
     };
     if (!usable) backend.close();
@@ -124,17 +134,20 @@ export class BackendPool {
 
   /**
    * Closes all connections as soon as their sessions can do without: at once, or at the end of a
-   * transaction.
+   * transaction. The sessions that wait have to choose a server again.
    */
-  retire(): void {
+  vacate(): void {
+    for (const { reject } of this.#waiting.splice(0)) reject(vacated());
+    for (const opening of this.#opening.values()) opening.abort(vacated());
     for (const backend of this.#keys.keys()) backend.retired = true;
     for (const { backend } of this.#free.splice(0)) backend.close();
     for (const backend of this.#resting) void backend.user?.yieldBackend();
   }
 
-  /** Closes all connections. */
+  /** Closes all connections at once. Their sessions learn that the server is lost. */
   close(): void {
-    for (const backend of this.#keys.keys()) backend.close();
+    this.vacate();
+    for (const backend of this.#keys.keys()) backend.cut();
   }
 
   /** Serves the waiting sessions, as far as possible. To be called after every change. */
@@ -142,25 +155,27 @@ export class BackendPool {
     this.#changed = true;
     if (this.#serving || this.#waiting.length === 0) return;
     this.#serving = true;
-    void this.#serveAll().finally(() => (this.#serving = false));
+    void this.#serveAll();
   }
 
   async #serveAll(): Promise<void> {
     while (this.#changed) {
       this.#changed = false;
       for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
-        if (this.#reuse(next) || this.#open(next)) this.#forget(next);
-        else if (!(await this.#takeFromRestingSession(next.kind.key))) break;
+        if (this.#reuse(next) || this.#open(next)) this.#waiting.shift();
+        else {
+          const resting = this.#longestResting(next.kind.key);
+          if (resting === undefined) break;
+          this.#resting.delete(resting);
+          await resting.user?.yieldBackend();
+        }
       }
     }
-  }
-
-  #forget(waiting: Waiting): void {
-    const index = this.#waiting.indexOf(waiting);
-    if (index >= 0) this.#waiting.splice(index, 1);
+    this.#serving = false;
   }
 
   #reuse({ kind, state, resolve, reject }: Waiting): boolean {
+    if (this.#free.length === 0) return false;
     const same = this.#free.filter(({ key }) => key === kind.key);
     const found =
       same.findLast(({ backend }) => backend.state === state) ??
@@ -169,7 +184,6 @@ export class BackendPool {
     if (found === undefined) return false;
     this.#free.splice(this.#free.indexOf(found), 1);
     const { backend } = found;
-    backend.shared = true;
     if (backend.state === state || backend.state === NO_STATE) resolve(backend);
     else
       reset(backend).then(
@@ -183,16 +197,21 @@ export class BackendPool {
   }
 
   #open(waiting: Waiting): boolean {
-    const { kind, signal, resolve, reject } = waiting;
-    if (this.#count >= this.#limit || performance.now() < this.#fullUntil) {
+    const { kind, resolve, reject } = waiting;
+    if (this.#count >= this.#limit || (this.#count > 0 && performance.now() < this.#fullUntil)) {
       // A free connection of another kind makes room.
       const other = this.#free.shift();
       if (other === undefined) return false;
       other.backend.close();
     }
     this.#count += 1;
+    const opening = new AbortController();
+    const { signal } = opening;
+    this.#opening.set(waiting, opening);
     kind.open(signal).then(
       (backend) => {
+        this.#opening.delete(waiting);
+        backend.retired = signal.aborted;
         this.#keys.set(backend, kind.key);
         backend.onClosed(() => {
           this.#keys.delete(backend);
@@ -206,7 +225,9 @@ export class BackendPool {
       },
       (error: unknown) => {
         this.#count -= 1;
-        if (this.#count > 0 && isFull(error)) {
+        this.#opening.delete(waiting);
+        if (signal.aborted) reject(signal.reason);
+        else if (this.#count > 0 && isFull(error)) {
           this.#fullUntil = performance.now() + FULL_MS;
           this.#waiting.unshift(waiting);
         } else reject(error);
@@ -217,13 +238,13 @@ export class BackendPool {
   }
 
   /** Prefers a session whose connection can be used as it is. */
-  async #takeFromRestingSession(key: string): Promise<boolean> {
-    const sameKind = [...this.#resting].find((backend) => this.#keys.get(backend) === key);
-    for (const backend of sameKind === undefined ? this.#resting : [sameKind, ...this.#resting]) {
-      this.#resting.delete(backend);
-      if ((await backend.user?.yieldBackend()) === true) return true;
+  #longestResting(key: string): Backend | undefined {
+    let first: Backend | undefined;
+    for (const backend of this.#resting) {
+      if (this.#keys.get(backend) === key) return backend;
+      first ??= backend;
     }
-    return false;
+    return first;
   }
 }
 
@@ -231,4 +252,5 @@ async function reset(backend: Backend): Promise<void> {
   backend.statements.clear();
   await backend.run('discard all');
   backend.state = NO_STATE;
+  backend.sequences = null;
 }

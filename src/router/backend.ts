@@ -11,6 +11,7 @@ import {
   type ServerError,
 } from '../wire/backend.ts';
 import { UpstreamError, type ClientConnection } from '../wire/client.ts';
+import { readFrom, writerOf } from '../wire/direct-io.ts';
 import { query } from '../wire/frontend.ts';
 import { NO_STATE, type SessionState } from './session-state.ts';
 
@@ -69,6 +70,8 @@ interface OwnRequest {
 type Due = 'query' | 'sync' | 'close' | { name: string; hidden: boolean } | OwnRequest;
 
 const HEAD = 5;
+/** Differs from every Parse message. */
+const UNKNOWN = Buffer.from('?');
 const code = (letter: string): number => letter.charCodeAt(0);
 const [READY, ERROR, NOTICE, STATUS, PARSED, CLOSED, COPY_IN, COMPLETE, DATA, NOTIFICATION] = [
   code('Z'),
@@ -101,8 +104,8 @@ export class Backend {
   readonly isReplica: boolean;
   /** Whether sessions have to leave it: its server is no longer the right one for them. */
   retired = false;
-  /** Whether more than one session has used it. */
-  shared = false;
+  /** Stands for the session whose values currval() may return here; null if there are none. */
+  sequences: symbol | null = null;
   /** The reported settings of the server process, such as `TimeZone`. */
   readonly parameters: Map<string, string>;
   /** The named statements of the server process, by name: the Parse message of each. */
@@ -117,6 +120,7 @@ export class Backend {
   /** Whether the server has sent an error to the client. Its user resets it. */
   failed = false;
   readonly #socket: Socket;
+  readonly #write: (bytes: Buffer) => boolean;
   readonly #due: Due[] = [];
   /** The beginning of a message that has not arrived completely. */
   #held: Buffer | null = null;
@@ -139,10 +143,10 @@ export class Backend {
     this.#socket = socket;
     // A server that is shutting down says so at once.
     if (received.length > 0) throw connectionLost();
-    socket.on('data', (chunk: Buffer) => this.#receive(chunk));
+    this.#write = writerOf(socket);
     socket.on('drain', () => this.user?.drained());
     socket.on('close', () => this.#close(null));
-    socket.resume();
+    readFrom(socket, (chunk) => this.#receive(chunk));
   }
 
   /** Whether everything that was sent has been answered. */
@@ -161,13 +165,18 @@ export class Backend {
 
   /** Sends messages. Returns false if the server does not keep up. */
   send(bytes: Buffer): boolean {
-    return this.closed || this.#socket.write(bytes);
+    return this.closed || this.#write(bytes);
   }
 
   /** To be called for each message that is answered, in the order in which they are sent. */
   expect(answer: 'query' | 'sync' | 'close' | { name: string; hidden: boolean }): void {
     // The server ignores Sync while it waits for the data of a COPY.
     if (answer !== 'sync' || !this.copiesIn) this.#due.push(answer);
+  }
+
+  /** The server process may have any statement of this name, or none: it is closed before its use. */
+  doubt(name: string): void {
+    this.statements.set(name, UNKNOWN);
   }
 
   /**
@@ -177,6 +186,8 @@ export class Backend {
    */
   async run(sql: string): Promise<(string | null)[][]> {
     const rows: (string | null)[][] = [];
+    // A simple query ends the unnamed statement.
+    this.statements.delete('');
     await this.exchange(query(sql), (type, message) => {
       if (type === 'D') rows.push(parseDataRow(message.subarray(HEAD)));
     });
@@ -192,7 +203,7 @@ export class Backend {
     return new Promise((resolve, reject) => {
       if (this.closed) return reject(connectionLost());
       this.#due.push({ hear, error: null, resolve, reject });
-      this.#socket.write(messages);
+      this.#write(messages);
     });
   }
 
@@ -217,10 +228,14 @@ export class Backend {
     this.#socket.pause();
   }
   resume(): void {
-    this.#socket.resume();
+    if (this.#socket.isPaused()) this.#socket.resume();
   }
   close(): void {
     this.user = null;
+    this.#close(null);
+  }
+  /** Closes the connection as if the server had done so. */
+  cut(): void {
     this.#close(null);
   }
 
@@ -254,7 +269,7 @@ export class Backend {
       if (own !== null && type === DATA) end = endOfData(bytes, end);
       const isForClient =
         own === null
-          ? !READ.has(type) || this.#read(type, bytes.subarray(at + HEAD, end))
+          ? !READ.has(type) || this.#read(type, bytes, at + HEAD, end)
           : this.#readOwn(own, type, bytes.subarray(at, end));
       if (this.closed) return;
       if (!isForClient) {
@@ -265,14 +280,14 @@ export class Backend {
       copies ||= type === COPY_IN && own === null;
       at = end;
     }
-    if (at > from) this.#reply(bytes.subarray(from, at));
+    if (at > from) this.#reply(at - from === bytes.length ? bytes : bytes.subarray(from, at));
     if (at < bytes.length) this.#held = bytes.subarray(at);
     if (copies) this.user?.copiesIn?.();
     if (ready && this.isAnswered) this.user?.answered();
   }
 
   #ownRequest(): OwnRequest | null {
-    const [next] = this.#due;
+    const next = this.#due[0];
     return typeof next === 'object' && 'hear' in next ? next : null;
   }
 
@@ -280,14 +295,14 @@ export class Backend {
     if (this.user?.reply(bytes) === false) this.#socket.pause();
   }
 
-  /** @returns whether the message is for the client */
-  #read(type: number, payload: Buffer): boolean {
+  /** Reads the payload between `from` and `end`. Returns whether the message is for the client. */
+  #read(type: number, bytes: Buffer, from: number, end: number): boolean {
     if (type === READY) {
-      this.status = String.fromCharCode(payload[0]!) as TransactionStatus;
+      this.status = String.fromCharCode(bytes[from]!) as TransactionStatus;
       this.copiesIn = false;
       this.#skipToReady();
     } else if (type === PARSED || type === CLOSED) {
-      const [next] = this.#due;
+      const next = this.#due[0];
       // Close of a portal and Parse of an unnamed statement are expected like all others.
       this.#due.shift();
       return !(typeof next === 'object' && 'hidden' in next && next.hidden);
@@ -298,12 +313,12 @@ export class Backend {
     } else if (type === COMPLETE) {
       this.copiesIn = false;
     } else if (type === STATUS) {
-      const { name, value } = parseParameterStatus(payload);
+      const { name, value } = parseParameterStatus(bytes.subarray(from, end));
       this.parameters.set(name, value);
     } else if (type === ERROR) {
       this.copiesIn = false;
       this.failed = true;
-      const error = parseError(payload);
+      const error = parseError(bytes.subarray(from, end));
       if (error.severity !== 'FATAL' && error.severity !== 'PANIC') return true;
       this.#close(error);
       return false;
@@ -314,7 +329,7 @@ export class Backend {
   #readOwn(own: OwnRequest, type: number, message: Buffer): false {
     const payload = message.subarray(HEAD);
     own.hear(String.fromCharCode(type), message);
-    if (type === STATUS) this.#read(type, payload);
+    if (type === STATUS) this.#read(type, payload, 0, payload.length);
     if (type === ERROR) {
       own.error = parseError(payload);
       if (own.error.severity === 'FATAL') this.#close(own.error);
@@ -335,7 +350,7 @@ export class Backend {
     for (let due = this.#due.shift(); due !== undefined; due = this.#due.shift()) {
       if (due === 'query' || due === 'sync') return;
       if (typeof due !== 'object' || !('name' in due)) continue;
-      this.statements.delete(due.name);
+      this.doubt(due.name);
       if (!due.hidden) this.user?.notPrepared(due.name);
     }
   }

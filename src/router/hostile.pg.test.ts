@@ -4,6 +4,8 @@ import { once } from 'node:events';
 import type { Client } from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { sleep } from '../system/lifecycle.ts';
+import { cstring, int16, int32, message } from '../wire/buffer.ts';
+import { copyFail, query } from '../wire/frontend.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { formatVerifier, makeVerifier } from '../wire/scram.ts';
 import { EVERYTHING } from '../system/testing/long-tests.ts';
@@ -13,7 +15,8 @@ import { TestRouter, value } from './testing/test-router.ts';
 import { Users } from './users.ts';
 
 const PASSWORD = "ann's";
-const MESSAGES = EVERYTHING ? 1_000_000 : 20_000;
+const MESSAGES = EVERYTHING ? 1_000_000 : 10_000;
+const BATCH = 40;
 const MB = 1024 ** 2;
 
 describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (version) => {
@@ -31,7 +34,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
     await server.requirePasswords();
     router = await TestRouter.start(
       { primary: { member: 'n1', host: '127.0.0.1', port: server.port }, replicas: [] },
-      { users: new Users(async () => ({ verifier, isSuperuser: false })), sessions: 2_000 },
+      { users: new Users(async () => ({ verifier, isSuperuser: false })), connections: 3 },
     );
     honest = await router.connect();
   });
@@ -68,23 +71,34 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
 
   it(`survives ${MESSAGES} messages with random contents`, async () => {
     const random = generator(Number(process.env['SEED'] ?? 1));
-    for (let sent = 0; sent < MESSAGES;) {
-      const sockets = await Promise.all(Array.from({ length: 4 }, () => logIn()));
-      const flows = sockets.map(async (socket) => {
-        socket.resume();
-        for (let i = 0; i < 250 && !socket.destroyed; i += 1) {
-          const messages = Buffer.concat(Array.from({ length: 4 }, () => randomMessage(random)));
+    let read = 0;
+    const fuzz = async (): Promise<void> => {
+      while (read < MESSAGES) {
+        const socket = (await logIn()).resume();
+        for (let i = 0; i < 50; i += 1) {
+          const messages = Buffer.concat(
+            Array.from({ length: BATCH }, () => randomMessage(random)),
+          );
           const cut = random(messages.length);
           socket.write(messages.subarray(0, cut));
           if (random(4) === 0) await sleep(0);
-          if (!socket.write(messages.subarray(cut)))
-            await Promise.race([once(socket, 'drain'), once(socket, 'close'), sleep(1_000)]);
+          socket.write(messages.subarray(cut));
+          // Only messages count that the router has read, and after which the session still answers.
+          if (!(await answers(socket, `batch ${i}`))) break;
+          read += BATCH;
         }
-        socket.destroy();
-      });
-      await Promise.all(flows);
-      sent += 4 * 250 * 4;
-    }
+        // A message of any type and any length ends the session.
+        socket.write(
+          Buffer.concat([
+            randomBytes(random, 1),
+            int32(random(2 ** (1 + random(31)))),
+            randomBytes(random, 30),
+          ]),
+        );
+        socket.destroySoon();
+      }
+    };
+    await Promise.all(Array.from({ length: 4 }, fuzz));
   }, 600_000);
 
   it('has room for clients while a thousand others do not finish their login', async () => {
@@ -142,6 +156,23 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
   });
 });
 
+/** Asks until the session answers with `mark`. Returns false if it ends before. */
+async function answers(socket: Socket, mark: string): Promise<boolean> {
+  const heard = new AbortController();
+  const hear = (chunk: Buffer): void => {
+    if (chunk.includes(mark)) heard.abort();
+  };
+  socket.on('data', hear);
+  const until = performance.now() + 60_000;
+  while (!heard.signal.aborted && !socket.destroyed) {
+    if (performance.now() > until) throw new Error('the session hangs');
+    socket.write(Buffer.concat([copyFail(''), message('S'), query(`rollback; select '${mark}'`)]));
+    await sleep(50, heard.signal);
+  }
+  socket.off('data', hear);
+  return heard.signal.aborted;
+}
+
 type Random = (below: number) => number;
 
 /** Park and Miller's generator: a seed gives the same messages again. */
@@ -153,7 +184,7 @@ function generator(seed: number): Random {
   };
 }
 
-const TYPES = 'QQPPPBBBDDEEECCSSSHdcfFpX?';
+const TYPES = 'QQPPPBBBDDEEECCSSSHdcfF';
 const TEXTS = [
   'select 1',
   'select $1::int',
@@ -164,25 +195,37 @@ const TEXTS = [
   'copy pg_class from stdin',
   'prepare a as select 1',
   "set work_mem = '1MB'",
-  'select pg_advisory_lock(1)',
+  'select pg_try_advisory_lock(1)',
   'deallocate all',
   'not sql',
   '',
-  'a',
-  'S',
-  'Pa',
+  'deallocate a',
+  'execute b',
+  'discard all',
 ];
 
-/** A message whose length is right, most times, and whose contents may make sense. */
+const randomBytes = (random: Random, length: number): Buffer =>
+  Buffer.from(Array.from({ length }, () => random(256)));
+
+/** A message of a known type. One in four is cut off somewhere, and goes on with random bytes. */
 function randomMessage(random: Random): Buffer {
   const type = TYPES[random(TYPES.length)]!;
-  const parts = Array.from({ length: random(5) }, () =>
-    random(5) === 0
-      ? Buffer.from(Array.from({ length: random(9) }, () => random(256)))
-      : Buffer.from(`${TEXTS[random(TEXTS.length)]!}\0`),
+  const name = (): Buffer => cstring(['', 'a', 'b'][random(3)]!);
+  const text = cstring(TEXTS[random(TEXTS.length)]!);
+  const target = [Buffer.from('SP'[random(2)]!), name()];
+  const fields: Record<string, Buffer[]> = {
+    Q: [text],
+    P: [name(), text, int16(0)],
+    B: [name(), name(), Buffer.alloc(6)],
+    E: [name(), int32(random(2))],
+    D: target,
+    C: target,
+  };
+  const payload = Buffer.concat(fields[type] ?? []);
+  if (random(4) > 0) return message(type, payload);
+  return message(
+    type,
+    payload.subarray(0, random(payload.length + 1)),
+    randomBytes(random, random(9)),
   );
-  const payload = Buffer.concat([...parts, Buffer.alloc(random(7))]);
-  const head = Buffer.from([type.charCodeAt(0), 0, 0, 0, 0]);
-  head.writeInt32BE(random(200) === 0 ? random(0x7fff_ffff) : 4 + payload.length, 1);
-  return Buffer.concat([head, payload]);
 }

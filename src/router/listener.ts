@@ -1,23 +1,15 @@
-/** Accepts clients at one address of the router, and begins their sessions. */
-import { once } from 'node:events';
-import {
-  createServer,
-  type AddressInfo,
-  type ListenOptions,
-  type Server,
-  type Socket,
-} from 'node:net';
-import { setImmediate } from 'node:timers/promises';
+/** Logs in the clients of one endpoint of a router, and begins their sessions. */
+import type { Socket } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
 import type { RemoteTls } from '../wire/remote-tls.ts';
-import { CancelKeys } from '../wire/cancel.ts';
+import type { CancelKeys } from '../wire/cancel.ts';
 import type { ScramKeys } from '../wire/scram.ts';
 import { forwardMessages } from '../wire/forward.ts';
 import { ClientError, ServerConnection } from '../wire/server.ts';
 import { admission, type AccessRules } from './access.ts';
 import { ADMIN_DATABASE, administer, type Administered, type Table } from './admin.ts';
 import type { Users } from './users.ts';
-import { errnoOf } from '../system/errors.ts';
+import { sleep } from '../system/lifecycle.ts';
 import { errorResponse } from '../wire/backend.ts';
 import { loginOf } from './login.ts';
 import type { Login, Servers } from './servers.ts';
@@ -25,10 +17,12 @@ import { ReadOnlyStatements } from './read-only.ts';
 import { NO_STATE } from './session-state.ts';
 import { serverErrorOf, Session, type Backends, type Consistency } from './session.ts';
 
+/** `split` sends reads to replicas, and all else to the primary. */
+export type Endpoint = 'write' | 'read' | 'split';
+
 export interface ListenerOptions {
   servers: Servers;
-  /** `split` sends reads to replicas, and all else to the primary. */
-  endpoint: 'write' | 'read' | 'split';
+  endpoint: Endpoint;
   consistency: Consistency;
   users: Users;
   /** Decides who may try to log in; by default everybody. */
@@ -39,8 +33,10 @@ export interface ListenerOptions {
   requireTls?: boolean;
   /** How servers on other machines are verified. */
   remoteTls?: RemoteTls | undefined;
-  /** The number of sessions at most. */
-  sessions: number;
+  /** The keys of this worker's clients. */
+  cancelKeys: CancelKeys;
+  /** What concerns all workers: see SupervisorCalls. */
+  workers: { enter(): Promise<boolean>; leave(): void; cancel(key: Buffer): Promise<void> };
   /** What the commands in the database `pgorbit` act on. */
   administered: Administered;
   /** Carries out a statement for the cluster, in the name of a user who has logged in. */
@@ -60,22 +56,26 @@ const ADMIN_PARAMETERS = {
 
 export class Listener {
   readonly #options: ListenerOptions;
-  readonly #server: Server;
-  readonly #cancelKeys = new CancelKeys();
-  readonly #sessions = new Map<Session, { user: string; database: string; address: string }>();
+  /** `since` is performance.now() at the login. */
+  readonly #sessions = new Map<
+    Session,
+    { user: string; database: string; address: string; since: number }
+  >();
   /** What is known about the statements of each kind of login. */
   readonly #readOnly = new Map<string, ReadOnlyStatements>();
-  readonly #strangers = new Set<Socket>();
+  /** Also those of clients that have no session. */
+  readonly #sockets = new Set<Socket>();
 
   constructor(options: ListenerOptions) {
     this.#options = options;
-    this.#server = createServer((socket) => void this.#accept(socket));
   }
 
   /** For the command SHOW CLIENTS. */
   clients(): Table {
-    return [...this.#sessions].map(([{ backend, isWaiting }, client]) => ({
-      ...client,
+    return [...this.#sessions].map(([{ backend, isWaiting }, { user, database, address }]) => ({
+      user,
+      database,
+      address,
       endpoint: this.#options.endpoint,
       member: backend?.member ?? null,
       state: isWaiting ? 'waiting' : backend?.isBusy === true ? 'active' : 'idle',
@@ -88,51 +88,29 @@ export class Listener {
   }
 
   /**
-   * @param stepAside asks the predecessor of this process to leave the port. Without it, nobody else
-   * may listen there.
-   * @returns the port
-   */
-  async listen(port: number, address: string, stepAside?: () => void): Promise<number> {
-    const at = { port, host: address, backlog: BACKLOG };
-    if (stepAside === undefined) {
-      // A port can be shared by mistake, too: with a router of another cluster.
-      const alone = createServer((socket) => socket.destroy());
-      await listening(alone, at);
-      await new Promise((resolve) => alone.close(resolve));
-    }
-    // From Node 22.12 on, both processes accept clients until the predecessor stops.
-    const shared = { ...at, reusePort: true };
-    const deadline = performance.now() + STEP_ASIDE_MS;
-    for (;;)
-      try {
-        await listening(this.#server, shared);
-        return (this.#server.address() as AddressInfo).port;
-      } catch (error) {
-        const isBusy = errnoOf(error) === 'EADDRINUSE' && performance.now() < deadline;
-        if (stepAside === undefined || !isBusy) throw error;
-        stepAside();
-        await setImmediate();
-      }
-  }
-
-  /**
-   * Stops accepting clients, and ends the sessions: at once, or each one as soon as it is outside a
-   * transaction, and the last ones after `drainMs`.
+   * Ends the sessions: each one as soon as it is outside a transaction, and the last ones after
+   * `drainMs`. A client that has only just connected first gets the time to do what it has come for.
    */
   async close(drainMs = 0): Promise<void> {
-    const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
-    for (const session of this.#sessions.keys()) session.endWhenAtRest(SHUTDOWN);
-    const timer = setTimeout(() => {
-      for (const session of this.#sessions.keys()) session.end(SHUTDOWN);
-      for (const socket of this.#strangers) socket.destroy();
-    }, drainMs);
-    await closed;
-    clearTimeout(timer);
+    const until = performance.now() + drainMs;
+    while (this.#sockets.size > 0 && performance.now() < until) {
+      for (const [session, { since }] of this.#sessions)
+        if (performance.now() - since > YOUNG_MS) session.endWhenAtRest(SHUTDOWN);
+      await sleep(CLOSING_MS);
+    }
+    for (const session of this.#sessions.keys()) session.end(SHUTDOWN);
+    if (this.#sockets.size > 0) await sleep(CLOSING_MS);
+    for (const socket of this.#sockets) socket.destroy();
   }
 
-  async #accept(socket: Socket): Promise<void> {
-    this.#strangers.add(socket);
-    socket.once('close', () => this.#strangers.delete(socket));
+  accept(socket: Socket): void {
+    this.#sockets.add(socket);
+    socket.on('close', () => this.#sockets.delete(socket));
+    socket.setKeepAlive(true, KEEPALIVE_MS);
+    void this.#logIn(socket);
+  }
+
+  async #logIn(socket: Socket): Promise<void> {
     const client = new ServerConnection(socket);
     try {
       const { users, access, tls, requireTls = false } = this.#options;
@@ -141,13 +119,13 @@ export class Listener {
         tls,
         requireTls,
         admit: admission(access, socket),
-        cancelKeys: this.#cancelKeys,
+        cancelKeys: this.#options.workers,
       });
-      if (parameters === null) client.end();
+      if (parameters === null) client.close();
       else await this.#begin(client, parameters, socket);
     } catch (error) {
       await client.write(errorResponse({ ...serverErrorOf(error), severity: 'FATAL' }));
-      client.end();
+      client.close();
     }
   }
 
@@ -156,15 +134,16 @@ export class Listener {
     parameters: Map<string, string>,
     socket: Socket,
   ): Promise<void> {
-    const { sessions, users, administered } = this.#options;
+    const { workers, cancelKeys, users, administered } = this.#options;
     const user = parameters.get('user') ?? '';
     const database = parameters.get('database') ?? user;
     if (database === ADMIN_DATABASE && (await users.isSuperuser(user))) {
       await client.welcome(ADMIN_PARAMETERS);
       return administer(client, administered);
     }
-    if (this.#sessions.size >= sessions)
-      throw new ClientError('53300', 'sorry, too many clients already');
+    if (!(await workers.enter())) throw new ClientError('53300', 'sorry, too many clients already');
+    if (socket.destroyed) return workers.leave();
+    socket.on('close', workers.leave);
     const login = this.#loginOf(parameters, client.keys);
     if (parameters.has('replication')) return this.#replicate(client, login);
     const backends = this.#backendsFor(login, client.keys);
@@ -176,17 +155,21 @@ export class Listener {
       member: null,
     });
     let session: Session | null = null;
-    const key = this.#cancelKeys.issue(client.minor, async () => session?.cancel());
+    const key = cancelKeys.issue(client.minor, async () => session?.cancel());
     await client.welcome(Object.fromEntries(backend.parameters), key);
     if (client.closed) {
-      this.#cancelKeys.revoke(key);
+      cancelKeys.revoke(key);
       return backends.release(backend, true);
     }
     session = new Session(client.detach(), backends, backend.parameters, backend);
-    this.#strangers.delete(socket);
-    this.#sessions.set(session, { user, database, address: socket.remoteAddress ?? '' });
+    this.#sessions.set(session, {
+      user,
+      database,
+      address: socket.remoteAddress ?? '',
+      since: performance.now(),
+    });
     socket.once('close', () => {
-      this.#cancelKeys.revoke(key);
+      cancelKeys.revoke(key);
       this.#sessions.delete(session!);
     });
   }
@@ -194,13 +177,16 @@ export class Listener {
   /** A replication connection has the server to itself. */
   async #replicate(client: ServerConnection, login: Login): Promise<void> {
     const server = await this.#options.servers.connectToPrimary(login);
-    await client.welcome(Object.fromEntries(server.parameters));
+    const { cancelKeys } = this.#options;
+    const key = cancelKeys.issue(client.minor, () => server.cancel());
+    await client.welcome(Object.fromEntries(server.parameters), key);
     const [one, other] = [client.detach(), server.detach()];
     try {
       await Promise.race([forwardMessages(one, other), forwardMessages(other, one)]);
     } finally {
-      one.socket.end();
-      other.socket.end();
+      cancelKeys.revoke(key);
+      one.socket.destroySoon();
+      other.socket.destroySoon();
     }
   }
 
@@ -219,6 +205,12 @@ export class Listener {
       acquire: (wish) => servers.acquire(login, wish),
       rests: (backend) => servers.rests(backend),
       release: (backend, usable) => servers.release(backend, usable),
+      check: (traits) =>
+        readOnly.check(traits, async (sql) => {
+          const wish = { need: 'read', state: NO_STATE, after: null, member: null } as const;
+          const backend = await servers.acquire(login, wish);
+          return backend.run(sql).finally(() => servers.release(backend, true));
+        }),
       position: () => servers.position(),
       isUserDefined: (name) => !servers.builtIn.has(name),
       carryOut:
@@ -240,13 +232,7 @@ const SHUTDOWN = {
   code: '57P01',
   message: 'terminating connection due to administrator command',
 };
-const STEP_ASIDE_MS = 5_000;
-
-async function listening(server: Server, at: ListenOptions): Promise<void> {
-  server.listen(at);
-  // Rejects if the server emits an error instead.
-  await once(server, 'listening');
-}
-
-/** Like PostgreSQL, which takes twice max_connections. The kernel's own limit applies, too. */
-const BACKLOG = 4096;
+const YOUNG_MS = 3_000;
+const CLOSING_MS = 50;
+/** Without probes, a client whose machine is gone would keep its locks and its server connection. */
+const KEEPALIVE_MS = 60_000;

@@ -17,6 +17,16 @@ const ANSWER_MS = 1_000;
 const POSITION = `select case when pg_catalog.pg_is_in_recovery() then pg_catalog.pg_last_wal_replay_lsn()
   else pg_catalog.pg_current_wal_insert_lsn() end`;
 
+/**
+ * If the last record ends with its page, the primary reports the place behind the header of the next
+ * page (24 or 40 bytes), which no replica reaches before more is written. Records have 24 bytes at
+ * least, so no two of them end within the first 40 bytes of a page or at its beginning.
+ */
+const withoutPageHeader = (lsn: Lsn): Lsn => {
+  const offset = lsn % 8192n;
+  return offset <= 40n ? lsn - offset : lsn;
+};
+
 export interface KnownUser {
   /**
    * What PostgreSQL stores of the password; null if the user does not exist, may not log in, or has
@@ -44,7 +54,7 @@ export class Probe {
   position(): Promise<Lsn> {
     if (this.#asked === null) {
       this.#asked = this.#run(POSITION)
-        .then((rows) => parseLsn(rows[0]?.[0] ?? '0/0'))
+        .then((rows) => withoutPageHeader(parseLsn(rows[0]?.[0] ?? '0/0')))
         .finally(() => (this.#asked = null));
       return this.#asked;
     }

@@ -27,12 +27,12 @@ export class ReadOnlyStatements {
 
   /**
    * Looks up what the statement names. Until this is done, the last answer applies.
-   * @throws the errors of `run`
+   * After an error, the statement runs on the primary until the next check.
    */
   async check(traits: Traits, run: Run): Promise<void> {
     const before = this.#known.get(traits)?.readOnly ?? false;
     this.#known.set(traits, { at: performance.now(), readOnly: before });
-    const readOnly = await isReadOnly(traits, run, new Set());
+    const readOnly = await isReadOnly(traits, run, new Set()).catch(() => false);
     this.#known.set(traits, { at: performance.now(), readOnly });
   }
 }

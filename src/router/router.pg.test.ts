@@ -5,9 +5,16 @@ import { afterAll, beforeAll, beforeEach, afterEach, describe, expect, it } from
 import { PgorbitError } from '../system/errors.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
+import { formatVerifier, makeVerifier } from '../wire/scram.ts';
 import { suiteVersions, TestPostgres } from '../wal/testing/postgres.ts';
 import { loadParser } from './statement.ts';
-import { failure, TestRouter, value, type TestRouterOptions } from './testing/test-router.ts';
+import {
+  cancel,
+  failure,
+  TestRouter,
+  value,
+  type TestRouterOptions,
+} from './testing/test-router.ts';
 import { Users } from './users.ts';
 
 describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) => {
@@ -101,6 +108,84 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     expect(await failure(two.query('select lastval()'))).toBe('55000');
   });
 
+  it.each([
+    ['SET ROLE', 'set role ann', 'current_user::text', 'ann'],
+    ['a DO block', "do $$ begin set app.a = 'x'; end $$", "current_setting('app.a', true)", 'x'],
+    ['a procedure', 'call sets()', "current_setting('app.b', true)", 'x'],
+  ])('moves what %s has set with its session', async (_, set, shown, found) => {
+    await restart({ connections: 1 });
+    const root = { user: 'root', password: 'root' };
+    const [one, two] = [await connect(root), await connect(root)];
+    await two.query(
+      `create or replace procedure sets() language sql as $$ select set_config('app.b', 'x', false) $$`,
+    );
+    await one.query(set);
+    expect(await value(two, `select ${shown}`)).not.toBe(found);
+    expect(await value(one, `select ${shown}`)).toBe(found);
+  });
+
+  it('shows SQL no prepared statement and no sequence value of another session', async () => {
+    await restart({ connections: 1 });
+    const [one, two] = [await connect(), await connect()];
+    const secret = { name: 'secret', text: 'select 1' };
+    await one.query(secret);
+    expect(await value(two, 'select count(*)::int from pg_prepared_statements')).toBe(0);
+    await one.query(secret);
+    expect(await failure(two.query('execute secret'))).toBe('26000');
+    // psycopg and PHP's PDO end their statements like this.
+    await one.query('deallocate secret');
+    await one.query('create table numbered (a serial)');
+    await one.query('insert into numbered default values');
+    await two.query('delete from numbered');
+    expect(await failure(two.query('select lastval()'))).toBe('55000');
+  });
+
+  it('cancels a statement that waits for a connection, and holds one back during PAUSE', async () => {
+    await restart({ connections: 1 });
+    const [open, other] = [await connect(), await connect()];
+    const waits = (): boolean => router.clients.some(({ state }) => state === 'waiting');
+    await open.query('begin');
+    const canceled = failure(other.query('select 1'));
+    await expect.poll(waits).toBe(true);
+    await cancel(other);
+    expect(await canceled).toBe('57014');
+    const held = value(other, 'select 2');
+    await expect.poll(waits).toBe(true);
+    await Promise.all([router.servers.pause(), open.query('commit')]);
+    expect(waits()).toBe(true);
+    router.servers.resume();
+    expect(await held).toBe(2);
+  });
+
+  it('does not wait for a silent primary when another member has taken its place', async () => {
+    const client = await connect();
+    const silent = failure(client.query('select pg_sleep(59)'));
+    await expect.poll(() => router.clients).toMatchObject([{ state: 'active' }]);
+    router.servers.use({
+      primary: { member: 'n2', host: '127.0.0.1', port: server.port },
+      replicas: [],
+    });
+    expect(await silent).toBe('08007');
+    expect(await value(client, 'select 1')).toBe(1);
+    await server.value(
+      `select pg_terminate_backend(pid) from pg_stat_activity where wait_event = 'PgSleep'`,
+    );
+  });
+
+  it('lets a database be dropped whose clients have left', async () => {
+    await restart({ unusedMs: 0 });
+    const root = await connect({ user: 'root', password: 'root' });
+    await root.query('create database scratch');
+    await (await connect({ database: 'scratch' })).end();
+    expect(await failure(root.query('drop database scratch'))).toBeUndefined();
+  });
+
+  it('passes on that a server refuses the password', async () => {
+    const verifier = formatVerifier(makeVerifier('former'));
+    await restart({ users: new Users(async () => ({ verifier, isSuperuser: false })) });
+    expect(await failure(connect({ password: 'former' }))).toBe('28P01');
+  });
+
   it('leaves nothing of a session that ends right after it has set something', async () => {
     await restart({ connections: 1 });
     const before = await value(await connect(), "select current_setting('work_mem')");
@@ -122,6 +207,18 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
       'select pg_advisory_unlock(7)::text',
       'true',
     ],
+    [
+      'a temporary function',
+      "create function pg_temp.f() returns text return 'f'",
+      'select pg_temp.f()',
+      'f',
+    ],
+    [
+      'a setting with a computed name',
+      "select set_config('app' || '.c', 'c', false)",
+      'show app.c',
+      'c',
+    ],
     ['a cursor', 'declare c cursor with hold for select 1::text', 'fetch c', '1'],
     ['a prepared statement', "prepare p as select 'p'", 'execute p', 'p'],
   ])('keeps the connection of a session with %s', async (_, make, use, found) => {
@@ -136,17 +233,12 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
   it('cancels the statement of the session that asks for it', async () => {
     const client = await connect();
     const asleep = failure(client.query('select pg_sleep(60)'));
-    const key = client as unknown as { processID: number; secretKey: number };
     await expect
       .poll(() =>
         server.value(`select count(*) from pg_stat_activity where query = 'select pg_sleep(60)'`),
       )
       .toBe('1');
-    const request = Buffer.alloc(16);
-    [16, 80_877_102, key.processID, key.secretKey].forEach((word, i) =>
-      request.writeInt32BE(word, 4 * i),
-    );
-    connectSocket(router.port, '127.0.0.1').end(request);
+    await cancel(client);
     expect(await asleep).toBe('57014');
   });
 

@@ -1,18 +1,18 @@
-/**
- * A router: the addresses at which it accepts the clients of a group, and the servers to which it
- * leads them.
- */
+/** What a worker of a router consists of: its endpoints, and the servers to which they lead. */
+import type { Socket } from 'node:net';
 import { Lifecycle } from '../system/lifecycle.ts';
 import type { Account } from '../model/spec.ts';
 import { TopologyFollower } from '../topology/follow.ts';
 import { requestOperation } from '../topology/member-operation.ts';
 import type { GroupTopology, MemberTopology } from '../topology/topology.ts';
+import { CancelKeys } from '../wire/cancel.ts';
 import { ClientConnection } from '../wire/client.ts';
 import type { RemoteTls } from '../wire/remote-tls.ts';
 import { AccessRules } from './access.ts';
-import type { Administered } from './admin.ts';
+import { poolsOf, type Administered, type Table } from './admin.ts';
+import type { Channel, SupervisorCalls, WorkerStart } from './channel.ts';
 import { operationOf } from './cluster-statement.ts';
-import { Listener, type ListenerOptions } from './listener.ts';
+import { Listener, type Endpoint } from './listener.ts';
 import { Servers, type ServerAddress, type ServersOptions, type Topology } from './servers.ts';
 import type { Consistency } from './session.ts';
 import { Users } from './users.ts';
@@ -25,7 +25,9 @@ export interface RouterConfig {
   datanodes?: string[];
   /** Whether the cluster has other coordinators, too. */
   isShared?: boolean;
-  endpoints: { endpoint: ListenerOptions['endpoint']; host: string; port: number }[];
+  endpoints: { endpoint: Endpoint; host: string; port: number }[];
+  /** The number of processes that serve clients. */
+  workers: number;
   /** Server connections to one member at most. */
   connections: number;
   /** Clients at most, for each endpoint. */
@@ -47,54 +49,56 @@ export interface RouterConfig {
 }
 
 const PROBE_MS = 5_000;
+/** DROP DATABASE and CREATE DATABASE wait 5 s for the connections of clients that have left. */
+const UNUSED_MS = 3_000;
+/** A process ID and the longest secret of CancelKeys. */
+const KEY_BYTES = 36;
 
 export class Router {
-  readonly #config: RouterConfig;
-  readonly #servers: Servers;
-  readonly #listeners: Listener[];
+  readonly servers: Servers;
+  readonly cancelKeys = new CancelKeys();
+  readonly #listeners = new Map<Endpoint, Listener>();
   readonly #life: Lifecycle;
 
-  private constructor(
-    config: RouterConfig,
-    feed: string,
-    reload: () => Promise<void>,
+  constructor(
+    { config, feed, connections, paused }: WorkerStart,
+    supervisor: Channel<SupervisorCalls>,
     log: (text: string) => void,
   ) {
-    this.#config = config;
-    const { connections, waitMs, maxLagMs, remoteTls } = config;
+    const { waitMs, maxLagMs, remoteTls } = config;
     this.#life = new Lifecycle((error, what) => log(`${what}: ${String(error)}`));
-    this.#servers = new Servers({
+    const servers = new Servers({
       connections,
       waitMs,
       maxLagMs,
+      unusedMs: UNUSED_MS,
       probe: openProbe(config),
     });
-    const users = new Users((user) => this.#servers.user(user));
-    const administered: Administered = {
-      tables: {
-        CLIENTS: () => this.#listeners.flatMap((listener) => listener.clients()),
-        SERVERS: () => this.#servers.table(),
-        CONFIG: () =>
-          Object.entries({ connections, clients: config.clients, waitMs, maxLagMs }).map(
-            ([name, value]) => ({ name, value }),
-          ),
-      },
-      pause: (signal) => this.#servers.pause(signal),
-      resume: () => this.#servers.resume(),
-      reload,
-    };
-    this.#listeners = config.endpoints.map(
-      ({ endpoint }) =>
+    this.servers = servers;
+    if (paused) this.#life.run('pausing', async () => void (await servers.pause()));
+    const users = new Users((user) => servers.user(user));
+    const administered = administeredBy(supervisor, config);
+    for (const { endpoint } of config.endpoints)
+      this.#listeners.set(
+        endpoint,
         new Listener({
-          servers: this.#servers,
+          servers,
           endpoint,
           consistency: config.consistency,
           users,
-          access: new AccessRules(config.hba, (user, role) => this.#servers.isMember(user, role)),
+          access: new AccessRules(config.hba, (user, role) => servers.isMember(user, role)),
           tls: config.tls ?? undefined,
           requireTls: config.requireTls,
           remoteTls: remoteTls ?? undefined,
-          sessions: config.clients,
+          cancelKeys: this.cancelKeys,
+          workers: {
+            enter: () => supervisor.call('enter', endpoint),
+            leave: () =>
+              this.#life.run('counting clients', () => supervisor.call('leave', endpoint)),
+            cancel: async (key) => {
+              if (key.length <= KEY_BYTES) await supervisor.call('cancel', key.toString('base64'));
+            },
+          },
           administered,
           carryOut: (statement, user, { clientKey, serverKey }) =>
             requestOperation(
@@ -109,52 +113,59 @@ export class Router {
               this.#life.signal,
             ),
         }),
-    );
-  }
-
-  /**
-   * @param feed the agent's topology feed, as this process reaches it
-   * @param reload reads the configuration again
-   * @param stepAside see Listener.listen()
-   * @throws the errors of listen()
-   */
-  static async start(
-    config: RouterConfig,
-    feed: string,
-    reload: () => Promise<void>,
-    log: (text: string) => void,
-    stepAside?: () => void,
-  ): Promise<Router> {
-    const router = new Router(config, feed, reload, log);
-    try {
-      for (const [i, { host, port }] of config.endpoints.entries())
-        await router.#listeners[i]!.listen(port, host, stepAside);
-    } catch (error) {
-      await router.stop();
-      throw error;
-    }
+      );
     new TopologyFollower({
       path: feed,
       onChange: ({ topology }) => {
         const group = topology?.groups.find(({ name }) => name === config.group);
-        if (group !== undefined) router.#servers.use(serversOf(group));
+        if (group !== undefined) servers.use(serversOf(group));
       },
-    }).start(router.#life);
-    return router;
+    }).start(this.#life);
   }
 
-  /** Takes over what can change while clients are connected: the certificate. */
-  use({ tls }: RouterConfig): void {
-    for (const listener of this.#listeners) listener.useTls(tls ?? undefined);
-    this.#config.tls = tls;
+  accept(endpoint: Endpoint, socket: Socket): void {
+    this.#listeners.get(endpoint)!.accept(socket);
   }
 
-  /** @param drainMs how long sessions may go on that are inside a transaction */
-  async stop(drainMs = 0): Promise<void> {
-    await Promise.all(this.#listeners.map((listener) => listener.close(drainMs)));
+  useTls(tls: RouterConfig['tls']): void {
+    for (const listener of this.#listeners.values()) listener.useTls(tls ?? undefined);
+  }
+
+  /** This worker's rows of a SHOW command. */
+  show(table: string): Table {
+    if (table === 'SERVERS') return this.servers.table();
+    const clients = [...this.#listeners.values()].flatMap((listener) => listener.clients());
+    return table === 'CLIENTS'
+      ? clients
+      : [{ clients: clients.length, memory: process.memoryUsage.rss() }];
+  }
+
+  /** See Listener.close(). */
+  async stop(drainMs: number): Promise<void> {
+    this.servers.keepNoConnections();
+    await Promise.all([...this.#listeners.values()].map((listener) => listener.close(drainMs)));
     await this.#life.stop();
-    await this.#servers.close();
+    await this.servers.close();
   }
+}
+
+/** The commands of the database `pgorbit` act on all workers. */
+function administeredBy(supervisor: Channel<SupervisorCalls>, config: RouterConfig): Administered {
+  const { workers, connections, clients, consistency, waitMs, maxLagMs, version } = config;
+  const settings = { workers, connections, clients, consistency, waitMs, maxLagMs };
+  return {
+    tables: {
+      CLIENTS: () => supervisor.call('show', 'CLIENTS'),
+      POOLS: async () => poolsOf(await supervisor.call('show', 'CLIENTS')),
+      SERVERS: () => supervisor.call('show', 'SERVERS'),
+      WORKERS: () => supervisor.call('show', 'WORKERS'),
+      CONFIG: async () => Object.entries(settings).map(([name, value]) => ({ name, value })),
+      VERSION: async () => [{ version: `pgorbit ${version}` }],
+    },
+    pause: () => supervisor.call('pause', null),
+    resume: () => supervisor.call('resume', null),
+    reload: () => supervisor.call('reload', null),
+  };
 }
 
 /** Opens connections for the router's own queries. */

@@ -9,8 +9,7 @@ import type { Lsn } from '../system/lsn.ts';
 import { ClientError } from '../wire/server.ts';
 import type { ClientConnection } from '../wire/client.ts';
 import { Backend } from './backend.ts';
-import { Deadlines, TIMED_OUT } from './deadlines.ts';
-import { BackendPool, type Kind } from './backend-pool.ts';
+import { BackendPool, TIMED_OUT, type Kind } from './backend-pool.ts';
 import { Probe, type KnownUser } from './probe.ts';
 import type { SessionState } from './session-state.ts';
 import type { Table } from './admin.ts';
@@ -35,6 +34,8 @@ export interface ServersOptions {
   waitMs: number;
   /** A replica that is further behind is not used, ms. */
   maxLagMs: number;
+  /** A connection that no session has had for so long is closed, ms. By default it stays open. */
+  unusedMs?: number;
   /** Opens a connection for the router's own queries. */
   probe: (server: ServerAddress, signal: AbortSignal) => Promise<ClientConnection>;
 }
@@ -60,6 +61,7 @@ export interface Wish {
 
 interface Server {
   address: ServerAddress;
+  isPrimary: boolean;
   pool: BackendPool;
   probe: Probe;
   /** A position that the server has reached. */
@@ -71,7 +73,6 @@ interface Server {
   transactions: number;
 }
 
-const NONE: Topology = { primary: null, replicas: [] };
 const LOOK_MS = 500;
 const DRAIN_MS = 20;
 const RETRY_MS = 50;
@@ -85,50 +86,56 @@ export class Servers {
   builtIn: ReadonlySet<string> = new Set();
   readonly #options: ServersOptions;
   readonly #servers = new Map<string, Server>();
-  #topology: Topology = NONE;
+  /** Servers that get no more requests, and on which transactions may still run. */
+  readonly #former = new Set<Server>();
   #paused = false;
+  #unusedMs: number;
   #primary: Server | null = null;
   #replicas: Server[] = [];
   /** When the primary had which position: the newest last. For the length of the lag. */
   #history: { at: number; position: Lsn }[] = [];
   readonly #serverOf = new WeakMap<Backend, Server>();
   readonly #waiting = new Set<() => void>();
-  readonly #deadlines = new Deadlines();
   readonly #life = new Lifecycle(() => undefined);
 
   constructor(options: ServersOptions) {
     this.#options = options;
+    this.#unusedMs = options.unusedMs ?? Infinity;
     this.#life.every(LOOK_MS, 'the lag of the replicas', () => this.#look());
+    this.#life.every(LOOK_MS, 'the time limits of the pools', () => {
+      const now = performance.now();
+      for (const pool of this.#pools()) pool.sweep(now, this.#unusedMs);
+      for (const server of this.#former) if (server.pool.size === 0) this.#former.delete(server);
+    });
   }
 
-  /** Uses these servers from now on. */
-  use(topology: Topology): void {
-    this.#topology = topology;
-    if (!this.#paused) this.#apply(topology);
+  #pools(): BackendPool[] {
+    return [...this.#servers.values(), ...this.#former].map(({ pool }) => pool);
   }
 
   /**
-   * Holds new requests back. Resolves when no connection is in use.
-   * @param signal ends the pause before
+   * Holds new requests back. Passwords are still checked, so that an administrator can log in.
+   * @returns true when no connection is in use; false if resume() is called before
    */
-  async pause(signal: AbortSignal): Promise<void> {
-    const pools = [...this.#servers.values()].map(({ pool }) => pool);
+  async pause(): Promise<boolean> {
     this.#paused = true;
-    this.#apply(NONE);
-    try {
-      while (pools.some(({ size }) => size > 0)) await sleep(DRAIN_MS, signal);
-    } catch (error) {
-      this.resume();
-      throw error;
-    }
+    for (const pool of this.#pools()) pool.vacate();
+    while (this.#paused && this.#pools().some(({ size }) => size > 0)) await sleep(DRAIN_MS);
+    return this.#paused;
   }
 
   resume(): void {
     this.#paused = false;
-    this.#apply(this.#topology);
+    for (const wake of this.#waiting) wake();
   }
 
-  #apply({ primary, replicas }: Topology): void {
+  /** Leaves the connections that no session needs to the worker that replaces this one. */
+  keepNoConnections(): void {
+    this.#unusedMs = 0;
+  }
+
+  /** Uses these servers from now on. */
+  use({ primary, replicas }: Topology): void {
     const wanted = new Set<string>();
     const serverOf = (role: string, address: ServerAddress): Server => {
       const id = idOf(role, address);
@@ -137,6 +144,7 @@ export class Servers {
       if (server === undefined) {
         server = {
           address,
+          isPrimary: role === 'primary',
           pool: new BackendPool(this.#options.connections),
           probe: new Probe(
             async (signal) => new Backend(await this.#options.probe(address, signal)),
@@ -152,17 +160,20 @@ export class Servers {
     };
     this.#primary = primary === null ? null : serverOf('primary', primary);
     this.#replicas = replicas.map((replica) => serverOf('replica', replica));
-    for (const [id, { pool, probe }] of this.#servers) {
+    for (const [id, server] of this.#servers) {
       if (wanted.has(id)) continue;
-      pool.retire();
-      probe.close();
+      server.pool.vacate();
+      server.probe.close();
       this.#servers.delete(id);
+      this.#former.add(server);
     }
+    // The machine of a primary that has been replaced may be gone without closing its connections.
+    for (const { isPrimary, address, pool } of this.#former)
+      if (isPrimary && primary !== null && address.member !== primary.member) {
+        pool.close();
+        this.#history = [];
+      }
     for (const wake of this.#waiting) wake();
-  }
-
-  get hasReplicas(): boolean {
-    return this.#replicas.length > 0;
   }
 
   /**
@@ -170,22 +181,17 @@ export class Servers {
    * primary if no replica will do.
    * @throws ClientError and UpstreamError, for the client
    */
-  acquire(login: Login, wish: Wish): Promise<Backend> {
-    return this.#deadlines.within(this.#options.waitMs, (signal) =>
-      this.#acquire(login, wish, signal),
-    );
-  }
-
-  async #acquire(login: Login, wish: Wish, signal: AbortSignal): Promise<Backend> {
+  async acquire(login: Login, wish: Wish): Promise<Backend> {
+    const until = performance.now() + this.#options.waitMs;
     let last: unknown = null;
-    while (!signal.aborted) {
+    do {
       const reader = wish.need === 'read' ? await this.#reader(wish) : null;
       const server = reader ?? this.#primary;
+      if (server === null || this.#paused) {
+        await this.#change(LOOK_MS);
+        continue;
+      }
       try {
-        if (server === null) {
-          await this.#change(signal);
-          continue;
-        }
         const { pool, address } = server;
         const kind: Kind = {
           key: login.key,
@@ -197,26 +203,34 @@ export class Servers {
               reader !== null,
             ),
         };
-        const backend = await pool.acquire(kind, wish.state, signal);
+        const backend = await pool.acquire(kind, wish.state, until);
         this.#serverOf.set(backend, server);
-        return backend;
+        if (!backend.retired && !backend.closed) return backend;
+        backend.close();
       } catch (error) {
-        if (signal.aborted || !isUnreachable(error))
-          throw this.#explain(signal.aborted ? signal.reason : error, last);
+        if (error === TIMED_OUT) break;
+        if (!isUnreachable(error)) throw error;
         last = error;
         if (reader !== null) reader.answers = false;
-        await this.#pause(signal);
+        // A server may come back at the same address.
+        else if (server === this.#primary) await this.#change(RETRY_MS);
       }
-    }
-    throw this.#explain(signal.reason, last);
+    } while (this.#mayWait(until));
+    if (this.#primary === null || this.#paused || last !== null) throw this.#noServer();
+    throw new ClientError('53300', 'all server connections are in use', {
+      detail: `No connection became free within ${this.#options.waitMs / 1000} s.`,
+    });
   }
 
   /** Opens a connection that is not shared. */
-  connectToPrimary(login: Login): Promise<ClientConnection> {
-    return this.#deadlines.within(this.#options.waitMs, async (signal) => {
-      while (this.#primary === null) await this.#change(signal);
-      return login.connect(this.#primary.address, signal);
-    });
+  async connectToPrimary(login: Login): Promise<ClientConnection> {
+    const until = performance.now() + this.#options.waitMs;
+    do {
+      if (this.#primary !== null && !this.#paused)
+        return login.connect(this.#primary.address, this.#life.signal);
+      await this.#change(LOOK_MS);
+    } while (this.#mayWait(until));
+    throw this.#noServer();
   }
 
   /** The session is outside a transaction: others may take its connection. */
@@ -237,20 +251,14 @@ export class Servers {
    * there is no primary.
    * @throws ClientError
    */
-  position(): Promise<Lsn> {
-    return this.#deadlines.within(this.#options.waitMs, async (signal) => {
-      while (!signal.aborted) {
-        const primary = this.#primary;
-        try {
-          if (primary !== null) return await primary.probe.position();
-          await this.#change(signal);
-        } catch {
-          if (signal.aborted) break;
-          await this.#pause(signal);
-        }
-      }
-      throw this.#explain(signal.reason, null);
-    });
+  async position(): Promise<Lsn> {
+    const until = performance.now() + this.#options.waitMs;
+    do {
+      const position = await this.#primary?.probe.position().catch(() => undefined);
+      if (position !== undefined) return position;
+      await this.#change(RETRY_MS);
+    } while (this.#mayWait(until));
+    throw this.#noServer();
   }
 
   /** For the command SHOW SERVERS. */
@@ -278,43 +286,40 @@ export class Servers {
     return this.#ask((probe) => probe.isMember(user, role));
   }
 
-  #ask<T>(question: (probe: Probe) => Promise<T>): Promise<T> {
-    return this.#deadlines.within(Math.min(this.#options.waitMs, LOGIN_MS), async (signal) => {
-      let last: unknown = new ClientError('57P03', 'no server is available');
-      while (!signal.aborted) {
-        for (const server of [this.#primary, ...this.#replicas])
-          try {
-            if (server !== null) return await question(server.probe);
-          } catch (error) {
-            last = error;
-          }
-        await this.#pause(signal);
-      }
-      throw last;
-    });
+  async #ask<T>(question: (probe: Probe) => Promise<T>): Promise<T> {
+    const until = performance.now() + Math.min(this.#options.waitMs, LOGIN_MS);
+    let last: unknown = new ClientError('57P03', 'no server is available');
+    do {
+      for (const server of [this.#primary, ...this.#replicas])
+        try {
+          if (server !== null) return await question(server.probe);
+        } catch (error) {
+          last = error;
+        }
+      await this.#change(RETRY_MS);
+    } while (this.#mayWait(until));
+    throw last;
   }
 
   async close(): Promise<void> {
-    this.#deadlines.end(new ClientError('57P01', 'the router is shutting down'));
-    for (const { pool, probe } of this.#servers.values()) {
-      pool.close();
-      probe.close();
-    }
-    await this.#life.stop();
+    const stopped = this.#life.stop();
+    this.use({ primary: null, replicas: [] });
+    for (const pool of this.#pools()) pool.close();
+    await stopped;
   }
 
   /**
-   * The replica that the session has used before, or else the one with the fewest connections; null
+   * The replica that the session has used before, or else the one with the least load and lag; null
    * if none will do.
    */
   async #reader({ after, member }: Wish): Promise<Server | null> {
     const near = this.#replicas
       .filter(({ answers, lagMs }) => answers && lagMs <= this.#options.maxLagMs)
-      .sort((a, b) => a.pool.size - b.pool.size);
+      .sort((a, b) => burdenOf(a) - burdenOf(b));
     const best = near.find(({ address }) => address.member === member) ?? near[0] ?? null;
     if (best === null || after === null || best.position >= after) return best;
     await this.#update(best);
-    return best.position >= after ? best : null;
+    return best.position >= after && this.#replicas.includes(best) ? best : null;
   }
 
   async #update(server: Server): Promise<void> {
@@ -334,52 +339,50 @@ export class Servers {
     const all = primary === null ? this.#replicas : [primary, ...this.#replicas];
     await Promise.all(all.map((server) => this.#update(server)));
     const now = performance.now();
-    if (primary !== null) this.#history.push({ at: now, position: primary.position });
-    this.#history = this.#history.slice(-HISTORY);
+    const { maxLagMs } = this.#options;
+    if (primary !== null && primary.position !== this.#history.at(-1)?.position)
+      this.#history.push({ at: now, position: primary.position });
+    while (now - (this.#history[1]?.at ?? now) > Math.max(maxLagMs, HISTORY_MS))
+      this.#history.shift();
     for (const server of this.#replicas) {
       const missing = this.#history.find(({ position }) => position > server.position);
       server.lagMs = missing === undefined ? 0 : now - missing.at;
+      if (server.lagMs > maxLagMs) server.pool.vacate();
     }
   }
 
-  #explain(error: unknown, last: unknown): unknown {
-    if (error !== TIMED_OUT) return error;
-    const seconds = this.#options.waitMs / 1000;
-    if (this.#primary !== null && last === null)
-      return new ClientError('53300', 'all server connections are in use', {
-        detail: `No connection became free within ${seconds} s.`,
-      });
+  /** @throws ClientError if the router stops */
+  #mayWait(until: number): boolean {
+    if (this.#life.stopping) throw new ClientError('57P01', 'the router is shutting down');
+    return performance.now() < until;
+  }
+
+  #noServer(): ClientError {
     return new ClientError('57P03', 'no server is available', {
-      detail: `The router waited ${seconds} s.`,
+      detail: `The router ${this.#paused ? 'is paused, and ' : ''}waited ${this.#options.waitMs / 1000} s.`,
     });
   }
 
-  /** Waits until something has changed, but not long: a server may come back at the same address. */
-  #pause(signal: AbortSignal): Promise<void> {
-    return this.#change(signal, RETRY_MS).catch(() => undefined);
-  }
-
-  /** @param ms waits so long at most */
-  #change(signal: AbortSignal, ms?: number): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const end = (settle: () => void): void => {
+  /** Waits until the servers have changed, for `ms` at most. */
+  #change(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const wake = (): void => {
         this.#waiting.delete(wake);
-        signal.removeEventListener('abort', aborted);
         clearTimeout(timer);
-        settle();
+        resolve();
       };
-      const wake = (): void => end(resolve);
-      const aborted = (): void => end(() => reject(signal.reason as Error));
-      const timer = ms === undefined ? undefined : setTimeout(wake, ms);
-      if (signal.aborted) return aborted();
+      const timer = setTimeout(wake, ms);
       this.#waiting.add(wake);
-      signal.addEventListener('abort', aborted, { once: true });
     });
   }
 }
 
-/** A minute. */
-const HISTORY = 60_000 / LOOK_MS;
+/** A longer lag is measured only if the limit is longer. */
+const HISTORY_MS = 60_000;
+
+/** A replica that is a second behind gets half as many sessions as one that keeps up. */
+const burdenOf = ({ pool, lagMs }: Server): number =>
+  (1 + pool.size - pool.free + pool.waiting) * (1 + lagMs / 1_000);
 
 /** SQLSTATEs of a server that starts, stops or crashes ("PostgreSQL Error Codes"). */
 const NOT_RUNNING = new Set(['57P01', '57P02', '57P03']);

@@ -4,6 +4,7 @@
  */
 import { quoteLiteral } from '../engine/quote.ts';
 import type { Backend } from './backend.ts';
+import { SETS_CUSTOM } from './statement.ts';
 
 export interface SessionState {
   /** Settings that differ from those that the session began with, by name. */
@@ -18,11 +19,13 @@ export const NO_STATE: SessionState = { settings: {}, tie: null };
  * Reads the state of a session that is outside a transaction. `pg_settings` does not contain the
  * role and custom settings, so they are asked for by name. pg_cursors then has only cursors WITH
  * HOLD.
+ * @param functions the names of functions whose bodies may name further custom settings
  * @throws PgorbitError if the server does not answer
  */
 export async function readState(
   backend: Backend,
   customSettings: Iterable<string>,
+  functions: Iterable<string> = [],
 ): Promise<SessionState> {
   const named = ['role', ...customSettings].map(
     (name) => `(${quoteLiteral(name)}, pg_catalog.current_setting(${quoteLiteral(name)}, true))`,
@@ -30,10 +33,15 @@ export async function readState(
   const [[settings, tie] = []] = await backend.run(
     `select (select pg_catalog.json_object_agg(name, setting) from (
         select name, setting from pg_catalog.pg_settings where source operator(pg_catalog.=) 'session'
-        union all select * from (values ${named.join(', ')}) as named(name, setting)
-          where setting is not null) as changed(name, setting)),
-      case when exists (select from pg_catalog.pg_class
-          where relnamespace operator(pg_catalog.=) pg_catalog.pg_my_temp_schema()) then 'temporary tables'
+          and name operator(pg_catalog.<>) all ('{transaction_isolation,transaction_read_only,transaction_deferrable}')
+        union all values ${named.join(', ')}
+        union all select found[1], pg_catalog.current_setting(found[1], true)
+          from pg_catalog.pg_proc, pg_catalog.regexp_matches(prosrc, ${quoteLiteral(SETS_CUSTOM)}, 'gi') as found
+          where proname operator(pg_catalog.=) any (array[${[...functions].map(quoteLiteral).join(', ')}]::pg_catalog.name[])
+        ) as changed(name, setting) where setting is not null),
+      case when exists (select from pg_catalog.pg_depend
+          where refclassid operator(pg_catalog.=) 'pg_catalog.pg_namespace'::pg_catalog.regclass
+            and refobjid operator(pg_catalog.=) pg_catalog.pg_my_temp_schema()) then 'temporary objects'
         when exists (select from pg_catalog.pg_locks where locktype operator(pg_catalog.=) 'advisory'
           and pid operator(pg_catalog.=) pg_catalog.pg_backend_pid()) then 'advisory locks'
         when exists (select from pg_catalog.pg_listening_channels()) then 'LISTEN'

@@ -11,16 +11,18 @@ import {
   parameterStatus,
   type ServerError,
 } from '../wire/backend.ts';
-import { cstring, message } from '../wire/buffer.ts';
+import { message } from '../wire/buffer.ts';
+import { readFrom, writerOf } from '../wire/direct-io.ts';
 import type { DetachedSocket } from '../wire/forward.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Backend, BackendUser, Loss, TransactionStatus } from './backend.ts';
 import { ClusterStatements } from './cluster-statement.ts';
 import { outcomeOf } from './lost-backend.ts';
 import { NO_STATE, readState, restoreState, type SessionState } from './session-state.ts';
-import { PARSED_BYTES, traitsOf, type Traits } from './statement.ts';
+import { PreparedStatements, together } from './prepared-statements.ts';
+import { FUNCTION_CALL, traitsOf, type Traits } from './statement.ts';
 import type { ReadOnlyStatements } from './read-only.ts';
-import { statementsIn } from './requests.ts';
+import { endOfName, neededOf, NOTHING, part, statementsIn, textIn } from './requests.ts';
 import type { Wish } from './servers.ts';
 import type { Lsn } from '../system/lsn.ts';
 
@@ -39,6 +41,8 @@ export interface Backends {
   rests(backend: Backend): void;
   /** The session has ended, or has moved to another connection. */
   release(backend: Backend, usable: boolean): void;
+  /** Finds out whether a statement may run on a replica, for `readOnly`. It never fails. */
+  check(traits: Traits): Promise<void>;
   /** The end of the WAL of everything that has been committed. */
   position(): Promise<Lsn>;
   /** Whether a function with this name may leave something in the session. */
@@ -57,45 +61,29 @@ export interface Backends {
  */
 export type Consistency = 'session' | 'global' | 'eventual';
 
-interface Prepared {
-  parse: Buffer;
-  traits: Traits;
-}
-
 const HEAD = 5;
 /** PQ_LARGE_MESSAGE_LIMIT of PostgreSQL, bytes. */
 const MAX_MESSAGE = 0x3fff_ffff;
-/** Portals and statements with longer names are refused. Bytes. */
-const NAMES_BYTES = 1024;
-/** A longer Parse message is not kept, so the session can't leave its server connection. Bytes. */
-const KEPT_PARSE_BYTES = 16 * 1024 * 1024;
-/** How much of a message has to be there before it is forwarded, bytes. */
-const NEEDED: Record<string, number> = {
-  Q: PARSED_BYTES,
-  P: KEPT_PARSE_BYTES,
-  B: NAMES_BYTES,
-  D: NAMES_BYTES,
-  C: NAMES_BYTES,
-};
-const NOTHING = Buffer.alloc(0);
+/** How much a client may send while its request waits, before it is no longer read. Bytes. */
+const HELD_BYTES = 64 * 1024;
 const STATEMENT = 'S'.charCodeAt(0);
-const SEQUENCES = 'used currval() or lastval()';
-const SEQUENCE_ERROR: ServerError = {
-  severity: 'ERROR',
-  code: '55000',
-  message: 'currval and lastval are not yet defined in this session',
-};
+const UNREAD = 'settings that could not be read';
+const CANCELED = new ClientError('57014', 'canceling statement due to user request');
+/** The SQLSTATEs by which a server refuses a login: the password, the role or the database is gone. */
+const LOGIN_REFUSED = new Set(['28000', '28P01', '3D000']);
 
 const readyForQuery = (status: TransactionStatus): Buffer => message('Z', Buffer.from(status));
 
 /**
  * What happens to a message of the client: it is forwarded, after the bytes if there are any; it
- * has to wait for a server connection; or it is not forwarded.
+ * has to wait for a server connection, or is queued until the requests before it are answered; or it
+ * is not forwarded.
  */
-type Decision = 'forward' | 'wait' | 'drop' | Buffer;
+type Decision = 'forward' | 'wait' | 'queue' | 'drop' | Buffer;
 
 export class Session implements BackendUser {
   readonly #client: Socket;
+  readonly #write: (bytes: Buffer) => boolean;
   readonly #backends: Backends;
   #backend: Backend | null = null;
   /** The status that the client knows. */
@@ -110,21 +98,30 @@ export class Session implements BackendUser {
   /** Whether the client's messages are ignored until Sync, as after an error. */
   #skips = false;
   #connecting = false;
+  #queued = false;
+  /** Ends the wait for a server connection. */
+  #giveUp: ((reason: Error) => void) | null = null;
+  /** Cancel requests on their way to the server. They must not reach another session's statement. */
+  #cancels = 0;
   /** What the next request is answered with, instead of being forwarded. */
   #refusal: ServerError | null = null;
   /** What ends the session when it is at rest. */
   #farewell: Omit<ServerError, 'severity'> | null = null;
   #ended = false;
-  readonly #prepared = new Map<string, Prepared>();
+  readonly #prepared = new PreparedStatements();
   /** What is known of the requests that have not been answered. */
-  #pending = { commits: false, begins: true };
+  #pending = { commits: false, begins: true, rollsBack: false };
   #state: SessionState = NO_STATE;
   /** Whether `#state` is outdated: for certain, or only if a function has changed it. */
   #stale: 'no' | 'perhaps' | 'yes' = 'no';
   /** The reading of `#state` that is under way. It never fails. */
   #refreshing: Promise<void> | null = null;
-  /** Whether the session may have called nextval() on this connection. */
-  #wrote = false;
+  /** Whether `#state` was certainly outdated when that reading began. */
+  #wasStale = false;
+  /** A reason for `#state.tie` that the server can't tell. */
+  #tie: string | null = null;
+  /** Backend.sequences of the connection on which the session may last have called nextval(). */
+  #sequences: symbol | null = null;
   /** Whether the session has written since it last asked for the end of the WAL. */
   #unseen = false;
   /** What the session's reads must see. */
@@ -139,6 +136,8 @@ export class Session implements BackendUser {
   #order: string | null = null;
   #carriedOut = false;
   readonly #customSettings = new Set<string>();
+  /** The user-defined functions that the session has called. */
+  readonly #functions = new Set<string>();
   readonly #parameters: Map<string, string>;
 
   /**
@@ -152,18 +151,21 @@ export class Session implements BackendUser {
     backend: Backend | null,
   ) {
     this.#client = client.socket;
+    this.#write = writerOf(client.socket);
     this.#backends = backends;
     this.#parameters = new Map(parameters);
     this.#held = client.received.length > 0 ? client.received : null;
-    if (backend !== null) {
-      this.#backend = backend;
-      backend.user = this;
+    if (backend !== null && !backend.closed) {
+      this.#discardSequences(backend);
+      this.#take(backend);
       backends.rests(backend);
     }
-    client.socket.on('data', (chunk: Buffer) => this.#receive(chunk));
-    client.socket.on('drain', () => this.#backend?.resume());
+    client.socket.on('drain', () => {
+      this.#backend?.resume();
+      this.drained();
+    });
     client.socket.on('close', () => this.#leave());
-    client.socket.resume();
+    readFrom(client.socket, (chunk) => this.#receive(chunk));
     if (this.#held !== null) this.#receive(NOTHING);
   }
 
@@ -171,6 +173,7 @@ export class Session implements BackendUser {
   end(error: Omit<ServerError, 'severity'>): void {
     if (this.#ended) return;
     this.#client.end(errorResponse({ severity: 'FATAL', ...error }));
+    this.#client.destroySoon();
     this.#leave();
   }
 
@@ -181,10 +184,18 @@ export class Session implements BackendUser {
     if (this.#backend === null ? this.#status === 'I' && !hasBegun : this.#rests()) this.end(error);
   }
 
-  /** Cancels the running statement. */
+  /** Cancels the statement that runs, or waits for a server. */
   async cancel(): Promise<void> {
+    this.#giveUp?.(CANCELED);
     const backend = this.#backend;
-    if (backend !== null && !backend.isAnswered) await backend.connection.cancel();
+    if (backend === null || (!backend.isBusy && !this.#unsynced)) return;
+    this.#cancels += 1;
+    try {
+      await backend.connection.cancel();
+    } finally {
+      this.#cancels -= 1;
+      if (this.#backend?.isAnswered === true) this.answered();
+    }
   }
 
   /** Whether a request waits for a server. */
@@ -199,25 +210,26 @@ export class Session implements BackendUser {
   // ------------------------------------------------------------------ the server connection
 
   reply(bytes: Buffer): boolean {
-    return this.#client.write(bytes);
+    return this.#write(bytes);
   }
 
   drained(): void {
-    if (!this.#connecting) this.#client.resume();
+    if (this.#client.isPaused()) this.#client.resume();
   }
 
   notPrepared(name: string): void {
-    this.#prepared.delete(name);
+    this.#prepared.forget(name);
   }
 
   answered(): void {
     const backend = this.#backend;
     if (backend === null) return;
     this.#status = backend.status;
+    if (this.#queued) return this.#goOn();
     if (!this.#rests()) return;
     if (this.#farewell !== null) return this.end(this.#farewell);
-    this.#pending = { commits: false, begins: true };
-    if (this.#refreshing !== null) return;
+    this.#pending = { commits: false, begins: true, rollsBack: false };
+    if (this.#refreshing !== null || this.#cancels > 0) return;
     if (this.#stale === 'yes') void this.#refreshState().then(() => this.answered());
     else this.#backends.rests(backend);
   }
@@ -234,19 +246,23 @@ export class Session implements BackendUser {
     );
   }
 
-  /** If the state can't be read, it stays outdated: the server has stopped, and lost() follows. */
+  /**
+   * If the server stops meanwhile, the state stays outdated. If it refuses the query, such as after a
+   * very short statement_timeout, the session keeps its connection.
+   */
   #refreshState(): Promise<void> {
     const backend = this.#backend!;
-    const before = this.#stale;
+    this.#wasStale = this.#stale === 'yes';
     this.#stale = 'no';
-    this.#refreshing = readState(backend, this.#customSettings).then(
+    backend.resume();
+    this.#refreshing = readState(backend, this.#customSettings, this.#functions).then(
       (state) => {
         this.#refreshing = null;
-        this.#state = this.#state.tie === SEQUENCES ? { ...state, tie: SEQUENCES } : state;
+        this.#state = { ...state, tie: this.#tie ?? state.tie };
       },
       () => {
         this.#refreshing = null;
-        this.#stale = before;
+        if (!backend.closed) this.#state = { ...this.#state, tie: UNREAD };
       },
     );
     return this.#refreshing;
@@ -255,13 +271,16 @@ export class Session implements BackendUser {
   async yieldBackend(): Promise<boolean> {
     const backend = this.#backend;
     if (backend === null || !this.#rests()) return false;
-    await this.#refreshing;
-    if (this.#stale !== 'no' && this.#backend === backend) await this.#refreshState();
+    if (this.#refreshing !== null) await this.#refreshing;
+    if (this.#stale !== 'no' && this.#backend === backend && this.#rests())
+      await this.#refreshState();
     if (
       this.#backend !== backend ||
       !this.#rests() ||
       this.#state.tie !== null ||
-      this.#stale !== 'no'
+      this.#stale !== 'no' ||
+      this.#refreshing !== null ||
+      this.#cancels > 0
     )
       return false;
     this.#backend = null;
@@ -271,7 +290,13 @@ export class Session implements BackendUser {
     return true;
   }
 
-  lost({ error, unanswered, partly }: Loss): void {
+  lost(loss: Loss): void {
+    this.#report(loss);
+    if (this.#queued) this.#goOn();
+  }
+
+  /** Tells the client what became of its requests. */
+  #report({ error, unanswered, partly }: Loss): void {
     const backend = this.#backend;
     this.#backend = null;
     if (backend !== null) this.#backends.release(backend, false);
@@ -282,17 +307,18 @@ export class Session implements BackendUser {
     if (partly) {
       // An error in the middle of a message would be read as a part of it.
       this.#client.destroy();
-      return;
+      return this.#leave();
     }
-    if (tie !== null || this.#stale === 'yes' || error?.code === '25P03')
+    const isUnread = this.#stale === 'yes' || (this.#refreshing !== null && this.#wasStale);
+    if (tie !== null || isUnread || error?.code === '25P03')
       return this.end({
         code: error?.code ?? '57P01',
         message: error?.message ?? 'the server has stopped',
-        detail: `The session can't continue with another server, because it has ${tie ?? 'settings that could not be read'}.`,
+        detail: `The session can't continue with another server, because it has ${tie ?? UNREAD}.`,
       });
     if (!waits && this.#status === 'I') return;
     const outcome = outcomeOf({ status: this.#status, ...this.#pending, cause: error });
-    this.#pending = { commits: false, begins: true };
+    this.#pending = { commits: false, begins: true, rollsBack: false };
     if (!waits) {
       this.#refusal = outcome.error;
       return;
@@ -300,9 +326,9 @@ export class Session implements BackendUser {
     this.#status = outcome.status;
     const response = errorResponse(outcome.error);
     for (let left = unanswered; left > 0; left -= 1)
-      this.#client.write(Buffer.concat([response, readyForQuery(this.#status)]));
+      this.#write(Buffer.concat([response, readyForQuery(this.#status)]));
     if (!this.#unsynced) return;
-    this.#client.write(response);
+    this.#write(response);
     this.#unsynced = false;
     this.#skips = true;
   }
@@ -310,7 +336,6 @@ export class Session implements BackendUser {
   /** Does what the message has to wait for that was held back, and then goes on with it. */
   async #prepareForNext(): Promise<void> {
     this.#connecting = true;
-    this.#client.pause();
     const order = this.#order;
     this.#order = null;
     try {
@@ -319,31 +344,59 @@ export class Session implements BackendUser {
       this.#carriedOut = order !== null;
     } catch (error) {
       this.#refusal = serverErrorOf(error);
+      const { severity: _, ...refusal } = this.#refusal;
+      if (order === null && LOGIN_REFUSED.has(refusal.code)) this.end(refusal);
     }
     this.#connecting = false;
     if (this.#ended) return;
-    this.#placed = order === null;
-    this.#client.resume();
+    this.#placed = order === null && this.#refusal === null;
+    this.#goOn();
+  }
+
+  /** Goes on with the messages that were held back. */
+  #goOn(): void {
+    this.#queued = false;
+    this.drained();
     this.#receive(NOTHING);
   }
 
   /** Gets a server connection for the message that waits, and gives it the session's state. */
   async #connect(): Promise<void> {
     // A session that can't move stays until its server stops.
-    await this.yieldBackend();
-    if (this.#backend === null) await this.#moveTo(await this.#acquire());
+    if (this.#backend !== null) await this.yieldBackend();
+    while (this.#backend === null && !this.#ended) await this.#moveTo(await this.#waitForBackend());
+  }
+
+  /** Like #acquire(), but a cancel request ends the wait. */
+  #waitForBackend(): Promise<Backend> {
+    return new Promise((resolve, reject) => {
+      let isWanted = true;
+      this.#giveUp = (reason) => {
+        isWanted = false;
+        reject(reason);
+      };
+      this.#acquire().then(
+        (backend) => (isWanted ? resolve(backend) : this.#backends.release(backend, true)),
+        reject,
+      );
+    });
   }
 
   async #acquire(): Promise<Backend> {
-    const { consistency } = this.#backends;
+    const { consistency, endpoint } = this.#backends;
+    const hasWritten = this.#unseen && endpoint === 'split';
     if (
       this.#need === 'read' &&
-      (consistency === 'global' || (consistency === 'session' && this.#unseen))
+      (consistency === 'global' || (consistency === 'session' && hasWritten))
     ) {
+      const waiter = this.#giveUp;
+      const position = await this.#backends.position();
+      // After a cancel request, the session may have written again meanwhile.
+      if (this.#giveUp !== waiter) throw CANCELED;
+      this.#after = position;
       this.#unseen = false;
-      this.#after = await this.#backends.position();
     }
-    return this.#backends.acquire({
+    return await this.#backends.acquire({
       need: this.#need,
       state: this.#state,
       after: this.#after,
@@ -356,21 +409,35 @@ export class Session implements BackendUser {
     try {
       if (backend.state !== this.#state) await restoreState(backend, this.#state);
       backend.state = this.#state;
+      this.#discardSequences(backend);
       // The transaction that was lost has failed for the client, too, until it ends it.
       if (this.#status === 'E')
         await backend.run('begin; rollback to pgorbit').catch(() => undefined);
     } catch (error) {
+      const hasStopped = backend.closed;
       this.#backends.release(backend, false);
-      throw error;
+      if (!hasStopped) throw error;
     }
-    if (this.#ended) return this.#backends.release(backend, false);
+    if (this.#ended || backend.closed || backend.retired)
+      return this.#backends.release(backend, false);
     for (const [name, value] of backend.parameters)
       if (this.#parameters.get(name) !== value) {
         this.#parameters.set(name, value);
-        this.#client.write(parameterStatus(name, value));
+        this.#write(parameterStatus(name, value));
       }
+    this.#take(backend);
+  }
+
+  /** currval() must return neither the value of another session, nor an outdated one of this one. */
+  #discardSequences(backend: Backend): void {
+    if (backend.sequences === null || backend.sequences === this.#sequences) return;
+    backend.sequences = null;
+    // The client's request follows without waiting for the answer.
+    backend.run('discard sequences').catch(() => backend.cut());
+  }
+
+  #take(backend: Backend): void {
     this.#backend = backend;
-    this.#wrote = false;
     if (backend.isReplica) this.#reader = backend.member;
     backend.user = this;
   }
@@ -385,8 +452,9 @@ export class Session implements BackendUser {
     this.#backend = null;
     if (backend === null) return;
     backend.user = null;
-    const isKnown = this.#refreshing === null && this.#stale !== 'yes';
-    backend.state = this.#stale === 'no' ? this.#state : null;
+    const isKnown = this.#refreshing === null && this.#stale !== 'yes' && this.#cancels === 0;
+    // A trigger may have left something, too.
+    backend.state = this.#stale === 'no' && backend.sequences === null ? this.#state : null;
     // DISCARD ALL leaves traces of what ties a session, such as the schema of temporary tables.
     this.#backends.release(backend, rests && isKnown && this.#state.tie === null);
   }
@@ -395,9 +463,17 @@ export class Session implements BackendUser {
 
   #receive(chunk: Buffer): void {
     if (this.#ended) return;
-    const bytes = this.#held === null ? chunk : Buffer.concat([this.#held, chunk]);
+    const bytes =
+      this.#held === null
+        ? chunk
+        : chunk === NOTHING
+          ? this.#held
+          : Buffer.concat([this.#held, chunk]);
     this.#held = null;
-    if (this.#connecting) {
+    // The answers for a client that sends without reading must not pile up.
+    if (this.#client.writableNeedDrain) this.#client.pause();
+    if (this.#connecting || this.#queued) {
+      if (bytes.length > HELD_BYTES) this.#client.pause();
       this.#held = bytes;
       return;
     }
@@ -411,17 +487,20 @@ export class Session implements BackendUser {
       if (length < 4 || length > MAX_MESSAGE)
         return this.end({ code: '08P01', message: 'invalid message length' });
       const end = at + 1 + length;
-      if (bytes.length < Math.min(end, at + HEAD + (NEEDED[type] ?? 0))) break;
-      const decision = this.#decide(type, bytes.subarray(at), length);
+      if (bytes.length < Math.min(end, at + HEAD + neededOf(type))) break;
+      // The server still carries out what the client has sent before Terminate.
+      if (type === 'X') this.#send(part(bytes, from, at));
+      const decision = this.#decide(type, bytes, at, end);
       if (this.#ended) return;
-      if (decision === 'wait') {
-        this.#send(bytes.subarray(from, at));
-        this.#held = bytes.subarray(at);
-        void this.#prepareForNext();
+      if (decision === 'wait' || decision === 'queue') {
+        this.#send(part(bytes, from, at));
+        this.#held = part(bytes, at, bytes.length);
+        if (decision === 'queue') this.#queued = true;
+        else void this.#prepareForNext();
         return;
       }
       if (decision !== 'forward') {
-        this.#send(bytes.subarray(from, at));
+        this.#send(part(bytes, from, at));
         from = decision === 'drop' ? Math.min(end, bytes.length) : at;
         if (typeof decision !== 'string') this.#send(decision);
       }
@@ -429,7 +508,7 @@ export class Session implements BackendUser {
       this.#drops = decision === 'drop';
       at = Math.min(end, bytes.length);
     }
-    this.#send(bytes.subarray(from, at));
+    this.#send(part(bytes, from, at));
     if (at < bytes.length) this.#held = bytes.subarray(at);
   }
 
@@ -437,14 +516,11 @@ export class Session implements BackendUser {
     if (bytes.length > 0 && this.#backend?.send(bytes) === false) this.#client.pause();
   }
 
-  /**
-   * @param rest as much of the message as has arrived, and what has arrived after it
-   * @param length the message's own, bytes
-   */
-  #decide(type: string, rest: Buffer, length: number): Decision {
+  /** Decides on the message from `at` to `end` in `bytes`. Its end may not have arrived yet. */
+  #decide(type: string, bytes: Buffer, at: number, end: number): Decision {
     switch (type) {
       case 'X':
-        this.#client.end();
+        this.#client.destroySoon();
         this.#leave();
         return 'drop';
       case 'd':
@@ -464,7 +540,7 @@ export class Session implements BackendUser {
       case 'D':
       case 'E':
       case 'C':
-        return this.#skips ? 'drop' : this.#request(type, rest, length);
+        return this.#skips ? 'drop' : this.#request(type, bytes, at, end);
       default:
         this.end({
           code: '08P01',
@@ -478,58 +554,60 @@ export class Session implements BackendUser {
     this.#unsynced = false;
     if (this.#skips || this.#backend === null) {
       this.#skips = false;
-      this.#client.write(readyForQuery(this.#status));
+      this.#write(readyForQuery(this.#status));
       return 'drop';
     }
     this.#backend.expect('sync');
     return 'forward';
   }
 
-  #request(type: string, rest: Buffer, length: number): Decision {
-    const bytes = rest.subarray(0, length + 1);
+  #request(type: string, bytes: Buffer, at: number, end: number): Decision {
     const isQuery = type === 'Q' || type === 'F';
-    const text =
-      type === 'Q' && bytes.length === length + 1
-        ? bytes.toString('utf8', HEAD, bytes.length - 1)
-        : null;
-    const traits = type === 'Q' ? traitsOf(text) : null;
-    if (this.#refusal !== null) return this.#refuse(isQuery, traits);
-    const answered = this.#forCluster(type, bytes);
+    if (this.#refusal !== null) return this.#refuse(isQuery, this.#statementsAt(bytes, at)?.[0]);
+    const answered = this.#forCluster(type, bytes, at, end);
     if (answered !== null) return answered;
     const backend = this.#backend;
     if (!this.#placed && (backend === null || this.#rests())) {
-      this.#need = this.#needOf(rest);
+      this.#need = this.#needOf(bytes, at);
       if (!this.#fits(backend)) return 'wait';
     }
     if (backend === null) return 'wait';
+    // In a pipeline, only the answers tell whether the next request may go to another server.
+    const mayMove = backend.retired || (backend.isReplica && this.#backends.endpoint === 'split');
+    if (mayMove && !this.#unsynced && backend.isBusy) return 'queue';
     this.#placed = false;
     if (!isQuery) {
-      const decision = this.#extended(type, bytes, length, backend);
-      if (decision !== 'drop') this.#unsynced = true;
-      return decision;
+      this.#unsynced = true;
+      return this.#extended(type, bytes, at, end, backend) ?? 'forward';
     }
-    if (traits !== null) {
+    let traits = FUNCTION_CALL;
+    if (type === 'Q') {
+      traits = traitsOf(textIn(bytes, at + HEAD, end - 1));
       // A simple query ends the unnamed statement.
-      this.#prepared.delete('');
+      this.#prepared.forget('');
       backend.statements.delete('');
-      if (!this.#note(traits, backend)) return this.#refuse(true, traits);
     }
+    const before = this.#note(traits, backend);
     backend.expect('query');
-    return 'forward';
+    return before ?? 'forward';
+  }
+
+  #statementsAt(bytes: Buffer, at: number): Traits[] | null {
+    return statementsIn(part(bytes, at, bytes.length), (name) => this.#prepared.traitsOf(name));
   }
 
   /**
    * Answers a message about a statement for the cluster; null for all other messages. In a transaction,
    * and behind messages that are not answered yet, the server gets the statement, and refuses it.
    */
-  #forCluster(type: string, bytes: Buffer): Decision | null {
+  #forCluster(type: string, bytes: Buffer, at: number, end: number): Decision | null {
     if (this.#backends.carryOut === undefined || this.#status !== 'I' || this.#unsynced)
       return null;
     if (this.#backend?.isBusy === true) return null;
-    const answer = this.#clusterStatements.take(type, bytes);
+    const answer = this.#clusterStatements.take(type, part(bytes, at, end));
     if (answer === null) return null;
     if (typeof answer !== 'string') {
-      this.#client.write(answer);
+      this.#write(answer);
       return 'drop';
     }
     if (!this.#carriedOut) {
@@ -537,8 +615,8 @@ export class Session implements BackendUser {
       return 'wait';
     }
     this.#carriedOut = false;
-    this.#client.write(commandComplete('ALTER SYSTEM'));
-    if (type === 'Q') this.#client.write(readyForQuery(this.#status));
+    this.#write(commandComplete('ALTER SYSTEM'));
+    if (type === 'Q') this.#write(readyForQuery(this.#status));
     return 'drop';
   }
 
@@ -551,127 +629,78 @@ export class Session implements BackendUser {
   }
 
   /** What the requests need a server for that follow each other up to ReadyForQuery. */
-  #needOf(requests: Buffer): Wish['need'] {
+  #needOf(bytes: Buffer, at: number): Wish['need'] {
     const { endpoint, readOnly } = this.#backends;
     if (endpoint !== 'split') return endpoint;
     const isFree = this.#status === 'I' && this.#stale !== 'yes' && this.#state.tie === null;
-    const statements = isFree
-      ? statementsIn(requests, (name) => this.#prepared.get(name)?.traits)
-      : null;
+    const statements = isFree ? this.#statementsAt(bytes, at) : null;
     if (statements === null) return 'write';
-    for (const traits of statements) if (readOnly.isDue(traits)) void this.#check(traits);
+    for (const traits of statements) if (readOnly.isDue(traits)) void this.#backends.check(traits);
     if (statements.length === 0) return this.#backend?.isReplica === true ? 'read' : 'write';
-    if (statements[0]!.beginsReadOnly) return 'read';
+    if (statements[0]!.beginsReadOnly)
+      return statements.slice(0, -1).some((one) => one.commits || one.rollsBack) ? 'write' : 'read';
     return statements.every((traits) => readOnly.mayRunOnReplica(traits)) ? 'read' : 'write';
   }
 
-  /** Finds out, on another connection, whether a statement may run on a replica. */
-  async #check(traits: Traits): Promise<void> {
-    const { readOnly } = this.#backends;
-    try {
-      const backend = await this.#backends.acquire({
-        need: 'read',
-        state: NO_STATE,
-        after: null,
-        member: null,
-      });
-      try {
-        await readOnly.check(traits, (sql) => backend.run(sql));
-      } finally {
-        this.#backends.release(backend, true);
-      }
-    } catch {
-      // The statement runs on the primary until a later check succeeds.
-    }
-  }
-
-  /** A message of the extended query protocol. */
-  #extended(type: string, bytes: Buffer, length: number, backend: Backend): Decision {
-    if (type === 'E') return 'forward';
-    const first = bytes.indexOf(0, HEAD);
+  /** Notes a message of the extended query protocol. Returns what has to be sent before it. */
+  #extended(type: string, bytes: Buffer, at: number, end: number, backend: Backend): Buffer | null {
+    if (type === 'E') return null;
+    const body = at + HEAD;
+    const first = endOfName(bytes, body, end);
     if (type === 'P') {
-      const name = bytes.toString('utf8', HEAD, first);
-      const isWhole = bytes.length === length + 1;
-      const taken = name !== '' && !this.#prepared.has(name) && backend.statements.has(name);
-      if (taken) backend.expect({ name, hidden: true });
-      // The copy does not keep the memory of the whole read.
-      const parse = isWhole ? Buffer.from(bytes) : NOTHING;
-      if (!isWhole) this.#state = { ...this.#state, tie: 'a very long prepared statement' };
-      const end = bytes.indexOf(0, first + 1);
-      const text =
-        end < 0 || end - first > PARSED_BYTES ? null : bytes.toString('utf8', first + 1, end);
-      this.#prepared.set(name, { parse, traits: traitsOf(text) });
-      backend.statements.set(name, parse);
-      backend.expect({ name, hidden: false });
-      return taken ? closeStatement(name) : 'forward';
+      const isWhole = end <= bytes.length;
+      if (!isWhole) this.#tieBy('a very long prepared statement');
+      const name = bytes.toString('utf8', body, first);
+      // A statement that is kept for long must not keep the memory of other messages.
+      let parse = isWhole ? bytes.subarray(at, end) : NOTHING;
+      if (name !== '') parse = Buffer.from(new Uint8Array(parse).buffer);
+      const traits = traitsOf(textIn(bytes, first + 1, bytes.indexOf(0, first + 1)));
+      return this.#prepared.parse(name, { parse, traits }, backend);
     }
     if (type === 'B') {
-      const name = bytes.toString('utf8', first + 1, bytes.indexOf(0, first + 1));
-      const traits = this.#prepared.get(name)?.traits;
-      if (traits !== undefined && !this.#note(traits, backend)) return this.#refuse(false, traits);
-      return this.#prepare(name, backend);
+      const name = bytes.toString('utf8', first + 1, endOfName(bytes, first + 1, end));
+      const traits = this.#prepared.traitsOf(name);
+      const prepares = this.#prepared.use(name, backend);
+      const hides = traits === undefined ? null : this.#note(traits, backend);
+      return hides === null ? prepares : together([prepares, hides]);
     }
-    const isStatement = bytes[HEAD] === STATEMENT;
-    const name = bytes.toString('utf8', HEAD + 1, bytes.indexOf(0, HEAD + 1));
-    if (type === 'D') return isStatement ? this.#prepare(name, backend) : 'forward';
-    const before = isStatement ? this.#prepare(name, backend) : 'forward';
-    if (isStatement) {
-      this.#prepared.delete(name);
-      backend.statements.delete(name);
+    if (bytes[body] !== STATEMENT) {
+      if (type === 'C') backend.expect('close');
+      return null;
     }
-    backend.expect('close');
-    return before;
+    const name = bytes.toString('utf8', body + 1, first);
+    return type === 'D' ? this.#prepared.use(name, backend) : this.#prepared.close(name, backend);
   }
 
-  /** Makes sure that the server process has the session's statement of this name, and no other. */
-  #prepare(name: string, backend: Backend): Decision {
-    const wanted = this.#prepared.get(name)?.parse;
-    const present = backend.statements.get(name);
-    if (wanted === present || (present !== undefined && wanted?.equals(present))) return 'forward';
-    const messages: Buffer[] = [];
-    if (present !== undefined) messages.push(closeStatement(name));
-    if (wanted !== undefined) messages.push(wanted);
-    for (const _ of messages) backend.expect({ name, hidden: true });
-    if (wanted === undefined) backend.statements.delete(name);
-    else backend.statements.set(name, wanted);
-    return Buffer.concat(messages);
-  }
-
-  /**
-   * Remembers what a statement that is about to run can change.
-   * @returns false, with a refusal, if it asks for what another session has left
-   */
-  #note(traits: Traits, backend: Backend): boolean {
-    if (traits.needsSequence) {
-      if (backend.shared && !this.#wrote) {
-        this.#refusal = SEQUENCE_ERROR;
-        return false;
-      }
-      this.#state = { ...this.#state, tie: SEQUENCES };
-    }
-    this.#wrote ||= !traits.reads || traits.functions.includes('nextval');
+  /** Remembers what a statement that is about to run can change. Returns what is sent before it. */
+  #note(traits: Traits, backend: Backend): Buffer | null {
+    if (traits.needsSequence) this.#tieBy('used currval() or lastval()');
+    if (traits.setsUnknown) this.#tieBy('a setting whose name was computed');
     if (!backend.isReplica) this.#unseen ||= !this.#backends.readOnly.mayRunOnReplica(traits);
-    this.#pending.commits ||= traits.commits;
+    // What follows ROLLBACK in a pipeline is committed by itself.
+    this.#pending.commits ||= traits.commits || this.#pending.rollsBack;
+    this.#pending.rollsBack ||= traits.rollsBack;
     this.#pending.begins &&= traits.begins;
     for (const name of traits.customSettings) this.#customSettings.add(name);
-    if (traits.deallocates === 'all') {
-      this.#prepared.clear();
-      backend.statements.clear();
-    } else if (traits.deallocates !== null) {
-      this.#prepared.delete(traits.deallocates);
-      backend.statements.delete(traits.deallocates);
-    }
     if (traits.leavesState) this.#stale = 'yes';
-    else if (
-      this.#stale === 'no' &&
-      traits.functions.some((name) => this.#backends.isUserDefined(name))
-    )
-      this.#stale = 'perhaps';
-    return true;
+    let usesSequences = !traits.reads;
+    for (const name of traits.functions) {
+      const isUserDefined = this.#backends.isUserDefined(name);
+      usesSequences ||= isUserDefined || name === 'nextval' || name === 'setval';
+      if (isUserDefined) this.#functions.add(name);
+      if (isUserDefined && this.#stale === 'no') this.#stale = 'perhaps';
+    }
+    if (usesSequences && !backend.isReplica) this.#sequences = backend.sequences ??= Symbol();
+    return traits.seesPrepared ? this.#prepared.showToSql(traits, backend) : null;
+  }
+
+  #tieBy(reason: string): void {
+    this.#tie = reason;
+    this.#state = { ...this.#state, tie: reason };
   }
 
   /** Answers a request with an error instead of forwarding it. */
-  #refuse(isQuery: boolean, traits: Traits | null): Decision {
+  #refuse(isQuery: boolean, traits: Traits | undefined): Decision {
     const error = this.#refusal!;
     this.#refusal = null;
     const { code } = error;
@@ -679,14 +708,12 @@ export class Session implements BackendUser {
       this.#status = traits?.commits === true ? 'I' : 'E';
     // Who rolls back does not have to be told that the transaction has been rolled back.
     if (code === '40001' && traits?.rollsBack === true) return 'wait';
-    this.#client.write(errorResponse(error));
-    if (isQuery) this.#client.write(readyForQuery(this.#status));
+    this.#write(errorResponse(error));
+    if (isQuery) this.#write(readyForQuery(this.#status));
     else this.#skips = true;
     return 'drop';
   }
 }
-
-const closeStatement = (name: string): Buffer => message('C', Buffer.from('S'), cstring(name));
 
 /** The SQLSTATEs of pgorbit's own errors. All others mean that something can't be reached. */
 const STATES: Partial<Record<ErrorCode, string>> = {

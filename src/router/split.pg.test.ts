@@ -1,6 +1,8 @@
 import type { Client } from 'pg';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { suiteVersions, TestPostgres } from '../wal/testing/postgres.ts';
+import { ClientConnection } from '../wire/client.ts';
+import { query } from '../wire/frontend.ts';
 import type { Topology } from './servers.ts';
 import { loadParser } from './statement.ts';
 import { failure, TestRouter, value } from './testing/test-router.ts';
@@ -44,8 +46,8 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     });
     topology = { primary: addressOf('n1', primary), replicas: [addressOf('n2', replica)] };
   });
+  afterEach(() => Promise.all(routers.splice(0).map((router) => router.stop())));
   afterAll(async () => {
-    await Promise.all(routers.map((router) => router.stop()));
     await Promise.all([primary, replica].map((server) => server.destroy()));
   });
 
@@ -115,6 +117,36 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await client.query("set work_mem = '777kB'");
     await settled(client, `select ${where}`);
     expect(await value(client, "select current_setting('work_mem')")).toBe('777kB');
+  });
+
+  it('sends a write to the primary that follows a read in a pipeline', async () => {
+    const { host, port } = await connect();
+    const client = await ClientConnection.connect({
+      host,
+      port,
+      user: 'ann',
+      password: "ann's",
+      applicationName: 'pipeline',
+      parameters: { database: 'postgres' },
+      timeoutMs: 10_000,
+    });
+    client.write(
+      Buffer.concat(['begin read only', 'commit', 'insert into t values (1)'].map(query)),
+    );
+    let answers = '';
+    while (answers.length < 6) answers += (await client.next()).type.replace('S', '');
+    client.destroy();
+    expect(answers).toBe('CZCZCZ');
+  });
+
+  it('moves sessions away from a replica that lags too much, and back', async () => {
+    const reader = await connect({ endpoint: 'read', maxLagMs: 100 });
+    await settled(reader, `select ${where}`);
+    await replica.value('select pg_wal_replay_pause()');
+    await primary.value('insert into t values (1)');
+    await expect.poll(() => value(reader, `select ${where}`)).toBe(onPrimary());
+    await replica.value('select pg_wal_replay_resume()');
+    await settled(reader, `select ${where}`);
   });
 
   it('reads from the primary, and refuses writes, where no replica is left', async () => {

@@ -36,6 +36,8 @@ describe('the traits of a statement', () => {
     ['select pg_advisory_lock(1)', true],
     ['select pg_advisory_xact_lock(1)', false],
     ["select set_config('a', 'b', false)", true],
+    ["select set_config('a', 'b', true)", false],
+    ['create table pg_temp.t (a int)', true],
     ['prepare p as select 1', true],
     ['discard all', true],
     ['begin; update t set a = 1; commit', false],
@@ -49,6 +51,7 @@ describe('the traits of a statement', () => {
     ['select case when true then 1 end', false],
     ["prepare transaction 'a'", true],
     ['rollback', false],
+    ['rollback; insert into t values (1)', true],
     ['call p()', true],
   ])('%s: may commit: %s', (text, commits) => {
     expect(traitsOf(text).commits).toBe(commits);
@@ -84,6 +87,16 @@ describe('the traits of a statement', () => {
     const { functions, relations } = traitsOf('select public.f(a), max(b) from s.t join u on true');
     expect(functions).toEqual(['f', 'max']);
     expect(relations).toEqual(['t', 'u']);
+  });
+
+  it('keeps the digits in names that are not ASCII', () => {
+    expect(traitsOf('select 写入1()').functions).toEqual(['写入1']);
+  });
+
+  it('still parses after statements that are nested too deeply for the parser', () => {
+    for (let i = 0; i < 60; i += 1)
+      expect(traitsOf(`select a${'+a'.repeat(30_000 + i)}`).reads).toBe(false);
+    expect(traitsOf('select afterwards').reads).toBe(true);
   });
 
   it('is not deceived by what looks like a string', () => {

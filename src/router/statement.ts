@@ -13,6 +13,10 @@ export interface Traits {
   rollsBack: boolean;
   /** The prepared statement that it deallocates. */
   deallocates: string | 'all' | null;
+  /** It names or lists prepared statements. */
+  seesPrepared: boolean;
+  /** It changes a setting whose name is computed. */
+  setsUnknown: boolean;
   /** It leaves something in the session, such as a setting or a temporary table. */
   leavesState: boolean;
   /** It only reads, unless something that it names writes (read-only.ts). */
@@ -37,6 +41,8 @@ const ANYTHING: Traits = {
   begins: false,
   rollsBack: false,
   deallocates: null,
+  seesPrepared: true,
+  setsUnknown: false,
   leavesState: true,
   reads: false,
   beginsReadOnly: false,
@@ -47,9 +53,19 @@ const ANYTHING: Traits = {
   customSettings: [],
 };
 
+/** The traits of a FunctionCall message, by which drivers read and write large objects. */
+export const FUNCTION_CALL: Traits = {
+  ...ANYTHING,
+  commits: false,
+  seesPrepared: false,
+  leavesState: false,
+};
+
 /** Longer texts are not parsed. */
 export const PARSED_BYTES = 64 * 1024;
 const KEPT_SHAPES = 5_000;
+const KEPT_CHARACTERS = 4_000_000;
+let knownCharacters = 0;
 const known = new Map<string, Traits>();
 
 /** Loads the parser, which traitsOf() needs. */
@@ -62,7 +78,11 @@ export function traitsOf(text: string | null): Traits {
   let traits = known.get(shape);
   if (traits === undefined) {
     traits = parse(shape);
-    if (known.size >= KEPT_SHAPES) known.clear();
+    if (known.size >= KEPT_SHAPES || knownCharacters > KEPT_CHARACTERS) {
+      known.clear();
+      knownCharacters = 0;
+    }
+    knownCharacters += shape.length;
     known.set(shape, traits);
   }
   return traits;
@@ -73,7 +93,7 @@ export function traitsOf(text: string | null): Traits {
  * and set_config(), whose argument names a setting.
  */
 const LITERALS =
-  /'(?:[^'\\]|'')*'|("(?:[^"]|"")*")|(?<!\$)\b\d+(?:\.\d+)?\b|(--|\/\*|\$[a-z_\d]*\$|\\|\b(?:e|x|b|u&)'|set_config)/gi;
+  /'(?:[^'\\]|'')*'|("(?:[^"]|"")*")|(?<![$\u0080-\uffff])\b\d+(?:\.\d+)?\b|(--|\/\*|\$[a-z_\d]*\$|\\|\b(?:e|x|b|u&)'|set_config)/gi;
 
 /**
  * Returns the statement without its literals, so that statements that differ only in these are
@@ -98,38 +118,73 @@ export function literalsIn(text: string): { at: number; text: string }[] {
 
 type Node = Record<string, unknown>;
 
+/** Everything that can make a parse tree one level deeper. */
+const NESTS =
+  /[-+*/<>=~!@#%^&|`?([]|::|\b(?:union|except|intersect|join|not|is|isnull|notnull|collate|at|case)\b/gi;
+const MOST_NESTS = 2_000;
+
+/**
+ * Whether the parser's stack is certainly large enough for the statement. Each overflow loses memory,
+ * and after some dozens the parser fails for good.
+ */
+const isShallow = (text: string): boolean => (text.match(NESTS)?.length ?? 0) <= MOST_NESTS;
+
+/**
+ * Finds the custom settings that the body of a function changes. PostgreSQL's regular expressions
+ * read it in the same way.
+ */
+export const SETS_CUSTOM = String.raw`(?:set\s+(?:session\s+)?"?|set_config\s*\(\s*'+)(\w+(?:\.\w+)+)`;
+
 function parse(text: string): Traits {
-  let statements: [string, Node][];
+  if (!isShallow(text)) return ANYTHING;
   try {
-    statements = (parseSync(text).stmts ?? []).flatMap(
-      ({ stmt }) => Object.entries(stmt ?? {}) as [string, Node][],
+    return traitsIn(
+      (parseSync(text).stmts ?? []).flatMap(
+        ({ stmt }) => Object.entries(stmt ?? {}) as [string, Node][],
+      ),
     );
   } catch {
     // A syntax error, or syntax of another version of PostgreSQL.
     return ANYTHING;
   }
+}
+
+function traitsIn(statements: [string, Node][]): Traits {
   const functions = new Set<string>();
   const relations = new Set<string>();
   const operators = new Set<string>();
   let writes = false;
   const customSettings = new Set<string>();
   let leavesState = false;
+  let setsUnknown = false;
+  let seesPrepared = false;
   const visit = (kind: string, node: unknown): void => {
     if (node === null || typeof node !== 'object') return;
     if (Array.isArray(node)) return node.forEach((one) => visit('', one));
     const fields = node as Node;
     leavesState ||= LEAVES_STATE[kind]?.(fields) ?? false;
+    seesPrepared ||= NAMES_PREPARED.has(kind);
+    // This is how the name of a temporary function or type begins.
+    leavesState ||= kind === 'String' && fields['sval'] === 'pg_temp';
+    if (kind === 'DefElem' && fields['defname'] === 'as')
+      for (const [, name] of lastName([fields['arg']]).matchAll(new RegExp(SETS_CUSTOM, 'gi')))
+        customSettings.add(name!);
     writes ||= WRITES.has(kind) || fields['lockingClause'] !== undefined;
     for (const name of OPERATOR_NAMES[kind] ?? [])
       if (fields[name] !== undefined) operators.add(lastName(fields[name]));
-    if (kind === 'FuncCall') {
+    if (kind === 'FuncCall' || kind === 'funccall') {
       const name = lastName(fields['funcname']);
       functions.add(name);
-      if (name === 'set_config') customSettings.add(firstString(fields['args']));
+      if (name === 'set_config' && !isLocal(fields['args'])) {
+        const setting = firstString(fields['args']);
+        customSettings.add(setting);
+        setsUnknown ||= setting === '';
+        leavesState = true;
+      }
     }
     if ('relname' in fields) {
       relations.add(String(fields['relname']));
-      leavesState ||= fields['relpersistence'] === 't';
+      leavesState ||= fields['relpersistence'] === 't' || fields['schemaname'] === 'pg_temp';
     }
     if (kind === 'VariableSetStmt') customSettings.add(String(fields['name'] ?? ''));
     for (const [key, value] of Object.entries(fields)) visit(key, value);
@@ -139,7 +194,9 @@ function parse(text: string): Traits {
     statements.length === 1 && kinds.includes(String(statements[0]![1]['kind']));
   return {
     commits: statements.some(
-      ([kind, node]) =>
+      ([kind, node], i) =>
+        // What follows ROLLBACK is committed by itself.
+        (node['kind'] === 'TRANS_STMT_ROLLBACK' && i < statements.length - 1) ||
         kind === 'CallStmt' ||
         kind === 'DoStmt' ||
         (kind === 'TransactionStmt' && COMMITS.has(String(node['kind']))),
@@ -147,6 +204,8 @@ function parse(text: string): Traits {
     begins: isTransaction('TRANS_STMT_BEGIN', 'TRANS_STMT_START'),
     rollsBack: isTransaction('TRANS_STMT_ROLLBACK'),
     deallocates: deallocatedBy(statements),
+    seesPrepared: seesPrepared || relations.has('pg_prepared_statements'),
+    setsUnknown,
     leavesState: leavesState || [...functions].some((name) => LEAVE_STATE.test(name)),
     reads: !writes && statements.length > 0 && statements.every(([kind]) => kind === 'SelectStmt'),
     beginsReadOnly:
@@ -161,8 +220,8 @@ function parse(text: string): Traits {
 
 const COMMITS = new Set(['TRANS_STMT_COMMIT', 'TRANS_STMT_PREPARE']);
 /** Functions of PostgreSQL that leave something in the session. */
-const LEAVE_STATE =
-  /^(?:set_config|pg_(?:try_)?advisory_(?:lock|unlock)(?:_shared|_all)?|setseed)$/;
+const LEAVE_STATE = /^(?:pg_(?:try_)?advisory_(?:lock|unlock)(?:_shared|_all)?|setseed)$/;
+const NAMES_PREPARED = new Set(['PrepareStmt', 'ExecuteStmt', 'DeallocateStmt', 'DiscardStmt']);
 const WRITES = new Set([
   'InsertStmt',
   'UpdateStmt',
@@ -193,6 +252,7 @@ const LEAVES_STATE: Record<string, ((node: Node) => boolean) | undefined> = {
   DeallocateStmt: always,
   DiscardStmt: always,
   LoadStmt: always,
+  DoStmt: always,
 };
 
 /** Whether BEGIN says READ ONLY. A replica refuses the isolation level SERIALIZABLE. */
@@ -223,3 +283,8 @@ const firstString = (args: unknown): string => {
   const [first] = (args ?? []) as { A_Const?: { sval?: { sval?: string } } }[];
   return first?.A_Const?.sval?.sval ?? '';
 };
+
+/** Whether the last argument of set_config() limits the change to the transaction. */
+const isLocal = (args: unknown): boolean =>
+  (args as { A_Const?: { boolval?: { boolval?: boolean } } }[] | undefined)?.[2]?.A_Const?.boolval
+    ?.boolval === true;

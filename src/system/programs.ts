@@ -1,7 +1,14 @@
 /** Finds pgorbit's programs, which scripts/build.mjs builds. */
 import { fileURLToPath } from 'node:url';
 
-export type Program = 'agent' | 'tasks' | 'logger' | 'archiver' | 'router' | 'sharding';
+export type Program =
+  | 'agent'
+  | 'tasks'
+  | 'logger'
+  | 'archiver'
+  | 'router'
+  | 'router-worker'
+  | 'sharding';
 
 /**
  * The built file of a program. Tests that run from the sources start the built programs, too: the

@@ -3,7 +3,12 @@
  * reading messages.
  */
 import type { Socket } from 'node:net';
-import { type SecureContextOptions, TLSSocket, createSecureContext } from 'node:tls';
+import {
+  type SecureContext,
+  type SecureContextOptions,
+  TLSSocket,
+  createSecureContext,
+} from 'node:tls';
 import { PgorbitError } from '../system/errors.ts';
 import {
   authenticationOk,
@@ -43,7 +48,7 @@ export interface ServerAuth {
    */
   strangers?: number;
   /** Carries out cancel requests. If it is missing, they are ignored. */
-  cancelKeys?: CancelKeys;
+  cancelKeys?: Pick<CancelKeys, 'cancel'>;
 }
 
 const LOGIN_MS = 30_000;
@@ -54,6 +59,15 @@ const STRANGERS = 4096;
 
 /** The connections that have not logged in, the oldest first, each with its time limit. */
 const strangers = new Map<ServerConnection, NodeJS.Timeout>();
+
+const contexts = new WeakMap<SecureContextOptions, SecureContext>();
+
+/** Connections share a context, because reading a key and a certificate takes time and memory. */
+function contextOf(options: SecureContextOptions): SecureContext {
+  const context = contexts.get(options) ?? createSecureContext(options);
+  contexts.set(options, context);
+  return context;
+}
 
 type Message = { type: string; payload: Buffer };
 
@@ -214,6 +228,10 @@ export class ServerConnection {
   end(): void {
     this.#socket.end();
   }
+  /** Like end(), but does not wait for the client to close its side. */
+  close(): void {
+    this.#socket.destroySoon();
+  }
   destroy(): void {
     this.#leaveStrangers();
     this.#socket.destroy();
@@ -252,7 +270,7 @@ export class ServerConnection {
     plain.write('S');
     const secure = new TLSSocket(plain, {
       isServer: true,
-      secureContext: createSecureContext(options),
+      secureContext: contextOf(options),
     });
     this.#socket = secure;
     this.#encrypted = true;

@@ -2,11 +2,11 @@
  * Runs PostgreSQL's own regression tests against a server, and then against the same server through
  * a router, and compares the results file by file:
  *
- *   npm run regress -- --source postgresql-15.18 [--tests "boolean char name"] [--keep DIR]
+ *   test/regression/fetch-source.sh DIR
+ *   npm run regress -- --source DIR [--quick | --tests "boolean char name"] [--keep DIR]
  *
- * `--source` is the unpacked source of PostgreSQL 15 (`apt-get source postgresql-15`, with a deb-src
- * line in apt's sources). gcc and the package postgresql-server-dev-15 are needed. All tests take four
- * minutes.
+ * All tests take four minutes, and need gcc and the package postgresql-server-dev-15. `--quick`, which
+ * CI runs, needs neither: it has the tests that use most of the protocol and of a session's state.
  */
 import { spawn } from 'node:child_process';
 import {
@@ -32,10 +32,17 @@ import { formatVerifier, makeVerifier } from '../../src/wire/scram.ts';
 import { command, TestPostgres } from '../../src/wal/testing/postgres.ts';
 
 const VERSION = 15;
+const QUICK = `test_setup errors copy copy2 copyselect copydml transactions portals
+  prepare plancache guc temp sequence largeobject advisory_lock async prepared_xacts psql_crosstab`;
 const PASSWORD = 'regression';
 
 const { values } = parseArgs({
-  options: { source: { type: 'string' }, tests: { type: 'string' }, keep: { type: 'string' } },
+  options: {
+    quick: { type: 'boolean', default: false },
+    source: { type: 'string' },
+    tests: { type: 'string' },
+    keep: { type: 'string' },
+  },
 });
 if (values.source === undefined) throw new Error('--source is missing: see the top of this file');
 const source = resolve(values.source, 'src/test/regress');
@@ -47,6 +54,13 @@ try {
   await run('direct');
   await run('routed');
   const files = readdirSync(join(dir, 'direct/results')).filter((file) => file.endsWith('.out'));
+  // Two runs that have both failed from the start would be equal, too.
+  const expected = (file: string): string => readFileSync(join(source, 'expected', file), 'utf8');
+  if (
+    files.filter((file) => resultOf('direct', file) === expected(file)).length <=
+    files.length / 2
+  )
+    throw new Error('most tests fail even without the router');
   const different = files.filter((file) => resultOf('direct', file) !== resultOf('routed', file));
   for (const file of different) console.log(`different: ${file}`);
   if (values.keep !== undefined) cpSync(dir, values.keep, { recursive: true });
@@ -60,8 +74,9 @@ try {
 async function build(): Promise<void> {
   cpSync(source, join(dir, 'input'), { recursive: true });
   const config = join('/usr/lib/postgresql', String(VERSION), 'bin/pg_config');
-  const include = (await command(config, ['--includedir-server'])).trim();
   await giveTree(dir, await postgresOsUser());
+  if (values.quick) return;
+  const include = (await command(config, ['--includedir-server'])).trim();
   const [from, to] = [join(dir, 'input/regress.c'), join(dir, 'regress.so')];
   await command('gcc', ['-O2', '-w', '-fPIC', '-shared', `-I${include}`, from, '-o', to]);
 }
@@ -96,7 +111,9 @@ async function run(name: 'direct' | 'routed'): Promise<void> {
     mkdirSync(output);
     await giveTree(output, await postgresOsUser());
     const input = join(dir, 'input');
-    const tests = values.tests?.split(' ') ?? [`--schedule=${input}/parallel_schedule`];
+    const tests = (values.quick ? QUICK : values.tests)?.split(/\s+/) ?? [
+      `--schedule=${input}/parallel_schedule`,
+    ];
     await regress([
       '--host=127.0.0.1',
       `--port=${router?.port ?? server.port}`,

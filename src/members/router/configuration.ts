@@ -1,5 +1,6 @@
 /** The configuration of a group's router on one host, from the cluster's documents. Pure. */
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { ROUTER } from '../../manifest/defaults.ts';
 import { ROUTER_ENDPOINTS, routerHosts } from '../../manifest/routers.ts';
 import type { ClusterSpec, RouterEndpoint, SecretsDocument } from '../../model/spec.ts';
 import type { RouterConfig } from '../../router/router.ts';
@@ -50,6 +51,7 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
       const port = ports[endpoint];
       return port === null ? [] : [{ endpoint: KINDS[endpoint], host: host.address, port }];
     }),
+    workers: group.router.workers ?? ROUTER.workers,
     connections,
     clients,
     waitMs,

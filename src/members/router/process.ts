@@ -1,6 +1,8 @@
 /** Starts, adopts and stops the routers of this host. A router outlives the agent that started it. */
-import { mkdir } from 'node:fs/promises';
+import { mkdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { SUPERVISOR_VERSION } from '../../router/channel.ts';
+import type { SupervisorFile } from '../../router/main.ts';
 import type { RouterFile } from '../../router/program.ts';
 import type { RouterConfig } from '../../router/router.ts';
 import { task, type Account } from '../../system/account.ts';
@@ -11,19 +13,32 @@ import {
   stopCompanion,
   type Companion,
 } from '../../system/companion.ts';
-import { readText, writeDurably } from '../../system/durable.ts';
+import { exists, readText, writeDurably } from '../../system/durable.ts';
+import { fatalIn } from '../../system/companion-log.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { sleep } from '../../system/lifecycle.ts';
 import { giveTo } from '../../system/os-user.ts';
-import { belongsTo, isAlive, type ProcessId } from '../../system/proc.ts';
+import { belongsTo, isAlive, sendSignal, type ProcessId } from '../../system/proc.ts';
+import { programFile } from '../../system/programs.ts';
 import { reach } from '../../system/reach.ts';
 import { socketIn } from '../../topology/lines.ts';
 import { readTail } from '../../system/files.ts';
 import { readyLine } from '../../router/ready.ts';
 
 const WHAT = 'the router';
+const RELOAD_MS = 60_000;
+const POLL_MS = 20;
+/**
+ * A worker's heap grows with its clients and their prepared statements. Its other objects live for
+ * one message, so more room for young objects would only take memory. So would the optimizing
+ * compiler for the parser, which runs once for each kind of statement.
+ */
+const WORKER_FLAGS = ['--max-old-space-size=2048', '--max-semi-space-size=2', '--liftoff-only'];
 
-/** The folder that belongs to the router's account. Root does not open anything in it. */
+/** The folder that belongs to a coordinator's account. Root does not open anything in it. */
 const runDir = (dir: string): string => join(dir, 'run');
 const configFile = (dir: string): string => join(dir, 'router.json');
+const supervisorFile = (dir: string): string => join(dir, 'supervisor.json');
 export const logFile = (dir: string): string => join(dir, 'router.log');
 
 const findProcess = task(
@@ -44,49 +59,43 @@ export interface RouterPlace {
 export async function writeConfig(
   { dir, feed, account: { user } }: RouterPlace,
   config: RouterConfig,
-  replaces: ProcessId | null = null,
 ): Promise<void> {
-  const file: RouterFile = {
-    ...config,
-    replaces,
-    dir: await reach(runDir(dir), user),
-    feed: socketIn(await reach(feed, user)),
-  };
-  await writeDurably(configFile(dir), `${JSON.stringify(file, null, 2)}\n`, {
-    mode: 0o600,
-    owner: user,
-  });
+  const common = { ...config, feed: socketIn(await reach(feed, user)) };
+  if (config.datanodes === undefined) {
+    // The folder tells in a list of processes to which router a worker belongs.
+    const worker = [process.execPath, ...WORKER_FLAGS, programFile('router-worker'), dir];
+    const file: SupervisorFile = { ...common, worker, supervisor: SUPERVISOR_VERSION };
+    return writeDurably(supervisorFile(dir), textOf(file), { mode: 0o600 });
+  }
+  await mkdir(runDir(dir), { recursive: true, mode: 0o700 });
+  await giveTo(runDir(dir), user);
+  const file: RouterFile = { ...common, dir: await reach(runDir(dir), user) };
+  await writeDurably(configFile(dir), textOf(file), { mode: 0o600, owner: user });
 }
 
-/** The configuration that was written last, or null. */
+const textOf = (file: object): string => `${JSON.stringify(file, null, 2)}\n`;
+
+/** The configuration that was written last for a coordinator, or null. */
 export async function readConfig(dir: string): Promise<RouterConfig | null> {
   const text = await readText(configFile(dir));
   if (text === null) return null;
-  const { dir: _, feed: __, replaces: ___, ...config } = JSON.parse(text) as RouterFile;
+  const { dir: _, feed: __, ...config } = JSON.parse(text) as RouterFile;
   return config;
 }
 
-/**
- * @param replaces the running router whose place the new one takes: it stops when the new one is ready
- * @throws the error that the router reports, such as `port-in-use`
- */
-export async function startRouter(
-  place: RouterPlace,
-  config: RouterConfig,
-  replaces: ProcessId | null = null,
-): Promise<Companion> {
+/** @throws the error that the router reports, such as `port-in-use` */
+export async function startRouter(place: RouterPlace, config: RouterConfig): Promise<Companion> {
   const {
     dir,
     account: { user },
   } = place;
-  await mkdir(runDir(dir), { recursive: true, mode: 0o700 });
-  await giveTo(runDir(dir), user);
-  await writeConfig(place, config, replaces);
+  await writeConfig(place, config);
   const log = logFile(dir);
   return startCompanion({
     what: WHAT,
-    program: config.datanodes === undefined ? 'router' : 'sharding',
-    configFile: configFile(await reach(dir, user)),
+    ...(config.datanodes === undefined
+      ? { program: 'router', configFile: supervisorFile(dir) }
+      : { program: 'sharding', configFile: configFile(await reach(dir, user)) }),
     logFile: log,
     user,
     cgroup: null,
@@ -94,11 +103,46 @@ export async function startRouter(
   });
 }
 
+/** Whether the process is a router's supervisor, which can take over any configuration. */
+export const isSupervisor = (dir: string, { id }: Companion): boolean =>
+  companionOf(dir)?.pid === id.pid;
+
+/**
+ * Has a supervisor take over a configuration, and waits until new clients get it.
+ * @throws the error that the router reports; it then continues as before
+ */
+export async function reloadRouter(
+  place: RouterPlace,
+  config: RouterConfig,
+  { id }: Companion,
+): Promise<void> {
+  const log = logFile(place.dir);
+  await writeConfig(place, config);
+  const { size } = await stat(log);
+  sendSignal(id.pid, 'SIGHUP');
+  const until = performance.now() + RELOAD_MS;
+  while (isAlive(id) && performance.now() < until) {
+    await sleep(POLL_MS);
+    const said = await readTail(log, size);
+    if (said.includes(readyLine(id.pid))) return;
+    const failure = fatalIn(said);
+    if (failure !== null) throw PgorbitError.fromReport(failure);
+  }
+  throw new PgorbitError(
+    'operation-failed',
+    'the router has not taken over its new configuration',
+    { hint: `see ${log}` },
+  );
+}
+
 /** The router that an earlier agent has started, or null. */
 export async function adoptRouter({
   dir,
   account,
 }: Pick<RouterPlace, 'dir' | 'account'>): Promise<Companion | null> {
+  const supervisor = companionOf(dir);
+  if (supervisor !== null) return adoptCompanion(supervisor);
+  if (!(await exists(runDir(dir)))) return null;
   const id = await account.run(findProcess, { dir: await reach(runDir(dir), account.user) });
   return id !== null && isAlive(id) && belongsTo(id.pid, account.user) ? adoptCompanion(id) : null;
 }

@@ -21,8 +21,10 @@ import { ClientConnection } from '../../wire/client.ts';
 import { backOff } from '../loop.ts';
 import {
   adoptRouter,
+  isSupervisor,
   logFile,
   readConfig,
+  reloadRouter,
   startRouter,
   stopRouter,
   writeConfig,
@@ -58,7 +60,7 @@ export class RouterRunner {
    */
   #wanted: RouterConfig | null | undefined;
   #process: Companion | null = null;
-  /** What the process was started with. */
+  /** The configuration that the process has; null if that is not known. */
   #config: RouterConfig | null = null;
   #error: ErrorReport | null = null;
   /** performance.now() when the process was started or adopted, and when it may be started again. */
@@ -106,10 +108,13 @@ export class RouterRunner {
     try {
       if (this.#process === null && (await exists(dir))) {
         const found = await adoptRouter(this.#options);
-        if (found !== null) this.#watch(found, await readConfig(dir));
+        if (found !== null)
+          this.#watch(found, isSupervisor(dir, found) ? null : await readConfig(dir));
       }
-      if (this.#process !== null && !isDeepStrictEqual(this.#config, wanted))
+      if (this.#process !== null && (wanted === null || !isDeepStrictEqual(this.#config, wanted))) {
+        if (wanted !== null && performance.now() < this.#notBefore) return;
         await this.#change(this.#process, wanted);
+      }
       if (wanted === null) {
         await removeTree(dir);
         this.#gone = true;
@@ -147,11 +152,19 @@ export class RouterRunner {
     }
   }
 
-  /**
-   * A new certificate does not disturb the clients. For everything else, another process takes the
-   * place of this one. A coordinator stops first.
-   */
+  /** A router keeps its ports open. A coordinator is stopped, unless only its certificate is new. */
   async #change(process: Companion, wanted: RouterConfig | null): Promise<void> {
+    if (
+      wanted !== null &&
+      wanted.datanodes === undefined &&
+      isSupervisor(this.#options.dir, process)
+    ) {
+      this.#config = null;
+      await reloadRouter(this.#options, wanted, process);
+      this.#config = wanted;
+      this.#failures = 0;
+      return;
+    }
     if (wanted !== null && isDeepStrictEqual({ ...this.#config, tls: wanted.tls }, wanted)) {
       await writeConfig(this.#options, wanted);
       sendSignal(process.id.pid, 'SIGHUP');
@@ -160,14 +173,7 @@ export class RouterRunner {
     }
     this.#process = null;
     process.release();
-    try {
-      const isCoordinator = (wanted ?? this.#config)?.datanodes !== undefined;
-      if (wanted === null || isCoordinator) await stopRouter(process);
-      else this.#watch(await startRouter(this.#options, wanted, process.id), wanted);
-    } catch (error) {
-      await stopRouter(process);
-      throw error;
-    }
+    await stopRouter(process);
   }
 
   #watch(process: Companion, config: RouterConfig | null): void {

@@ -1,5 +1,10 @@
 /** A router before real servers, and its clients. */
+import { once } from 'node:events';
+import { connect, createServer, type AddressInfo } from 'node:net';
 import { Client, type ClientConfig } from 'pg';
+import { int32 } from '../../wire/buffer.ts';
+import { cancelRequest } from '../../wire/frontend.ts';
+import { CancelKeys } from '../../wire/cancel.ts';
 import { ClientConnection } from '../../wire/client.ts';
 import type { Table } from '../admin.ts';
 import { Listener, type ListenerOptions } from '../listener.ts';
@@ -13,6 +18,7 @@ export class TestRouter {
   readonly servers: Servers;
   port = 0;
   readonly #listener: Listener;
+  readonly #server = createServer((socket) => this.#listener.accept(socket));
   readonly #clients: Client[] = [];
 
   private constructor(topology: Topology, options: TestRouterOptions) {
@@ -35,18 +41,24 @@ export class TestRouter {
       ...options,
     });
     this.servers.use(topology);
+    const cancelKeys = new CancelKeys();
     this.#listener = new Listener({
       servers: this.servers,
       endpoint: 'write',
       consistency: 'session',
-      sessions: 100,
+      cancelKeys,
+      workers: {
+        enter: async () => true,
+        leave: () => undefined,
+        cancel: (key) => cancelKeys.cancel(key),
+      },
       administered: {
         tables: {
-          CLIENTS: () => this.#listener.clients(),
-          SERVERS: () => this.servers.table(),
+          CLIENTS: async () => this.#listener.clients(),
+          SERVERS: async () => this.servers.table(),
         },
-        pause: (signal) => this.servers.pause(signal),
-        resume: () => this.servers.resume(),
+        pause: () => this.servers.pause(),
+        resume: async () => this.servers.resume(),
         reload: async () => undefined,
       },
       ...options,
@@ -55,7 +67,8 @@ export class TestRouter {
 
   static async start(topology: Topology, options: TestRouterOptions): Promise<TestRouter> {
     const router = new TestRouter(topology, options);
-    router.port = await router.#listener.listen(0, '127.0.0.1');
+    await once(router.#server.listen(0, '127.0.0.1', 4096), 'listening');
+    router.port = (router.#server.address() as AddressInfo).port;
     return router;
   }
 
@@ -81,6 +94,7 @@ export class TestRouter {
 
   async stop(): Promise<void> {
     await Promise.all(this.#clients.map((client) => client.end().catch(() => undefined)));
+    this.#server.close();
     await this.#listener.close();
     await this.servers.close();
   }
@@ -104,4 +118,12 @@ export async function failure(work: Promise<unknown>): Promise<string | undefine
   } catch (error) {
     return (error as { code?: string }).code ?? String(error);
   }
+}
+
+/** Sends a cancel request for the client's statement, and waits until it has been carried out. */
+export async function cancel(client: Client): Promise<void> {
+  const { processID, secretKey } = client as unknown as { processID: number; secretKey: number };
+  const socket = connect(client.port, client.host).resume();
+  socket.write(cancelRequest(Buffer.concat([int32(processID), int32(secretKey)])));
+  await once(socket, 'close');
 }

@@ -1,0 +1,33 @@
+/** Runs pgbench with its log of all transactions ("Per-Transaction Logging" in its manual). */
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { runProgram } from '../../test/support/program.ts';
+import { tool } from './pgbench.ts';
+
+interface Logged {
+  client: number;
+  micros: number;
+  /** ms since 1970. */
+  endedAt: number;
+}
+
+/** @param input the script, for the argument `--file=-` */
+export async function loggedRun(
+  args: string[],
+  input?: string,
+): Promise<{ transactions: Logged[]; stdout: string; stderr: string }> {
+  const cwd = mkdtempSync(join(tmpdir(), 'pgorbit-pgbench-'));
+  try {
+    const ended = await runProgram(tool('pgbench'), ['-n', '--log', ...args], { cwd, input });
+    const transactions = readdirSync(cwd)
+      .flatMap((file) => readFileSync(join(cwd, file), 'utf8').split('\n').slice(0, -1))
+      .map((line) => {
+        const [client, , micros, , epoch, fraction] = line.split(' ').map(Number);
+        return { client: client!, micros: micros!, endedAt: epoch! * 1000 + fraction! / 1000 };
+      });
+    return { ...ended, transactions };
+  } finally {
+    rmSync(cwd, { recursive: true, force: true });
+  }
+}

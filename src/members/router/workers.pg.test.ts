@@ -1,0 +1,114 @@
+/** The router's program with two workers: what concerns all of them, and their replacement. */
+import { readFileSync } from 'node:fs';
+import { Client } from 'pg';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { cancel, failure, value } from '../../router/testing/test-router.ts';
+import { identify, isAlive } from '../../system/proc.ts';
+import { TestPostgres } from '../../wal/testing/postgres.ts';
+import { prepareForRouter, RouterProcess } from './testing/router-process.ts';
+
+const CLIENTS = 12;
+let server: TestPostgres;
+let router: RouterProcess;
+const clients: Client[] = [];
+
+beforeAll(async () => {
+  server = await TestPostgres.create(18, { settings: { max_connections: 40 } });
+  await prepareForRouter(server);
+  router = await RouterProcess.start([server], { workers: 2, connections: 5, clients: CLIENTS });
+});
+afterEach(async () => {
+  await Promise.all(clients.splice(0).map((client) => client.end()));
+});
+afterAll(async () => {
+  await router?.stop();
+  await server?.destroy();
+});
+
+async function connect(database = 'postgres'): Promise<Client> {
+  const client = new Client({ connectionString: router.uri(database) });
+  await client.on('error', () => undefined).connect();
+  clients.push(client);
+  return client;
+}
+
+/** Each command has a new connection, so that the workers take turns. */
+async function administer(command: string): Promise<Record<string, string>[]> {
+  return (await (await connect('pgorbit')).query(command)).rows;
+}
+
+const workers = async (): Promise<number[]> =>
+  (await administer('show workers')).map(({ worker }) => Number(worker));
+const running = (): Promise<string> =>
+  server.value(`select count(*) from pg_stat_activity where wait_event = 'PgSleep'`);
+
+test('the limits of clients and connections hold for all workers together', async () => {
+  const all: Client[] = [];
+  for (let i = 0; i < CLIENTS; i += 1) all.push(await connect());
+  for (let i = 0; i < 2; i += 1) expect(await failure(connect())).toBe('53300');
+  const pids = all.map((client) => value(client, 'select pg_backend_pid() from pg_sleep(0.05)'));
+  expect(new Set(await Promise.all(pids)).size).toBe(5);
+  expect(new Set((await administer('show clients')).map(({ worker }) => worker)).size).toBe(2);
+  expect(await administer('show pools')).toMatchObject([{ cl_active: String(CLIENTS) }]);
+  await all[0]!.end();
+  await expect.poll(() => failure(connect())).toBeUndefined();
+  for (const pid of await workers())
+    expect(readFileSync(`/proc/${pid}/status`, 'utf8')).not.toMatch(/^Uid:\s0\s/m);
+});
+
+test('a cancel request reaches a worker that is being replaced', async () => {
+  const client = await connect();
+  const asleep = failure(client.query('select pg_sleep(60)'));
+  await expect.poll(running).toBe('1');
+  await router.change({ version: 'second' });
+  await cancel(client);
+  expect(await asleep).toBe('57014');
+});
+
+test('PAUSE holds for all workers, also for those that start later', async () => {
+  const [one, two] = [await connect(), await connect()];
+  await administer('pause');
+  const answers = [one, two].map((client) => value(client, 'select 1'));
+  await expect.poll(() => administer('show pools')).toMatchObject([{ cl_waiting: '2' }]);
+  await router.change({ version: 'third', waitMs: 0 });
+  await expect
+    .poll(() => connect().catch((error: unknown) => error))
+    .toMatchObject({ code: '57P03', detail: expect.stringContaining('paused') });
+  await router.change({ waitMs: 20_000 });
+  await administer('resume');
+  expect(await Promise.all(answers)).toEqual([1, 1]);
+});
+
+test('upgrades refuse no connection, and fail no statement of a new client', async () => {
+  const upgraded = new AbortController();
+  const visit = async (): Promise<void> => {
+    while (!upgraded.signal.aborted) {
+      const client = await connect();
+      await client.query('select 1');
+      await client.end();
+    }
+  };
+  const visits = Promise.all(Array.from({ length: 3 }, () => failure(visit())));
+  for (const version of ['fourth', 'fifth']) await router.change({ version });
+  upgraded.abort();
+  expect(await visits).toEqual([undefined, undefined, undefined]);
+  expect(await administer('show version')).toEqual([{ version: 'pgorbit fifth' }]);
+});
+
+test('new clients wait while workers that were killed start again', async () => {
+  for (const pid of await workers()) process.kill(pid, 'SIGKILL');
+  expect(await value(await connect(), 'select 1')).toBe(1);
+  await expect.poll(workers).toHaveLength(2);
+});
+
+test('a port that is in use changes nothing', async () => {
+  const endpoints = [{ endpoint: 'write' as const, host: '127.0.0.1', port: server.port }];
+  expect(await failure(router.change({ endpoints }))).toBe('port-in-use');
+  expect(await value(await connect(), 'select 1')).toBe(1);
+});
+
+test('the workers end with their supervisor', async () => {
+  const ids = (await workers()).map((pid) => identify(pid)!);
+  process.kill(router.pid, 'SIGKILL');
+  await expect.poll(() => ids.filter(isAlive)).toEqual([]);
+});

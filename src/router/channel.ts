@@ -1,0 +1,112 @@
+/** The calls between a router's supervisor and one of its workers, over Node's IPC channel. */
+import type { ChildProcess } from 'node:child_process';
+import type { Socket } from 'node:net';
+import { PgorbitError, toReport, type ErrorReport } from '../system/errors.ts';
+import type { Table } from './admin.ts';
+import type { Endpoint } from './listener.ts';
+import type { RouterConfig } from './router.ts';
+
+/**
+ * The supervisor continues to run when pgorbit is upgraded. Increase this number if the supervisor of
+ * an earlier version can't work with the workers of this one: it then stops, and is started again.
+ */
+export const SUPERVISOR_VERSION = 1;
+
+export interface WorkerStart {
+  config: RouterConfig;
+  /** The agent's topology feed, as the worker reaches it. */
+  feed: string;
+  /** This worker's part of `config.connections`. */
+  connections: number;
+  paused: boolean;
+}
+
+export type WorkerCalls = {
+  start(start: WorkerStart): void;
+  accept(endpoint: Endpoint, socket: Socket): void;
+  useTls(tls: RouterConfig['tls']): void;
+  /** @param key in base64 */
+  cancel(key: string): Promise<void>;
+  show(table: string): Table;
+  /** See Servers.pause(). */
+  pause(nothing: null): Promise<boolean>;
+  resume(nothing: null): void;
+  /** Ends the sessions like Listener.close(), and then the process. */
+  stop(drainMs: number): Promise<void>;
+};
+
+/** What concerns all workers. */
+export type SupervisorCalls = {
+  /** Counts a client. Returns false if the endpoint has as many as it may have. */
+  enter(endpoint: Endpoint): boolean;
+  leave(endpoint: Endpoint): void;
+  cancel(key: string): Promise<void>;
+  show(table: string): Promise<Table>;
+  pause(nothing: null): Promise<boolean>;
+  resume(nothing: null): Promise<void>;
+  reload(nothing: null): Promise<void>;
+};
+
+type Calls = Record<string, (argument: never, socket: Socket) => unknown>;
+type Call = { id: number; name: string; argument: unknown };
+type Answer = { id: number; result?: unknown; error?: ErrorReport };
+export type Peer = Pick<ChildProcess, 'send' | 'on' | 'connected'>;
+
+const ENDED: ErrorReport = {
+  code: 'operation-failed',
+  message: 'a process of the router has ended',
+};
+
+export class Channel<Theirs extends Calls> {
+  readonly #peer: Peer;
+  readonly #unanswered = new Map<number, (answer: Answer) => void>();
+  #lastId = 0;
+
+  /** @param ours what the other process may call */
+  constructor(peer: Peer, ours: Calls) {
+    this.#peer = peer;
+    const handlers = new Map(Object.entries(ours));
+    const answer = async ({ id, name, argument }: Call, socket: Socket): Promise<void> => {
+      try {
+        this.#send({ id, result: await handlers.get(name)!(argument as never, socket) });
+      } catch (error) {
+        this.#send({ id, error: toReport(error) });
+      }
+    };
+    peer.on('message', (message: Call | Answer, socket: Socket) => {
+      if ('name' in message) void answer(message, socket);
+      else this.#unanswered.get(message.id)?.(message);
+    });
+    // Node reports no 'disconnect' while a socket is on its way.
+    for (const event of ['disconnect', 'exit', 'error'])
+      peer.on(event, () => {
+        for (const [id, settle] of this.#unanswered) settle({ id, error: ENDED });
+      });
+  }
+
+  /**
+   * @param socket the other process gets a copy of it
+   * @throws the error of the call, or `operation-failed` if the other process ends
+   */
+  call<Name extends keyof Theirs & string>(
+    name: Name,
+    argument: Parameters<Theirs[Name]>[0],
+    socket?: Socket,
+  ): Promise<Awaited<ReturnType<Theirs[Name]>>> {
+    return new Promise((resolve, reject) => {
+      if (!this.#peer.connected) return reject(PgorbitError.fromReport(ENDED));
+      const id = (this.#lastId += 1);
+      this.#unanswered.set(id, ({ result, error }) => {
+        this.#unanswered.delete(id);
+        if (error === undefined) resolve(result as Awaited<ReturnType<Theirs[Name]>>);
+        else reject(PgorbitError.fromReport(error));
+      });
+      this.#send({ id, name, argument }, socket);
+    });
+  }
+
+  #send(message: Call | Answer, socket?: Socket): void {
+    // If this fails, the other process has ended, which an event reports.
+    this.#peer.send(message, socket, { keepOpen: true }, () => undefined);
+  }
+}

@@ -1,0 +1,90 @@
+/**
+ * The statements that a session has prepared by the extended query protocol. A server process may
+ * lack them, or have those of another session under the same names. Each method returns the messages
+ * that correct this, which have to be sent before the client's own; null if there are none.
+ */
+import { cstring, int16, message } from '../wire/buffer.ts';
+import type { Backend } from './backend.ts';
+import type { Traits } from './statement.ts';
+
+interface Prepared {
+  parse: Buffer;
+  traits: Traits;
+}
+
+export class PreparedStatements {
+  readonly #byName = new Map<string, Prepared>();
+
+  traitsOf(name: string): Traits | undefined {
+    return this.#byName.get(name)?.traits;
+  }
+
+  forget(name: string): void {
+    this.#byName.delete(name);
+  }
+
+  /** For a Parse message. */
+  parse(name: string, prepared: Prepared, backend: Backend): Buffer | null {
+    const isDuplicate = name !== '' && this.#byName.has(name) && backend.isAnswered;
+    const before = name === '' ? null : this.use(name, backend);
+    // The server refuses the second statement of a name, and keeps the first one.
+    if (isDuplicate) backend.expect('close');
+    else {
+      this.#byName.set(name, prepared);
+      backend.statements.set(name, prepared.parse);
+      backend.expect({ name, hidden: false });
+    }
+    return before;
+  }
+
+  /** For a Bind or Describe message. */
+  use(name: string, backend: Backend): Buffer | null {
+    return replace(name, this.#byName.get(name)?.parse, backend);
+  }
+
+  /** For a Close message, which is no error if there is no such statement. */
+  close(name: string, backend: Backend): null {
+    this.#byName.delete(name);
+    backend.statements.delete(name);
+    backend.expect({ name, hidden: false });
+    return null;
+  }
+
+  /** For SQL that names or lists prepared statements. None of the returned messages can fail. */
+  showToSql({ deallocates }: Traits, backend: Backend): Buffer | null {
+    const messages: (Buffer | null)[] = [];
+    for (const [name, parse] of backend.statements)
+      if (name !== '' && this.#byName.get(name)?.parse.equals(parse) !== true)
+        messages.push(replace(name, undefined, backend));
+    if (deallocates !== null && this.#byName.has(deallocates)) {
+      const empty = message('P', cstring(deallocates), cstring(''), int16(0));
+      messages.push(replace(deallocates, empty, backend));
+    }
+    for (const name of this.#byName.keys())
+      if (name !== '' && (deallocates === 'all' || deallocates === name)) {
+        this.#byName.delete(name);
+        // DEALLOCATE fails in a transaction that has failed.
+        backend.doubt(name);
+      }
+    return together(messages);
+  }
+}
+
+/** Has the server process get this statement under the name, or none. */
+function replace(name: string, wanted: Buffer | undefined, backend: Backend): Buffer | null {
+  const present = backend.statements.get(name);
+  if (wanted === present) return null;
+  if (wanted === undefined) backend.statements.delete(name);
+  else backend.statements.set(name, wanted);
+  if (present !== undefined && wanted?.equals(present)) return null;
+  const messages: Buffer[] = [];
+  if (present !== undefined) messages.push(message('C', Buffer.from('S'), cstring(name)));
+  if (wanted !== undefined) messages.push(wanted);
+  for (const _ of messages) backend.expect({ name, hidden: true });
+  return together(messages);
+}
+
+export function together(messages: readonly (Buffer | null)[]): Buffer | null {
+  const present = messages.filter((one) => one !== null);
+  return present.length === 0 ? null : Buffer.concat(present);
+}

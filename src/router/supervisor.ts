@@ -1,0 +1,249 @@
+/**
+ * Keeps the ports of a router open, and hands each client to one of the worker processes. Workers
+ * come and go without a connection being refused. The supervisor keeps the agent's account, so that
+ * it can start them, and therefore never reads what a client sends.
+ */
+import { spawn, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer, type Server, type Socket } from 'node:net';
+import { isDeepStrictEqual } from 'node:util';
+import { errnoOf, PgorbitError } from '../system/errors.ts';
+import { Bell, Lifecycle, sleep } from '../system/lifecycle.ts';
+import { Channel, type SupervisorCalls, type WorkerCalls } from './channel.ts';
+import type { Endpoint } from './listener.ts';
+import type { RouterConfig } from './router.ts';
+
+export interface SupervisorConfig extends RouterConfig {
+  /** The agent's topology feed, as the workers reach it. */
+  feed: string;
+  /** The command that starts a worker. */
+  worker: string[];
+}
+
+interface Worker {
+  child: ChildProcess;
+  channel: Channel<WorkerCalls>;
+  /** Aborts when the process has ended. */
+  ended: AbortSignal;
+  clients: Map<Endpoint, number>;
+}
+
+/** How long the transactions of a worker that is replaced may go on. */
+const DRAIN_MS = 30_000;
+/** How long a worker may take to exit after its sessions were ended. */
+const EXIT_MS = 5_000;
+const RETRY_MS = 1_000;
+/** How long a client waits for a worker, and the pause between two attempts. */
+const WAIT_MS = 30_000;
+const POLL_MS = 10;
+/** The kernel's own limit applies, too. */
+const BACKLOG = 4096;
+
+/** Divides the server connections among the workers. No worker runs without one. */
+function sharesOf({ connections, workers }: RouterConfig): number[] {
+  const length = Math.min(workers, connections);
+  return Array.from({ length }, (_, i) => Math.floor((connections + i) / length));
+}
+
+const addressOf = ({ host, port }: { host: string; port: number }): string => `${host}:${port}`;
+
+export class Supervisor {
+  readonly #read: () => SupervisorConfig;
+  readonly #log: (text: string) => void;
+  readonly #life: Lifecycle;
+  readonly #bell = new Bell();
+  #config: SupervisorConfig | null = null;
+  readonly #ports = new Map<string, Server>();
+  /** All workers, also those that are starting or are being replaced. */
+  readonly #workers = new Set<Worker>();
+  /** The workers that get new clients, in the order of sharesOf(). */
+  #serving: Worker[] = [];
+  #turn = 0;
+  #paused = false;
+  /** The end of the last change of the workers. */
+  #changing: Promise<unknown> = Promise.resolve();
+
+  /** @param read reads the configuration */
+  constructor(read: () => SupervisorConfig, log: (text: string) => void) {
+    this.#read = read;
+    this.#log = log;
+    this.#life = new Lifecycle((error, what) => log(`${what}: ${String(error)}`));
+    const revive = async (): Promise<false> => {
+      for (const [i, { child, ended }] of this.#serving.entries()) {
+        if (!ended.aborted) continue;
+        log(`worker ${child.pid} has ended with ${child.signalCode ?? child.exitCode}`);
+        this.#serving[i] = await this.#start(this.#config!, sharesOf(this.#config!)[i]!);
+      }
+      return false;
+    };
+    this.#life.every(RETRY_MS, 'starting a worker', () => this.#inTurn(revive), this.#bell);
+  }
+
+  /**
+   * Reads the configuration. If more than the certificate has changed, or with `restart`, new workers
+   * take the place of the present ones. After an error everything continues as before.
+   * @throws `port-in-use`, and `operation-failed` if a worker does not start
+   */
+  load({ restart = false } = {}): Promise<void> {
+    return this.#inTurn(async () => {
+      const config = this.#read();
+      if (!restart && isDeepStrictEqual({ ...this.#config, tls: config.tls }, config)) {
+        this.#config = config;
+        await this.#askAll(({ channel }) => channel.call('useTls', config.tls));
+        return;
+      }
+      let leaving: Worker[] = [];
+      try {
+        for (const endpoint of config.endpoints) await this.#listen(endpoint);
+        for (const share of sharesOf(config)) leaving.push(await this.#start(config, share));
+        [this.#config, this.#serving, leaving] = [config, leaving, this.#serving];
+      } finally {
+        this.#closePortsBut(this.#config?.endpoints ?? []);
+        for (const worker of leaving)
+          this.#life.run('stopping a worker', () => end(worker, DRAIN_MS));
+      }
+    });
+  }
+
+  /** Closes the ports, and ends all sessions at once. */
+  async stop(): Promise<void> {
+    const stopped = this.#life.stop();
+    this.#closePortsBut([]);
+    await Promise.all([...this.#workers].map((worker) => end(worker, 0)));
+    await stopped;
+  }
+
+  #inTurn<T>(change: () => Promise<T>): Promise<T> {
+    const changed = this.#changing.then(change);
+    this.#changing = Promise.allSettled([changed]);
+    return changed;
+  }
+
+  async #listen(at: { host: string; port: number }): Promise<void> {
+    const address = addressOf(at);
+    if (this.#ports.has(address)) return;
+    const server = createServer({ pauseOnConnect: true }, (socket) =>
+      this.#life.run('accepting a client', () => this.#hand(socket, address)),
+    );
+    try {
+      await once(server.listen({ ...at, backlog: BACKLOG }), 'listening');
+    } catch (cause) {
+      throw new PgorbitError(
+        errnoOf(cause) === 'EADDRINUSE' ? 'port-in-use' : 'operation-failed',
+        `the router can't listen on ${address}: ${(cause as Error).message}`,
+        { hint: 'give the router another port in the manifest', cause },
+      );
+    }
+    server.on('error', (error) => this.#log(`accepting a client: ${error.message}`));
+    this.#ports.set(address, server);
+  }
+
+  #closePortsBut(wanted: RouterConfig['endpoints']): void {
+    for (const [address, server] of this.#ports) {
+      if (wanted.some((one) => addressOf(one) === address)) continue;
+      server.close();
+      this.#ports.delete(address);
+    }
+  }
+
+  /** A worker confirms before it reads, so another one can have the client if it ends before. */
+  async #hand(socket: Socket, address: string): Promise<void> {
+    socket.on('error', () => socket.destroy());
+    const until = performance.now() + WAIT_MS;
+    try {
+      while (this.#ports.has(address) && performance.now() < until) {
+        const endpoint = this.#config?.endpoints.find(
+          (one) => addressOf(one) === address,
+        )?.endpoint;
+        const worker = this.#serving[(this.#turn += 1) % this.#serving.length];
+        try {
+          if (endpoint !== undefined) return await worker!.channel.call('accept', endpoint, socket);
+        } catch (error) {
+          if (runs(worker!)) throw error;
+        }
+        await sleep(POLL_MS);
+      }
+    } finally {
+      socket.destroy();
+    }
+  }
+
+  async #start(
+    { worker: command, feed, ...config }: SupervisorConfig,
+    connections: number,
+  ): Promise<Worker> {
+    this.#life.signal.throwIfAborted();
+    const child = spawn(command[0]!, command.slice(1), {
+      stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
+    });
+    const ended = new AbortController();
+    const clients = new Map<Endpoint, number>();
+    const channel = new Channel<WorkerCalls>(child, this.#callsOf(clients));
+    const worker = { child, channel, clients, ended: ended.signal };
+    this.#workers.add(worker);
+    for (const event of ['exit', 'error'])
+      child.on(event, () => {
+        ended.abort();
+        this.#workers.delete(worker);
+      });
+    try {
+      await channel.call('start', { config, feed, connections, paused: this.#paused });
+    } catch (error) {
+      child.kill('SIGKILL');
+      throw error;
+    }
+    child.on('exit', () => this.#bell.ring());
+    return worker;
+  }
+
+  /** @param clients the numbers of clients of the worker that calls */
+  #callsOf(clients: Worker['clients']): SupervisorCalls {
+    return {
+      enter: (endpoint) => {
+        let all = 0;
+        for (const worker of this.#workers) all += worker.clients.get(endpoint) ?? 0;
+        if (all >= this.#config!.clients) return false;
+        clients.set(endpoint, (clients.get(endpoint) ?? 0) + 1);
+        return true;
+      },
+      leave: (endpoint) => void clients.set(endpoint, clients.get(endpoint)! - 1),
+      cancel: async (key) => {
+        await this.#askAll(({ channel }) => channel.call('cancel', key));
+      },
+      show: async (table) =>
+        (await this.#askAll(({ channel }) => channel.call('show', table))).flat(),
+      pause: async () => {
+        this.#paused = true;
+        return !(await this.#askAll(({ channel }) => channel.call('pause', null))).includes(false);
+      },
+      resume: async () => {
+        this.#paused = false;
+        await this.#askAll(({ channel }) => channel.call('resume', null));
+      },
+      reload: () => this.load(),
+    };
+  }
+
+  /** Returns the answers of all workers but those that end meanwhile. */
+  async #askAll<T>(ask: (worker: Worker) => Promise<T>): Promise<T[]> {
+    const answers = [...this.#workers].map(async (worker): Promise<T[]> => {
+      try {
+        return [await ask(worker)];
+      } catch (error) {
+        if (runs(worker)) throw error;
+        return [];
+      }
+    });
+    return (await Promise.all(answers)).flat();
+  }
+}
+
+const runs = ({ child, ended }: Worker): boolean => child.connected && !ended.aborted;
+
+async function end({ child, channel, ended }: Worker, drainMs: number): Promise<void> {
+  // The worker exits instead of answering.
+  const asked = Promise.allSettled([channel.call('stop', drainMs)]);
+  await sleep(drainMs + EXIT_MS, ended);
+  child.kill('SIGKILL');
+  await Promise.all([asked, sleep(EXIT_MS, ended)]);
+}

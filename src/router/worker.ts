@@ -1,0 +1,31 @@
+/** The program of a router's worker, which serves the clients that the supervisor hands to it. */
+import { endWith, log } from '../system/companion-log.ts';
+import { giveUpRoot } from '../system/give-up-root.ts';
+import { Channel, type Peer, type SupervisorCalls, type WorkerCalls } from './channel.ts';
+import { Router } from './router.ts';
+import { loadParser } from './statement.ts';
+
+await loadParser();
+giveUpRoot();
+
+let router: Router | undefined;
+const calls: WorkerCalls = {
+  start: (start) => {
+    router = new Router(start, supervisor, (text) => log('warning', text));
+  },
+  accept: (endpoint, socket) => router!.accept(endpoint, socket),
+  useTls: (tls) => router!.useTls(tls),
+  cancel: (key) => router!.cancelKeys.cancel(Buffer.from(key, 'base64')),
+  show: (table) => router!.show(table).map((row) => ({ ...row, worker: process.pid })),
+  pause: () => router!.servers.pause(),
+  resume: () => router!.servers.resume(),
+  stop: async (drainMs) => {
+    await router?.stop(drainMs);
+    process.exit();
+  },
+};
+const supervisor = new Channel<SupervisorCalls>(process as unknown as Peer, calls);
+// Nobody could find or stop a worker without its supervisor.
+if (!process.connected) process.exit();
+for (const event of ['disconnect', 'SIGTERM'])
+  process.on(event, () => void calls.stop(0).catch(endWith));
