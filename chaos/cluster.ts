@@ -232,7 +232,7 @@ const describeMember = (member: MemberStatus): string =>
  * Runs `up` on the first host. It prints how the other hosts can join, which they do while it waits
  * for them.
  */
-async function joinHosts(
+export async function joinHosts(
   hosts: readonly ChaosHost[],
   manifest: string,
   say: (text: string) => void,

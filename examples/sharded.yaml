@@ -1,10 +1,10 @@
 # yaml-language-server: $schema=../schema/pgorbit.schema.json
 #
-# A sharded cluster as in Postgres-XC: a gtm, coordinators, and three datanodes with a standby each. All of them are
+# A sharded cluster as in Postgres-XC: a gtm, two coordinators, and three datanodes with a replica each. All servers are
 # ordinary PostgreSQL servers. Here three addresses of this machine stand for three machines.
 #
 #     pgorbit up examples/sharded.yaml
-#     psql "$(pgorbit uri --group gtm)"
+#     psql "$(pgorbit uri)"
 #     create table orders (id int primary key, item text) distribute by hash(id);
 cluster: xc
 
@@ -16,15 +16,17 @@ hosts:
   pg3: 127.0.0.23
 
 groups:
-  # The gtm knows all definitions, and which transactions are committed. Its routers are the coordinators: one runs on
-  # each host, and clients can use any of them.
+  # The gtm knows all definitions, and which transactions are committed. Clients can use any of its coordinators.
   gtm:
     storage: local
     commit: quorum
-    sharding: { datanodes: [dn1, dn2, dn3] }
-    router: { rw: 24076 }
+    sharding:
+      datanodes: [dn1, dn2, dn3]
+      coordinators:
+        co1: { host: pg1, port: 24076 }
+        co2: { host: pg2, port: 24077 }
     members:
-      gtm1: { host: pg1, role: primary }
+      gtm1: { host: pg1, role: primary, port: 6666 }
       gtm2: { host: pg2 }
       gtm3: { host: pg3, role: logger }
 

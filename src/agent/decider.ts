@@ -26,6 +26,7 @@ import type { EventDraft } from '../system/event.ts';
 import type { Log } from '../system/log.ts';
 import { same } from '../system/same.ts';
 import { groupKey, type StateStore } from '../consensus/store.ts';
+import { leaveCluster } from '../decide/group/leave.ts';
 
 /** How often an operation is tried when the group's record keeps changing in between. */
 const TRIES = 5;
@@ -274,6 +275,37 @@ export class Decider {
         log.error({ err: error, group: group.name }, 'deciding about the group failed');
       }
     }
+    for (const group of Object.keys(view.cluster.document.leaving ?? {}))
+      await this.#delete(group).catch((error: unknown) =>
+        log.error({ err: error, group }, 'deleting the datanode failed'),
+      );
+  }
+
+  /** Has the members of a removed datanode deleted, and then deletes its record. */
+  async #delete(group: string): Promise<void> {
+    const { view, store, tell } = this.#options;
+    const current = view.groups.get(group);
+    if (current === undefined) return;
+    const record = leaveCluster(current.record, this.seen(group));
+    if (same(record, current.record)) return;
+    const { ok } = await store.compareAndSet(groupKey(group), current.revision, record);
+    if (!ok || record !== null) return;
+    for (const map of [this.#seen, this.#timers, this.#archives]) map.delete(group);
+    tell({
+      level: 'info',
+      kind: 'datanode-removed',
+      group,
+      message: `removed datanode ${group} with its members and their files`,
+    });
+  }
+
+  /** A datanode that is added after its gtm was created begins as a copy of the gtm. */
+  #originOf(spec: ClusterSpec, group: string): Pick<GroupRecord, 'copyOf'> {
+    const gtm = Object.values(spec.groups).find(({ sharding }) =>
+      sharding?.datanodes.includes(group),
+    );
+    const record = gtm && this.#options.view.groups.get(gtm.name)?.record;
+    return record?.systemIdentifier == null ? {} : { copyOf: record.group };
   }
 
   async #decide(spec: ClusterSpec, group: GroupSpec): Promise<void> {
@@ -290,7 +322,9 @@ export class Decider {
     const result = await store.compareAndSet(
       groupKey(group.name),
       current?.revision ?? 0,
-      decision.record,
+      before === null
+        ? { ...decision.record, ...this.#originOf(spec, group.name) }
+        : decision.record,
     );
     // The next round looks at the new record, even if this write lost against another one.
     this.#bell.ring();

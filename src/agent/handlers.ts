@@ -25,6 +25,8 @@ import type { SecretsDocument } from '../model/spec.ts';
 import { changeDocument } from '../consensus/change.ts';
 import { SECRETS_KEY, SITE_KEY, SPEC_KEY } from '../consensus/store.ts';
 import { version } from '../system/version.ts';
+import { announceDatanodes, recallDatanodes } from './distributed.ts';
+import { datanodeChanges } from '../decide/cluster/shards.ts';
 
 export function handlersOf(agent: Agent): Handlers {
   return {
@@ -106,7 +108,7 @@ function deciderHandlers(agent: Agent): Handlers {
       await setLock(agent.store, agent.view, request);
       return {};
     }),
-    'POST /v1/apply': byLeader(agent, 'POST /v1/apply', (request) => apply(agent, request)),
+    'POST /v1/apply': byLeader(agent, 'POST /v1/apply', (request) => apply(agent, request), 60_000),
     'POST /v1/edit': byLeader(
       agent,
       'POST /v1/edit',
@@ -173,20 +175,28 @@ async function apply(
   // never initialized.
   if (request.site !== undefined && view.site === null && view.cluster === null)
     await store.compareAndSet(SITE_KEY, 0, request.site);
-  const result = await store.compareAndSet(SPEC_KEY, request.revision, request.document);
+  const conflict = new PgorbitError(
+    'state-conflict',
+    'the manifest was changed by someone else at the same time',
+    { hint: 'look at the difference (`pgorbit up --dry-run`) and try again' },
+  );
+  if (request.revision !== (view.cluster?.revision ?? 0)) throw conflict;
+  const shards = { view, host: config.host, ca: agent.credentials.identity.ca };
+  const document = await announceDatanodes(shards, request.document);
+  const result = await store.compareAndSet(SPEC_KEY, request.revision, document);
   if (!result.ok) {
-    throw new PgorbitError(
-      'state-conflict',
-      'the manifest was changed by someone else at the same time',
-      { hint: 'look at the difference (`pgorbit up --dry-run`) and try again' },
-    );
+    if (view.cluster !== null) await recallDatanodes(shards, document, view.cluster.document);
+    throw conflict;
   }
   agent.decider.soon();
   return { revision: result.revision };
 }
 
 function refuseLostPrimary(agent: Agent, document: ClusterDocument): void {
+  const { spec = document.spec, leaving = {} } = agent.view.cluster?.document ?? {};
+  const removed = new Set(datanodeChanges(spec, document.spec).flatMap((change) => change.removed));
   for (const { record } of agent.view.groups.values()) {
+    if (removed.has(record.group) || Object.hasOwn(leaving, record.group)) continue;
     const members = document.spec.groups[record.group]?.members;
     const holder = record.primary ?? record.promotion?.candidate;
     if (holder !== null && holder !== undefined && members?.[holder] === undefined) {

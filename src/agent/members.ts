@@ -246,7 +246,8 @@ export class HostMembers {
     member: MemberRecord,
     stopped: boolean,
   ): Promise<void> {
-    const group = spec.groups[record.group];
+    const { cluster, groups } = this.#options.view;
+    const group = spec.groups[record.group] ?? cluster?.document.leaving?.[record.group];
     if (group === undefined) return;
     const engine = await this.#findEngine(spec);
     const orders: Orders = {
@@ -264,6 +265,10 @@ export class HostMembers {
       ].sort(),
       tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major),
     };
+    if (record.copyOf !== undefined && member.goal.kind === 'create') {
+      const gtm = groups.get(record.copyOf)?.record;
+      orders.origin = gtm?.members[gtm.primary ?? ''] ?? null;
+    }
     const running = this.#running.get(key);
     if (running?.leaves != null) orders.goal = goalOf(member, true);
     if (running !== undefined && isFor(running, member)) {

@@ -6,7 +6,7 @@ import {
   openPorts,
   usedPorts,
 } from '../decide/cluster/ports.ts';
-import { ROUTER_ENDPOINTS, routerHosts } from '../manifest/routers.ts';
+import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from '../manifest/routers.ts';
 import type { ClusterSpec, HostSpec } from '../model/spec.ts';
 import { knock } from '../system/knock.ts';
 import { errnoOf, PgorbitError } from '../system/errors.ts';
@@ -83,6 +83,9 @@ export async function choosePorts(spec: ClusterSpec, ask: AskForPort): Promise<v
     spec.groups[group]!.members[member]!.port = port;
   }
   for (const group of Object.values(spec.groups)) {
+    for (const coordinator of coordinatorsOf(group))
+      coordinator.port ??= await routerPort(spec, [spec.hosts[coordinator.host]!], ask);
+    if (group.sharding !== undefined) continue;
     const hosts = routerHosts(spec, group);
     for (const endpoint of ROUTER_ENDPOINTS)
       if (group.router?.ports[endpoint] === null)

@@ -23,6 +23,7 @@ import type { Log } from '../system/log.ts';
 import { version } from '../system/version.ts';
 import { feedFolder } from '../topology/lines.ts';
 import type { ClusterView } from './documents.ts';
+import { coordinatorId, coordinatorsOf } from '../manifest/routers.ts';
 
 /** As of the start of this agent. */
 const VERSION = version();
@@ -47,6 +48,8 @@ interface ServiceOptions<O, R> {
   view: ClusterView;
   /** Has a folder for each group. */
   dir: string;
+  /** The names of further processes, if a group can have several on one host. */
+  more?: (cluster: ClusterDocument) => string[];
   orders: (group: string, known: Known) => O | null;
   runner: (group: string, dir: string) => R;
   log: Log;
@@ -97,7 +100,13 @@ class HostServices<O, R extends ServiceRunner<O>> {
     const { cluster, secrets, groups } = view;
     if (cluster === null || secrets === null) return;
     this.#left ??= await readdir(dir).catch(ifMissing<string[]>([]));
-    for (const group of new Set([...groups.keys(), ...this.#left, ...this.#running.keys()])) {
+    const more = this.#options.more?.(cluster.document) ?? [];
+    for (const group of new Set([
+      ...groups.keys(),
+      ...more,
+      ...this.#left,
+      ...this.#running.keys(),
+    ])) {
       const known = { cluster: cluster.document, secrets, record: groups.get(group)?.record };
       const wanted = orders(group, known);
       let running = this.#running.get(group);
@@ -175,6 +184,10 @@ export const servicesOf = ({
     view,
     log,
     dir: routersDir(home, cluster, host),
+    more: ({ spec }) =>
+      Object.values(spec.groups).flatMap((group) =>
+        coordinatorsOf(group).map(({ name }) => coordinatorId(group.name, name)),
+      ),
     orders: (group, { cluster: { spec, stopped }, secrets }) =>
       routerConfig({
         spec,
@@ -184,6 +197,13 @@ export const servicesOf = ({
         secrets,
         ca: ca(),
         certificate: serverCertificate(),
+        hasDefinitions: (datanode) => {
+          const record = view.groups.get(datanode)?.record;
+          return (
+            record !== undefined &&
+            (record.copyOf === undefined || record.systemIdentifier !== null)
+          );
+        },
         version: VERSION,
       }),
     runner: (group, dir) =>

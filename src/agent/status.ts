@@ -22,10 +22,11 @@ import { acknowledgementsOf } from '../decide/group/quorum.ts';
 import type { GroupRecord, MemberRecord } from '../model/record.ts';
 import type { ArchiveReport, Follower, MemberReport, RouterReport } from '../model/report.ts';
 import type { Engine } from '../engine/find.ts';
-import { routerHosts } from '../manifest/routers.ts';
+import { coordinatorId, coordinatorsOf, routerHosts } from '../manifest/routers.ts';
 import type { GroupSpec } from '../model/spec.ts';
 import type { SiteStatus } from '../model/site.ts';
 import { lsnDiff, parseLsn } from '../system/lsn.ts';
+import { clientGroups } from '../decide/cluster/names.ts';
 
 export interface StatusInput {
   cluster: string;
@@ -62,13 +63,18 @@ export function statusOf(input: StatusInput): StatusDocument {
   const groups = Object.values(input.document?.spec.groups ?? {}).map((spec) =>
     groupStatus(input, spec),
   );
+  const leaving = Object.keys(input.document?.leaving ?? {}).filter((name) =>
+    input.records.has(name),
+  );
+  const served = clientGroups(groups);
   return {
     cluster: input.cluster,
     ...(input.site === null ? {} : { site: input.site }),
     agents: input.agents.map((agent) => agentStatus(input, agent)),
     groups,
+    ...(leaving.length === 0 ? {} : { leaving }),
     volumes: input.volumes,
-    endpoints: groups.length === 1 ? groups[0]!.endpoints : NO_ENDPOINTS,
+    endpoints: served.length === 1 ? served[0]!.endpoints : NO_ENDPOINTS,
   };
 }
 
@@ -133,6 +139,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     engine: engineOf(input.engine, members),
     operation: operationOf(record),
     results: record?.results ?? [],
+    ...(spec.sharding && { sharding: { datanodes: spec.sharding.datanodes } }),
     archive,
     routers,
     endpoints: endpointsOf(members, routers),
@@ -265,10 +272,21 @@ function archiveStatus(
 function routersOf({ document, router }: StatusInput, group: GroupSpec): RouterStatus[] {
   if (document === null || !group.router) return [];
   const { ports } = group.router;
-  return routerHosts(document.spec, group).map(({ name: host, address }) => {
-    const report = router?.(group.name, host) ?? null;
-    return { host, address, ports, pid: report?.pid ?? null, error: report?.error ?? null };
-  });
+  const stateOf = (id: string, host: string): Omit<RouterStatus, 'ports'> => {
+    const { pid = null, error = null } = router?.(id, host) ?? {};
+    return { host, address: document.spec.hosts[host]!.address, pid, error };
+  };
+  return [
+    ...routerHosts(document.spec, group).map(({ name }) => ({
+      ...stateOf(group.name, name),
+      ports,
+    })),
+    ...coordinatorsOf(group).map(({ name, host, port }) => ({
+      name,
+      ...stateOf(coordinatorId(group.name, name), host),
+      ports: { rw: port, ro: port, split: port },
+    })),
+  ];
 }
 
 function endpointsOf(members: MemberStatus[], [router]: RouterStatus[]): Endpoints {
@@ -455,10 +473,10 @@ function troubles({ spec, members, archive, routers }: Look, record: GroupRecord
     ...(record.voterChange === null
       ? []
       : [`the voters change to ${record.voterChange.to.join(', ') || 'none'}`]),
-    ...routers.flatMap(({ host, pid, error }) =>
+    ...routers.flatMap(({ name = 'the router', host, pid, error }) =>
       pid !== null && error === null
         ? []
-        : [`the router on ${host} accepts no clients${error === null ? '' : `: ${error.message}`}`],
+        : [`${name} on ${host} accepts no clients${error === null ? '' : `: ${error.message}`}`],
     ),
     ...(archive?.error == null ? [] : [`WAL is not archived: ${archive.error.message}`]),
     ...(begins && record.voterChange === null ? ['the voters are still being chosen'] : []),

@@ -24,8 +24,7 @@ export function showViews({ member }: MemberRunner): Upkeep {
     if (member.orders.goal.kind !== 'primary' || member.observation?.inRecovery !== false) return;
     const connect = (name: string): Sql =>
       name === 'postgres' ? lent(member.sql()) : member.connectToSelf(name);
-    const sharded = member.orders.spec.sharding !== undefined;
-    for (const { database, error } of await installViews(connect, known, sharded)) {
+    for (const { database, error } of await installViews(connect, known, member.orders.spec)) {
       if (told.has(database)) continue;
       told.add(database);
       member.tell({

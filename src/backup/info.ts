@@ -55,6 +55,13 @@ const FORMAT = z.object({
    * that can't keep empty folders.
    */
   folders: z.array(z.string()).optional(),
+  /**
+   * Set if the backup is a part of the backup of a sharded cluster. The WAL of each part contains
+   * the restore point `point`, which marks the same moment in all of them.
+   */
+  sharded: z
+    .object({ point: z.string(), gtm: z.string(), datanodes: z.array(z.string()) })
+    .optional(),
 });
 
 export type BackupInfo = z.infer<typeof FORMAT>;

@@ -43,8 +43,18 @@ export interface TakeOptions {
   /** Called with the backup on which an incremental backup builds, as soon as it is chosen. */
   onParent?: (parent: BackupInfo) => void;
   onProgress: (progress: BaseBackupProgress) => void;
+  /**
+   * Called when the data have been copied. It may add later WAL segments to the backup with `put`,
+   * and what it returns is stored with the backup.
+   */
+  extend?: (
+    end: BackupEnd,
+    put: (segment: string, wal: Buffer) => Promise<void>,
+  ) => Promise<Pick<BackupInfo, 'sharded'>>;
   signal: AbortSignal;
 }
+
+export type BackupEnd = Pick<BackupInfo, 'timeline' | 'stopLsn' | 'segmentSize'>;
 
 const CONNECT_MS = 10_000;
 
@@ -102,6 +112,10 @@ export async function takeBackup(
         throw on === undefined ? error : explainRefusal(error, source.member, on.label);
       });
       for (const name of SIGNALS) await store.delete(`${data}/${name}`);
+      const extended = await options.extend?.(
+        { timeline: result.timeline, stopLsn: result.endLsn, segmentSize: identity.segmentSize },
+        (segment, wal) => store.put(`${data}/pg_wal/${segment}`, wal),
+      );
       const info: BackupInfo = {
         format: 1,
         label,
@@ -128,6 +142,7 @@ export async function takeBackup(
         wal: await walOf(store, `${data}/pg_wal`, signal),
         settings: options.settings,
         ...options.access,
+        ...extended,
         ...(target.folders === undefined ? {} : { folders: target.folders }),
       };
       if (parent !== null) await checkMade([...parent.lineage, generationAt(store, data, info)]);

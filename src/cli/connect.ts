@@ -4,6 +4,7 @@ import { withCluster } from '../control/cluster.ts';
 import { endpointUri, withoutPassword } from '../control/uri.ts';
 import type { GroupStatus, StatusDocument } from '../model/api.ts';
 import type { Context } from './context.ts';
+import { PgorbitError } from '../system/errors.ts';
 
 /**
  * Warns if somebody has changed the superuser's password in PostgreSQL only. Other programs would
@@ -33,4 +34,13 @@ export async function primaryUri(
     database: 'postgres',
   });
   return context.out.isTerminal ? uri : withoutPassword(uri);
+}
+
+/** Throws `usage` if a command is told in two ways where to connect. */
+export function refuseBoth({ member, endpoint }: { member?: string; endpoint?: string }): void {
+  if (member !== undefined && endpoint !== undefined)
+    throw new PgorbitError(
+      'usage',
+      '--member names one member and --endpoint a choice of them: give one of the two',
+    );
 }

@@ -1,6 +1,6 @@
 /** Runs SQL with the client library pg, and returns all values as the text that PostgreSQL sent. */
 import { Client, DatabaseError } from 'pg';
-import { login } from '../engine/login.ts';
+import { cut, login } from '../engine/login.ts';
 import { tlsTo } from '../wire/remote-tls.ts';
 import type { Login } from '../control/access.ts';
 import { PgorbitError } from '../system/errors.ts';
@@ -90,7 +90,9 @@ export async function openSql(options: SqlOptions): Promise<SqlSession> {
   // pg only keeps the first word of a command tag such as `CREATE TABLE`.
   let tags: string[] = [];
   connection.on('commandComplete', ({ text }) => tags.push(text));
-  const cancel = (): void => void cancelBackend(options, pid);
+  // A coordinator's session has no process of its own. Its statement ends with the connection.
+  const cancel = (): void =>
+    member.role === 'coordinator' ? cut(client) : void cancelBackend(options, pid);
   options.signal.addEventListener('abort', cancel, { once: true });
   return {
     async run(text) {

@@ -35,8 +35,12 @@ import { pendingRestarts } from '../decide/cluster/health.ts';
 import { unaskedPort } from '../decide/cluster/ports.ts';
 import { makeVolumes, noteVolumes } from './volumes.ts';
 import { waitHealthy } from './wait.ts';
+import { datanodeChanges } from '../decide/cluster/shards.ts';
+import { drainDatanodes } from './shards/rebalance.ts';
 
 const PORT_TRIES = 3;
+/** Before a datanode is removed, the leading agent looks into every database. */
+const APPLY_MS = 60_000;
 
 export interface ChangeOptions {
   /**
@@ -152,6 +156,10 @@ export async function applyPlan(
         : { revision: present.revision, document: present.document };
     const latest = inForce(manifest, current.document);
     const settled = await settlePorts(cluster, latest.spec, file);
+    if (current.document !== null && datanodeChanges(current.document.spec, settled).length > 0) {
+      await drainDatanodes(control, cluster, current.document.spec, settled);
+      deadline = new Deadline(control, deadline.limitMs);
+    }
     const source = await handOver(control, cluster, { ...latest, spec: settled }, current, seed);
     if (options.awaitHosts === true) await awaitHosts(control, cluster, remote, deadline);
     progress.background =
@@ -261,13 +269,17 @@ async function handOver(
       document === null && spec.standbyOf !== undefined
         ? await foundSite(control, spec, cluster.file)
         : null;
-    await cluster.call('POST /v1/apply', {
-      revision,
-      document: { id, manifest: text, spec, stopped: false },
-      ...(document === null ? { secrets: site?.secrets ?? seed?.secrets ?? drawSecrets() } : {}),
-      ...(authority === null ? {} : { authority }),
-      ...(site === null ? {} : { site: site.site }),
-    });
+    await cluster.call(
+      'POST /v1/apply',
+      {
+        revision,
+        document: { id, manifest: text, spec, stopped: false },
+        ...(document === null ? { secrets: site?.secrets ?? seed?.secrets ?? drawSecrets() } : {}),
+        ...(authority === null ? {} : { authority }),
+        ...(site === null ? {} : { site: site.site }),
+      },
+      { timeoutMs: APPLY_MS },
+    );
   }
   const applied = await readApplied(home, cluster.name);
   const source =

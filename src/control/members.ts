@@ -8,6 +8,7 @@ import type { ChangeOptions, Outcome } from './apply.ts';
 import { editManifest } from './change.ts';
 import type { Control } from './control.ts';
 import { COPY_TIMEOUT_MS } from './operate.ts';
+import { withCoordinator, withDatanode, type NewNode } from '../decide/cluster/shards.ts';
 
 /** Adds a member, and returns when it is healthy. */
 export const addMember = (control: Control, member: NewMember): Promise<Outcome & Edited> =>
@@ -20,7 +21,25 @@ export const addMember = (control: Control, member: NewMember): Promise<Outcome 
     },
   );
 
-/** Removes members, including their replication slots and files. Throws `remove-primary`. */
+/** Adds a datanode or a coordinator to a sharded cluster, and returns when it serves. */
+export async function addNode(
+  control: Control,
+  kind: 'datanode' | 'coordinator',
+  wanted: NewNode,
+): Promise<Outcome & { name: string }> {
+  let name = '';
+  const outcome = await editManifest(control, { command: `add ${kind}` }, ({ text, spec }) => {
+    const edited = (kind === 'datanode' ? withDatanode : withCoordinator)(text, spec, wanted);
+    name = edited.name;
+    return edited.text;
+  });
+  return { ...outcome, name };
+}
+
+/**
+ * Removes members with their replication slots and files, coordinators, and datanodes, whose rows
+ * are moved away first. Throws `remove-primary`, `unsafe`.
+ */
 export const removeMembers = (control: Control, members: string[]): Promise<Outcome & Edited> =>
   edit(control, { kind: 'remove', members }, { command: `remove ${members.join(' ')}` });
 

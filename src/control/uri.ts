@@ -5,7 +5,7 @@
  * parameters that it does not know. Therefore load_balance_hosts and require_auth, which require
  * libpq 16, are only added on request.
  */
-import type { RouterStatus } from '../model/api.ts';
+import type { GroupStatus, RouterStatus } from '../model/api.ts';
 import type { Account, RouterEndpoint } from '../model/spec.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { isLocal } from '../wire/remote-tls.ts';
@@ -41,6 +41,35 @@ export function answering<P extends { name: string; role: string }>(member: P): 
 /** Returns the URI of one member. */
 export function memberUri(member: Place, options: UriOptions): string {
   return render([member], {}, options);
+}
+
+/**
+ * Returns the coordinator with this name, or else the first one that accepts clients; null if the
+ * group is not a gtm. Throws `usage` if there is no coordinator with the name.
+ */
+export function coordinatorOf(
+  { routers = [] }: Pick<GroupStatus, 'routers'>,
+  wanted?: string,
+): Place | null {
+  const all = routers.filter(({ name }) => name !== undefined);
+  const found =
+    wanted === undefined
+      ? (all.find(({ pid, error }) => pid !== null && error === null) ?? all[0])
+      : all.find(({ name }) => name === wanted);
+  if (found !== undefined)
+    return {
+      name: found.name!,
+      role: 'coordinator',
+      address: found.address,
+      port: found.ports.rw!,
+    };
+  if (wanted === undefined) return null;
+  throw new PgorbitError('usage', `there is no endpoint ${JSON.stringify(wanted)}`, {
+    hint:
+      all.length === 0
+        ? 'the group has no coordinators; `pgorbit uri` has the endpoints rw, ro, split'
+        : `the coordinators are: ${all.map(({ name }) => name).join(', ')}`,
+  });
 }
 
 /** The part of a group's status that a URI needs. */

@@ -1,9 +1,9 @@
 /** A difference between the cluster in force and a manifest, and how it is printed. */
 export interface Change {
   op: '+' | '-' | '~';
-  kind: 'cluster' | 'engine' | 'host' | 'volume' | 'group' | 'member';
+  kind: 'cluster' | 'engine' | 'host' | 'volume' | 'group' | 'member' | 'coordinator';
   name: string;
-  /** The group that a member belongs to; null for other kinds. */
+  /** The group that a member or coordinator belongs to; null for other kinds. */
   group: string | null;
   /**
    * The changed property, such as `port`, `storage` or the name of a setting. Null if the whole

@@ -2,14 +2,14 @@
  * Checks that the parts of a manifest are consistent with each other. Each check ignores parts
  * whose structure is already wrong.
  */
-import { ROUTER_ENDPOINTS, routerHosts } from './routers.ts';
+import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from './routers.ts';
 import type { GroupSpec } from '../model/spec.ts';
 import { checkHbaRule, checkIdentMapping } from '../engine/access-rules.ts';
 import { checkArchives } from './check-archive.ts';
 import { checkCommit } from './check-commit.ts';
 import { checkSources } from './check-source.ts';
 import { checkStorage } from './check-storage.ts';
-import { checkNames } from './names.ts';
+import { NAME, checkNames } from './names.ts';
 import { checkSettings } from './settings.ts';
 import { type Problem, valueAt } from './problem.ts';
 import { membersOf, type CheckInput } from './check-input.ts';
@@ -30,6 +30,7 @@ export function checkConsistency(subject: CheckInput): Problem[] {
     ...checkArchives(subject),
     ...checkRouters(subject),
     ...checkSharding(subject),
+    ...checkCoordinators(subject),
     ...checkEngine(subject),
     ...checkSettings(subject),
     ...checkAccess(subject),
@@ -183,6 +184,50 @@ function checkRouters({ spec, isValid }: CheckInput): Problem[] {
   );
 }
 
+function checkCoordinators({ spec, isValid }: CheckInput): Problem[] {
+  const hosts = Object.keys(spec.hosts);
+  const groups = Object.values(spec.groups);
+  return groups.flatMap((group): Problem[] => {
+    const list = ['groups', group.name, 'sharding', 'coordinators'];
+    if (group.sharding === undefined || !isValid(...list)) return [];
+    if (coordinatorsOf(group).length === 0)
+      return [
+        {
+          path: list,
+          at: 'value',
+          message: 'a sharded cluster needs a coordinator',
+          expected: `\`co1: { host: ${hosts[0]} }\``,
+        },
+      ];
+    const taken = new Set([
+      ...ROUTER_ENDPOINTS,
+      ...groups.flatMap((one) => [one.name, ...Object.keys(one.members)]),
+    ]);
+    return coordinatorsOf(group).flatMap(({ name, host }): Problem[] => {
+      const path = [...list, name];
+      if (!NAME.test(name) || taken.has(name))
+        return [
+          {
+            path,
+            at: 'key',
+            message: `\`${name}\` cannot be the name of a coordinator`,
+            expected: 'a name such as `co1` that no group, member or endpoint has',
+          },
+        ];
+      if (host === '')
+        return [
+          {
+            path,
+            at: 'key',
+            message: `\`${name}\` has no host`,
+            expected: `\`{ host: ${hosts[0]} }\``,
+          },
+        ];
+      return hosts.includes(host) ? [] : [noSuchHost(host, hosts, [...path, 'host'])];
+    });
+  });
+}
+
 function checkSharding({ spec, isValid }: CheckInput): Problem[] {
   const owner = new Map<string, string>();
   return Object.values(spec.groups).flatMap(({ name: gtm, sharding, router }) => {
@@ -261,6 +306,15 @@ function checkPorts({ spec, isValid }: CheckInput): Problem[] {
             port,
           });
       }
+  for (const group of Object.values(spec.groups))
+    for (const { name, host, port } of coordinatorsOf(group))
+      if (port !== null)
+        listeners.push({
+          path: ['groups', group.name, 'sharding', 'coordinators', name, 'port'],
+          who: `coordinator \`${name}\``,
+          address: spec.hosts[host]?.address ?? '',
+          port,
+        });
   const taken = new Map<string, string>();
   const problems: Problem[] = [];
   for (const { path, who, address, port } of listeners) {

@@ -5,6 +5,7 @@
 import type {
   ArchiveSettings,
   ClusterSpec,
+  CoordinatorSpec,
   EngineSpec,
   GroupSpec,
   HostSpec,
@@ -54,6 +55,10 @@ export function diffSpecs(
     ];
   }
   const major = running ?? after.engine.version;
+  // These groups can be removed, because their rows move to other datanodes first.
+  const datanodes = new Set(
+    Object.values(before.groups).flatMap((g) => g.sharding?.datanodes ?? []),
+  );
   return [
     ...siteChanges(before.standbyOf, after.standbyOf),
     ...engineChanges(before.engine, after.engine, running),
@@ -75,12 +80,20 @@ export function diffSpecs(
       before.groups,
       after.groups,
       wholeGroup,
-      (b, a) => groupChanges(b, a, major),
+      (b, a) => [...groupChanges(b, a, major), ...shardingChanges(b, a, before, after)],
       (g) => [
-        minus('group', g.name, null, `${Object.keys(g.members).length} members`, {
-          reason: 'removing a group would delete its data',
-          instead: `restore group ${g.name}; to delete the whole cluster, run \`pgorbit destroy --yes\``,
-        }),
+        minus(
+          'group',
+          g.name,
+          null,
+          `${Object.keys(g.members).length} members`,
+          datanodes.has(g.name)
+            ? null
+            : {
+                reason: 'removing a group would delete its data',
+                instead: `restore group ${g.name}; to delete the whole cluster, run \`pgorbit destroy --yes\``,
+              },
+        ),
       ],
     ),
   ];
@@ -259,7 +272,6 @@ function groupChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[
     ...routerChanges(b.router, a.router).flatMap(([field, from, to]) =>
       free(`router.${field}`, from, to),
     ),
-    ...shardingChanges(b, a),
     ...settingChanges(b, a, major),
     ...pairs(
       b.members,
@@ -284,15 +296,72 @@ function groupChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[
   ];
 }
 
-function shardingChanges(b: GroupSpec, a: GroupSpec): Change[] {
-  const [from, to] = [b, a].map(({ sharding }) => sharding?.datanodes.join(', ') ?? 'none');
-  if (from === to) return [];
+function shardingChanges(
+  b: GroupSpec,
+  a: GroupSpec,
+  before: ClusterSpec,
+  after: ClusterSpec,
+): Change[] {
+  const [from = [], to = []] = [b, a].map(({ sharding }) => sharding?.datanodes);
+  const [was, will] = [from, to].map((names) => names.join(', ') || 'none');
+  const place = ({ host, port }: CoordinatorSpec): string =>
+    `on ${host}${port === null ? '' : `, port ${port}`}`;
   return [
-    change('group', a.name, null, 'sharding.datanodes', from!, to!, 'nothing', {
-      reason: 'this version of pgorbit can not add datanodes to a cluster, nor remove them',
-      instead: `restore \`datanodes: [${from}]\`; to use another number of datanodes, create another cluster and move the data with pg_dump`,
-    }),
+    ...(was === will
+      ? []
+      : [
+          change(
+            'group',
+            a.name,
+            null,
+            'sharding.datanodes',
+            was!,
+            will!,
+            'nothing',
+            refuseDatanodes(from, to, before, after),
+          ),
+        ]),
+    ...pairs(
+      b.sharding?.coordinators ?? {},
+      a.sharding?.coordinators ?? {},
+      (c) => [plus('coordinator', c.name, a.name, place(c))],
+      (x, y) =>
+        place(x) === place(y)
+          ? []
+          : [change('coordinator', y.name, a.name, 'runs', place(x), place(y))],
+      (c) => [minus('coordinator', c.name, a.name, place(c))],
+    ),
   ];
+}
+
+function refuseDatanodes(
+  from: string[],
+  to: string[],
+  before: ClusterSpec,
+  after: ClusterSpec,
+): Refusal | null {
+  if (from.length === 0 || to.length === 0)
+    return {
+      reason: 'whether a group is sharded is decided when it is created',
+      instead: 'create another cluster, and move the data with pg_dump',
+    };
+  if (!from.some((name) => to.includes(name)))
+    return {
+      reason: 'no datanode would be left to take the rows',
+      instead: 'add the new datanodes first, and remove the old ones afterwards',
+    };
+  const old = to.find((name) => !from.includes(name) && Object.hasOwn(before.groups, name));
+  if (old !== undefined)
+    return {
+      reason: `group ${old} exists already, and lacks the definitions of the sharded cluster`,
+      instead: 'add a new group as the datanode',
+    };
+  const kept = from.find((name) => !to.includes(name) && Object.hasOwn(after.groups, name));
+  if (kept === undefined) return null;
+  return {
+    reason: `datanode ${kept} cannot become an ordinary group`,
+    instead: `remove group ${kept} from the manifest as well`,
+  };
 }
 
 const listText = (lines: string[] = []): string => lines.join('; ') || 'none';

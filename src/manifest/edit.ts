@@ -115,6 +115,64 @@ export function setSetting(
   });
 }
 
+/** Returns what the manifest says at a path of keys, or undefined. */
+export const writtenAt = (text: string, path: readonly string[]): unknown =>
+  path.reduce<unknown>((data, key) => (data as Data | undefined)?.[key], dataOf(read(text)));
+
+/** Sets a key of the mapping at `path`, or removes it if `value` is undefined. */
+export function setEntry(
+  text: string,
+  path: readonly string[],
+  key: string,
+  value: unknown,
+): string {
+  const doc = read(text);
+  const intended = dataOf(doc);
+  const data = path.reduce((parent, name) => child(parent, name), intended);
+  if (value === undefined) delete data[key];
+  else data[key] = value;
+  const map = doc.getIn(path);
+  const pair = pairOf(map, key);
+  let edited = text;
+  if (isMap(map) && pair === undefined)
+    edited = appendPair(
+      text,
+      map,
+      map.flow ? [`${key}: ${flowText(value)}`] : blockLines(key, value),
+    );
+  else if (isMap(map) && pair?.value)
+    edited =
+      value === undefined
+        ? removePair(text, map, pair)
+        : replaceNode(text, pair.value, blockSafe(text, pair.value, flowText(value)));
+  return checked(edited, intended, `\`${path.join('.')}\``);
+}
+
+const isData = (value: unknown): value is Data =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+
+function flowText(value: unknown): string {
+  if (Array.isArray(value)) return `[${value.map(flowText).join(', ')}]`;
+  if (isData(value))
+    return `{ ${Object.entries(value)
+      .map(([key, one]) => `${key}: ${flowText(one)}`)
+      .join(', ')} }`;
+  const isPlain =
+    typeof value === 'string' && yamlText(value) === value && parseDocument(value).toJS() === value;
+  return isPlain ? value : JSON.stringify(value);
+}
+
+/** A mapping that contains other mappings gets a line for each key. */
+function blockLines(key: string, value: unknown): string[] {
+  if (!isData(value) || !Object.values(value).some(isData)) return [`${key}: ${flowText(value)}`];
+  return [
+    `${key}:`,
+    ...Object.entries(value)
+      .flatMap((entry) => blockLines(...entry))
+      .map((line) => `  ${line}`),
+  ];
+}
+
 /** Adds a host. */
 export function addHost(
   text: string,

@@ -21,6 +21,7 @@ import type {
 import { ARCHIVE, ENGINE, GROUP, MEMBER, ROUTER, VOLUME } from './defaults.ts';
 import { parseDuration, parseRatio, parseSize } from './units.ts';
 import { OBJECT_STORE, roleOf } from './words.ts';
+import { hostsOf } from './routers.ts';
 
 type Mapping = Record<string, unknown>;
 
@@ -38,7 +39,10 @@ export function normalise(raw: unknown, baseDir: string): ClusterSpec {
     hosts,
     volumes: each(manifest['volumes'], (name, value) => volume(name, value, baseDir)),
     groups: withSharding(
-      each(manifest['groups'], (name, value) => group(name, mapping(value), onlyHost, baseDir)),
+      each(manifest['groups'], (name, value) => ({
+        ...group(name, mapping(value), onlyHost, baseDir),
+        ...shardingOf(mapping(value), hosts, onlyHost),
+      })),
     ),
   };
 }
@@ -52,8 +56,9 @@ function withSharding(groups: Record<string, GroupSpec>): Record<string, GroupSp
   );
   for (const name of datanodes) {
     const datanode = Object.hasOwn(groups, name) ? groups[name] : undefined;
-    if (datanode !== undefined)
-      datanode.settings = { ...PREPARED_TRANSACTIONS, ...datanode.settings };
+    if (datanode === undefined) continue;
+    datanode.isDatanode = true;
+    datanode.settings = { ...PREPARED_TRANSACTIONS, ...datanode.settings };
   }
   return groups;
 }
@@ -115,7 +120,6 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
     archive: archive(value['archive'], baseDir),
     // Nobody could use a sharded cluster without a coordinator.
     router: router(value['router'] ?? value['sharding'] !== undefined),
-    ...shardingOf(value['sharding']),
     members: each(value['members'], (member, v) => memberOf(member, v, onlyHost, baseDir)),
   };
 }
@@ -169,10 +173,29 @@ function router(value: unknown): RouterSettings | null {
   };
 }
 
-function shardingOf(value: unknown): Pick<GroupSpec, 'sharding'> {
-  if (value === undefined) return {};
+function shardingOf(
+  gtm: Mapping,
+  hosts: ClusterSpec['hosts'],
+  onlyHost: string,
+): Pick<GroupSpec, 'sharding'> {
+  if (gtm['sharding'] === undefined) return {};
+  const value = mapping(gtm['sharding']);
+  // By default, coordinators run where the routers of another group would.
+  const routers = router(gtm['router']) ?? ROUTER;
+  const byDefault = hostsOf(hosts, routers).map(({ name }, i) => [
+    `co${i + 1}`,
+    { host: name, port: routers.ports.rw },
+  ]);
   return {
-    sharding: { engine: 'postgres', datanodes: strings(mapping(value)['datanodes']) ?? [] },
+    sharding: {
+      engine: 'postgres',
+      datanodes: strings(value['datanodes']) ?? [],
+      coordinators: each(value['coordinators'] ?? Object.fromEntries(byDefault), (name, one) => ({
+        name,
+        host: text(mapping(one)['host']) ?? onlyHost,
+        port: number(mapping(one)['port']) ?? null,
+      })),
+    },
   };
 }
 

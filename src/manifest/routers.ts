@@ -1,19 +1,37 @@
 /** Where a group's routers run. Pure. */
-import type { ClusterSpec, GroupSpec, HostSpec, RouterEndpoint } from '../model/spec.ts';
+import type {
+  ClusterSpec,
+  GroupSpec,
+  HostSpec,
+  RouterEndpoint,
+  RouterSettings,
+  CoordinatorSpec,
+} from '../model/spec.ts';
 
 export const ROUTER_ENDPOINTS: readonly RouterEndpoint[] = ['rw', 'ro', 'split'];
 
 /**
  * The hosts that run a router of the group. Hosts that share an address, as in tests, have one
- * between them.
+ * between them. A gtm has coordinators instead.
  */
-export function routerHosts(spec: ClusterSpec, { router }: GroupSpec): HostSpec[] {
-  if (!router) return [];
+export function routerHosts(spec: ClusterSpec, { router, sharding }: GroupSpec): HostSpec[] {
+  return !router || sharding !== undefined ? [] : hostsOf(spec.hosts, router);
+}
+
+/** The hosts that the settings of a router select. */
+export function hostsOf(all: ClusterSpec['hosts'], router: RouterSettings): HostSpec[] {
   const hosts =
-    router.hosts === null
-      ? Object.values(spec.hosts)
-      : router.hosts.flatMap((name) => spec.hosts[name] ?? []);
+    router.hosts === null ? Object.values(all) : router.hosts.flatMap((name) => all[name] ?? []);
   return hosts.filter(
     ({ address }, i) => hosts.findIndex((other) => other.address === address) === i,
   );
 }
+
+export const coordinatorsOf = (group: GroupSpec | undefined): CoordinatorSpec[] =>
+  Object.values(group?.sharding?.coordinators ?? {});
+
+/**
+ * The name under which an agent runs a coordinator and reports on it. Other routers have the name
+ * of their group, which never contains a dot.
+ */
+export const coordinatorId = (group: string, name: string): string => `${group}.${name}`;

@@ -492,10 +492,17 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
       .array(name('group'), { error: 'a list of groups: `[dn1, dn2]`' })
       .min(1, { error: 'at least one group' })
       .describe('The groups that have the rows of distributed tables.'),
+    coordinators: named(
+      NAME,
+      mapping('`{ host, port }`', {
+        host: name('host').optional(),
+        port: port('The port for clients. Default: a free port.').optional(),
+      }),
+      byName,
+      'The coordinators by name. Default: co1, co2 and so on, on the hosts and the port `rw` of `router`.',
+    ).optional(),
   })
-    .describe(
-      'Makes the group the gtm of a sharded cluster, and its routers the coordinators. Default: the group is not sharded.',
-    )
+    .describe('Makes the group the gtm of a sharded cluster. Default: the group is not sharded.')
     .optional(),
   // YAML reads this as null if all lines below the key are comments.
   settings: Settings.nullable().describe(SETTINGS).optional(),

@@ -18,7 +18,14 @@ import type {
   Detachment,
   RecoveryPoint,
 } from './report.ts';
-import type { ClusterSpec, DriverName, Role, RouterEndpoint, SecretsDocument } from './spec.ts';
+import type {
+  ClusterSpec,
+  GroupSpec,
+  DriverName,
+  Role,
+  RouterEndpoint,
+  SecretsDocument,
+} from './spec.ts';
 import type { OrbitEvent } from '../system/event.ts';
 import type { SiteAnswer, PeerSite, SiteDocument, SiteStatus } from './site.ts';
 
@@ -37,6 +44,11 @@ export interface ClusterDocument {
   spec: ClusterSpec;
   /** Set by `pgorbit down`: every member is stopped, and there is no failover. */
   stopped: boolean;
+  /**
+   * Datanodes that were removed from the manifest, and whose members may still have to be deleted.
+   * Only the leading agent sets this, when it has proved that no table uses them.
+   */
+  leaving?: Record<string, GroupSpec>;
 }
 
 export interface PingAnswer {
@@ -57,8 +69,10 @@ export interface StatusDocument {
   site?: SiteStatus;
   agents: AgentStatus[];
   groups: GroupStatus[];
+  /** The datanodes whose members are being deleted; absent if there are none. */
+  leaving?: string[];
   volumes: VolumeStatus[];
-  /** Those of the only group. Null in a cluster with several groups: see `GroupStatus.endpoints`. */
+  /** Those of the only group or the only gtm. Otherwise they are null: see `GroupStatus.endpoints`. */
   endpoints: Endpoints;
 }
 /** Connection URIs with all hosts, without user and password. */
@@ -95,11 +109,15 @@ export interface GroupStatus {
   archive: ArchiveStatus | null;
   /** Empty if the manifest asks for no router. */
   routers: RouterStatus[];
+  /** Present if the group is a gtm. Its routers are then the coordinators. */
+  sharding?: { datanodes: string[] };
   endpoints: Endpoints;
   members: MemberStatus[];
 }
 /** A group's router on one host. */
 export interface RouterStatus {
+  /** The name of a coordinator. Other routers have none. */
+  name?: string;
   host: string;
   address: string;
   ports: Record<RouterEndpoint, number | null>;

@@ -286,6 +286,8 @@ export interface ArchiveRecord {
 
 export interface GroupRecord {
   group: string;
+  /** Set for a datanode that was added to a running cluster: the gtm as whose copy it begins. */
+  copyOf?: string;
   /** PostgreSQL's system identifier, in decimal; null until the first member has run initdb. */
   systemIdentifier: string | null;
   term: number;

@@ -174,6 +174,8 @@ export interface GroupSpec {
   router?: RouterSettings | null;
   /** The group is the gtm of a sharded cluster, and its routers are coordinators. */
   sharding?: ShardingSettings;
+  /** Set if a gtm lists the group among its datanodes. */
+  isDatanode?: true;
   members: Record<string, MemberSpec>;
 }
 
@@ -182,6 +184,14 @@ export interface ShardingSettings {
   engine: 'postgres';
   /** The groups that have the rows, in this order. */
   datanodes: string[];
+  coordinators: Record<string, CoordinatorSpec>;
+}
+
+export interface CoordinatorSpec {
+  name: string;
+  host: string;
+  /** Null if it has not been chosen yet. */
+  port: number | null;
 }
 
 export interface ClusterSpec {

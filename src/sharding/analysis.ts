@@ -130,14 +130,11 @@ export class Analyst {
   route(
     analysis: Analysis,
     request: Request,
-    used?: { has(node: string): boolean },
+    used?: { anyOf(nodes: readonly string[]): string },
   ): string | null {
     if (analysis.kind !== 'routed') return null;
     const { pins, nodes } = analysis;
-    if (pins.length === 0)
-      return (
-        nodes.find((one) => used?.has(one)) ?? nodes[Math.floor(Math.random() * nodes.length)]!
-      );
+    if (pins.length === 0) return used?.anyOf(nodes) ?? nodes[0]!;
     const node = nodeOfPins(pins, request);
     return node !== null && nodes.includes(node) ? node : null;
   }

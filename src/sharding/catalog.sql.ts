@@ -35,11 +35,14 @@ create table if not exists pg_catalog.pgxc_transaction (
   decided timestamptz not null default now()
 );
 create table if not exists pg_catalog.pgxc_barrier ();
+create table if not exists pg_catalog.pgxc_datanode (node_name name primary key);
+create table if not exists pg_catalog.pgxc_map as select 0::int8 as version;
 do $$ begin
   grant update on pg_catalog.pgxc_barrier to pgorbit_monitor;
   if not has_database_privilege('pgorbit_monitor', current_database(), 'connect') then
     execute format('grant connect on database %I to pgorbit_monitor', current_database());
   end if;
+  grant select, update on pg_catalog.pgxc_datanode to pgorbit_monitor;
 exception when undefined_object then null; end $$;
 grant select on pg_catalog.pgxc_class, pg_catalog.pgxc_group,
   pg_catalog.pgxc_transaction to public;
@@ -76,6 +79,33 @@ begin
   return (select commits and owner = session_user from pgxc_transaction t where t.gid = pgxc_settle.gid);
 end $$;
 
+-- Returns a table, and all that are connected with it by foreign keys or inheritance (MovingTable).
+create or replace function pg_catalog.pgxc_related(relation oid) returns setof json
+language sql stable set search_path = pg_catalog, pg_temp set jit = off as $$
+  with recursive links(a, b) as (
+    select conrelid, confrelid from pg_constraint where contype = 'f'
+    union all select inhrelid, inhparent from pg_inherits
+  ), related(id) as (
+    select relation union select case id when a then b else a end from related join links on id in (a, b)
+  )
+  select json_build_object('oid', id, 'name', id::regclass, 'hasRows', relkind = 'r',
+    'columns', array(select quote_ident(attname) from pg_attribute
+      where attrelid = id and attnum > 0 and not attisdropped and attgenerated = ''),
+    'keyType', format_type(atttypid, null),
+    'distribution', json_build_object('column', attname, 'nodes', pcnodes, 'method',
+      case pclocatortype when 'H' then 'hash' when 'M' then 'modulo' when 'R' then 'replication' else 'roundrobin' end),
+    'parents', array(select inhparent from pg_inherits where inhrelid = id),
+    'references', array(select confrelid from pg_constraint where conrelid = id and contype = 'f'))
+  from related join pgxc_class on pcrelid = id join pg_class on oid = id
+  left join pg_attribute on attrelid = id and attnum = pcattnum order by id $$;
+
+-- The lock on the row makes transactions commit in the order of their versions.
+grant select on pg_catalog.pgxc_map to public;
+create or replace function pg_catalog.pgxc_next_map(relation oid) returns int8
+language sql security definer set search_path = pg_catalog, pg_temp as $$
+  update pgxc_map set version = version + 1
+  where pg_has_role(session_user, (select relowner from pg_class where oid = relation), 'MEMBER') returning version $$;
+
 create or replace function pg_catalog.pgxc_pool_reload() returns bool
 language sql set search_path = pg_catalog, pg_temp as $$ select true $$;
 
@@ -92,7 +122,7 @@ ${DEFINITION_FUNCTIONS}
 
 insert into pg_init_privs
   select oid, 'pg_class'::regclass, 0, 'i', relacl from pg_class
-  where relname in ('pgxc_class', 'pgxc_group', 'pgxc_transaction', 'pgxc_barrier')
+  where relname in ('pgxc_class', 'pgxc_group', 'pgxc_transaction', 'pgxc_barrier', 'pgxc_datanode', 'pgxc_map')
     and relnamespace = 'pg_catalog'::regnamespace and relacl is not null
     and not exists (select from pg_init_privs where objoid = oid and classoid = 'pg_class'::regclass);
 reset allow_system_table_mods;
@@ -100,11 +130,11 @@ reset client_min_messages;
 reset search_path;
 `;
 
-/** Creates pgxc_node, the list of datanodes, from pgorbit.members. Needs SET_UP_CATALOG before. */
+/** Creates pgxc_node, which lists coordinators and datanodes from the member's status file. */
 export const SET_UP_NODES = `
 set allow_system_table_mods = on;
 create or replace view pg_catalog.pgxc_node as
-  select "group"::name as node_name, 'D'::"char" as node_type, port as node_port, address as node_host,
-    false as nodeis_primary, false as nodeis_preferred
-  from pgorbit.members where role = 'primary' and "group" <> (select "group" from pgorbit.members where is_self);
+  select node.*, false as nodeis_primary, false as nodeis_preferred
+  from json_to_recordset(pgorbit.status_file() -> 'nodes')
+    as node(node_name name, node_type "char", node_port int, node_host text);
 reset allow_system_table_mods`;

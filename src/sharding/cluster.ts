@@ -5,10 +5,11 @@ import { commandComplete } from '../wire/backend.ts';
 import type { Context } from './context.ts';
 import { define } from './define.ts';
 import { redistribute } from './redistribute.ts';
-import { readClusterCommand } from './syntax.ts';
+import { readClusterCommand, type ClusterCommand } from './syntax.ts';
 import type { Request } from './request.ts';
 import { fetchRows } from './exchange.ts';
 import { GTM } from './transaction.ts';
+import { Late } from './barrier.ts';
 
 export async function runClusterCommand(request: Request, context: Context): Promise<Buffer> {
   const command = readClusterCommand(request.text)!;
@@ -22,15 +23,11 @@ export async function runClusterCommand(request: Request, context: Context): Pro
       await redistribute(command, context);
       return done('ALTER TABLE');
     case 'node':
-      // The manifest defines the nodes, so there is nothing to do for one that exists.
-      if (
-        command.action !== 'DROP' &&
-        (database.datanodes.includes(command.name) || command.name === GTM)
-      )
-        return done(`${command.action} NODE`);
-      throw new ClientError('0A000', `${command.action} NODE cannot add or remove nodes`, {
-        detail: 'The manifest of the cluster defines its nodes.',
-      });
+      await confirmNode(command, context);
+      return done(`${command.action} NODE`);
+    case 'barrier':
+      await createBarrier(command.name, context);
+      return done('BARRIER');
     case 'group': {
       database.checkDatanodes(command.nodes);
       const gtm = (await transaction.on(GTM, true)).backend;
@@ -43,6 +40,7 @@ export async function runClusterCommand(request: Request, context: Context): Pro
     }
     case 'execute-direct': {
       database.checkDatanodes(command.nodes);
+      await requireSuperuser('EXECUTE DIRECT', context);
       if (!/^\s*(?:select|show|explain|table|values|analyze|vacuum)\b/i.test(command.sql))
         throw new ClientError(
           '0A000',
@@ -65,5 +63,69 @@ export async function runClusterCommand(request: Request, context: Context): Pro
       }
       return end;
     }
+  }
+}
+
+async function requireSuperuser(statement: string, { transaction }: Context): Promise<void> {
+  const { backend } = await transaction.reach(GTM);
+  const [[isSuperuser] = []] = await backend.run('show is_superuser');
+  if (isSuperuser !== 'on') throw new ClientError('42501', `must be superuser to use ${statement}`);
+}
+
+/**
+ * The manifest defines the nodes. CREATE NODE and ALTER NODE succeed without an effect for those that
+ * exist, and for the replicas of datanodes, so that scripts for Postgres-XC continue to work.
+ */
+async function confirmNode(
+  { action, name, options }: Extract<ClusterCommand, { kind: 'node' }>,
+  context: Context,
+): Promise<void> {
+  await requireSuperuser(`${action} NODE`, context);
+  const { backend: gtm } = await context.transaction.reach(GTM);
+  const [[hasViews] = []] = await gtm.run("select pg_catalog.to_regclass('pg_catalog.pgxc_node')");
+  const others = async (): Promise<unknown[]> =>
+    (
+      await gtm.run(
+        'select node_name::pg_catalog.text from pg_catalog.pgxc_node union all select member from pgorbit.members',
+      )
+    ).flat();
+  const exists =
+    name === GTM ||
+    context.database.datanodes.includes(name) ||
+    (hasViews !== null && (await others()).includes(name));
+  const useInstead = (what: string, command: string): ClientError =>
+    new ClientError('0A000', `${action} NODE cannot ${what}`, {
+      hint: `Run "pgorbit ${command}".`,
+    });
+  if (!exists && action === 'CREATE')
+    throw useInstead(
+      'start a new node',
+      `add ${/coordinator/i.test(options) ? 'coordinator' : 'datanode'} --name ${name}`,
+    );
+  if (!exists) throw new ClientError('42704', `node "${name}" does not exist`);
+  if (action === 'DROP') throw useInstead('remove a node', `remove ${name}`);
+  if (/\bpromote\b/i.test(options))
+    throw useInstead('promote a replica', `switchover --to ${name}`);
+}
+
+/** Creates a restore point on all nodes while no transaction commits (control/shards/backup.ts). */
+async function createBarrier(name: string, context: Context): Promise<void> {
+  const { transaction, database, barrier } = context;
+  await requireSuperuser('CREATE BARRIER', context);
+  const lines = await Promise.all(
+    [GTM, ...database.datanodes].map((node) => transaction.reach(node)),
+  );
+  const sql = `select pg_catalog.pg_create_restore_point(${quoteLiteral(name)})`;
+  try {
+    await barrier.run('snapshot', () => Promise.all(lines.map(({ backend }) => backend.run(sql))));
+  } catch (error) {
+    if (!(error instanceof Late)) throw error;
+    throw new ClientError(
+      '40001',
+      `barrier "${name}" is not usable, because a node has answered too late`,
+      {
+        hint: 'Create a barrier with another name.',
+      },
+    );
   }
 }

@@ -29,6 +29,8 @@ export interface Context {
   definitionsChanged(change?: DefinitionChange): Promise<void>;
   /** To be called after a statement that may have changed settings or temporary relations. */
   sessionChanged(): void;
+  /** To be called before definitions change: no datanode comes or goes until the transaction ends. */
+  holdDatanodes(): Promise<void>;
   /** Returns a new name for a temporary table. */
   newName(): string;
 }

@@ -22,6 +22,9 @@ import { Database } from './database.ts';
 import { Session } from './session.ts';
 import { SharedLock } from './shared-lock.ts';
 import { GTM, type Nodes } from './transaction.ts';
+import { DatanodeLock } from './datanode-lock.ts';
+import { MAP_SETTING } from './datanode.sql.ts';
+import { oldMap } from './old-map.ts';
 
 export interface CoordinatorOptions {
   /** The servers of the gtm and of each datanode, by name. */
@@ -62,6 +65,7 @@ export class Coordinator {
   readonly #servers: Server[] = [];
   readonly #cancelKeys = new CancelKeys();
   readonly #barrier: Barrier;
+  readonly #datanodeLock: DatanodeLock;
   readonly #deadlocks: Lifecycle;
   readonly #databases = new Map<string, Used>();
   readonly #sessions = new Set<Session>();
@@ -72,6 +76,10 @@ export class Coordinator {
     this.#options = options;
     const lock = options.isShared ? new SharedLock(() => options.connect(GTM, 'postgres')) : null;
     this.#barrier = new Barrier(lock, options.isEventual);
+    this.#datanodeLock = new DatanodeLock(
+      () => options.connect(GTM, 'postgres'),
+      () => this.#datanodes(),
+    );
     this.#deadlocks = watchDeadlocks(
       () => this.#sessions,
       (ask) => this.#onNodes(ask),
@@ -108,6 +116,7 @@ export class Coordinator {
     await closed;
     await this.#deadlocks.stop();
     this.#barrier.close();
+    this.#datanodeLock.close();
     for (const name of this.#databases.keys()) this.#closeDatabase(name);
   }
 
@@ -144,7 +153,7 @@ export class Coordinator {
     const login = loginOf(parameters, client.keys, this.#options.remoteTls);
     const name = parameters.get('database') || login.user;
     const used = this.#use(name);
-    const nodes = this.#nodesFor(login, used.idle);
+    const nodes = this.#nodesFor(login, used);
     let session: Session | null = null;
     const key = this.#cancelKeys.issue(client.minor, async () => session?.cancel());
     try {
@@ -152,7 +161,13 @@ export class Coordinator {
       nodes.release(GTM, gtm, true);
       await client.welcome(Object.fromEntries(gtm.parameters), key);
       const { database } = used;
-      session = new Session({ client: client.detach(), nodes, barrier: this.#barrier, database });
+      session = new Session({
+        client: client.detach(),
+        nodes,
+        barrier: this.#barrier,
+        database,
+        datanodeLock: this.#datanodeLock,
+      });
       this.#strangers.delete(socket);
       this.#sessions.add(session);
       await session.run();
@@ -169,23 +184,29 @@ export class Coordinator {
   async #onNodes<T>(ask: (backend: Backend, isGtm: boolean) => Promise<T>): Promise<T[]> {
     const { nodes, connect } = this.#options;
     const answers = await Promise.allSettled(
-      [...nodes].map(async ([node, servers]) => {
-        const backend = await connect(node, 'postgres');
-        try {
-          return await ask(backend, node === GTM);
-        } finally {
-          servers.release(backend, true);
-        }
-      }),
+      [...nodes]
+        .filter(([, { hasPrimary }]) => hasPrimary)
+        .map(async ([node, servers]) => {
+          const backend = await connect(node, 'postgres');
+          try {
+            return await ask(backend, node === GTM);
+          } finally {
+            servers.release(backend, true);
+          }
+        }),
     );
     return answers.filter((one) => one.status === 'fulfilled').map(({ value }) => value);
   }
 
+  #datanodes(): string[] {
+    return [...this.#options.nodes.keys()].filter((node) => node !== GTM);
+  }
+
   #use(name: string): Used {
-    const { nodes, connect } = this.#options;
+    const { connect } = this.#options;
     const used = this.#databases.get(name) ?? {
       database: new Database(
-        [...nodes.keys()].filter((node) => node !== GTM),
+        () => this.#datanodes(),
         () => connect(GTM, name),
       ),
       sessions: 0,
@@ -205,18 +226,37 @@ export class Coordinator {
     for (const backend of idle) backend.close();
   }
 
-  #nodesFor(login: Login, idle: Set<Backend>): Nodes {
-    const serversOf = (node: string): Servers => this.#options.nodes.get(node)!;
-    return {
-      acquire: async (node, state) => {
-        const wish = { need: 'write', state, after: null, member: null } as const;
-        const backend = await serversOf(node).acquire(login, wish);
-        for (const one of idle) if (one === backend || one.closed) idle.delete(one);
+  #nodesFor(login: Login, { idle, database }: Used): Nodes {
+    const { nodes } = this.#options;
+    const acquire: Nodes['acquire'] = async (node, state) => {
+      const servers = nodes.get(node);
+      if (servers === undefined) throw oldMap();
+      const wish = { need: 'write', state, after: null, member: null } as const;
+      const backend = await servers.acquire(login, wish).catch((error: unknown) => {
+        if (
+          node === GTM ||
+          !(error instanceof ClientError) ||
+          serverErrorOf(error).code !== '57P03'
+        )
+          throw error;
+        throw new ClientError('57P03', `datanode "${node}" is not available`, {
+          hint: '"pgorbit status" shows why it has no primary.',
+        });
+      });
+      const wasUsed = idle.delete(backend);
+      for (const one of idle) if (one.closed) idle.delete(one);
+      if (node === GTM || !wasUsed || Number(state.settings[MAP_SETTING]) >= database.tables.map)
         return backend;
-      },
+      // A server process checks a table's guard once, and this one may have served a newer map.
+      servers.release(backend, false);
+      return acquire(node, state);
+    };
+    return {
+      acquire,
+      isUp: (node) => nodes.get(node)?.hasPrimary === true,
       release: (node, backend, usable) => {
         if (usable) idle.add(backend);
-        serversOf(node).release(backend, usable);
+        nodes.get(node)?.release(backend, usable);
       },
     };
   }

@@ -39,8 +39,7 @@ const ATTEMPTS = 5;
 const KEPT_PATHS = 100;
 
 export class Database {
-  /** The names of all datanodes. */
-  readonly datanodes: readonly string[];
+  readonly #datanodes: () => readonly string[];
   /** Opens a connection to the gtm in this database, for pgorbit's own account. */
   readonly #connect: () => Promise<Backend>;
   #control: Promise<Backend> | null = null;
@@ -53,9 +52,14 @@ export class Database {
   #closed = false;
   readonly #analysts = new Map<string, Analyst>();
 
-  constructor(datanodes: readonly string[], connect: () => Promise<Backend>) {
-    this.datanodes = datanodes;
+  constructor(datanodes: () => readonly string[], connect: () => Promise<Backend>) {
+    this.#datanodes = datanodes;
     this.#connect = connect;
+  }
+
+  /** The names of all datanodes. They change when one is added or removed. */
+  get datanodes(): readonly string[] {
+    return this.#datanodes();
   }
 
   /** @throws ClientError if one of the names is not that of a datanode */

@@ -4,6 +4,7 @@
  */
 import type { Backend } from '../router/backend.ts';
 import { Lifecycle } from '../system/lifecycle.ts';
+import { MAP_SETTING } from './datanode.sql.ts';
 
 /** The same error as in PostgreSQL's DeadLockReport(). */
 export const DEADLOCK = {
@@ -25,7 +26,8 @@ const DEADLOCK_TIMEOUT_MS = 1_000;
 
 /** Returns the sessions that wait for a lock, each with a session that holds it. */
 const WAITING = `
-select waiter.pid, holder.pid, waiter.application_name, holder.application_name
+select waiter.pid, holder.pid, waiter.application_name, holder.application_name,
+  pg_catalog.starts_with(waiter.query, 'set local ${MAP_SETTING} ')
 from pg_catalog.pg_stat_activity as waiter,
   pg_catalog.unnest(pg_catalog.pg_blocking_pids(waiter.pid)) as blocking(pid)
   join pg_catalog.pg_stat_activity as holder on holder.pid operator(pg_catalog.=) blocking.pid
@@ -46,8 +48,12 @@ export interface Waiting {
  * Returns the session to cancel in each cycle of waiting sessions. All coordinators choose the
  * same.
  * @param waits pairs of a session that waits for a lock and the session that holds it
+ * @param spared sessions that are chosen only if the cycle has no other
  */
-export function victimsOf(waits: readonly (readonly [waiter: string, holder: string])[]): string[] {
+export function victimsOf(
+  waits: readonly (readonly [waiter: string, holder: string])[],
+  spared: ReadonlySet<string> = new Set(),
+): string[] {
   const holders = new Map<string, string[]>();
   for (const [waiter, holder] of waits)
     holders.set(waiter, [...(holders.get(waiter) ?? []), holder]);
@@ -56,8 +62,11 @@ export function victimsOf(waits: readonly (readonly [waiter: string, holder: str
   const visit = (session: string, path: readonly string[]): void => {
     const at = path.indexOf(session);
     if (at >= 0) {
-      const cycle = path.slice(at);
-      if (!cycle.some((one) => victims.has(one))) victims.add([...cycle].sort().at(-1)!);
+      const cycle = path.slice(at).sort();
+      if (!cycle.some((one) => victims.has(one)))
+        victims.add(
+          cycle.findLast((one) => !spared.has(one) && !one.startsWith(' ')) ?? cycle.at(-1)!,
+        );
       return;
     }
     if (visited.has(session)) return;
@@ -68,7 +77,12 @@ export function victimsOf(waits: readonly (readonly [waiter: string, holder: str
   return [...victims];
 }
 
-async function waitsOn(backend: Backend, isGtm: boolean): Promise<[string, string][]> {
+/** @param movers receives the sessions that wait in order to move rows (redistribute.ts) */
+async function waitsOn(
+  backend: Backend,
+  isGtm: boolean,
+  movers: Set<string>,
+): Promise<[string, string][]> {
   const idOf = (pid: string, name: string): string => {
     if (isGtm) return pid;
     // Other processes sort first, so that they are never chosen as the victim.
@@ -76,7 +90,9 @@ async function waitsOn(backend: Backend, isGtm: boolean): Promise<[string, strin
       ? name.slice(SESSION_NAME.length)
       : ` ${backend.connection.where} ${pid}`;
   };
-  return (await backend.run(WAITING)).map(([waiter, holder, waiterName, holderName]) => [
+  const rows = await backend.run(WAITING);
+  for (const [pid, , name, , moves] of rows) if (moves === 't') movers.add(idOf(pid!, name ?? ''));
+  return rows.map(([waiter, holder, waiterName, holderName]) => [
     idOf(waiter!, waiterName ?? ''),
     idOf(holder!, holderName ?? ''),
   ]);
@@ -93,10 +109,15 @@ export function watchDeadlocks(
     const limit = performance.now() - DEADLOCK_TIMEOUT_MS;
     const isLate = ({ waitsSince }: Waiting): boolean => waitsSince !== null && waitsSince < limit;
     if (![...sessions()].some(isLate)) return;
-    const waits = await onNodes(waitsOn);
+    // Under load, a move would never get the locks of all datanodes if it could be the victim.
+    const movers = new Set<string>();
+    const waits = await onNodes((backend, isGtm) => waitsOn(backend, isGtm, movers));
     // PostgreSQL itself ends a deadlock within one server, and may choose another victim.
-    const local = new Set(waits.flatMap(victimsOf));
-    const victims = victimsOf(waits.flat().filter(([waiter]) => !local.has(waiter)));
+    const local = new Set(waits.flatMap((one) => victimsOf(one)));
+    const victims = victimsOf(
+      waits.flat().filter(([waiter]) => !local.has(waiter)),
+      movers,
+    );
     for (const session of sessions())
       if (victims.includes(session.id)) await session.breakDeadlock();
   });

@@ -85,6 +85,7 @@ async function defineEverywhere(
   const sql = withoutPasswords(text, statement);
   const remote = forOthers ?? forDatanodes(sql, statement, context.analyst());
   const writes = !WRITES_NOTHING.test(kind);
+  if (remote !== null && writes && kind !== 'TruncateStmt') await context.holdDatanodes();
   const { backend: gtm } = await transaction.on(GTM, writes);
   const end = await defineOnGtm(gtm, sql, kind, clause, context);
   if (remote !== null) {

@@ -52,6 +52,7 @@ with relations as (
   where p.oid >= ${FIRST_USER_OID} and not (pronamespace = 'pg_catalog'::regnamespace and proname ~ '^(pgxc|create)_')
 )
 select json_build_object(
+  'map', (select version from pgxc_map),
   'versions', array(select version from relations union all select version from routines),
   'relations', array(select json_build_object(
     'version', version, 'oid', c.oid, 'schema', nspname, 'name', relname, 'kind', relkind,

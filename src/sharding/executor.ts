@@ -24,13 +24,16 @@ import { runStatement } from './statement.ts';
 import { controlTransaction, modesIn } from './transaction-control.ts';
 import { GTM } from './transaction.ts';
 import { parseStatement } from './tree.ts';
+import { AnswerSoFar, isOldMap } from './old-map.ts';
 
 /** Statements that must not be preceded by a query, because that would take a snapshot. */
 const BEFORE_SNAPSHOT = /^\s*(?:set|begin|start|commit|end|rollback|abort)\b/i;
+const ROUTING_ATTEMPTS = 5;
 
 export class Executor {
   /** The statements that the client has prepared with Parse messages, by name. */
   readonly prepared = new Map<string, Prepared>();
+  readonly answer = new AnswerSoFar();
   readonly #context: Context;
   readonly #view: SessionView;
 
@@ -45,6 +48,23 @@ export class Executor {
    * @throws UpstreamError, ClientError or Lost. The client may have received rows before.
    */
   async run(request: Request): Promise<Buffer> {
+    const { transaction, database } = this.#context;
+    const isAlone = transaction.status === 'I';
+    if (isAlone) this.answer.begin();
+    for (let rest: Request | null = request, attempt = 1; ; attempt += 1)
+      try {
+        return await this.#run(rest);
+      } catch (error) {
+        if (!isOldMap(error)) throw error;
+        if (isAlone) await transaction.rollback();
+        // The coordinator may not have heard of the move yet.
+        await database.reload();
+        rest = isAlone && attempt < ROUTING_ATTEMPTS ? this.answer.rest(request) : null;
+        if (rest === null) throw error;
+      }
+  }
+
+  async #run(request: Request): Promise<Buffer> {
     const context = this.#context;
     const { transaction } = context;
     if (this.#view.isStale && transaction.status !== 'E' && !BEFORE_SNAPSHOT.test(request.text))
@@ -214,7 +234,7 @@ export class Executor {
       values.map((value, i) => `(${literal(value)}::${types[i]})`),
     );
     const end = params.length > 0 ? sql.find(at + 2, ')') + 1 : at + 2;
-    return this.run(rewritten(request, sql.with([sql.replacement(at, end, text)])));
+    return this.#run(rewritten(request, sql.with([sql.replacement(at, end, text)])));
   }
 }
 

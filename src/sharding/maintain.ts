@@ -22,6 +22,7 @@ export async function maintain(request: Request, context: Context): Promise<Buff
   const { text } = request;
   const statement = parseStatement(text);
   const remote = forDatanodes(text, statement, context.analyst());
+  if (!('VacuumStmt' in statement)) await context.holdDatanodes();
   // Connecting to all nodes first means that nothing happens if one of them is down.
   const [gtm, ...datanodes] = await Promise.all(
     [GTM, ...(remote === null ? [] : database.datanodes)].map(

@@ -4,11 +4,8 @@
  * gtm records this first, so that no coordinator can commit them any more.
  */
 import { quoteLiteral } from '../engine/quote.ts';
-import type { Sql } from '../engine/sql.ts';
+import { databasesOf, within, type Connect } from './servers.ts';
 import { GID_PREFIX } from './transaction.ts';
-
-/** Opens a superuser's session in a database. The caller closes it. */
-export type Connect = (database: string) => Sql;
 
 /** A transaction that has been prepared for longer is finished here. Seconds. */
 const PATIENCE_S = 3;
@@ -39,53 +36,54 @@ select commits from mine
 union all
 select commits and pg_has_role(owner, $2, 'MEMBER') from pg_catalog.pgxc_transaction where gid = $1`;
 
-/** @returns the number of transactions that were finished */
+/**
+ * A datanode or a transaction that fails does not keep the others from being finished. The first
+ * error is thrown at the end.
+ * @returns the number of transactions that were finished
+ */
 export async function finishTransactions(
   gtm: Connect,
   datanodes: readonly Connect[],
 ): Promise<number> {
   let finished = 0;
-  for (const datanode of datanodes) {
-    const prepared = await within(datanode('postgres'), (sql) => sql.query<Prepared>(PREPARED));
-    for (const { gid, owner, database } of prepared.filter(({ old }) => old)) {
-      const [found] = await within(gtm(database), (sql) =>
-        sql.query<{ commits: boolean }>(DECIDE, [gid, owner]),
-      );
-      const action = found?.commits === true ? 'commit' : 'rollback';
-      await within(datanode(database), (sql) =>
-        sql.query(`${action} prepared ${quoteLiteral(gid)}`),
-      );
-      finished += 1;
-    }
-  }
+  const errors: unknown[] = [];
+  const note = (error: unknown): void => void errors.push(error);
+  const finish = async (datanode: Connect, { gid, owner, database }: Prepared): Promise<void> => {
+    const [found] = await within(gtm(database), async (sql) => {
+      await sql.query('set synchronous_commit = on');
+      return sql.query<{ commits: boolean }>(DECIDE, [gid, owner]);
+    });
+    // The statement has waited for a coordinator's decision, which its snapshot does not contain.
+    // The next call finds it.
+    if (found === undefined) return;
+    await within(datanode(database), (sql) =>
+      sql.query(`${found.commits ? 'commit' : 'rollback'} prepared ${quoteLiteral(gid)}`),
+    );
+    finished += 1;
+  };
+  await Promise.all(
+    datanodes.map(async (datanode) => {
+      for (const one of (await preparedOn(datanode).catch(note)) ?? [])
+        if (one.old) await finish(datanode, one).catch(note);
+    }),
+  );
+  if (errors.length > 0) throw errors[0];
   return finished;
 }
 
+/** Returns the distributed transactions that are prepared on a datanode. */
+export const preparedOn = async (datanode: Connect): Promise<Prepared[]> =>
+  within(datanode('postgres'), (sql) => sql.query<Prepared>(PREPARED));
+
 /** Deletes old outcomes that no datanode needs any more. Throws if a datanode does not answer. */
 export async function forgetOutcomes(gtm: Connect, datanodes: readonly Connect[]): Promise<void> {
-  const waiting: string[] = [];
-  for (const datanode of datanodes) {
-    const prepared = await within(datanode('postgres'), (sql) => sql.query<Prepared>(PREPARED));
-    waiting.push(...prepared.map(({ gid }) => gid));
-  }
-  await within(gtm('postgres'), async (sql) => {
-    const databases = await sql.query<{ name: string }>(
-      'select datname::text as name from pg_catalog.pg_database where datallowconn and not datistemplate',
+  const waiting = (await Promise.all(datanodes.map(preparedOn))).flat().map(({ gid }) => gid);
+  // A session in template1 would keep CREATE DATABASE from copying it.
+  for (const name of (await databasesOf(gtm)).filter((one) => one !== 'template1'))
+    await within(gtm(name), (sql) =>
+      sql.query(
+        `delete from pg_catalog.pgxc_transaction where decided < now() - interval '${KEPT}' and gid <> all ($1)`,
+        [waiting],
+      ),
     );
-    for (const { name } of databases)
-      await within(gtm(name), (one) =>
-        one.query(
-          `delete from pg_catalog.pgxc_transaction where decided < now() - interval '${KEPT}' and gid <> all ($1)`,
-          [waiting],
-        ),
-      );
-  });
-}
-
-async function within<T>(sql: Sql, work: (sql: Sql) => Promise<T>): Promise<T> {
-  try {
-    return await work(sql);
-  } finally {
-    await sql.close();
-  }
 }

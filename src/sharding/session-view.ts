@@ -9,6 +9,7 @@ import type { DefinitionChange } from './context.ts';
 import type { Database } from './database.ts';
 import type { SearchPath, Tables } from './tables.ts';
 import { GTM, type Transaction } from './transaction.ts';
+import { MAP_SETTING } from './datanode.sql.ts';
 
 /**
  * pg_settings has neither custom settings, such as `app.tenant`, nor the role, so they are read by
@@ -94,6 +95,18 @@ export class SessionView {
     if (!isLast) await this.refresh();
   }
 
+  /** Returns the version of the map to tell the datanodes. */
+  #mapOf({ map }: Tables): string {
+    const transaction = this.#transaction;
+    const former = transaction.state.settings[MAP_SETTING];
+    if (transaction.status === 'I' || former === String(map)) return String(map);
+    this.#isProvisional = true;
+    // In snapshots from before a move, the rows are not where the new map says.
+    const hasSnapshots =
+      transaction.isolated && this.#database.datanodes.some((node) => transaction.has(node));
+    return hasSnapshots ? former! : String(map);
+  }
+
   async refresh(): Promise<void> {
     const transaction = this.#transaction;
     const { backend: gtm } = await transaction.reach(GTM);
@@ -115,6 +128,7 @@ export class SessionView {
     const settings = JSON.parse(json!) as Record<string, string>;
     for (const name of this.#customSettings)
       if (!(name in settings)) this.#customSettings.delete(name);
+    settings[MAP_SETTING] = this.#mapOf(this.#uncommitted ?? shared);
     transaction.useSession(pid!, settings, `${isolation} ${readOnly === 'on' ? 'read only' : ''}`);
     this.#path = {
       schemas: JSON.parse(schemas!) as string[],

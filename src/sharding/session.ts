@@ -21,12 +21,14 @@ import { encode, NOTHING, simpleRequest } from './request.ts';
 import { SessionView } from './session-view.ts';
 import { statementsIn } from './sql-text.ts';
 import { GTM, isConnectionLost, rolledBack, Transaction, type Nodes } from './transaction.ts';
+import type { DatanodeLock } from './datanode-lock.ts';
 
 export interface SessionOptions {
   client: DetachedSocket;
   nodes: Nodes;
   barrier: Barrier;
   database: Database;
+  datanodeLock: DatanodeLock;
 }
 
 const ready = (status: string): Buffer => message('Z', Buffer.from(status));
@@ -40,6 +42,7 @@ export class Session implements Waiting {
   readonly #client: ClientStream;
   readonly #transaction: Transaction;
   readonly #view: SessionView;
+  readonly #datanodeLock: DatanodeLock;
   readonly #executor: Executor;
   readonly #protocol: ExtendedProtocol;
   /** Notifications that have arrived while a statement ran. */
@@ -50,9 +53,13 @@ export class Session implements Waiting {
   #hasCopied = false;
   #names = 0;
 
-  constructor({ client, nodes, barrier, database }: SessionOptions) {
+  constructor({ client, nodes, barrier, database, datanodeLock }: SessionOptions) {
+    this.#datanodeLock = datanodeLock;
     const owner: LineOwner = {
-      write: (bytes) => this.#client.write(bytes),
+      write: (bytes) => {
+        this.#executor.answer.add(bytes);
+        return this.#client.write(bytes);
+      },
       notify: (bytes) => {
         if (this.waitsSince === null) this.#client.write(bytes);
         else this.#notifications.push(bytes);
@@ -87,6 +94,7 @@ export class Session implements Waiting {
       run: async (sql) => void (await this.#executor.run(simpleRequest(sql))),
       definitionsChanged: (change = { renames: true, isLast: false }) =>
         view.definitionsChanged(change),
+      holdDatanodes: () => datanodeLock.take(this),
       sessionChanged: () => view.changed(),
       newName: () => `pgorbit_${(this.#names += 1)}`,
     };
@@ -108,6 +116,7 @@ export class Session implements Waiting {
       this.#client.end(errorResponse({ ...serverErrorOf(error), severity: 'FATAL' }));
     } finally {
       this.#transaction.leave();
+      this.#datanodeLock.release(this);
     }
   }
 
@@ -163,6 +172,7 @@ export class Session implements Waiting {
       }
       batch = [];
       bytes = 0;
+      if (this.#transaction.status === 'I') this.#datanodeLock.release(this);
       if (endsRequest && this.#view.hasPendingChanges) end = await this.#afterChanges(end);
       client.write(end);
       while (this.#notifications.length > 0) client.write(this.#notifications.shift()!);

@@ -10,21 +10,17 @@ import { Lifecycle } from '../system/lifecycle.ts';
 import { TopologyFollower } from '../topology/follow.ts';
 import { Coordinator } from './coordinator.ts';
 import { GTM } from './transaction.ts';
+import type { GroupTopology } from '../topology/topology.ts';
 
 export class ShardedRouter {
   readonly #coordinator: Coordinator;
-  readonly #servers: ReadonlyMap<string, Servers>;
+  readonly #servers = new Map<string, Servers>();
+  #groups: readonly GroupTopology[] = [];
   readonly #life: Lifecycle;
 
   private constructor(config: RouterConfig, log: (text: string) => void) {
-    const { connections, waitMs, maxLagMs } = config;
     this.#life = new Lifecycle((error, what) => log(`${what}: ${String(error)}`));
-    this.#servers = new Map(
-      [GTM, ...(config.datanodes ?? [])].map((node) => [
-        node,
-        new Servers({ connections, waitMs, maxLagMs, probe: openProbe(config) }),
-      ]),
-    );
+    this.#useNodes(config);
     const gtm = this.#servers.get(GTM)!;
     const users = new Users((user) => gtm.user(user));
     this.#coordinator = new Coordinator({
@@ -68,17 +64,40 @@ export class ShardedRouter {
     new TopologyFollower({
       path: feed,
       onChange: ({ topology }) => {
-        for (const group of topology?.groups ?? [])
-          router.#servers
-            .get(group.name === config.group ? GTM : group.name)
-            ?.use({ ...serversOf(group), replicas: [] });
+        router.#groups = topology?.groups ?? [];
+        router.#usePrimaries(config);
       },
     }).start(router.#life);
     return router;
   }
 
-  use({ tls }: RouterConfig): void {
-    this.#coordinator.useTls(tls ?? undefined);
+  use(config: RouterConfig): void {
+    this.#coordinator.useTls(config.tls ?? undefined);
+    this.#useNodes(config);
+    this.#usePrimaries(config);
+  }
+
+  /** Datanodes are added and removed while clients are connected. */
+  #useNodes(config: RouterConfig): void {
+    const { connections, waitMs, maxLagMs, datanodes = [] } = config;
+    const former = new Map(this.#servers);
+    this.#servers.clear();
+    for (const node of [GTM, ...datanodes])
+      this.#servers.set(
+        node,
+        former.get(node) ??
+          new Servers({ connections, waitMs, maxLagMs, probe: openProbe(config) }),
+      );
+    for (const [node, servers] of former)
+      if (!this.#servers.has(node))
+        this.#life.run(`closing the connections to ${node}`, () => servers.close());
+  }
+
+  #usePrimaries({ group: gtm }: RouterConfig): void {
+    for (const group of this.#groups)
+      this.#servers
+        .get(group.name === gtm ? GTM : group.name)
+        ?.use({ ...serversOf(group), replicas: [] });
   }
 
   async stop(): Promise<void> {

@@ -5,9 +5,10 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { failure, value } from '../router/testing/test-router.ts';
 import { command, suiteVersions, TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
 import { nodeOf } from './distribution.ts';
-import { finishTransactions, type Connect } from './recovery.ts';
+import { finishTransactions } from './recovery.ts';
 import { TestShards } from './testing/test-shards.ts';
 import { GTM } from './transaction.ts';
+import type { Connect } from './servers.ts';
 
 const NODES = ['dn1', 'dn2', 'dn3'];
 const ACCOUNTS = 60;
@@ -258,7 +259,10 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
       (node: string): Connect =>
       () =>
         shards.sqlOf(node);
-    await expect.poll(async () => finishTransactions(connect(GTM), NODES.map(connect))).toBe(3);
+    let finished = 0;
+    await expect
+      .poll(async () => (finished += await finishTransactions(connect(GTM), NODES.map(connect))))
+      .toBe(3);
     expect(total(await countsOn("t where name = 'left'"))).toBe(2);
   });
 

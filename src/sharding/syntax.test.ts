@@ -32,7 +32,7 @@ it.each([
   ],
   [
     "CREATE NODE dn1 WITH (HOST = 'localhost', type = 'datanode', PORT = 24071, id = 1)",
-    { kind: 'node', action: 'CREATE', name: 'dn1' },
+    { kind: 'node', action: 'CREATE', name: 'dn1', options: expect.stringContaining('24071') },
   ],
   [
     'create node group g with (dn1, dn2)',

@@ -21,7 +21,9 @@ export type ClusterCommand =
       add: readonly string[];
       remove: readonly string[];
     }
-  | { kind: 'node'; action: 'CREATE' | 'ALTER' | 'DROP'; name: string }
+  /** `options` is the rest of the statement. */
+  | { kind: 'node'; action: 'CREATE' | 'ALTER' | 'DROP'; name: string; options: string }
+  | { kind: 'barrier'; name: string }
   | { kind: 'group'; action: 'CREATE' | 'DROP'; name: string; nodes: readonly string[] }
   | { kind: 'execute-direct'; nodes: readonly string[]; sql: string };
 
@@ -40,6 +42,7 @@ const ALTER_TABLE = pattern(
 );
 const CHANGE_NODES = pattern(String.raw`\s*(add|delete)\s+node\s*${NAMES}`);
 const NODE = pattern(String.raw`^\s*(create|alter|drop)\s+node\s+(?!group\s)(${NAME})`);
+const BARRIER = /^\s*create\s+barrier\s+'([^']+)'\s*;?\s*$/i;
 const GROUP = pattern(
   String.raw`^\s*(create|drop)\s+node\s+group\s+(${NAME})(?:\s+with\s*${NAMES})?\s*;?\s*$`,
 );
@@ -77,7 +80,15 @@ function takeClause(sql: string): { clause: DistributionClause; rest: string } |
 export function readClusterCommand(statement: string): ClusterCommand | null {
   const text = new SqlText(statement).slice(0);
   const node = NODE.exec(text);
-  if (node !== null) return { kind: 'node', action: actionOf(node[1]!), name: unquote(node[2]!) };
+  if (node !== null)
+    return {
+      kind: 'node',
+      action: actionOf(node[1]!),
+      name: unquote(node[2]!),
+      options: text.slice(node[0].length),
+    };
+  const barrier = BARRIER.exec(text);
+  if (barrier !== null) return { kind: 'barrier', name: barrier[1]! };
   const group = GROUP.exec(text);
   if (group !== null)
     return {

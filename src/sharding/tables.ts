@@ -88,6 +88,7 @@ interface RelationRow extends Omit<Relation, 'kind' | 'distribution'> {
 
 /** The result of pgxc_definitions(). */
 interface Definitions {
+  map: number;
   versions: number[];
   relations: (RelationRow & { version: number })[];
   routines: (Routine & { version: number })[];
@@ -112,6 +113,8 @@ const local = (schema: string, name: string, definition: string | null = null): 
 });
 
 export class Tables {
+  /** The version of the map, which increases whenever rows have moved between datanodes. */
+  readonly map: number;
   readonly routines: Routines;
   readonly #builtIn: BuiltIn;
   readonly #byVersion = new Map<number, Relation | Routine>();
@@ -123,8 +126,9 @@ export class Tables {
    * @param before the definitions whose versions were passed to that function
    */
   constructor(document: string, builtIn: BuiltIn, before: Tables | null) {
-    const { versions, relations, routines, operators } = JSON.parse(document) as Definitions;
+    const { map, versions, relations, routines, operators } = JSON.parse(document) as Definitions;
     this.#builtIn = builtIn;
+    this.map = map;
     this.#operators = operators;
     for (const row of relations) this.#byVersion.set(row.version, relationOf(row));
     for (const row of routines) this.#byVersion.set(row.version, row);

@@ -26,6 +26,8 @@ export interface Nodes {
   /** Returns a connection that has the given session state, or that of a new connection. */
   acquire(node: string, state: SessionState): Promise<Backend>;
   release(node: string, backend: Backend, usable: boolean): void;
+  /** Whether the node has a primary. */
+  isUp(node: string): boolean;
 }
 
 const ISOLATED = /(?:repeatable|serializable)(?!.*committed)/;
@@ -100,6 +102,14 @@ export class Transaction {
 
   get isReadOnly(): boolean {
     return READ_ONLY.test(`${this.#defaultModes} ${this.modes}`);
+  }
+
+  /** Chooses one of several nodes that have the same rows: one that is in use, or one that is up. */
+  anyOf(nodes: readonly string[]): string {
+    const up = nodes.filter((node) => this.#nodes.isUp(node));
+    return (
+      nodes.find((node) => this.has(node)) ?? up[Math.floor(Math.random() * up.length)] ?? nodes[0]!
+    );
   }
 
   /** Whether the transaction has used the node. */

@@ -1,6 +1,6 @@
 /** Changes the parts of a restored database system that must differ from the original. */
 import type { SqlSession } from '../../engine/sql.ts';
-import { setPassword, setUpAccounts } from '../../engine/accounts.ts';
+import { setUpAccounts } from '../../engine/accounts.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 
@@ -17,7 +17,6 @@ export async function settleCopy(
   try {
     await setUpAccounts(sql, secrets);
     await sql.query(`alter role ${quoteIdent(secrets.agent.user)} with superuser login`);
-    await setPassword(sql, secrets.agent);
     const rows = await sql.query<{ database: string; name: string }>(
       'select d.datname as database, s.subname as name from pg_subscription s join pg_database d on d.oid = s.subdbid where s.subenabled order by 1, 2',
     );

@@ -2,7 +2,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Role } from '../../model/spec.ts';
-import { addMember } from '../../control/members.ts';
+import { addMember, addNode } from '../../control/members.ts';
 import type { Declare, Define } from '../command.ts';
 import { parseCount, parseSize } from '../quantities.ts';
 
@@ -32,7 +32,45 @@ export const define: Define = (command, declare) => {
     'standby',
     'a member that follows at a distance, on storage of its own, without a vote',
   );
+  node(command, declare, 'datanode', 'a group that stores a part of the rows of a sharded cluster');
+  node(command, declare, 'coordinator', 'a process that serves the clients of a sharded cluster');
 };
+
+function node(
+  parent: Command,
+  declare: Declare,
+  what: 'datanode' | 'coordinator',
+  summary: string,
+): void {
+  const [prefix, whose] = what === 'datanode' ? ['dn', "its primary's"] : ['co', 'its'];
+  const command = parent
+    .command(what)
+    .description(`Add ${summary}.`)
+    .summary(summary)
+    .option('-n, --name <name>', `its name (default: the next free ${prefix}1, ${prefix}2, …)`)
+    .option('--host <host>', `${whose} host (default: the least used one)`)
+    .option('-p, --port <port>', `${whose} port (default: a free one)`)
+    .option('-g, --group <name>', 'the gtm, where the cluster has several');
+  declare<Options>(
+    command,
+    `pgorbit add ${what}\npgorbit add ${what} --name ${prefix}4 --host h2`,
+    async (context, _operands, options) => {
+      const { name, changes, status } = await addNode(context, what, {
+        ...options,
+        port: portOf(options),
+      });
+      context.out.text(`${name} is part of the cluster.\n`);
+      if (what === 'datanode')
+        context.out.text(
+          'New tables use it. `pgorbit rebalance` moves rows of the existing tables to it.\n',
+        );
+      context.out.document({ added: [name], changes, status });
+    },
+  );
+}
+
+const portOf = ({ port }: Options): number | undefined =>
+  port === undefined ? undefined : parseCount(port, '--port', 1, 65_535);
 
 function kind(
   parent: Command,
@@ -73,8 +111,7 @@ function kind(
     command,
     `pgorbit add ${role}\n${examples}`,
     async (context, _operands, options) => {
-      const port =
-        options.port === undefined ? undefined : parseCount(options.port, '--port', 1, 65_535);
+      const port = portOf(options);
       const path = options.path === undefined ? undefined : resolve(context.cwd, options.path);
       if (
         options.from !== undefined &&

@@ -9,7 +9,7 @@ import {
   openStored,
   type StoredOptions,
 } from '../../control/backup/stored.ts';
-import { takeOf } from '../../control/backup/take.ts';
+import { takeOf, type TakeRequest } from '../../control/backup/take.ts';
 import { withCluster } from '../../control/cluster.ts';
 import { formatBytes } from '../../control/units.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -18,6 +18,9 @@ import { repositoryOptions, storedOptions } from '../backup-options.ts';
 import { type Declare, type Define, sub } from '../command.ts';
 import { plainBackup, renderBackups } from '../print/backups.ts';
 import { parseCount, parseSize } from '../quantities.ts';
+import { takeSharded } from '../../control/shards/backup.ts';
+import { chooseGtm } from '../../decide/cluster/shards.ts';
+import { chooseClientGroup } from '../../decide/cluster/names.ts';
 
 interface TakeOptions extends RepositoryOptions {
   to?: string;
@@ -29,7 +32,10 @@ interface TakeOptions extends RepositoryOptions {
 }
 
 export const define: Define = (command, declare) => {
-  repositoryOptions(command.argument('[group]', 'the group (default: the only one)'), '--to')
+  repositoryOptions(
+    command.argument('[group]', 'the group (default: the only one, or all of a sharded cluster)'),
+    '--to',
+  )
     .option('--source <member>', 'the member to copy: primary (the default), replica, or a name')
     .option(
       '--incremental',
@@ -69,14 +75,25 @@ export const define: Define = (command, declare) => {
           spec: async () => (await cluster.document()).spec,
         });
         const store = await repositoryOf(context, '--to', where, options, true);
-        const { system, info } = await takeOf(context, cluster, {
+        const request: TakeRequest = {
           store,
           group,
           source: options.source ?? 'primary',
           checkpoint,
           incremental,
           rate,
-        });
+        };
+        const { spec } = await cluster.document();
+        const meant = chooseClientGroup(Object.values(spec.groups), group);
+        if (meant.sharding !== undefined) {
+          const taken = await takeSharded(context, cluster, chooseGtm(spec, meant.name), request);
+          const parts = taken.map((part) => part.info);
+          context.out.text(
+            `${parts[0]!.label}: ${formatBytes(parts.reduce((sum, { bytes }) => sum + bytes, 0))} of ${parts.map((part) => part.group).join(', ')}, consistent at one moment.\n`,
+          );
+          return context.out.document({ repository: store.where, backup: parts[0], parts });
+        }
+        const { system, info } = await takeOf(context, cluster, request);
         context.out.text(
           `${info.label}: ${formatBytes(info.bytes)}${info.parent === undefined ? '' : ` that changed since ${info.parent.label},`} of ${info.source} (PostgreSQL ${info.version}), consistent at ${info.stopLsn} on timeline ${info.timeline}.\n`,
         );

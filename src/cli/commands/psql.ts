@@ -3,17 +3,18 @@ import { once } from 'node:events';
 import { constants } from 'node:os';
 import { bySocket, fetchLogins } from '../../control/access.ts';
 import type { Define } from '../command.ts';
-import { warnOfPassword } from '../connect.ts';
+import { refuseBoth, warnOfPassword } from '../connect.ts';
 import { withCluster } from '../../control/cluster.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { hasRequireAuth } from '../../engine/server-tls.ts';
 import { findPsql, psqlMajor } from '../../control/machine.ts';
-import { chooseGroup, chooseMember } from '../../decide/cluster/names.ts';
+import { chooseClientGroup, chooseMember } from '../../decide/cluster/names.ts';
 import { libpqEnvironment } from '../libpq.ts';
-import { answering } from '../../control/uri.ts';
+import { answering, coordinatorOf } from '../../control/uri.ts';
 
 interface Options {
   member?: string;
+  endpoint?: string;
   group?: string;
 }
 
@@ -21,6 +22,7 @@ export const define: Define = (command, declare) => {
   command
     .argument('[args...]', "psql's own options and operands")
     .option('-m, --member <name>', 'connect to this member (default: the primary)')
+    .option('--endpoint <name>', 'in a sharded cluster, the coordinator (default: any)')
     .option('--group <name>', 'the group, where the cluster has several')
     .passThroughOptions()
     .allowUnknownOption();
@@ -28,6 +30,7 @@ export const define: Define = (command, declare) => {
     command,
     "pgorbit psql\npgorbit psql --member n2 -- -c 'select pg_is_in_recovery()'",
     async (context, operands, options) => {
+      refuseBoth(options);
       if (context.out.json)
         throw new PgorbitError('usage', 'psql has no JSON output', {
           hint: "use `pgorbit sql --json -c '…'`",
@@ -43,20 +46,16 @@ export const define: Define = (command, declare) => {
         warnOfPassword(context, groups);
         const { superuser } = await fetchLogins(context, cluster);
         const chosen = options.member === undefined ? null : chooseMember(groups, options.member);
-        const group =
-          chosen?.group.name ??
-          chooseGroup(
-            groups.map(({ name }) => name),
-            options.group,
-          );
-        const members =
-          chosen === null
-            ? (groups.find(({ name }) => name === group)?.members ?? [])
-            : [answering(chosen.member)];
+        const group = chosen?.group ?? chooseClientGroup(groups, options.group);
+        const coordinator = chosen === null ? coordinatorOf(group, options.endpoint) : null;
+        if (coordinator !== null) return libpqEnvironment([coordinator], superuser, context.env);
+        const members = chosen === null ? group.members : [answering(chosen.member)];
         // An older psql sends the password in clear text to any program that asks for it.
         const places = hasRequireAuth((await psqlMajor(context.env)) ?? 0)
           ? members
-          : await Promise.all(members.map((one) => bySocket(context, cluster.name, group, one)));
+          : await Promise.all(
+              members.map((one) => bySocket(context, cluster.name, group.name, one)),
+            );
         return libpqEnvironment(places, superuser, context.env);
       });
       // psql handles Ctrl-C itself, by canceling the statement.

@@ -1,9 +1,8 @@
-import type { BackupInfo } from '../../backup/info.ts';
-import { chooseBackup, describeTarget, parseTarget } from '../../backup/restore/target.ts';
+import { describeTarget, parseTarget } from '../../backup/restore/target.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { storedOptions } from '../backup-options.ts';
-import { openStored, type StoredOptions } from '../../control/backup/stored.ts';
-import { restoreAs } from '../../control/backup/restore.ts';
+import type { StoredOptions } from '../../control/backup/stored.ts';
+import { chooseRestore, restoreAs } from '../../control/backup/restore.ts';
 import type { Define } from '../command.ts';
 import { isClusterName } from '../../control/cluster.ts';
 import { primaryUri } from '../connect.ts';
@@ -42,23 +41,16 @@ export const define: Define = (command, declare) => {
             hint: 'letters, digits, _ and -, beginning with a letter or digit',
           },
         );
-      const target = parseTarget(options.to);
       const port =
         options.port === undefined ? null : parseCount(options.port, '--port', 1, 65_535);
-      const system = await openStored(context, options);
-      let info: BackupInfo;
-      if (wanted === 'latest') {
-        const infos: BackupInfo[] = [];
-        for (const label of await system.labels()) infos.push(await system.info(label));
-        info = chooseBackup(infos, target);
-      } else info = await system.info(wanted);
-      const { status } = await restoreAs(context, {
-        system,
-        info,
-        target,
-        cluster: options.as,
-        port,
-      });
+      const { parts, target } = await chooseRestore(
+        context,
+        options,
+        wanted,
+        parseTarget(options.to),
+      );
+      const { system, info } = parts[0]!;
+      const { status } = await restoreAs(context, { parts, target, cluster: options.as, port });
       const uri = await primaryUri(context, options.as, status);
       context.out.text(
         `Cluster ${options.as} runs with what ${info.cluster} had at ${describeTarget(target)}:\n\n  ${uri}\n\nIts manifest is a cluster's like any other: \`pgorbit --cluster ${options.as} add replica\` and the like change it.\n`,

@@ -4,16 +4,19 @@ import { collect, type Define } from '../command.ts';
 import { withCluster } from '../../control/cluster.ts';
 import { Interrupted } from '../../control/control.ts';
 import type { Context } from '../context.ts';
-import { chooseGroup, chooseMember } from '../../decide/cluster/names.ts';
+import { chooseClientGroup, chooseMember } from '../../decide/cluster/names.ts';
 import { splitStatements } from '../statements.ts';
-import { answering, type Place } from '../../control/uri.ts';
+import { answering, coordinatorOf, type Place } from '../../control/uri.ts';
 import { renderRows, type ResultTable } from '../print/rows.ts';
 import { renderServerError } from '../print/sql-error.ts';
 import { isServerError, openSql, type SqlSession } from '../sql.ts';
+import type { GroupStatus } from '../../model/api.ts';
+import { refuseBoth } from '../connect.ts';
 
 interface Options {
   command?: string[];
   member?: string;
+  endpoint?: string;
   group?: string;
   db?: string;
 }
@@ -26,21 +29,23 @@ export const define: Define = (command, declare) => {
       collect,
     )
     .option('-m, --member <name>', 'the member that runs it (default: the primary)')
+    .option('-e, --endpoint <name>', 'in a sharded cluster, the coordinator (default: any)')
     .option('-g, --group <name>', 'the group, where the cluster has several')
     .option('-d, --db <name>', 'the database', 'postgres');
   declare<Options>(
     command,
     "pgorbit sql -c 'select * from pg_stat_replication'\npgorbit sql --member n2 < report.sql",
     async (context, _operands, options) => {
+      refuseBoth(options);
       const texts = options.command ?? splitStatements(await readInput(context));
       await withCluster(context, async (cluster) => {
         const { groups, site } = await cluster.status();
         const session = await openSql({
           member:
             options.member === undefined
-              ? primaryIn(
-                  groups,
-                  options.group,
+              ? writerOf(
+                  chooseClientGroup(groups, options.group),
+                  options.endpoint,
                   site?.role === 'standby' ? site.peer.cluster : null,
                 )
               : answering(chooseMember(groups, options.member).member),
@@ -109,24 +114,18 @@ function plain(result: ResultTable): object {
 }
 
 /**
- * Returns the primary of the selected group.
+ * Returns a coordinator of the group, or else its primary.
  * @param otherSite the name of the primary site if this cluster is the standby site, or null
  */
-function primaryIn(
-  groups: readonly {
-    name: string;
-    primary: string | null;
-    members: (Place & { name: string })[];
-  }[],
-  wanted: string | undefined,
+function writerOf(
+  group: GroupStatus,
+  coordinator: string | undefined,
   otherSite: string | null,
 ): Place {
-  const name = chooseGroup(
-    groups.map((group) => group.name),
-    wanted,
-  );
-  const group = groups.find((one) => one.name === name);
-  const primary = group?.members.find((member) => member.name === group.primary);
+  const { name } = group;
+  const primary =
+    coordinatorOf(group, coordinator) ??
+    group.members.find((member) => member.name === group.primary);
   if (primary !== undefined) return primary;
   if (otherSite !== null)
     throw new PgorbitError(

@@ -5,6 +5,8 @@ import { sleep } from '../../system/lifecycle.ts';
 import type { Define } from '../command.ts';
 import type { Context } from '../context.ts';
 import { renderStatus } from '../print/status.ts';
+import { measureDatanodes } from '../../control/shards/load.ts';
+import { renderDatanodes } from '../print/datanodes.ts';
 
 /** The interval at which `--watch` refreshes the status, ms. */
 const REDRAW_MS = 1000;
@@ -23,17 +25,31 @@ export const define: Define = (command, declare) => {
         );
       await withCluster(context, async (cluster) => {
         if (options.watch === true) return watch(context, cluster);
-        const status = await readStatus(context, cluster);
-        context.out.text(renderStatus(status, context.style));
-        context.out.document(status);
+        const { text, document } = await look(context, cluster);
+        context.out.text(text);
+        context.out.document(document);
       });
     },
   );
 };
 
+async function look(
+  context: Context,
+  cluster: Cluster,
+): Promise<{ text: string; document: object }> {
+  const status = await readStatus(context, cluster);
+  const text = renderStatus(status, context.style);
+  const datanodes = await measureDatanodes(context, cluster, status);
+  if (datanodes.length === 0) return { text, document: status };
+  return {
+    text: `${text}\n${renderDatanodes(datanodes, status.leaving)}`,
+    document: { ...status, datanodes },
+  };
+}
+
 async function watch(context: Context, cluster: Cluster): Promise<void> {
   while (!context.signal.aborted) {
-    const text = renderStatus(await readStatus(context, cluster), context.style);
+    const { text } = await look(context, cluster);
     // To avoid flicker, the text is overwritten line by line instead of clearing the screen first.
     context.out.text(`\u001b[H${text.replaceAll('\n', '\u001b[K\n')}\u001b[J`);
     await sleep(REDRAW_MS, context.signal);

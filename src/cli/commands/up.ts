@@ -13,6 +13,7 @@ import type { Define } from '../command.ts';
 import { superuserOf } from '../connect.ts';
 import type { Context } from '../context.ts';
 import { renderWelcome } from '../print/welcome.ts';
+import { clientGroups } from '../../decide/cluster/names.ts';
 
 interface Options {
   dryRun?: boolean;
@@ -62,7 +63,7 @@ export const define: Define = (command, declare) => {
         return context.out.document({ cluster, dryRun: true, changes });
       }
       const account = await superuserOf(context, cluster);
-      const uris = status.groups.map((group) => {
+      const uris = clientGroups(status.groups).map((group) => {
         const uri = (endpoint: 'rw' | 'ro'): string =>
           endpointUri(endpoint, group, { account, database: 'postgres' });
         // A standby site accepts no writes.

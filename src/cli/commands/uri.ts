@@ -1,12 +1,17 @@
-import { PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
-import { warnOfPassword } from '../connect.ts';
+import { refuseBoth, warnOfPassword } from '../connect.ts';
 import { fetchLogins } from '../../control/access.ts';
 import { withCluster } from '../../control/cluster.ts';
-import { chooseGroup, chooseMember } from '../../decide/cluster/names.ts';
-import { answering, endpointUri, memberUri } from '../../control/uri.ts';
+import { chooseClientGroup, chooseMember } from '../../decide/cluster/names.ts';
+import {
+  answering,
+  coordinatorOf,
+  type UriOptions,
+  endpointUri,
+  memberUri,
+} from '../../control/uri.ts';
 import { ROUTER_ENDPOINTS } from '../../manifest/routers.ts';
-import type { RouterEndpoint } from '../../model/spec.ts';
+import type { GroupStatus } from '../../model/api.ts';
 import { psqlMajor } from '../../control/machine.ts';
 
 interface Options {
@@ -22,7 +27,7 @@ export const define: Define = (command, declare) => {
     .option('-m, --member <name>', 'the URI of this member alone')
     .option(
       '-e, --endpoint <which>',
-      'rw: reads and writes (the default); ro: reads; split: both, reads from replicas',
+      'rw: reads and writes (the default); ro: reads; split: both, reads from replicas; or a coordinator',
     )
     .option('-g, --group <name>', 'the group, where the cluster has several')
     .option('-d, --db <name>', 'the database', 'postgres')
@@ -31,7 +36,7 @@ export const define: Define = (command, declare) => {
     command,
     'psql "$(pgorbit uri)"\npgorbit uri --endpoint ro --db shop',
     async (context, _operands, options) => {
-      const endpoint = endpointOf(options);
+      refuseBoth(options);
       await withCluster(context, async (cluster) => {
         const status = await cluster.status();
         warnOfPassword(context, status.groups);
@@ -43,16 +48,9 @@ export const define: Define = (command, declare) => {
         };
         const uri =
           options.member === undefined
-            ? endpointUri(
-                endpoint,
-                status.groups.find(
-                  (group) =>
-                    group.name ===
-                    chooseGroup(
-                      status.groups.map((one) => one.name),
-                      options.group,
-                    ),
-                ) ?? { members: [] },
+            ? groupUri(
+                chooseClientGroup(status.groups, options.group),
+                options.endpoint ?? 'rw',
                 uriOptions,
               )
             : memberUri(answering(chooseMember(status.groups, options.member).member), uriOptions);
@@ -63,17 +61,10 @@ export const define: Define = (command, declare) => {
   );
 };
 
-function endpointOf(options: Options): RouterEndpoint {
-  if (options.endpoint === undefined) return 'rw';
-  if (options.member !== undefined)
-    throw new PgorbitError(
-      'usage',
-      '--member names one member and --endpoint a choice of them: give one of the two',
-    );
-  const found = ROUTER_ENDPOINTS.find((name) => name === options.endpoint);
-  if (found === undefined)
-    throw new PgorbitError('usage', `there is no endpoint ${JSON.stringify(options.endpoint)}`, {
-      hint: `--endpoint is one of: ${ROUTER_ENDPOINTS.join(', ')}`,
-    });
-  return found;
+function groupUri(group: GroupStatus, wanted: string, options: UriOptions): string {
+  const endpoint = ROUTER_ENDPOINTS.find((name) => name === wanted);
+  const coordinator = coordinatorOf(group, endpoint === undefined ? wanted : undefined);
+  return coordinator === null
+    ? endpointUri(endpoint!, group, options)
+    : memberUri(coordinator, options);
 }

@@ -102,9 +102,11 @@ function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): st
       `  ${style.yellow('!')} ${phrase}\n    \`pgorbit upgrade\` restarts one member after the other with it\n`,
     );
   // An agent of an earlier version reports no routers.
-  for (const { host, address, ports, pid } of group.routers ?? [])
+  for (const { name, host, address, ports, pid } of group.routers ?? [])
     lines.push(
-      `  Router on ${host}: ${ROUTER_ENDPOINTS.map((endpoint) => `${endpoint} ${address}:${ports[endpoint]}`).join(', ')}${pid === null ? ', not running' : ''}\n`,
+      name !== undefined
+        ? `  Coordinator ${name} on ${host}: ${address}:${ports.rw}${pid === null ? ', not running' : ''}\n`
+        : `  Router on ${host}: ${ROUTER_ENDPOINTS.map((endpoint) => `${endpoint} ${address}:${ports[endpoint]}`).join(', ')}${pid === null ? ', not running' : ''}\n`,
     );
   if (group.archive !== null) lines.push(...archiveLines(group.archive, style));
   return lines.join('');

@@ -1,5 +1,6 @@
 import type { StatusDocument } from '../../model/api.ts';
 import type { Style } from './style.ts';
+import { clientGroups } from '../../decide/cluster/names.ts';
 
 export interface Welcome {
   status: StatusDocument;
@@ -29,17 +30,19 @@ export function renderWelcome({ status, took, uris, hidden }: Welcome, style: St
       `It is the standby site of ${follows} and follows it: what is written there is read here. Writes go there: \`pgorbit uri --cluster ${follows}\`.`,
     );
   if (hidden) lines.push('', '`pgorbit uri` prints them with the password.');
-  const [group] = status.groups;
+  const [group, ...others] = clientGroups(status.groups);
   const replica = group?.members.find((member) => member.role === 'replica')?.name ?? 'n2';
   const ofIt = follows === null ? '' : ` --cluster ${status.cluster}`;
-  const inIt = `${ofIt}${group === undefined || status.groups.length === 1 ? '' : ` --group ${group.name}`}`;
+  const inIt = `${ofIt}${group === undefined || others.length === 0 ? '' : ` --group ${group.name}`}`;
   const tries: [string, string][] = [
     [
       `pgorbit status${ofIt}`,
       `who does what, and ${status.volumes.length === 0 ? 'how far each of them is' : 'what the volume holds'}`,
     ],
     [`pgorbit sql${inIt} -c 'select version()'`, 'SQL with nothing but Node'],
-    [`pgorbit add replica${inIt}`, 'one more reader, in seconds'],
+    group?.sharding === undefined
+      ? [`pgorbit add replica${inIt}`, 'one more reader, in seconds']
+      : [`pgorbit add datanode${inIt}`, 'more room for rows'],
     follows === null
       ? [`pgorbit switchover --to ${replica}`, 'hand over the writing']
       : [`pgorbit site switchover${ofIt}`, `switch over from ${follows}, and back again`],

@@ -3,11 +3,9 @@ import { postgresAccount } from '../../system/account.ts';
 import { chmod, mkdir } from 'node:fs/promises';
 import { placeIn } from '../plan/storage.ts';
 import { dirname, join } from 'node:path';
-import type { BackupInfo } from '../../backup/info.ts';
-import type { SystemFolder } from '../../backup/repository.ts';
 import { checkRestorable, restoreData } from '../../backup/restore/restore.ts';
 import { settleCopy } from '../../backup/restore/settle.ts';
-import { type Target, describeTarget } from '../../backup/restore/target.ts';
+import { type Target, chooseBackup, describeTarget } from '../../backup/restore/target.ts';
 import type { Verdict } from '../../backup/verify.ts';
 import { findEngine } from '../../engine/find.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
@@ -27,13 +25,48 @@ import {
   makeWay,
   markRestoring,
 } from './restoring.ts';
+import type { BackupInfo } from '../../backup/info.ts';
+import { openSelected, type StoredBackup, type StoredOptions } from './stored.ts';
+import { awaitTransactions, findSharded } from '../shards/restore.ts';
+import { chooseSystem } from '../../backup/repository.ts';
+import { PgorbitError } from '../../system/errors.ts';
 
 export interface RestoreRequest {
-  system: SystemFolder;
-  info: BackupInfo;
+  /** The backup of one group, or those of a gtm and of its datanodes. */
+  parts: StoredBackup[];
   target: Target;
   cluster: string;
   port: number | null;
+}
+
+/**
+ * Chooses what to restore. Throws `usage`, `no-such-backup`, `backup-damaged`, `target-unreachable`.
+ * @param wanted the label of a backup, or `latest`
+ */
+export async function chooseRestore(
+  control: Control,
+  options: StoredOptions,
+  wanted: string,
+  target: Target,
+): Promise<Pick<RestoreRequest, 'parts' | 'target'>> {
+  const { store, whose } = await openSelected(control, options);
+  const parts = await findSharded(control, store, whose, wanted);
+  if (parts !== null) {
+    if (target.kind !== 'latest')
+      throw new PgorbitError(
+        'usage',
+        'a sharded cluster can be restored only to the moment of a backup',
+        {
+          hint: 'leave out --to; with --group, a single group is restored to any moment',
+        },
+      );
+    return { parts, target: { kind: 'name', name: parts[0]!.info.sharded!.point } };
+  }
+  const system = await chooseSystem(store, whose);
+  if (wanted !== 'latest') return { parts: [{ system, info: await system.info(wanted) }], target };
+  const infos: BackupInfo[] = [];
+  for (const label of await system.labels()) infos.push(await system.info(label));
+  return { parts: [{ system, info: chooseBackup(infos, target) }], target };
 }
 
 /**
@@ -41,9 +74,10 @@ export interface RestoreRequest {
  * step fails, everything that the restore created is removed.
  */
 export async function restoreAs(control: Control, request: RestoreRequest): Promise<Outcome> {
-  const { info, target, cluster } = request;
+  const { parts, target, cluster } = request;
+  const [info, ...datanodes] = parts.map((part) => part.info) as [BackupInfo, ...BackupInfo[]];
   const manifest = parseManifest({
-    text: restoredManifest({ ...request, target: describeTarget(target) }),
+    text: restoredManifest({ ...request, info, datanodes, target: describeTarget(target) }),
     shown: 'the manifest of the restored cluster',
     edited: true,
     source: null,
@@ -51,12 +85,19 @@ export async function restoreAs(control: Control, request: RestoreRequest): Prom
   });
   const { spec } = manifest;
   await makeWay(control, cluster);
-  control.progress.step(`check backup ${info.label}`);
-  const verdict = await checkRestorable(request.system, info, target, {
-    signal: control.signal,
-    onProgress: (done, total) =>
-      control.progress.detail(`${formatBytes(done)} of ${formatBytes(total)}`),
-  });
+  const verdicts: Verdict[] = [];
+  for (const part of parts) {
+    control.progress.step(
+      `check backup ${part.info.label}${parts.length > 1 ? ` of ${part.info.group}` : ''}`,
+    );
+    verdicts.push(
+      await checkRestorable(part.system, part.info, target, {
+        signal: control.signal,
+        onProgress: (done, total) =>
+          control.progress.detail(`${formatBytes(done)} of ${formatBytes(total)}`),
+      }),
+    );
+  }
   control.progress.done();
   const secrets = drawSecrets();
   try {
@@ -65,10 +106,23 @@ export async function restoreAs(control: Control, request: RestoreRequest): Prom
       seed: {
         secrets,
         begin: () => markRestoring(control.home, cluster, info.label),
-        prepare: (clusterId) => makeData(control, request, { spec, verdict, secrets, clusterId }),
+        prepare: async (clusterId) => {
+          for (const [i, part] of parts.entries())
+            await makeData(
+              control,
+              { ...part, target },
+              { spec, verdict: verdicts[i]!, secrets, clusterId },
+            );
+        },
       },
     });
     await forgetRestoring(control.home, cluster);
+    if (datanodes.length > 0)
+      await awaitTransactions(
+        control,
+        cluster,
+        datanodes.map(({ group }) => group),
+      );
     return outcome;
   } catch (error) {
     // The cleanup must run to its end even if the caller has interrupted the restore.
@@ -93,12 +147,12 @@ interface Making {
  */
 async function makeData(
   control: Control,
-  request: RestoreRequest,
+  request: StoredBackup & { target: Target },
   { spec, verdict, secrets, clusterId }: Making,
 ): Promise<void> {
   const { system, info, target } = request;
   const { home, progress } = control;
-  const group = Object.values(spec.groups)[0]!;
+  const group = spec.groups[info.group]!;
   const member = Object.values(group.members)[0]!;
   const place = placeIn(home, clusterId, spec, group, member);
   const engine = await findEngine(spec.engine, home);

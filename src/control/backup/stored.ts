@@ -2,11 +2,12 @@
 import type { Chain } from '../../backup/chain.ts';
 import { lineageOf } from '../../backup/incremental/lineage.ts';
 import type { BackupInfo } from '../../backup/info.ts';
-import { chooseSystem, SystemFolder, systemsOf } from '../../backup/repository.ts';
+import { chooseSystem, SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
 import { chainOf } from '../../backup/verify.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Control } from '../control.ts';
 import { placeOfBackups, repositoryOf, type RepositoryOptions } from './repository.ts';
+import type { Store } from '../../backup/store.ts';
 
 export interface StoredOptions extends RepositoryOptions {
   /** The repository; default: the result of placeOfBackups(). */
@@ -14,11 +15,27 @@ export interface StoredOptions extends RepositoryOptions {
   group?: string;
 }
 
+export interface StoredBackup {
+  system: SystemFolder;
+  info: BackupInfo;
+}
+
 /** Opens the backups of one group. Throws `usage`, `no-such-backup`, `no-such-group`. */
 export async function openStored(control: Control, options: StoredOptions): Promise<SystemFolder> {
+  const { store, whose } = await openSelected(control, options);
+  return chooseSystem(store, whose);
+}
+
+export async function openSelected(
+  control: Control,
+  options: StoredOptions,
+): Promise<{ store: Store; whose: Whose }> {
   const { from, group } = options;
   const { where, cluster } = await placeOfBackups(control, from, group);
-  return chooseSystem(await repositoryOf(control, '--from', where, options), { cluster, group });
+  return {
+    store: await repositoryOf(control, '--from', where, options),
+    whose: { cluster, group },
+  };
 }
 
 export interface Listed {
@@ -38,12 +55,10 @@ export interface StoredList {
 
 /** Lists all backups of the selected cluster and group. */
 export async function listStored(control: Control, options: StoredOptions): Promise<StoredList> {
-  const { from, group } = options;
-  const { where, cluster } = await placeOfBackups(control, from, group);
-  const store = await repositoryOf(control, '--from', where, options);
+  const { store, whose } = await openSelected(control, options);
   const backups: Listed[] = [];
   const damaged: StoredList['damaged'] = [];
-  for (const system of await systemsOf(await SystemFolder.all(store), { cluster, group })) {
+  for (const system of await systemsOf(await SystemFolder.all(store), whose)) {
     for (const label of await system.labels()) {
       const note = (error: unknown): null => {
         if (!(error instanceof PgorbitError) || error.code !== 'backup-damaged') throw error;

@@ -3,7 +3,7 @@ import { groupOf } from './archive.ts';
 import type { BackupInfo } from '../../backup/info.ts';
 import type { SystemFolder } from '../../backup/repository.ts';
 import type { Store } from '../../backup/store.ts';
-import { takeBackup } from '../../backup/take.ts';
+import { takeBackup, type TakeOptions } from '../../backup/take.ts';
 import { SqlSession } from '../../engine/sql.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { fetchLogins } from '../access.ts';
@@ -13,7 +13,7 @@ import type { BaseBackupProgress } from '../../engine/basebackup/basebackup.ts';
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import { formatBytes, formatMs } from '../units.ts';
 
-export interface TakeRequest {
+export interface TakeRequest extends Pick<TakeOptions, 'extend'> {
   store: Store;
   group: string | undefined;
   /** `primary`, `replica` or a member's name. */
@@ -48,6 +48,7 @@ export async function takeOf(
       checkpoint: request.checkpoint,
       incremental: request.incremental,
       rate: request.rate,
+      ...(request.extend && { extend: request.extend }),
       source: {
         member: member.name,
         host: member.address,

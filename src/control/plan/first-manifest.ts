@@ -71,16 +71,42 @@ export const archiveSettings = (group: GroupSpec): string[] =>
 export interface Restored {
   cluster: string;
   info: BackupInfo;
+  /** If `info` is the backup of a gtm, the backups of its datanodes. */
+  datanodes?: BackupInfo[];
   /** A description of the recovery target. */
   target: string;
   port: number | null;
 }
 
 /**
- * Returns the manifest for a restored backup: one member on this machine, with the settings of its
- * group.
+ * Returns the manifest for a restored backup: each group has one member on this machine, and its
+ * former settings.
  */
-export function restoredManifest({ cluster, info, target, port }: Restored): string {
+export function restoredManifest({
+  cluster,
+  info,
+  datanodes = [],
+  target,
+  port,
+}: Restored): string {
+  const groups =
+    datanodes.length === 0
+      ? restoredGroup(info, 'n1', port)
+      : `${restoredGroup(info, 'n1', null)}    sharding:
+      datanodes: [${datanodes.map(({ group }) => group).join(', ')}]
+      coordinators:
+        co1: { host: h1${port === null ? '' : `, port: ${port}`} }
+${datanodes.map((one, i) => restoredGroup(one, `n${i + 2}`, null)).join('')}`;
+  return `# Made by \`pgorbit restore\` of ${info.label}, a backup of group ${info.group} in cluster ${info.cluster}, as of ${target.replaceAll(/\s+/g, ' ')}.
+cluster: ${cluster}
+engine: { kind: postgres, version: ${info.major} }
+hosts:
+  h1: 127.0.0.1
+groups:
+${groups}`;
+}
+
+function restoredGroup(info: BackupInfo, primary: string, port: number | null): string {
   const settings = Object.entries(info.settings).map(
     ([name, value]) => `      ${JSON.stringify(name)}: ${JSON.stringify(value)}\n`,
   );
@@ -90,16 +116,10 @@ export function restoredManifest({ cluster, info, target, port }: Restored): str
       : `    ${key}:\n${lines.map((line) => `      - ${JSON.stringify(line)}\n`).join('')}`;
   const access = list('pg_hba', info.hba) + list('pg_ident', info.ident);
   const member = ['host: h1', 'role: primary', ...(port === null ? [] : [`port: ${port}`])];
-  return `# Made by \`pgorbit restore\` of ${info.label}, a backup of group ${info.group} in cluster ${info.cluster}, as of ${target.replaceAll(/\s+/g, ' ')}.
-cluster: ${cluster}
-engine: { kind: postgres, version: ${info.major} }
-hosts:
-  h1: 127.0.0.1
-groups:
-  ${info.group}:
+  return `  ${info.group}:
     storage: local
     commit: async
 ${settings.length === 0 ? '' : `    settings:\n${settings.join('')}`}${access}    members:
-      n1: { ${member.join(', ')} }
+      ${primary}: { ${member.join(', ')} }
 `;
 }

@@ -17,6 +17,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { unhealthy } from './health.ts';
 import { chooseGroup, chooseMember, nextHost, nextName, planScale, primaryOf } from './names.ts';
 import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
+import { withoutNodes } from './shards.ts';
 
 /** The cluster as it is when its manifest is edited. */
 export interface Current {
@@ -33,8 +34,10 @@ export interface Current {
 export function editCluster(edit: ClusterEdit, current: Current): Edited & { text: string } {
   const nothing = { added: [], removed: [], restarts: [] };
   const { text, spec, status } = current;
-  if (edit.kind === 'remove')
-    return { ...nothing, text: without(edit.members, current), removed: edit.members };
+  if (edit.kind === 'remove') {
+    const { text: rest, others } = withoutNodes(text, spec, edit.members);
+    return { ...nothing, text: without(others, { ...current, text: rest }), removed: edit.members };
+  }
   const group = spec.groups[chooseGroup(Object.keys(spec.groups), edit.group)]!;
   if (edit.kind === 'set') {
     // `consistency` belongs to the group's router. All other names are PostgreSQL's.

@@ -20,6 +20,8 @@ export function missing(
   spec: ClusterSpec,
   despiteProblems = false,
 ): string[] {
+  if (status.leaving !== undefined)
+    return status.leaving.map((name) => `datanode ${name} is being deleted`);
   return Object.values(spec.groups).flatMap((wanted) => {
     const group = status.groups.find((one) => one.name === wanted.name);
     if (group === undefined) return [`group ${wanted.name} is not known yet`];

@@ -1,6 +1,7 @@
 /** Which cluster, group, member or host a request means, and which names new ones get. Pure. */
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
+import type { GroupStatus } from '../../model/api.ts';
 
 /**
  * The first of `n1`, `n2`, … that no member of any group has, so that `--member` stays unambiguous.
@@ -129,6 +130,25 @@ export function chooseGroup(names: readonly string[], wanted: string | undefined
       hint: `name one of them: ${names.join(', ')}`,
     });
   return only;
+}
+
+/** The groups that clients connect to, which are all except datanodes. */
+export const clientGroups = <G extends Pick<GroupStatus, 'name' | 'sharding'>>(
+  groups: readonly G[],
+): G[] =>
+  groups.filter(({ name }) => !groups.some(({ sharding }) => sharding?.datanodes.includes(name)));
+
+/** Like chooseGroup(), but a sharded cluster counts as one group, its gtm. */
+export function chooseClientGroup<G extends Pick<GroupStatus, 'name' | 'sharding'>>(
+  groups: readonly G[],
+  wanted: string | undefined,
+): G {
+  const among = wanted === undefined ? clientGroups(groups) : groups;
+  const name = chooseGroup(
+    among.map((group) => group.name),
+    wanted,
+  );
+  return among.find((group) => group.name === name)!;
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Ports that a manifest leaves open are chosen once and then kept. Pure. */
 import type { AgentAddress } from '../../model/agents.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
-import { ROUTER_ENDPOINTS, routerHosts } from '../../manifest/routers.ts';
+import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from '../../manifest/routers.ts';
 
 /** The first port for PostgreSQL; 5432 is left to a server that the machine may have already. */
 export const FIRST_MEMBER_PORT = 5433;
@@ -28,6 +28,10 @@ export function keepPorts(
       const old = before?.groups[group.name]?.members[member.name];
       // On another host it is another address: the old port says nothing there.
       if (old !== undefined && old.host === member.host) member.port ??= old.port;
+    }
+    for (const coordinator of coordinatorsOf(group)) {
+      const old = before?.groups[group.name]?.sharding?.coordinators[coordinator.name];
+      if (old?.host === coordinator.host) coordinator.port ??= old.port;
     }
     const ports = before?.groups[group.name]?.router?.ports;
     if (group.router && ports)
@@ -89,7 +93,9 @@ export function usedPorts(spec: ClusterSpec, address: string): number[] {
   const hosts = Object.values(spec.hosts).filter((host) => host.address === address);
   const names = new Set(hosts.map((host) => host.name));
   const members = Object.values(spec.groups).flatMap((group) =>
-    Object.values(group.members).filter((member) => names.has(member.host)),
+    [...Object.values(group.members), ...coordinatorsOf(group)].filter(({ host }) =>
+      names.has(host),
+    ),
   );
   const routers = Object.values(spec.groups).flatMap((group) =>
     routerHosts(spec, group).some((host) => host.address === address)

@@ -85,6 +85,11 @@ export interface Orders {
   /** Omitted if connections are not encrypted. */
   tls?: MemberTls;
   /**
+   * Present if the member creates its group as a copy of a gtm: the gtm's primary, or null while
+   * there is none.
+   */
+  origin?: Pick<MemberRecord, 'name' | 'address' | 'port'> | null;
+  /**
    * Present while the member is being detached: the agents of this cluster no longer decide whether
    * it may accept writes.
    */

@@ -15,6 +15,7 @@ import { rewindMember } from './steps/rewind.ts';
 import { start } from './steps/start.ts';
 import { takeOverElected } from './steps/take-over-elected.ts';
 import { takeOver } from './steps/take-over.ts';
+import { installViews } from './views/install.ts';
 
 export interface Attached extends AttachTimes {
   /** When the copy of the data was complete, according to the member's clock. */
@@ -35,7 +36,7 @@ export async function perform(
     case 'nothing':
       return null;
     case 'initdb':
-      await createSystem(member, orders.record.incarnation);
+      await createSystem(member, orders.record.incarnation, signal);
       return null;
     case 'set-up-accounts':
       for (const { role, settings } of withSettings(
@@ -48,6 +49,9 @@ export async function perform(
           message: `ALTER ROLE had given ${role}, which is pgorbit's own, ${settings.join(', ')}; that is taken back`,
         });
       await member.sql().setUpAccounts(environment.secrets);
+      // Coordinators need their objects from the start. The upkeep repeats and reports what fails.
+      if (orders.goal.kind === 'create' && (orders.spec.sharding || orders.spec.isDatanode))
+        await installViews((database) => member.connectToSelf(database), new Set(), orders.spec);
       // The next look reads the settings again.
       member.settings.value = null;
       return null;

@@ -1,7 +1,12 @@
 /** The configuration of a group's router on one host, from the cluster's documents. Pure. */
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
 import { ROUTER } from '../../manifest/defaults.ts';
-import { ROUTER_ENDPOINTS, routerHosts } from '../../manifest/routers.ts';
+import {
+  coordinatorId,
+  coordinatorsOf,
+  ROUTER_ENDPOINTS,
+  routerHosts,
+} from '../../manifest/routers.ts';
 import type { ClusterSpec, RouterEndpoint, SecretsDocument } from '../../model/spec.ts';
 import type { RouterConfig } from '../../router/router.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
@@ -10,7 +15,10 @@ export interface RouterInput {
   spec: ClusterSpec;
   /** True if the cluster is stopped: then no router runs. */
   stopped: boolean;
+  /** The name of the group, or the coordinatorId() of one of its coordinators. */
   group: string;
+  /** Whether a datanode has the cluster's definitions, which a new one has to copy first. */
+  hasDefinitions: (datanode: string) => boolean;
   host: string;
   secrets: SecretsDocument;
   /** The cluster's authorities, PEM. */
@@ -29,12 +37,22 @@ const KINDS: Record<RouterEndpoint, 'write' | 'read' | 'split'> = {
 
 /** Null if this host runs no router of the group, or if it can't run yet. */
 export function routerConfig(input: RouterInput): RouterConfig | null {
-  const { spec, group: name, certificate, secrets, ca, version } = input;
+  const { spec, certificate, secrets, ca, version } = input;
+  const [name = ''] = input.group.split('.');
   const group = spec.groups[name];
   if (input.stopped || !group?.router) return null;
-  const host = routerHosts(spec, group).find((one) => one.name === input.host);
+  const coordinator = coordinatorsOf(group).find(
+    (one) => coordinatorId(name, one.name) === input.group,
+  );
+  const hosts =
+    coordinator === undefined ? routerHosts(spec, group) : [spec.hosts[coordinator.host]!];
+  const ports =
+    coordinator === undefined
+      ? group.router.ports
+      : { rw: coordinator.port, ro: null, split: null };
+  const host = hosts.find((one) => one.name === input.host);
   if (host === undefined) return null;
-  const { ports, connections, clients, waitMs, maxLagMs, consistency } = group.router;
+  const { connections, clients, waitMs, maxLagMs, consistency } = group.router;
   const isRemote = !isLocal(host.address);
   const usesTls = isRemote && serverTls(group.settings) !== 'off';
   if (usesTls && certificate === null) return null;
@@ -43,8 +61,8 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
     ...(group.sharding === undefined
       ? {}
       : {
-          datanodes: group.sharding.datanodes,
-          isShared: routerHosts(spec, group).length > 1,
+          datanodes: group.sharding.datanodes.filter(input.hasDefinitions),
+          isShared: coordinatorsOf(group).length > 1,
         }),
     account: secrets.monitor,
     endpoints: ROUTER_ENDPOINTS.flatMap((endpoint) => {

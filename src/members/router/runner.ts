@@ -165,7 +165,8 @@ export class RouterRunner {
       this.#failures = 0;
       return;
     }
-    if (wanted !== null && isDeepStrictEqual({ ...this.#config, tls: wanted.tls }, wanted)) {
+    const live = { tls: wanted?.tls, datanodes: wanted?.datanodes };
+    if (wanted !== null && isDeepStrictEqual({ ...this.#config, ...live }, wanted)) {
       await writeConfig(this.#options, wanted);
       sendSignal(process.id.pid, 'SIGHUP');
       this.#config = wanted;

@@ -12,6 +12,7 @@ import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
 import { SET_UP_CATALOG } from '../catalog.sql.ts';
 import { Coordinator, type CoordinatorOptions } from '../coordinator.ts';
 import { GTM } from '../transaction.ts';
+import { SET_UP_DATANODE } from '../datanode.sql.ts';
 
 const PASSWORD = 'secret';
 const SETTINGS = {
@@ -63,7 +64,7 @@ export class TestShards {
     for (const [name, server] of this.servers) {
       const admin = await server.connect();
       await admin.query(`create role ann superuser login password '${this.#verifier}'`);
-      if (name === GTM) await admin.query(SET_UP_CATALOG);
+      await admin.query(name === GTM ? SET_UP_CATALOG : SET_UP_DATANODE);
       await admin.end();
       await server.requirePasswords();
     }

@@ -6,7 +6,11 @@ import type { Member } from '../member.ts';
  * Until initdb has finished, the marker file has incarnation 0, which means that the contents of
  * the folder may be deleted.
  */
-export async function createSystem(member: Member, incarnation: number): Promise<void> {
+export async function createSystem(
+  member: Member,
+  incarnation: number,
+  signal: AbortSignal,
+): Promise<void> {
   const { place, environment } = member;
   const { machine, volume } = environment;
   const holding = await member.holding();
@@ -16,10 +20,43 @@ export async function createSystem(member: Member, incarnation: number): Promise
   await volume.removeMember(place.dir);
   await volume.createMember(place.dir, member.marker(0, 0));
   await volume.makeData(place.dir);
+  if (member.orders.origin !== undefined) {
+    await copyGtm(member, signal);
+    return member.writeMarker(incarnation, 0);
+  }
   const systemIdentifier = await member.data.initdb({
     engine: member.orders.engine,
     superuser: environment.secrets.agent.user,
     password: environment.secrets.agent.password,
   });
   await machine.writeMarker(place.dir, { ...member.marker(incarnation, 0), systemIdentifier });
+}
+
+/**
+ * A new datanode needs all roles, databases and definitions, but no rows, which is what the gtm has.
+ * Definitions do not change until the datanode runs (sharding/membership.ts).
+ */
+async function copyGtm(member: Member, signal: AbortSignal): Promise<void> {
+  const { origin, tls } = member.orders;
+  if (origin == null)
+    throw new PgorbitError('host-unreachable', 'the gtm has no primary that could be copied', {
+      hint: 'the datanode is created as soon as it has one; see `pgorbit status`',
+    });
+  await member.data.copyFrom(
+    {
+      source: {
+        host: origin.address,
+        port: origin.port,
+        ...member.environment.secrets.replication,
+        applicationName: `${member.place.member} base backup`,
+        remoteTls: tls?.remote,
+      },
+      checkpoint: 'fast',
+      rate: null,
+      wal: true,
+      label: `pgorbit ${member.place.group}`,
+    },
+    () => member.nowDoing(`copying the definitions from ${origin.name}`),
+    signal,
+  );
 }

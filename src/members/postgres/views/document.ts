@@ -40,6 +40,14 @@ export interface MemberRow {
   is_self: boolean;
 }
 
+interface NodeRow {
+  node_name: string;
+  /** A coordinator or a datanode. */
+  node_type: 'C' | 'D';
+  node_host: string | null;
+  node_port: number | null;
+}
+
 /** One row of pgorbit.events. */
 export type EventRow = OrbitEvent;
 
@@ -47,6 +55,8 @@ export type EventRow = OrbitEvent;
 export interface StatusFile {
   cluster: string;
   members: MemberRow[];
+  /** The rows of pgxc_node, on the members of a gtm. */
+  nodes?: NodeRow[];
   polar_cluster: PolarCluster[];
   polar_consensus: PolarConsensus[];
   polar_member: PolarMember[];
@@ -81,6 +91,7 @@ export function statusFile(
         memberRow(one, member, one.name === group && member.name === self),
       ),
     ),
+    ...(own?.sharding && { nodes: nodeRows(own, document.groups) }),
     polar_cluster: own === undefined ? [] : polarCluster(own),
     polar_consensus: own === undefined ? [] : polarConsensus(own, self),
     polar_member: own === undefined ? [] : polarMember(own, self),
@@ -88,6 +99,22 @@ export function statusFile(
       .slice(-EVENTS)
       .map((event) => ({ ...event, message: event.message.slice(0, MESSAGE) })),
   };
+}
+
+function nodeRows({ routers, sharding }: ViewGroup, groups: readonly ViewGroup[]): NodeRow[] {
+  const coordinators = routers.map(({ name = '', address, ports }): NodeRow => ({
+    node_name: name,
+    node_type: 'C',
+    node_host: address,
+    node_port: ports.rw,
+  }));
+  const datanodes = groups
+    .filter(({ name }) => sharding?.datanodes.includes(name))
+    .map(({ name, members, primary }): NodeRow => {
+      const { address = null, port = null } = members.find((one) => one.name === primary) ?? {};
+      return { node_name: name, node_type: 'D', node_host: address, node_port: port };
+    });
+  return [...coordinators, ...datanodes];
 }
 
 function memberRow(group: ViewGroup, member: ViewMember, isSelf: boolean): MemberRow {

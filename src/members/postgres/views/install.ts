@@ -14,6 +14,9 @@ import {
   VIEWS,
   type Present,
 } from './objects.ts';
+import type { GroupSpec } from '../../../model/spec.ts';
+import { SET_UP_DATANODE } from '../../../sharding/datanode.sql.ts';
+import { within } from '../../../sharding/servers.ts';
 
 /** A database in which the views could not be installed. */
 export interface InstallFailure {
@@ -96,7 +99,7 @@ export async function viewsInstalled(sql: Sql): Promise<boolean> {
  * one is opened.
  * @param known the OIDs of databases that need no check. This function updates the set, so pass the
  * same one each time.
- * @param sharded whether the databases also get the catalogs of a sharded cluster
+ * @param group a gtm and a datanode also get the objects that coordinators need there
  * @returns the databases in which the installation failed: because no connection was possible, or
  * with `not-ours` because somebody else has a schema "pgorbit" there
  * @throws if the database `postgres` can't be connected to
@@ -104,7 +107,7 @@ export async function viewsInstalled(sql: Sql): Promise<boolean> {
 export async function installViews(
   connect: (database: string) => Sql,
   known: Set<number> = new Set(),
-  sharded = false,
+  group: Pick<GroupSpec, 'sharding' | 'isDatanode'> = {},
 ): Promise<InstallFailure[]> {
   const databases = await within(connect('postgres'), (sql) =>
     sql.query<{ oid: number; name: string }>(
@@ -121,7 +124,8 @@ export async function installViews(
     try {
       await within(connect(name), async (sql) => {
         await install(sql, name);
-        if (sharded) await sql.query(`${SET_UP_CATALOG}${SET_UP_NODES}`);
+        if (group.isDatanode) await sql.query(SET_UP_DATANODE);
+        if (group.sharding) await sql.query(`${SET_UP_CATALOG}${SET_UP_NODES}`);
       });
       known.add(oid);
     } catch (error) {
@@ -149,12 +153,4 @@ async function install(sql: Sql, database: string): Promise<void> {
   // Several statements in one simple query are one transaction ("Multiple Statements in a Simple
   // Query"), and run on one connection.
   await sql.query(installSql(present).join(';\n'));
-}
-
-async function within<T>(sql: Sql, work: (sql: Sql) => Promise<T>): Promise<T> {
-  try {
-    return await work(sql);
-  } finally {
-    await sql.close();
-  }
 }

@@ -1,0 +1,141 @@
+/**
+ * `npm run chaos:sharded [-- --one-machine]` follows a deployment of Postgres-XC step by step with
+ * examples/sharded.yaml. Then it kills the primary of a datanode, the primary of the gtm and a
+ * coordinator under load. Each host has a network namespace of its own, unless `--one-machine` is
+ * given. This needs root.
+ */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { StatusDocument } from '../src/model/api.ts';
+import { ensureBuilt, ROOT } from '../test/support/built.ts';
+import { clearLeftovers } from '../test/support/leftovers.ts';
+import { makeFolder } from '../test/support/stale.ts';
+import { audit, BANK, runAt, Transfers } from '../test/support/transfers.ts';
+import { joinHosts } from './cluster.ts';
+import { ChaosHost } from './host.ts';
+import {
+  createNetwork,
+  destroyNetwork,
+  inside,
+  sweepNetworks,
+  whyNoNetwork,
+  type Node,
+} from './net/network.ts';
+
+const NODES = { co1: 24_076, co2: 24_077, dn1: 24_071, dn2: 24_072, dn3: 24_073 };
+const REPLICAS = { dn1b: 34_071, dn2b: 34_072, dn3b: 34_073 };
+const say = (text: string): void => void process.stdout.write(`${text}\n`);
+
+async function must<T>(host: ChaosHost, ...args: string[]): Promise<T> {
+  const { code, stdout, stderr } = await host.cli(...args, '--json');
+  assert.equal(code, 0, `pgorbit ${args.join(' ')}: ${stderr}`);
+  return JSON.parse(stdout) as T;
+}
+
+async function deploy(folder: string, nodes: readonly Node[]): Promise<void> {
+  await mkdir(join(folder, 'empty'));
+  const hosts = await Promise.all(nodes.map((node) => ChaosHost.make(folder, node, 'xc')));
+  const [first, ...others] = hosts as [ChaosHost, ...ChaosHost[]];
+  const example = await readFile(join(ROOT, 'examples', 'sharded.yaml'), 'utf8');
+  const manifest = join(folder, 'sharded.yaml');
+  await writeFile(
+    manifest,
+    others.length === 0
+      ? example
+      : example.replaceAll(/127\.0\.0\.2(\d)/g, (_, i: string) => nodes[Number(i) - 1]!.address),
+  );
+  await joinHosts(hosts, manifest, say);
+  const uris = await Promise.all(
+    ['co1', 'co2'].map(
+      async (name) => (await must<{ uri: string }>(first, 'uri', '--endpoint', name)).uri,
+    ),
+  );
+  for (const uri of uris) {
+    const created = Object.entries({ ...NODES, ...REPLICAS }).map(
+      ([name, port], i) =>
+        `CREATE NODE ${name} WITH (HOST = 'localhost', type = '${name.startsWith('co') ? 'coordinator' : 'datanode'}', PORT = ${port}, id = ${i + 1}, content = 1);`,
+    );
+    assert.deepEqual(await runAt(uri, ...created, 'SELECT pgxc_pool_reload();'), [[true]]);
+    assert.deepEqual(
+      await runAt(uri, 'select node_name, node_port from pgxc_node'),
+      Object.entries(NODES),
+    );
+  }
+  await runAt(uris[0]!, ...BANK);
+
+  await must(first, 'down');
+  await Promise.all([must(first, 'up', manifest), ...others.map((host) => host.supervise())]);
+  say('stopped and started again');
+
+  for (const victim of ['dn1', 'gtm', 'co1']) await killUnderLoad(first, uris, victim);
+  await must(first, 'up', manifest);
+  for (const command of [['add', 'datanode'], ['rebalance'], ['remove', 'dn2']])
+    await must(first, ...command);
+  await audit(uris[1]!, []);
+  say(`replaced dn2 by dn4\n${(await first.cli('status')).stdout}`);
+  await must(first, 'destroy', '--yes');
+}
+
+async function killUnderLoad(host: ChaosHost, uris: string[], victim: string): Promise<void> {
+  const find = async (): Promise<{ name?: string; pid: number | null }> => {
+    const { groups } = await must<StatusDocument>(host, 'status');
+    const group = groups.find(({ name }) => name === victim);
+    return group === undefined
+      ? groups[0]!.routers.find(({ name }) => name === victim)!
+      : group.members.find(({ name }) => name === group.primary)!;
+  };
+  const load = new Transfers(uris);
+  try {
+    await load.progress();
+    const killed = await find();
+    process.kill(killed.pid!, 'SIGKILL');
+    for (let i = 0; i < 3; i += 1) await load.progress();
+    const next = await find();
+    say(`kill -9 of ${killed.name}: ${next.name} serves now`);
+    assert(killed.name === victim || next.name !== killed.name, 'no replica has taken over');
+  } finally {
+    await load.stop();
+  }
+  await audit(uris[1]!, load.acknowledged);
+  say(
+    `  ${load.acknowledged.length} acknowledged commits, none lost; errors by client: ${JSON.stringify(load.errors)}`,
+  );
+  assert.deepEqual(load.wrong, []);
+  assert.deepEqual(
+    await runAt(uris[1]!, "execute direct on (dn1, dn2, dn3) 'select gid from pg_prepared_xacts'"),
+    [],
+  );
+  if (load.errors.some((codes) => !['', '40001', '08007', 'lost'].includes(codes.join()))) {
+    say('  FAILED: a client has got more than one error, or an unexpected one');
+    process.exitCode = 1;
+  }
+}
+
+/** Creates the network, and runs this program again on its first host. */
+async function main(names: string[]): Promise<void> {
+  assert.equal(await whyNoNetwork(), null);
+  await ensureBuilt();
+  await sweepNetworks();
+  const folder = await makeFolder();
+  const network = await createNetwork(names);
+  try {
+    const nodes = Object.values(network.nodes);
+    const self = [
+      process.execPath,
+      join(ROOT, 'scripts', 'run.mjs'),
+      join(ROOT, 'chaos', 'sharded.ts'),
+    ];
+    const [file, ...args] = inside(nodes[0]!, [...self, '--inside', folder, JSON.stringify(nodes)]);
+    process.exitCode = spawnSync(file, args, { stdio: 'inherit' }).status ?? 1;
+  } finally {
+    await destroyNetwork(network.prefix);
+    await clearLeftovers(folder, []);
+    await rm(folder, { recursive: true, force: true });
+  }
+}
+
+const [mode, folder, nodes] = process.argv.slice(2);
+if (mode === '--inside') await deploy(folder!, JSON.parse(nodes!) as Node[]);
+else await main(mode === '--one-machine' ? ['pg1'] : ['pg1', 'pg2', 'pg3']);

@@ -1,0 +1,93 @@
+/** The functions on the datanodes with which coordinators move rows (redistribute.ts). */
+
+/**
+ * The setting in which a session tells a datanode by which version of the map (pgxc_map) its
+ * statements are routed. Each move of rows begins a new version.
+ */
+export const MAP_SETTING = 'pgorbit.map';
+export const OLD_MAP = 'could not serialize access because the rows of a table have been moved';
+
+const PLPGSQL = 'language plpgsql set search_path = pg_catalog, pg_temp';
+
+/**
+ * A table whose rows have moved gets a guard: an empty index with the predicate pgxc_guard(VERSION).
+ * The function claims to be immutable, so a server process calls it when it first uses the table
+ * after the move, once it has the table's lock, and caches the result (RelationGetIndexPredicate()).
+ * The datanode itself thus refuses statements that were routed by an older map, also those that have
+ * waited for the move, and those of a coordinator that has not heard of it.
+ */
+const GUARD = `
+create or replace function pg_catalog.pgxc_guard(version int8) returns bool immutable parallel safe ${PLPGSQL} as $$
+begin
+  if nullif(current_setting('${MAP_SETTING}', true), '')::int8 < version then
+    raise serialization_failure using message = '${OLD_MAP}', hint = 'Run the transaction again.';
+  end if;
+  return false;
+end $$;
+
+create or replace function pg_catalog.pgxc_guards(tables regclass[]) returns setof regclass ${PLPGSQL} as $$
+begin
+  return query select indexrelid::regclass from pg_index where indrelid = any (tables) and
+    case when indrelid = any (tables) then pg_get_expr(indpred, indrelid) ~ '^pgxc_guard[(][(][0-9]+[)]::bigint[)]$' end;
+end $$;
+
+-- The planner ignores a new index for a while if the table has broken HOT chains, which cannot
+-- matter to an empty index.
+create or replace function pg_catalog.pgxc_enable_guards(tables regclass[]) returns void security definer ${PLPGSQL} as $$
+begin
+  update pg_index set indcheckxmin = false where indcheckxmin and indexrelid in (select pgxc_guards(tables));
+end $$;
+
+create or replace function pg_catalog.pgxc_set_guards(tables regclass[], version int8) returns void ${PLPGSQL} as $$
+declare
+  one regclass;
+begin
+  foreach one in array array(select oid from pg_class where oid in (select pgxc_guards(tables)) and not relispartition) loop
+    execute format('drop index %s', one);
+  end loop;
+  -- A partition gets the index from its parent.
+  for one in select oid from pg_class where oid = any (tables) and not (relispartition
+    and exists (select from pg_inherits where inhrelid = oid and inhparent = any (tables)))
+  loop
+    execute format('create index on %s (pgxc_guard(0)) where pgxc_guard(%s)', one, version);
+  end loop;
+  perform pgxc_enable_guards(tables);
+end $$;`;
+
+/**
+ * Takes away what would react to moving rows, or hide some: foreign keys, triggers, rules and row
+ * security. Returns the statements that put it back, which check the foreign keys again. Unlike
+ * session_replication_role, this needs no superuser.
+ */
+const SUSPEND = `
+create or replace function pg_catalog.pgxc_suspend(tables regclass[]) returns text ${PLPGSQL} as $$
+declare
+  suspend text;
+  resume text;
+begin
+  with recursive keys(id) as (
+    select oid from pg_constraint where contype = 'f' and (conrelid = any (tables) or confrelid = any (tables))
+    union select conparentid from pg_constraint join keys on oid = id
+  ), actions(relation, before, after) as (
+    select conrelid, format('drop constraint %I', conname), format('add constraint %I %s', conname, pg_get_constraintdef(oid))
+    from pg_constraint join keys on oid = id where conparentid = 0
+    union all
+    select oid, 'disable ' || what, 'enable ' || case mode when 'A' then 'always ' when 'R' then 'replica ' else '' end || what
+    from pg_class join (
+      select tgrelid, format('trigger %I', tgname), tgenabled from pg_trigger where not tgisinternal
+      union all select ev_class, format('rule %I', rulename), ev_enabled from pg_rewrite
+    ) as reactions(oid, what, mode) using (oid)
+    where oid = any (tables) and relkind = 'r' and mode <> 'D'
+    union all
+    select oid, 'no force row level security', 'force row level security'
+    from pg_class where oid = any (tables) and relforcerowsecurity
+  )
+  select string_agg(format('alter table %s %s', relation::regclass, before), '; '),
+    string_agg(format('alter table %s %s', relation::regclass, after), '; ')
+  into suspend, resume from actions;
+  execute coalesce(suspend, '');
+  return resume;
+end $$;`;
+
+/** A superuser has to execute this in each database of a datanode. */
+export const SET_UP_DATANODE = GUARD + SUSPEND;
