@@ -93,7 +93,7 @@ export function decodeInfo(text: Buffer, where: string): BackupInfo {
       `${parsed.error.issues[0]!.path.join('.')}: ${parsed.error.issues[0]!.message}`,
       parsed.error,
     );
-  if (value.sha256 !== sumOf(parsed.data)) throw damaged(where, 'its checksum does not fit');
+  if (value.sha256 !== sumOf(parsed.data)) throw damaged(where, 'its checksum does not match');
   return parsed.data;
 }
 

@@ -41,7 +41,7 @@ export async function openRepository(
     if (format === 1) return store;
     throw new PgorbitError(
       'not-ours',
-      `${store.path(MARK)} is of a repository that this pgorbit can't read`,
+      `${store.path(MARK)} belongs to a repository that this pgorbit can't read`,
       { hint: 'use the pgorbit that wrote it, or name another folder' },
     );
   }
@@ -49,7 +49,7 @@ export async function openRepository(
   if (names.some((name) => name !== 'lost+found'))
     throw new PgorbitError(
       'not-ours',
-      `${store.where} is no backup repository, and it is not empty (${names.slice(0, 3).join(', ')})`,
+      `${store.where} is not a backup repository, and it is not empty (${names.slice(0, 3).join(', ')})`,
       { hint: 'name an empty folder, or one that does not exist' },
     );
   if (options.make !== true)

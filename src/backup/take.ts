@@ -208,7 +208,7 @@ async function freeLabel(
   }
   throw new PgorbitError(
     'operation-failed',
-    `${label} and its like are all taken in ${system.path('backups')}`,
+    `${label} and all similar names are taken in ${system.path('backups')}`,
   );
 }
 

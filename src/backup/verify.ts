@@ -217,7 +217,7 @@ export async function checkData(
       const found = await sumOfPieces(store.read(`${data}/pg_wal/${name}`, options.signal));
       if (found.size !== size) add(file, `${file} has ${found.size} bytes, and had ${size}`);
       else if (found.crc32c !== crc32c)
-        add(file, `${file} is not as it was: its CRC32C is ${found.crc32c}, and was ${crc32c}`);
+        add(file, `${file} was changed: its CRC32C is ${found.crc32c}, and was ${crc32c}`);
     } catch (error) {
       options.signal?.throwIfAborted();
       if (error instanceof PgorbitError) throw error;
@@ -282,7 +282,5 @@ export async function checkSegment(
   const sum = (await system.store.get(system.key('sums', name)))?.toString('latin1').trim();
   if (sum === undefined) return `${system.path('sums', name)}, the checksum of ${file}, is missing`;
   const actual = sumOf(bytes);
-  return actual === sum
-    ? null
-    : `${file} is not as it was: its CRC32C is ${actual}, and was ${sum}`;
+  return actual === sum ? null : `${file} was changed: its CRC32C is ${actual}, and was ${sum}`;
 }

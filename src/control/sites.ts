@@ -139,7 +139,7 @@ export function promoteSite(control: Control, force: boolean): Promise<PromotedS
       'This site continues in the background: `pgorbit status` shows how far it is.';
     if (before.role === 'standby')
       progress.warn(
-        `make sure that nothing writes to ${before.peer.cluster} until it answers again: what it has and ${cluster.name} has not is taken back then`,
+        `make sure that nothing writes to ${before.peer.cluster} until it answers again: its transactions that ${cluster.name} lacks are then discarded`,
       );
     progress.step(`make ${cluster.name} the primary site`);
     const status = await waitFor(

@@ -61,7 +61,7 @@ export async function runArchiver(options: ArchiverOptions): Promise<void> {
   // A member that was down when the source changed still has its old slot when it returns. Members
   // that can't be reached are tried again later.
   const life = new Lifecycle(() => {});
-  life.every(SWEEP_MS, 'slots of an earlier time', async () =>
+  life.every(SWEEP_MS, 'dropping old slots', async () =>
     leaveOthers((await options.find()).others, slot, life.signal),
   );
   try {

@@ -115,7 +115,7 @@ class Continuous {
     this.#options = options;
     this.#behind = new Behind(options.now);
     this.#missing = new Missing(options.now);
-    this.#life.every(GAP_LOOK_MS, 'looking whether the gap still matters', async () => {
+    this.#life.every(GAP_LOOK_MS, 'checking whether the gap still matters', async () => {
       if (this.#progress.gap !== null && this.#system !== null)
         this.#tell({ gap: await readGap(this.#system) });
     });

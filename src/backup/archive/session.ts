@@ -170,7 +170,7 @@ async function startOf(
   if (at.timeline !== history.timeline && switchpointOf(history, at.timeline) === null) {
     throw new PgorbitError(
       'wal-invalid',
-      `timeline ${at.timeline} of the archive ${writer.dir} is no ancestor of timeline ${history.timeline} of ${options.source.member}`,
+      `timeline ${at.timeline} of the archive ${writer.dir} is not an ancestor of timeline ${history.timeline} of ${options.source.member}`,
       { hint: 'take a new backup: the archive continues from there' },
     );
   }

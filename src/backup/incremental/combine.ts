@@ -89,7 +89,7 @@ async function rebuild(
   if (parts.at(-1)?.whole !== true)
     throw new PgorbitError(
       'backup-damaged',
-      `${all[0]!.dir}/${path} is missing: what later backups have of it is a part`,
+      `${all[0]!.dir}/${path} is missing: later backups contain only its changes`,
       { hint: 'use another backup: `pgorbit backup ls`' },
     );
   const table = tableOf(path);

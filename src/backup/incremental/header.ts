@@ -64,13 +64,13 @@ export function headerBytes(count: number): number {
 export async function readHeader(handle: FileHandle, where: string): Promise<Header> {
   const { size } = await handle.stat();
   const fixed = await readExactly(handle, 0, FIXED_BYTES, where);
-  if (fixed.readUInt32LE(0) !== MAGIC) throw damaged(where, 'it does not begin as one');
+  if (fixed.readUInt32LE(0) !== MAGIC) throw damaged(where, 'its header is invalid');
   const count = fixed.readUInt32LE(4);
   const truncation = fixed.readUInt32LE(8);
   if (count > SEGMENT_BLOCKS || truncation > SEGMENT_BLOCKS)
     throw damaged(
       where,
-      `it speaks of ${Math.max(count, truncation)} blocks, and a file has at most ${SEGMENT_BLOCKS}`,
+      `it lists ${Math.max(count, truncation)} blocks, and a file has at most ${SEGMENT_BLOCKS}`,
     );
   const dataAt = headerBytes(count);
   if (size !== dataAt + count * BLOCK_BYTES)
@@ -81,7 +81,7 @@ export async function readHeader(handle: FileHandle, where: string): Promise<Hea
   const numbers = await readExactly(handle, FIXED_BYTES, 4 * count, where);
   const blocks = Uint32Array.from({ length: count }, (_, index) => numbers.readUInt32LE(4 * index));
   if (blocks.some((block) => block >= SEGMENT_BLOCKS) || new Set(blocks).size !== count)
-    throw damaged(where, 'its block numbers are none');
+    throw damaged(where, 'its block numbers are invalid');
   return { blocks, truncation, dataAt };
 }
 
@@ -102,9 +102,7 @@ export async function readExactly(
 }
 
 function damaged(where: string, what: string): PgorbitError {
-  return new PgorbitError(
-    'backup-damaged',
-    `${where} is no sound part of an incremental backup: ${what}`,
-    { hint: 'use another backup: `pgorbit backup ls`' },
-  );
+  return new PgorbitError('backup-damaged', `${where} is not a valid incremental file: ${what}`, {
+    hint: 'use another backup: `pgorbit backup ls`',
+  });
 }

@@ -413,7 +413,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
       `${rounds[1]!.twin.label}/data/backup_label is of a full backup`,
     );
     expect(await refused(full, { ...second, systemIdentifier: '7' })).toContain(
-      'is of the database system 7',
+      'belongs to the database system 7',
     );
     expect(await refused({ ...full, timeline: 2 }, second)).toContain('which is not in its past');
     expect(await refused({ ...full, stopLsn: third.startLsn }, second)).toContain(
@@ -432,7 +432,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     expect(await errorOf(checkLineage([stranger, at(second)]))).toMatchObject({
       code: 'backup-damaged',
       message: expect.stringContaining(
-        `${stranger.dir}/global/pg_control is of the database system`,
+        `${stranger.dir}/global/pg_control belongs to the database system`,
       ),
     });
 

@@ -133,19 +133,19 @@ function checkSystem({ dir, info, manifest, control }: Descent, first: Descent):
   const expected = first.info.systemIdentifier;
   if (control.systemIdentifier !== expected)
     throw damaged(
-      `${file} is of the database system ${control.systemIdentifier}, and the backups are of ${expected}`,
+      `${file} belongs to the database system ${control.systemIdentifier}, and the backups to ${expected}`,
     );
   if (manifest.systemIdentifier !== null && manifest.systemIdentifier !== expected)
     throw damaged(
-      `${dir}/${MANIFEST_FILE} is of the database system ${manifest.systemIdentifier}, and the backups are of ${expected}`,
+      `${dir}/${MANIFEST_FILE} belongs to the database system ${manifest.systemIdentifier}, and the backups to ${expected}`,
     );
   if (info.systemIdentifier !== expected)
     throw damaged(
-      `${info.label} is of the database system ${info.systemIdentifier}, and ${first.info.label} of ${expected}`,
+      `${info.label} belongs to the database system ${info.systemIdentifier}, and ${first.info.label} to ${expected}`,
     );
   if (control.blockSize !== BLOCK_BYTES)
     throw damaged(
-      `${file} speaks of blocks of ${control.blockSize} bytes, and pgorbit knows ${BLOCK_BYTES} only`,
+      `${file} has blocks of ${control.blockSize} bytes, and pgorbit knows ${BLOCK_BYTES} only`,
     );
   // Blocks from before the change would lack valid checksums, or have checksums that are no longer
   // maintained.

@@ -218,7 +218,7 @@ describe('rebuildFile', () => {
 
   const sound = encode({ truncation: 2, blocks: [[0, 7]] });
   it.each([
-    ['a wrong beginning', headerOf(0xd3ae1f0e, 0, 2, []), 'it does not begin as one'],
+    ['a wrong beginning', headerOf(0xd3ae1f0e, 0, 2, []), 'its header is invalid'],
     ['a header cut short', sound.subarray(0, 10), 'it ends after 10 bytes'],
     [
       'a block cut short',
@@ -230,8 +230,8 @@ describe('rebuildFile', () => {
       Buffer.concat([sound, Buffer.from('x')]),
       `it has ${sound.length + 1} bytes`,
     ],
-    ['too many blocks', headerOf(0xd3ae1f0d, 131_073, 2, []), 'it speaks of 131073 blocks'],
-    ['too long a file', headerOf(0xd3ae1f0d, 0, 131_073, []), 'it speaks of 131073 blocks'],
+    ['too many blocks', headerOf(0xd3ae1f0d, 131_073, 2, []), 'it lists 131073 blocks'],
+    ['too long a file', headerOf(0xd3ae1f0d, 0, 131_073, []), 'it lists 131073 blocks'],
     [
       'a block twice',
       encode({
@@ -241,17 +241,17 @@ describe('rebuildFile', () => {
           [0, 8],
         ],
       }),
-      'its block numbers are none',
+      'its block numbers are invalid',
     ],
     [
       'a block beyond every file',
       encode({ truncation: 2, blocks: [[131_072, 7]] }),
-      'its block numbers are none',
+      'its block numbers are invalid',
     ],
   ])('refuses %s, by name', async (_, part, what) => {
     await expect(rebuilt([bytesOf([1, 2]), part])).rejects.toMatchObject({
       code: 'backup-damaged',
-      message: expect.stringContaining(`part 1 is no sound part of an incremental backup: ${what}`),
+      message: expect.stringContaining(`part 1 is not a valid incremental file: ${what}`),
     });
   });
 });

@@ -32,9 +32,13 @@ export function parseTarget(text: string): Target {
   if (LSN.test(text)) return { kind: 'lsn', lsn: formatLsn(parseLsn(text)) };
   if (/^\d{4}-\d{2}-\d{2}/.test(text)) return parseTime(text);
   if (text === '' || Buffer.byteLength(text) > LONGEST_NAME)
-    throw new PgorbitError('usage', `${JSON.stringify(text)} is no name of a restore point`, {
-      hint: 'a target is a time (2026-11-21 11:30:00+01), a position (0/16B3748), the name of a restore point, or latest',
-    });
+    throw new PgorbitError(
+      'usage',
+      `${JSON.stringify(text)} is not a valid name for a restore point`,
+      {
+        hint: 'a target is a time (2026-11-21 11:30:00+01), a position (0/16B3748), the name of a restore point, or latest',
+      },
+    );
   return { kind: 'name', name: text };
 }
 

@@ -119,7 +119,7 @@ async function claim({ client, once, key, shown, what, times }: ClaimOptions): P
       new PgorbitError(
         'locked',
         `${shown} could not be kept: the store did not answer for ${Math.round(times.held / 1000)} s, and another may have it now`,
-        { hint: 'nothing that counts was left; run it again' },
+        { hint: 'no incomplete result will be used; run the command again' },
       ),
     );
   life.run('keeping the lock', async (signal) => {
@@ -166,9 +166,13 @@ async function refuseOthers(
   const { values } = await client.list(prefix, true);
   const mine = values.find(({ key }) => key === own);
   if (mine === undefined)
-    throw new PgorbitError('operation-failed', `${shown} does not show what was put there`, {
-      hint: 'the store must show at once what was put: S3, MinIO and Ceph do',
-    });
+    throw new PgorbitError(
+      'operation-failed',
+      `${shown} does not list an object that was just written`,
+      {
+        hint: 'the store must be strongly consistent, as S3, MinIO and Ceph are',
+      },
+    );
   const now = Math.max(client.now ?? 0, mine.modifiedMs);
   for (const other of values) {
     if (other.key === own) continue;
@@ -182,7 +186,7 @@ async function refuseOthers(
     if (Math.abs(mine.modifiedMs - other.modifiedMs) < SAME_TIME_MS)
       throw new Both('locked', message, { hint: 'wait until it has ended and try again' });
     throw new PgorbitError('locked', message, {
-      hint: `wait until it has ended; one that was killed is forgotten ${Math.round(times.expiry / 1000)} s later`,
+      hint: `wait until it has ended; the lock of a killed process expires ${Math.round(times.expiry / 1000)} s later`,
     });
   }
 }

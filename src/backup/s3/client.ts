@@ -188,7 +188,7 @@ export class S3Client {
           this.#cuts.get(response)?.abort();
           throw new PgorbitError(
             'operation-failed',
-            `${this.#where(key)} became another while it was read`,
+            `${this.#where(key)} changed while it was read`,
             { hint: 'try again' },
           );
         }

@@ -125,7 +125,7 @@ const KNOWN: Record<
   AccessDenied: ({ where }) => ({
     code: 'permission',
     message: `the key may not do that with ${where}`,
-    hint: 'it needs s3:ListBucket and s3:ListBucketMultipartUploads on the bucket, and s3:GetObject, s3:PutObject, s3:DeleteObject and s3:AbortMultipartUpload on what lies in it',
+    hint: 'it needs s3:ListBucket and s3:ListBucketMultipartUploads on the bucket, and s3:GetObject, s3:PutObject, s3:DeleteObject and s3:AbortMultipartUpload on its objects',
   }),
   QuotaExceeded: full,
   XMinioStorageFull: full,

@@ -117,7 +117,7 @@ describe('what passes by', () => {
     };
     expect(await errorOf(rest())).toMatchObject({
       code: 'operation-failed',
-      message: expect.stringContaining('became another'),
+      message: expect.stringContaining('changed while it was read'),
     });
   });
 

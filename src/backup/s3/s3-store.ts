@@ -123,7 +123,7 @@ export class S3Store implements Store {
     ) {
       throw new PgorbitError(
         'locked',
-        `${this.path(key)} was cleared by another while it was made`,
+        `${this.path(key)} was removed by another process while it was being created`,
         { hint: 'run it again' },
       );
     }

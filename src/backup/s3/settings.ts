@@ -120,7 +120,7 @@ function parseWhere(where: string): { bucket: string; prefix: string } {
         prefix.split('/').every((part) => part !== '' && part !== '.' && part !== '..')));
   if (!sound)
     throw new PgorbitError('usage', `${JSON.stringify(where)} names no S3 store`, {
-      hint: 'write s3://BUCKET or s3://BUCKET/PREFIX; a bucket has lower case letters, digits, - and ., and keys and passwords never stand there',
+      hint: 'write s3://BUCKET or s3://BUCKET/PREFIX; a bucket has lower case letters, digits, - and ., and the address must not contain keys or passwords',
     });
   return { bucket, prefix };
 }
@@ -135,7 +135,7 @@ function parseEndpoint(text: string): string {
     url.search !== '' ||
     (url.pathname !== '/' && url.pathname !== '')
   ) {
-    throw new PgorbitError('usage', 'the endpoint of the S3 store is no address of a server', {
+    throw new PgorbitError('usage', 'the endpoint of the S3 store is not a valid URL', {
       hint: 'write it as https://HOST or http://HOST:PORT, without the bucket, and without keys',
     });
   }
@@ -162,11 +162,9 @@ async function readDocument(file: string): Promise<Document> {
     const { mode } = await stat(file);
     text = await readFile(file, 'utf8');
     if ((mode & 0o077) !== 0)
-      throw new PgorbitError(
-        'permission',
-        `${file} holds keys, and others than its owner may read it`,
-        { hint: `chmod 600 ${file}` },
-      );
+      throw new PgorbitError('permission', `${file} holds keys, and other users may read it`, {
+        hint: `chmod 600 ${file}`,
+      });
   } catch (error) {
     if (error instanceof PgorbitError) throw error;
     if (errnoOf(error) === undefined) throw error;

@@ -238,7 +238,7 @@ export class Receiver {
     if (own !== history.timeline && switchpointOf(history, own) === null) {
       throw new PgorbitError(
         'unsafe',
-        `timeline ${own} of this logger is no ancestor of timeline ${history.timeline}`,
+        `timeline ${own} of this logger is not an ancestor of timeline ${history.timeline}`,
         { hint: 'remove the logger and add it again' },
       );
     }

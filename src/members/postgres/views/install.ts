@@ -144,7 +144,7 @@ async function install(sql: Sql, database: string): Promise<void> {
   if (foreign !== undefined) {
     throw new PgorbitError(
       'not-ours',
-      `${foreign[0]} in the database "${database}" belongs to a role that is no superuser; pgorbit's views are not installed there`,
+      `${foreign[0]} in the database "${database}" belongs to a role that is not a superuser; pgorbit's views are not installed there`,
       {
         hint: `rename it, in "${database}": alter schema ${SCHEMA} rename to another_name`,
       },
