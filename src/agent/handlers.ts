@@ -78,8 +78,10 @@ function ownHandlers(agent: Agent): Handlers {
     }),
     'POST /v1/detach': async ({ group, member, owner }) =>
       agent.members.detach(group, member, owner),
-    'POST /v1/drill': async ({ group, member, checks, database }, { signal }) =>
-      agent.members.drill(group, member, checks, database, signal),
+    'POST /v1/drill': async (request, { signal }) => {
+      const { group, member, checks, database } = checkRequest('POST /v1/drill', request);
+      return agent.members.drill(group, member, checks, database, signal);
+    },
     'POST /v1/shutdown': async ({ stopMembers, leave }) => {
       agent.shutDown({ stopMembers, leave: leave === true });
       return {};

@@ -157,6 +157,8 @@ interface Described<K extends CallName> {
   answer: z.ZodType<Calls[K]['answer']>;
 }
 
+const recoveryPoint = z.object({ timeline: z.int(), lsn: z.string(), time: text });
+
 const PUBLIC = {
   'GET /v1/status': {
     summary: 'The status of the cluster, as `pgorbit status --json` prints it',
@@ -200,6 +202,44 @@ const PUBLIC = {
     summary: 'Begins an operation of a group; its result appears in the status under the id',
     request: operation,
     answer: z.object({ id: z.string() }),
+  },
+  'GET /v1/logs': {
+    summary: "Lines of a member's log",
+    request: z.object({
+      group: name,
+      member: name,
+      offset: z.string().describe('from the last answer, or -1 for the end of the log'),
+      lines: z.string().describe('the number of lines if `offset` is -1'),
+    }),
+    answer: z.object({ text: z.string(), offset: z.int() }),
+  },
+  'POST /v1/drill': {
+    summary:
+      "Promotes a temporary copy of a standby on the asked agent's host, and runs checks on it",
+    request: z.strictObject({
+      group: name,
+      member: name,
+      database: z.string(),
+      checks: z.array(z.object({ name: z.string(), sql: z.string() })),
+    }),
+    answer: z.object({
+      how: z.enum(['snapshot', 'clone', 'copy']),
+      point: recoveryPoint,
+      seconds: z.object({ data: z.number(), answered: z.number() }),
+      checks: z.array(z.object({ name: z.string(), ok: z.boolean(), message: z.string() })),
+    }),
+  },
+  'POST /v1/site/switchover': {
+    summary: 'Begins to make another site the primary site; the status shows the progress',
+    request: z.object({ to: text.describe('null: the standby site') }),
+    answer: z.object({ to: name }),
+  },
+  'POST /v1/site/promote': {
+    summary: 'Makes this site the primary site after the other one was lost',
+    request: z.strictObject({
+      force: z.boolean().describe('confirms the loss of what this site has not received'),
+    }),
+    answer: z.object({ epoch: z.int(), points: z.record(name, recoveryPoint) }),
   },
 } satisfies { [K in CallName]?: Described<K> };
 

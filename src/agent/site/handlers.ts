@@ -4,6 +4,7 @@
  */
 import type { Agent } from '../agent.ts';
 import { byLeader } from '../leader.ts';
+import { checkRequest } from '../public-api.ts';
 import { isSite, siteNamed } from '../identity/ca.ts';
 import { receives, recoveryPoints } from './leading.ts';
 import { isSilence } from './peer-line.ts';
@@ -114,7 +115,8 @@ export function siteHandlers(agent: Agent): Handlers {
     'POST /v1/site/promote': byLeader(
       agent,
       'POST /v1/site/promote',
-      async ({ force }, context) => {
+      async (request, context) => {
+        const { force } = checkRequest('POST /v1/site/promote', request);
         const { revision, document } = present(agent);
         const peer = await peerNow(agent, document, context.signal);
         // A site that still sends WAL is running, even if none of its agents answers.
