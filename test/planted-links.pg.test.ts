@@ -194,6 +194,8 @@ describe.skipIf(!isRoot)(
 
         it('are harmless in data that are restored from a backup', async () => {
           await local.must('backup');
+          const changeable = [repository, '-uid', String(user.uid), '-o', '-perm', '/022'];
+          expect(String(execFileSync('find', changeable)), 'nor can it change backups').toBe('');
           const data = dataIn('rescue', 'n1', 'h1');
           const restoring = local.start(['restore', '--as', 'rescue', '--timeout', '20s']);
           // The folder belongs to PostgreSQL's account as soon as its server is to replay WAL.

@@ -42,6 +42,17 @@ describe.skipIf(!EVERYTHING)(`PostgreSQL 19${EVERYTHING ? '' : ` (${ONLY_WITH_AL
     expect(await writer.verify()).toMatchObject({ missing: [] });
     expect(await cluster.waitHealthy()).toMatchObject({ groups: [{ primary: 'n2' }] });
     expect(await askMember(cluster, 'show server_version', 'n1')).toMatch(/^19/);
+  });
+
+  test('a replica that was promoted by hand is rewound', async () => {
+    const rewinds = async (): Promise<number> =>
+      (await cluster.events()).filter(({ kind }) => kind === 'rewound').length;
+    const before = await rewinds();
+    await askMember(cluster, 'select pg_promote(false)', 'n1');
+    await askMember(cluster, 'create table later as select 7 as id', 'n2');
+    await expect.poll(rewinds, { timeout: 60_000 }).toBeGreaterThan(before);
+    await cluster.waitHealthy();
+    await expect.poll(() => askMember(cluster, 'table later', 'n1')).toBe('7');
     await cluster.must('destroy', '--yes');
   });
 

@@ -10,16 +10,19 @@ export const INFO_FILE = 'backup.json';
 
 const lsn = z.string().regex(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/);
 
+/** A label becomes the name of a folder, so it must not be a path. */
+const LABEL = z.string().regex(/^\w[\w.-]*$/);
+
 const FORMAT = z.object({
   format: z.literal(1),
   /** The name of the backup's folder. */
-  label: z.string(),
+  label: LABEL,
   kind: z.enum(['full', 'incremental']),
   /**
    * Only for an incremental backup: the label of the backup on which it builds, and the SHA-256 of
    * that backup's manifest.
    */
-  parent: z.object({ label: z.string(), manifestSha256: z.string() }).optional(),
+  parent: z.object({ label: LABEL, manifestSha256: z.string() }).optional(),
   cluster: z.string(),
   group: z.string(),
   systemIdentifier: z.string(),

@@ -5,6 +5,7 @@
 import { mkdir, open } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { eachOf } from '../../system/each-of.ts';
+import { PgorbitError } from '../../system/errors.ts';
 import { inside, syncTree } from '../../system/files.ts';
 import { explainStore } from '../folder-store.ts';
 import type { Store } from '../store.ts';
@@ -34,6 +35,14 @@ export async function fetchData(options: FetchOptions): Promise<void> {
       key,
       path: pathOf(key.slice(from.length + 1)),
     }));
+    // Whoever can write to the store chooses these names, and this process may run as root.
+    for (const path of [...options.folders, ...files.map((file) => file.path)])
+      if (path.split('/').includes('..'))
+        throw new PgorbitError(
+          'backup-damaged',
+          `${store.path(from)} contains a name that leads out of the data directory: ${JSON.stringify(path)}`,
+          { hint: 'nothing was written; find out who can write to the repository' },
+        );
     for (const folder of foldersOf([...options.folders, ...files.map(({ path }) => dirname(path))]))
       await mkdir(inside(to, folder), { mode: 0o700 });
     await eachOf(files, store.atOnce, async ({ key, path }, failed) => {

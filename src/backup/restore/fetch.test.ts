@@ -1,0 +1,32 @@
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, expect, it } from 'vitest';
+import { TestS3 } from '../testing/s3-server.ts';
+import { fetchData } from './fetch.ts';
+
+const cleanup: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const one of cleanup.splice(0).toReversed()) await one();
+});
+
+it.each<[key: string, folders: string[]]>([
+  ['%2E%2E%2Fplanted', []],
+  ['PG_VERSION', ['base/../../planted']],
+])('writes nothing if a name leads out of the data directory: %s, %j', async (key, folders) => {
+  const store = (await TestS3.start(cleanup)).store();
+  await store.put(`data/${key}`, Buffer.from('x'));
+  const dir = mkdtempSync(join(tmpdir(), 'pgorbit-fetch-'));
+  cleanup.push(() => rmSync(dir, { recursive: true }));
+  await expect(
+    fetchData({
+      store,
+      from: 'data',
+      folders,
+      to: join(dir, 'data'),
+      onProgress: () => undefined,
+      signal: new AbortController().signal,
+    }),
+  ).rejects.toMatchObject({ code: 'backup-damaged' });
+  expect(readdirSync(dir)).toEqual([]);
+});
