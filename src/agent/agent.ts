@@ -407,6 +407,9 @@ export class Agent {
     this.#everyAsLeader(VOTERS_EVERY_MS, "sharing the authority's key", () =>
       this.enrolment.shareAuthority(),
     );
+    this.#life.every(VOTERS_EVERY_MS, "giving the leading agent the authority's key", () =>
+      this.enrolment.shareWithLeader(this.store.leadership().leader),
+    );
     this.#everyAsLeader(VOTERS_EVERY_MS, 'settling the voters', () =>
       settleVoters({
         store: this.store,

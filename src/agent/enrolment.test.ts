@@ -225,6 +225,16 @@ it('lets only control hosts read the key of the authority', async () => {
   );
 });
 
+it('gives the key of the authority to an agent that was elected before it had the key', async () => {
+  const request = makeRequest('admin', makeKey());
+  await elsewhere.announce('h2', { address: '10.0.0.2', port: 7400, seal: others.publicKey }, null);
+  await elsewhere.choose('h2');
+  await elsewhere.shareAuthority();
+  await expect(elsewhere.certify(request, 'admin')).rejects.toThrow("can't read the key");
+  await enrolment.shareWithLeader('h2');
+  await elsewhere.certify(request, 'admin');
+});
+
 it('certifies a host for its own name and its servers only', async () => {
   const request = (name: string): CertificateRequest => makeRequest(name, makeKey());
   for (const name of ['admin', 'h2', 'server:h2'])

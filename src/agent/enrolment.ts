@@ -293,6 +293,17 @@ export class Enrolment {
     );
   }
 
+  /**
+   * Shares the authority's key in place of a leading agent that can't read it. In a new cluster, an
+   * agent may be elected before its predecessor has shared the key.
+   */
+  async shareWithLeader(leader: string | null): Promise<void> {
+    const { agents, authority } = this.#options.view;
+    const key = leader === null ? undefined : agents?.[leader]?.seal;
+    if (key === undefined || authority === null || Object.hasOwn(authority.key, key)) return;
+    if (Object.hasOwn(authority.key, this.#options.seal.publicKey)) await this.shareAuthority();
+  }
+
   /** The public keys of the control hosts. */
   #readers(): string[] {
     const { view, seal: own } = this.#options;
