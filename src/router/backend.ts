@@ -121,6 +121,8 @@ export class Backend {
   failed = false;
   readonly #socket: Socket;
   readonly #write: (bytes: Buffer) => boolean;
+  /** The messages that cork() holds back. */
+  #corked: Buffer[] | null = null;
   readonly #due: Due[] = [];
   /** The beginning of a message that has not arrived completely. */
   #held: Buffer | null = null;
@@ -165,7 +167,9 @@ export class Backend {
 
   /** Sends messages. Returns false if the server does not keep up. */
   send(bytes: Buffer): boolean {
-    return this.closed || this.#write(bytes);
+    if (this.#corked === null) return this.closed || this.#write(bytes);
+    this.#corked.push(bytes);
+    return true;
   }
 
   /** To be called for each message that is answered, in the order in which they are sent. */
@@ -203,7 +207,7 @@ export class Backend {
     return new Promise((resolve, reject) => {
       if (this.closed) return reject(connectionLost());
       this.#due.push({ hear, error: null, resolve, reject });
-      this.#write(messages);
+      this.send(messages);
     });
   }
 
@@ -220,8 +224,12 @@ export class Backend {
 
   /** Sends all messages in one packet that are written before the process waits again. */
   cork(): void {
-    this.#socket.cork();
-    process.nextTick(() => this.#socket.uncork());
+    if (this.#corked !== null) return;
+    const messages: Buffer[] = (this.#corked = []);
+    process.nextTick(() => {
+      this.#corked = null;
+      this.send(Buffer.concat(messages));
+    });
   }
 
   pause(): void {

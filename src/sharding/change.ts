@@ -3,6 +3,7 @@ import type { DeleteStmt, RangeVar, UpdateStmt } from 'libpg-query';
 import { lockCopies, runOnAll } from './answers.ts';
 import { collect } from './collect.ts';
 import type { Context } from './context.ts';
+import { dependsOnStyle } from './exact-text.ts';
 import type { Wanted } from './exchange.ts';
 import { fill, gather, type Plan } from './gather.ts';
 import { inspect, nodesWithCopies, notSupported } from './inspect.ts';
@@ -59,7 +60,7 @@ export function planChange(text: string, context: Context): Plan & { target: Rel
   const isThere = (node: RangeVar, relation: Relation): boolean =>
     together.some((source) => source.node.location === node.location) ||
     (method !== 'replication' && nodes.every((one) => nodesWithCopies([relation]).includes(one)));
-  return { target, ...gather(text, scope, isThere) };
+  return { target, ...gather(text, scope, !dependsOnStyle(text, context.transaction), isThere) };
 }
 
 /** @returns CommandComplete */

@@ -1,6 +1,7 @@
 /** Reads the messages of a client that has logged in, and sends messages to it. */
 import type { Socket } from 'node:net';
 import { MessageSplitter } from '../wire/buffer.ts';
+import { readFrom, writerOf } from '../wire/direct-io.ts';
 import type { DetachedSocket } from '../wire/forward.ts';
 
 export interface Message {
@@ -13,12 +14,13 @@ const HELD_BYTES = 1024 * 1024;
 
 export class ClientStream {
   readonly #socket: Socket;
+  readonly #send: (bytes: Buffer) => boolean;
   readonly #splitter = new MessageSplitter({ untypedFirst: false });
   #waiting: {
     resolve: (message: Message | null) => void;
     reject: (error: unknown) => void;
   } | null = null;
-  #unsent: Buffer[] = [];
+  readonly #unsent: Buffer[] = [];
   /** The message that follows the CopyData messages which take() has returned. */
   #peeked: Message | null = null;
   closed = false;
@@ -27,7 +29,8 @@ export class ClientStream {
   constructor({ socket, received }: DetachedSocket, onDrain: () => void, onClose: () => void) {
     this.#socket = socket;
     this.#splitter.push(received);
-    socket.on('data', (chunk: Buffer) => {
+    this.#send = writerOf(socket);
+    readFrom(socket, (chunk) => {
       this.#splitter.push(chunk);
       if (this.#waiting !== null) this.#deliver();
       else if (this.#splitter.buffered > HELD_BYTES) socket.pause();
@@ -39,7 +42,6 @@ export class ClientStream {
       this.#waiting = null;
       onClose();
     });
-    socket.resume();
   }
 
   /**
@@ -75,21 +77,19 @@ export class ClientStream {
    */
   write(bytes: Buffer): boolean {
     if (this.closed || bytes.length === 0) return true;
-    if (this.#unsent.push(bytes) === 1) process.nextTick(this.flush);
+    if (this.#unsent.push(bytes) === 1) process.nextTick(() => this.flush());
     return !this.#socket.writableNeedDrain;
   }
 
-  readonly flush = (): void => {
-    const unsent = this.#unsent;
-    if (unsent.length === 0) return;
-    this.#unsent = [];
-    if (this.#socket.writable)
-      this.#socket.write(unsent.length === 1 ? unsent[0]! : Buffer.concat(unsent));
-  };
+  /** Sends all messages that have been written, and then `last`. */
+  flush(...last: Buffer[]): void {
+    const unsent = this.#unsent.length === 0 ? last : this.#unsent.splice(0).concat(last);
+    if (unsent.length > 0 && this.#socket.writable)
+      this.#send(unsent.length === 1 ? unsent[0]! : Buffer.concat(unsent));
+  }
 
   end(bytes: Buffer): void {
-    this.write(bytes);
-    this.flush();
+    this.flush(bytes);
     this.#socket.destroySoon();
   }
 
@@ -99,7 +99,7 @@ export class ClientStream {
       const message = this.take();
       if (message === null && !this.closed) {
         this.#waiting = waiting;
-        this.#socket.resume();
+        if (this.#socket.isPaused()) this.#socket.resume();
         return;
       }
       waiting.resolve(message);

@@ -8,12 +8,12 @@ import { parseDataRow } from '../wire/backend.ts';
 import { copyData, copyDone, copyFail, query as simpleQuery } from '../wire/frontend.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Context } from './context.ts';
+import { exactly } from './exact-text.ts';
 import { readTogether, type Reading } from './snapshot.ts';
 import { collateClause, type Column } from './tables.ts';
 import { GTM } from './transaction.ts';
 
 export type Heading = readonly Pick<Column, 'name' | 'type' | 'collation'>[];
-export type Row = (string | null)[];
 
 /** A query whose rows are collected from each of `nodes`. */
 export interface Part {
@@ -26,7 +26,7 @@ const MB = 1024 ** 2;
 /** Rows up to this size are cheaper in the text of a statement than in a temporary table. Bytes. */
 const FEW_BYTES = MB / 4;
 /** The maximum size of rows in the text of a statement, and in a temporary table. Bytes. */
-export const TEXT_BYTES = 64 * MB;
+export const TEXT_BYTES = 32 * MB;
 const TABLE_BYTES = 4096 * MB;
 const HEAD = 5;
 
@@ -50,8 +50,14 @@ export async function collect(
   // A read-only transaction cannot create temporary tables.
   const gtm = isForGtm && !transaction.isReadOnly ? (await transaction.on(GTM)).backend : null;
   const queries: string[] = [];
-  for (const [i, { columns }] of parts.entries())
-    queries.push(await collectPart(readings[i]!, columns, gtm, context));
+  await exactly(
+    transaction,
+    [...new Set(readings.flat().map(({ backend }) => backend))],
+    async () => {
+      for (const [i, { columns }] of parts.entries())
+        queries.push(await collectPart(readings[i]!, columns, gtm, context));
+    },
+  );
   return queries;
 }
 
@@ -63,7 +69,7 @@ async function collectPart(
 ): Promise<string> {
   const limit = gtm === null ? TEXT_BYTES : TABLE_BYTES;
   const table = `pg_temp.${newName()}`;
-  let rows: Row[] = [];
+  let rows: Buffer[] = [];
   let [bytes, storedBytes] = [0, 0];
   /** What runs beside the readings: the COPY into the table, and a request to cancel them. */
   const pending: Promise<unknown>[] = [];
@@ -78,7 +84,7 @@ async function collectPart(
           .catch((error: unknown) => (storeError = error)),
       );
     }
-    const data = copyData(Buffer.from(rows.map(copyLine).join('')));
+    const data = copyData(asCopyText(rows, bytes - storedBytes));
     [rows, storedBytes] = [[], bytes];
     return to.send(data);
   };
@@ -88,7 +94,7 @@ async function collectPart(
         if (type === 'N') write(message);
         if (type !== 'D' || bytes > limit) return;
         bytes += message.length;
-        rows.push(parseDataRow(message.subarray(HEAD)));
+        rows.push(message);
         if (bytes > limit) pending.push(Promise.allSettled([transaction.cancel()]));
         else if (gtm !== null && bytes - storedBytes > FEW_BYTES && !store(gtm)) {
           backend.pause();
@@ -108,8 +114,9 @@ async function collectPart(
   return storedBytes > 0 ? `select * from ${table}` : queryFor(rows, columns);
 }
 
-/** Returns a query that contains the rows, as an array of text for each column. */
-export function queryFor(rows: readonly Row[], columns: Heading): string {
+/** Returns a query that contains DataRow messages, as an array of text for each column. */
+export function queryFor(messages: readonly Buffer[], columns: Heading): string {
+  const rows = messages.map((message) => parseDataRow(message.subarray(HEAD)));
   if (columns.length === 0) return `select from pg_catalog.generate_series(1, ${rows.length})`;
   const element = (value: string | null | undefined): string =>
     value == null ? 'NULL' : `"${value.replace(/["\\]/g, '\\$&')}"`;
@@ -124,8 +131,29 @@ export function queryFor(rows: readonly Row[], columns: Heading): string {
   return `select ${list.join(', ')} from rows from (${arrays.join(', ')}) as collected(${names})`;
 }
 
-const ESCAPES: Record<string, string> = { '\\': '\\\\', '\n': '\\n', '\r': '\\r', '\t': '\\t' };
+const [TAB, NEWLINE, RETURN, BACKSLASH] = [9, 10, 13, 92] as const;
 
-/** "Text Format" in PostgreSQL's manual on COPY. */
-const copyLine = (row: Row): string =>
-  `${row.map((value) => value?.replace(/[\\\n\r\t]/g, (found) => ESCAPES[found]!) ?? '\\N').join('\t')}\n`;
+/**
+ * Converts DataRow messages to the "Text Format" in PostgreSQL's manual on COPY.
+ * @param size the sum of their lengths
+ */
+function asCopyText(rows: readonly Buffer[], size: number): Buffer {
+  const text = Buffer.allocUnsafe(size * 2);
+  let to = 0;
+  for (const row of rows) {
+    for (let at = HEAD + 2; at < row.length;) {
+      const length = row.readInt32BE(at);
+      at += 4;
+      if (length < 0) to += text.write('\\N', to);
+      for (const end = at + length; at < end; at += 1) {
+        const byte = row[at]!;
+        if (byte === TAB || byte === NEWLINE || byte === RETURN || byte === BACKSLASH)
+          text[to++] = BACKSLASH;
+        text[to++] = byte;
+      }
+      if (at < row.length) text[to++] = TAB;
+    }
+    text[to++] = NEWLINE;
+  }
+  return text.subarray(0, to);
+}

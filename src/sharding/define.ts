@@ -9,7 +9,7 @@ import type { Backend } from '../router/backend.ts';
 import { commandComplete, noticeResponse } from '../wire/backend.ts';
 import { query } from '../wire/frontend.ts';
 import { formatVerifier, makeVerifier } from '../wire/scram.ts';
-import { parseTag, relay } from './answers.ts';
+import { parseTag } from './answers.ts';
 import type { Context } from './context.ts';
 import { placeExpression } from './distribution.ts';
 import { ALL_AS_TEXT, describe } from './exchange.ts';
@@ -63,7 +63,11 @@ export async function define(
   const end = await transaction.within(async (isNew) => {
     if (!isQuery) return defineEverywhere(text, clause, context, isNew);
     const { parameters } = await describe(gtm, text, request.types);
-    return createAs(await withValues({ ...request, text }, parameters, gtm), clause, context);
+    return createAs(
+      await withValues({ ...request, text }, parameters, transaction),
+      clause,
+      context,
+    );
   });
   return Buffer.concat([request.opening(null), end]);
 }
@@ -101,15 +105,21 @@ async function defineEverywhere(
   return end;
 }
 
-/** Executes a statement, and returns its notices and its CommandComplete message. */
-export async function answerOf(backend: Backend, sql: string): Promise<Buffer> {
-  const notices: Buffer[] = [];
-  const end = await relay(
-    backend,
-    (hear) => backend.exchange(query(sql), hear),
-    (notice) => notices.push(notice) > 0,
-  );
-  return Buffer.concat([...notices, end]);
+/**
+ * Executes a statement, and returns its notices and its CommandComplete message. If it fails, the
+ * notices are sent to the client.
+ */
+export async function answerOf(backend: Backend, sql: string, { write }: Context): Promise<Buffer> {
+  const answer: Buffer[] = [];
+  try {
+    await backend.exchange(query(sql), (type, bytes) => {
+      if (type === 'N' || type === 'C') answer.push(bytes);
+    });
+  } catch (error) {
+    write(Buffer.concat(answer));
+    throw error;
+  }
+  return Buffer.concat(answer);
 }
 
 /**
@@ -128,10 +138,13 @@ async function defineOnGtm(
     clause.nodes ??
     (clause.group === null ? database.datanodes : await nodesOfGroup(gtm, clause.group));
   database.checkDatanodes(nodes);
-  if (!CONSTRAINS.test(kind) && !CREATES_TABLES.test(kind)) return answerOf(gtm, sql);
+  if (!CONSTRAINS.test(kind) && !CREATES_TABLES.test(kind)) return answerOf(gtm, sql, context);
   const moved = new Set<string>();
   attempts: for (;;) {
-    const [, end] = await Promise.all([gtm.run('savepoint pgorbit_define'), answerOf(gtm, sql)]);
+    const [, end] = await Promise.all([
+      gtm.run('savepoint pgorbit_define'),
+      answerOf(gtm, sql, context),
+    ]);
     const created = CREATES_TABLES.test(kind)
       ? await placeNewTables(gtm, clause, [...new Set(nodes)])
       : [];

@@ -76,8 +76,7 @@ export class Executor {
       return done(request, tag);
     }
     transaction.refuseIfFailed();
-    if (!this.#view.usesUtf8 && (analysis.kind !== 'gtm' || request.text.includes('\uFFFD')))
-      throw new ClientError('0A000', 'a sharded cluster supports only the client encoding UTF8');
+    this.#view.checkReadable(request.text, analysis.kind !== 'gtm');
     if (analysis.kind === 'refused') analysis = await this.#analyseAgain(request);
     if (analysis.kind === 'modes') return this.#setModes(request);
     if (analysis.kind === 'gtm') return this.#onGtm(request, analysis);
@@ -167,7 +166,7 @@ export class Executor {
     const { backend: gtm } = await transaction.reach(GTM);
     const description = await describe(gtm, request.text, request.types);
     try {
-      const text = await withValues(request, description.parameters, gtm);
+      const text = await withValues(request, description.parameters, transaction);
       write(request.opening(withFormats(description, request.formats)));
       return await work(text, description);
     } catch (error) {

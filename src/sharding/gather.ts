@@ -35,6 +35,7 @@ type Relations = ReadonlyMap<RangeVar, Relation>;
 const SYSTEM_COLUMNS = new Set(['ctid', 'tableoid', 'xmin', 'xmax', 'cmin', 'cmax']);
 
 /**
+ * @param canPushDown whether datanodes may evaluate the conditions on single tables
  * @param isThere whether a relation needs no copy, because the statement can read it where it runs.
  * By default, it runs on the gtm.
  * @throws ClientError if the statement would have another result on copies
@@ -42,6 +43,7 @@ const SYSTEM_COLUMNS = new Set(['ctid', 'tableoid', 'xmin', 'xmax', 'cmin', 'cma
 export function gather(
   statement: string,
   scope: Scope,
+  canPushDown: boolean,
   isThere = (_: RangeVar, { kind }: Relation): boolean => kind === 'local',
 ): Plan {
   const parts: Part[] = [];
@@ -63,7 +65,7 @@ export function gather(
       const columns = columnsOf(relation);
       const { distribution } = relation;
       const list = distribution === null ? ['*'] : columns.map(({ name }) => quoteIdent(name));
-      const where = filters.get(node)?.join(' and ');
+      const where = canPushDown && filters.get(node)?.join(' and ');
       parts.push({
         query: `select ${list.join(', ')} from ${node.inh ? '' : 'only '}${fullName(relation)}${where ? ` where ${where}` : ''}`,
         nodes: distribution === null ? [GTM] : nodesWithAllRows(distribution),

@@ -8,6 +8,7 @@ import { checkFunctions } from './change.ts';
 import { TEXT_BYTES, tooManyRows } from './collect.ts';
 import type { Context } from './context.ts';
 import { nodeOf, type Distribution } from './distribution.ts';
+import { dependsOnStyle, exactly } from './exact-text.ts';
 import { ALL_AS_TEXT, type Wanted } from './exchange.ts';
 import { functionsIn, inspect, nodesWithCopies, notSupported } from './inspect.ts';
 import { literal } from './parameter.ts';
@@ -16,7 +17,7 @@ import { callsIn } from './routines.ts';
 import { prepareQuery } from './select.ts';
 import { SqlText } from './sql-text.ts';
 import { createStage, distributeRows } from './staging.ts';
-import { columnList, writableColumns, type Relation } from './tables.ts';
+import { columnList, writableColumns, type Column, type Relation } from './tables.ts';
 import { GTM } from './transaction.ts';
 import { parseStatement } from './tree.ts';
 
@@ -29,6 +30,9 @@ interface NewRows {
 /** The maximum number of expressions in one query to the gtm. */
 const ASKED_AT_ONCE = 1_000;
 const DATA_ROW = 'D'.charCodeAt(0);
+
+const isIdentity = (column: Column): boolean =>
+  column.default?.startsWith('pg_catalog.pgxc_nextval(') === true;
 
 /** @returns CommandComplete */
 export async function insert(text: string, wanted: Wanted, context: Context): Promise<Buffer> {
@@ -57,7 +61,7 @@ export async function insert(text: string, wanted: Wanted, context: Context): Pr
     const end = await runOn(GTM, await prepareQuery(filling, context), ALL_AS_TEXT, context, true);
     if (statement.override === 'OVERRIDING_USER_VALUE')
       for (const column of table.columns)
-        if (column.default?.startsWith('pg_catalog.pgxc_nextval('))
+        if (isIdentity(column))
           await gtm.run(`update ${stage} set ${quoteIdent(column.name)} = default`);
     // COPY is faster, but supports neither these clauses nor row security.
     if (clauses === '' && !table.hasRowSecurity && parseTag(end).count > ASKED_AT_ONCE) {
@@ -109,8 +113,7 @@ async function listedRows(
   const lists = source === undefined ? [[]] : listsOf(source);
   let at = sql.find(sql.afterName(sql.at(relation!.location)), 'values');
   if (lists === null || sql.word(at) === '' || withClause !== undefined) return null;
-  if (override === 'OVERRIDING_USER_VALUE' || targets?.some((one) => 'indirection' in one))
-    return null;
+  if (targets?.some((one) => 'indirection' in one)) return null;
   const { tables } = context.analyst();
   const distribution = table.distribution!;
   const isReplicated = distribution.method === 'replication';
@@ -129,7 +132,8 @@ async function listedRows(
     if (nodes.length > 0) at = sql.find(at + 1, ')') + 1;
     const row: NewRows['rows'][number] = { values: written, key: null };
     for (const [i, column] of columns.entries()) {
-      const node = nodes[i] ?? { SetToDefault: {} };
+      const isOverridden = override === 'OVERRIDING_USER_VALUE' && isIdentity(column);
+      const node = (isOverridden ? undefined : nodes[i]) ?? { SetToDefault: {} };
       const isKey = column.name === distribution.column;
       const known = isKey ? keyIn(node, distribution) : undefined;
       if (known !== undefined) row.key = known;
@@ -156,9 +160,9 @@ async function listedRows(
     // transaction it is so at once.
     const { transaction } = context;
     const line = await (transaction.has(GTM) ? transaction.on(GTM, true) : transaction.reach(GTM));
-    const answers = await line.backend.run(
-      `select ${some.map(({ expression }) => expression).join(', ')}`,
-    );
+    const query = `select ${some.map(({ expression }) => expression).join(', ')}`;
+    if (dependsOnStyle(query, transaction)) return null;
+    const answers = await exactly(transaction, [line.backend], () => line.backend.run(query));
     // A set-returning function has made several rows out of one.
     if (answers.length !== 1) return null;
     for (const [i, { use }] of some.entries()) use(answers[0]![i] ?? null);
@@ -186,7 +190,9 @@ async function stagedRows(stage: string, table: Relation, context: Context): Pro
   if (Number(bytes) > TEXT_BYTES) throw tooManyRows(TEXT_BYTES);
   const columns = writableColumns(table);
   const keyAt = columns.indexOf(table.distribution!.column ?? '');
-  const rows = await gtm.run(`select ${columnList(table)} from ${stage}; drop table ${stage}`);
+  const rows = await exactly(context.transaction, [gtm], () =>
+    gtm.run(`select ${columnList(table)} from ${stage}; drop table ${stage}`),
+  );
   return {
     columns,
     rows: rows.map((row) => ({ values: row.map(literal), key: row[keyAt] ?? null })),

@@ -47,7 +47,7 @@ export async function maintain(request: Request, context: Context): Promise<Buff
       await gtm!.run('rollback');
     }
   }
-  const end = await answerOf(gtm!, text);
+  const end = await answerOf(gtm!, text, context);
   const results = await Promise.allSettled(datanodes.map((backend) => backend.run(remote!)));
   const failure = results.find((one) => one.status === 'rejected');
   if (failure !== undefined) {

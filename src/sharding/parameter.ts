@@ -4,9 +4,11 @@ import type { Backend } from '../router/backend.ts';
 import { parseDataRow } from '../wire/backend.ts';
 import { ClientError } from '../wire/server.ts';
 import type { KeyFamily } from './distribution.ts';
+import { exactly } from './exact-text.ts';
 import { bind, execute, parse, SYNC, typeNames, type Parameter } from './exchange.ts';
 import type { Request } from './request.ts';
 import { replaceParameters } from './sql-text.ts';
+import { GTM, type Transaction } from './transaction.ts';
 
 /** The OIDs of the types in each family. 0 means that the client leaves the type to the server. */
 const TYPES: Record<KeyFamily, readonly number[]> = {
@@ -50,7 +52,7 @@ export function literal(value: string | null): string {
 export async function withValues(
   { text, parameters }: Request,
   types: readonly number[],
-  gtm: Backend,
+  transaction: Transaction,
 ): Promise<string> {
   if (parameters.length !== types.length)
     throw new ClientError(
@@ -58,15 +60,14 @@ export async function withValues(
       `the statement requires ${types.length} parameters, but ${parameters.length} are supplied`,
     );
   if (parameters.length === 0) return text;
-  const [names, values] = await Promise.all([
-    typeNames(
-      gtm,
-      types.map((type) => ({ type, modifier: -1 })),
-    ),
-    parameters.every(({ format }) => format === 0)
-      ? parameters.map(({ value }) => value?.toString() ?? null)
-      : asText(gtm, parameters, types),
-  ]);
+  const { backend: gtm } = await transaction.reach(GTM);
+  const names = await typeNames(
+    gtm,
+    types.map((type) => ({ type, modifier: -1 })),
+  );
+  const values = parameters.every(({ format }) => format === 0)
+    ? parameters.map(({ value }) => value?.toString() ?? null)
+    : await exactly(transaction, [gtm], () => asText(gtm, parameters, types));
   return replaceParameters(
     text,
     values.map((value, i) => `(${literal(value)}::${names[i]})`),

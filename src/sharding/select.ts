@@ -2,6 +2,7 @@
 import { relay, runOn, sumOfTags } from './answers.ts';
 import { collect, type Heading } from './collect.ts';
 import type { Context } from './context.ts';
+import { dependsOnStyle } from './exact-text.ts';
 import { describe, typeNames, type Description, type Wanted } from './exchange.ts';
 import { fill, gather, placeholder, type Plan } from './gather.ts';
 import { inspect } from './inspect.ts';
@@ -42,7 +43,8 @@ export async function planQuery(
   const statement = parseStatement(text);
   const { relations, functions, targets } = inspect(statement, scope);
   const writes = targets.length > 0 || scope.tables.routines.writeOnGtm(functions);
-  if ('SelectStmt' in statement && !scope.tables.routines.needGtm(functions)) {
+  const canPushDown = !dependsOnStyle(text, context.transaction);
+  if ('SelectStmt' in statement && canPushDown && !scope.tables.routines.needGtm(functions)) {
     description ??= await describe((await context.transaction.reach(GTM)).backend, text);
     const names = description.columns.map(({ name }) => name);
     const divided = scatter(statement.SelectStmt, relations, scope.tables, names);
@@ -56,7 +58,7 @@ export async function planQuery(
         writes,
       };
   }
-  return { method: 'gather', ...gather(text, scope), writes };
+  return { method: 'gather', ...gather(text, scope, canPushDown), writes };
 }
 
 /**

@@ -7,6 +7,8 @@ import { quoteLiteral } from '../engine/quote.ts';
 import { Analyst } from './analysis.ts';
 import type { DefinitionChange } from './context.ts';
 import type { Database } from './database.ts';
+import { isExact } from './exact-text.ts';
+import { notSupported } from './inspect.ts';
 import type { SearchPath, Tables } from './tables.ts';
 import { GTM, type Transaction } from './transaction.ts';
 import { MAP_SETTING } from './datanode.sql.ts';
@@ -18,7 +20,7 @@ import { MAP_SETTING } from './datanode.sql.ts';
 const readSession = (custom: Iterable<string>): string => `
 select pg_catalog.pg_backend_pid(), pg_catalog.to_json(pg_catalog.current_schemas(false)), pg_catalog.pgxc_temporary(),
   pg_catalog.current_setting('default_transaction_isolation'), pg_catalog.current_setting('default_transaction_read_only'),
-  pg_catalog.json_object_agg(name, setting)
+  pg_catalog.current_setting('extra_float_digits'), pg_catalog.json_object_agg(name, setting)
 from (
   select name, setting from pg_catalog.pg_settings where source operator(pg_catalog.=) 'session'
     and name operator(pg_catalog.!~) '^transaction_(isolation|read_only|deferrable)'
@@ -30,13 +32,13 @@ from (
 const CUSTOM_SETTING = /[a-z_]\w*(?:\.[a-z_][\w$]*)+/gi;
 
 export class SessionView {
-  /** The coordinator reads statements and rows as UTF-8, so the client has to use this encoding. */
-  usesUtf8 = true;
   readonly #database: Database;
   readonly #transaction: Transaction;
   #path: SearchPath = { schemas: [], temporary: new Map() };
   /** Names that may be those of custom settings. */
   readonly #customSettings = new Set<string>();
+  #usesUtf8 = true;
+  #hasStandardStrings = true;
   #isStale = true;
   /** Whether the open transaction has changed the session, which its end may take back. */
   #isProvisional = false;
@@ -73,6 +75,14 @@ export class SessionView {
   /** Whether a statement or transaction has ended that has changed the session or definitions. */
   get hasPendingChanges(): boolean {
     return this.#transaction.status === 'I' && (this.#isStale || this.#isProvisional);
+  }
+
+  /** @throws ClientError if the coordinator would read a statement differently from PostgreSQL */
+  checkReadable(text: string, usesDatanodes: boolean): void {
+    if (!this.#usesUtf8 && (usesDatanodes || text.includes('\uFFFD')))
+      throw notSupported('a sharded cluster supports only the client encoding UTF8');
+    if (!this.#hasStandardStrings && usesDatanodes && text.includes('\\'))
+      throw notSupported('standard_conforming_strings = off is not supported in a sharded cluster');
   }
 
   /** @param code text that contains the names of the custom settings that may have changed */
@@ -122,7 +132,7 @@ export class SessionView {
         gtm,
         this.#hasRenamed ? null : this.#uncommitted,
       );
-    const [[pid, schemas, temporary, isolation, readOnly, json] = []] = await gtm.run(
+    const [[pid, schemas, temporary, isolation, readOnly, digits, json] = []] = await gtm.run(
       readSession(this.#customSettings),
     );
     const settings = JSON.parse(json!) as Record<string, string>;
@@ -134,7 +144,10 @@ export class SessionView {
       schemas: JSON.parse(schemas!) as string[],
       temporary: new Map(Object.entries(JSON.parse(temporary ?? '{}') as Record<string, null>)),
     };
-    this.usesUtf8 = /^(?:UTF8|UNICODE|SQL_ASCII)$/.test(gtm.parameters.get('client_encoding')!);
+    const style = { dateStyle: gtm.parameters.get('DateStyle')!, floatDigits: Number(digits) };
+    transaction.inexactStyle = isExact(style) ? null : style;
+    this.#hasStandardStrings = gtm.parameters.get('standard_conforming_strings') === 'on';
+    this.#usesUtf8 = /^(?:UTF8|UNICODE|SQL_ASCII)$/.test(gtm.parameters.get('client_encoding')!);
     this.#analyst = null;
     this.#shared = shared;
     this.#isStale = false;

@@ -46,7 +46,7 @@ export class Session implements Waiting {
   readonly #executor: Executor;
   readonly #protocol: ExtendedProtocol;
   /** Notifications that have arrived while a statement ran. */
-  #notifications: Buffer[] = [];
+  readonly #notifications: Buffer[] = [];
   /** Whether the current statement has been canceled to end a deadlock. */
   #isVictim = false;
   /** Whether the request has read COPY data. If so, a Sync before the data does not count. */
@@ -174,10 +174,9 @@ export class Session implements Waiting {
       bytes = 0;
       if (this.#transaction.status === 'I') this.#datanodeLock.release(this);
       if (endsRequest && this.#view.hasPendingChanges) end = await this.#afterChanges(end);
-      client.write(end);
-      while (this.#notifications.length > 0) client.write(this.#notifications.shift()!);
-      if (endsRequest) client.write(READY[this.#transaction.status]);
-      client.flush();
+      if (this.#notifications.length > 0)
+        end = Buffer.concat([end, ...this.#notifications.splice(0)]);
+      client.flush(end, endsRequest ? READY[this.#transaction.status] : NOTHING);
       hasFailed &&= !endsRequest;
       this.waitsSince = null;
       this.#isVictim = false;

@@ -8,6 +8,7 @@ import { copyData, copyDone, copyFail, query } from '../wire/frontend.ts';
 import { parseTag } from './answers.ts';
 import type { Context } from './context.ts';
 import { placeExpression, type Distribution } from './distribution.ts';
+import { exactly } from './exact-text.ts';
 import { columnList, fullName, type Relation } from './tables.ts';
 import { GTM } from './transaction.ts';
 
@@ -23,7 +24,10 @@ export async function createStage(gtm: Backend, relation: Relation, name: string
       (one.generated ? ' generated always as (null) stored' : '') +
       (one.default === null ? '' : ` default (${one.default})`),
   );
-  await gtm.run(`create temporary table ${name} (${columns.join(', ')}) on commit drop`);
+  // The user's default privileges may withhold privileges even from the owner.
+  await gtm.run(
+    `create temporary table ${name} (${columns.join(', ')}) on commit drop; grant all on pg_temp.${name} to current_user`,
+  );
 }
 
 /** Returns an SQL expression for the index of a row's datanode. */
@@ -54,26 +58,28 @@ export async function distributeRows(
     ),
   );
   try {
-    await gtm.exchange(
-      query(`copy (select ${placeOf(distribution)}, ${columns} from ${from}) to stdout`),
-      (type, bytes) => {
-        if (type !== 'd') return;
-        const batches = new Map(backends.map((backend): [Backend, Buffer[]] => [backend, []]));
-        for (let at = 0; at < bytes.length;) {
-          const end = at + 1 + bytes.readInt32BE(at + 1);
-          const tab = bytes.indexOf(TAB, at + HEAD);
-          const place = Number(bytes.toString('latin1', at + HEAD, tab));
-          const row = bytes.subarray(tab + 1, end);
-          for (const backend of method === 'replication' ? backends : [backends[place]!])
-            batches.get(backend)!.push(row);
-          at = end;
-        }
-        for (const [backend, rows] of batches)
-          if (!backend.send(copyData(Buffer.concat(rows)))) {
-            gtm.pause();
-            void backend.drained().then(() => gtm.resume());
+    await exactly(transaction, [gtm], () =>
+      gtm.exchange(
+        query(`copy (select ${placeOf(distribution)}, ${columns} from ${from}) to stdout`),
+        (type, bytes) => {
+          if (type !== 'd') return;
+          const batches = new Map(backends.map((backend): [Backend, Buffer[]] => [backend, []]));
+          for (let at = 0; at < bytes.length;) {
+            const end = at + 1 + bytes.readInt32BE(at + 1);
+            const tab = bytes.indexOf(TAB, at + HEAD);
+            const place = Number(bytes.toString('latin1', at + HEAD, tab));
+            const row = bytes.subarray(tab + 1, end);
+            for (const backend of method === 'replication' ? backends : [backends[place]!])
+              batches.get(backend)!.push(row);
+            at = end;
           }
-      },
+          for (const [backend, rows] of batches)
+            if (!backend.send(copyData(Buffer.concat(rows)))) {
+              gtm.pause();
+              void backend.drained().then(() => gtm.resume());
+            }
+        },
+      ),
     );
   } catch (error) {
     for (const backend of backends) backend.send(copyFail('the rows could not be read'));

@@ -1,9 +1,9 @@
 /** Executes a SELECT, INSERT, UPDATE or DELETE that no single node can execute as it is. */
 import type { CommonTableExpr, Node, RangeVar, WithClause } from 'libpg-query';
-import { parseDataRow } from '../wire/backend.ts';
 import { change } from './change.ts';
-import { queryFor, TEXT_BYTES, tooManyRows, type Row } from './collect.ts';
+import { queryFor, TEXT_BYTES, tooManyRows } from './collect.ts';
 import type { Context } from './context.ts';
+import { exactly } from './exact-text.ts';
 import { ALL_AS_TEXT, type Description, type Wanted } from './exchange.ts';
 import { insert } from './insert.ts';
 import { CHANGES, inspect, isTime, notSupported } from './inspect.ts';
@@ -75,9 +75,15 @@ async function withTime(text: string, statement: Node, context: Context): Promis
     .map((call) => sql.slice(...call))
     .map((call) => `pg_catalog.format('(%L::%s)', ${call}, pg_catalog.pg_typeof(${call}))`);
   const { backend: gtm } = await context.transaction.on(GTM);
-  const [values = []] = await gtm.run(`select ${list.join(', ')}`);
+  const [values = []] = await exactly(context.transaction, [gtm], () =>
+    gtm.run(`select ${list.join(', ')}`),
+  );
   return sql.with(calls.map((call, i) => sql.replacement(...call, values[i]!)));
 }
+
+/** Types whose text may not be exact (exact-text.ts). */
+const INEXACT =
+  /^(?:real|double|timestamp.* with time|tstz|point|line|lseg|box|path|polygon|circle)/;
 
 /**
  * Executes the WITH queries one by one, up to the last one that changes rows.
@@ -113,11 +119,15 @@ async function runWithQueries(text: string, statement: Node, context: Context): 
       );
     const query = `${results.length > 0 ? `with ${results.join(', ')}` : ''} ${sql.slice(open + 1, close)}`;
     const columns = await headingOf(query, context);
-    const rows: Row[] = [];
+    if (context.transaction.inexactStyle !== null && columns.some(({ type }) => INEXACT.test(type)))
+      throw notSupported(
+        'this data-modifying WITH query needs the default DateStyle and extra_float_digits',
+      );
+    const rows: Buffer[] = [];
     let bytes = 0;
     const write = (message: Buffer): boolean => {
       if (message.toString('latin1', 0, 1) !== 'D') return context.write(message);
-      if ((bytes += message.length) <= TEXT_BYTES) rows.push(parseDataRow(message.subarray(5)));
+      if ((bytes += message.length) <= TEXT_BYTES) rows.push(message);
       return true;
     };
     await runStatement(query, ALL_AS_TEXT, { ...context, write });

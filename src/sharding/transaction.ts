@@ -14,6 +14,7 @@ import { ClientError } from '../wire/server.ts';
 import type { Barrier } from './barrier.ts';
 import { quoteIdent } from '../engine/quote.ts';
 import { SESSION_NAME } from './deadlocks.ts';
+import type { OutputStyle } from './exact-text.ts';
 import type { Line } from './line.ts';
 
 /** The name of the gtm among the nodes. */
@@ -62,6 +63,8 @@ export class Transaction {
   sessionId = '';
   /** Whether the connection to the gtm has been replaced since the last call of useSession(). */
   hasNewGtm = false;
+  /** How the session prints values, unless that is exact (exact-text.ts). */
+  inexactStyle: OutputStyle | null = null;
   /** Whether the client has begun the transaction. Otherwise the coordinator has. */
   isExplicit = false;
   /** The modes of the transaction in lower case, such as `read only`. Later ones take precedence. */
@@ -210,9 +213,7 @@ export class Transaction {
   abandon(): void {
     for (const line of this.lines) {
       line.backend.resume();
-      if (this.#isCommitting || line.backend.isAnswered) continue;
-      line.backend.close();
-      line.lost({ error: null, unanswered: 1, partly: false });
+      if (!this.#isCommitting && !line.backend.isAnswered) line.backend.cut();
     }
   }
 

@@ -39,6 +39,8 @@ try {
     '-o',
     join(dir, 'regress.so'),
   ]);
+  for (const module of ['autoinc.so', 'refint.so'])
+    cpSync(join('/usr/lib/postgresql/15/lib', module), join(dir, module));
   await shards.createDatabase('regression');
   const scheduled = [...read('parallel_schedule').matchAll(/^test: (.*)/gm)].map(([, one]) => one);
   const counts = new Map<string, number>();

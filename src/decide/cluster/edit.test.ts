@@ -88,6 +88,18 @@ groups:
     expect(settledSpec(document, edited.text).groups['main']!.settings).toEqual(settings);
   });
 
+  it('sets the consistency of a router, and refuses it for a group without one', () => {
+    const wanted = { kind: 'set', settings: { consistency: 'eventual' } } as const;
+    expect(() => editCluster(wanted, current)).toThrow('has no router');
+    for (const router of ['true', '{ consistency: global }']) {
+      const text = current.text.replace(/^( +)members:/m, `$1router: ${router}\n$&`);
+      const edited = editCluster(wanted, { ...current, text, spec: settledSpec(document, text) });
+      expect(settledSpec(document, edited.text).groups['main']).toMatchObject({
+        router: { consistency: 'eventual' },
+      });
+    }
+  });
+
   it('never removes the primary', () => {
     expect(() => editCluster({ kind: 'remove', members: ['n1'] }, current)).toThrow(
       'n1 is the primary',

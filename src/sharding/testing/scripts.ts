@@ -62,14 +62,17 @@ select id, rank() over (partition by v order by id) from only t
 select count(*) from t a cross join t b left join t c on c.id = a.id and c.id = b.id
 select id from t where v = 3 for update of t
 select row_to_json(a) from t a join t b on a.v = b.id
-create table big as select i, repeat(E'"x\\\\\\t', 20) || i as pad, array[i, null] as list from generate_series(1, 4000) i
+create table big as select i, repeat(E'"x\\\\\\t\\n\\r', 20) || i as pad, array[i, null] as list from generate_series(1, 4000) i
 select count(distinct pad), md5(string_agg(pad || list::text, '' order by i)) from big
 begin read only; select md5(string_agg(pad || list::text, '' order by i)) from big; commit
 prepare p(numeric) as select id / $1 from t where id < 3
 execute p(2)
 declare c cursor with hold for select id from t order by 1
 fetch 2 from c
-! select nothing from t`,
+! select nothing from t
+set datestyle = sql; set timezone = 'Asia/Shanghai'; set extra_float_digits = -3
+create table exact as select id, 1 / 3::float8 as f, timestamptz '2026-01-01' as at from t
+select max(f) = 1 / 3::float8, extract(epoch from max(at)) from exact; select max(at::text) from exact`,
 
   changes: `${TABLES}
 create table s (id serial primary key, code varchar(3), n numeric(4,1) default 1.25)
