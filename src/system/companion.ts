@@ -36,6 +36,8 @@ export interface CompanionOptions {
   /** The account to which the program switches (give-up-root.ts), or null for that of the agent. */
   user: OsUser | null;
   cgroup: Cgroup | null;
+  /** The limit of the JavaScript heap in MB, if the program needs more than HEAP_MB. */
+  heapMb?: number;
   /** Environment variables in addition to those of all programs (environment.ts). */
   environment?: Record<string, string>;
   /** Whether the process with this ID reports that it is ready. */
@@ -54,7 +56,7 @@ const KILL_MS = 10_000;
  * of memory under full load, and 52 MB when idle. WAL is in buffers outside the heap. Lower limits
  * made the logger slower, but not smaller.
  */
-const NODE_FLAGS: readonly string[] = ['--max-old-space-size=128'];
+const HEAP_MB = 128;
 
 /**
  * Starts the program in a session of its own, and resolves when it is ready. Throws the error that
@@ -66,7 +68,7 @@ export async function startCompanion(options: CompanionOptions): Promise<Compani
   try {
     const before = (await log.stat()).size;
     const started = await launch({
-      command: [process.execPath, ...NODE_FLAGS, programFile(options.program), options.configFile],
+      command: [process.execPath, `--max-old-space-size=${options.heapMb ?? HEAP_MB}`, programFile(options.program), options.configFile],
       user: null,
       cgroup: options.cgroup,
       log: log.fd,

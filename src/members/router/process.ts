@@ -35,6 +35,9 @@ const POLL_MS = 20;
  */
 const WORKER_FLAGS = ['--max-old-space-size=2048', '--max-semi-space-size=2', '--liftoff-only'];
 
+/** A coordinator holds the rows that statements copy between nodes (sharding/collect.ts). */
+const COORDINATOR_HEAP_MB = 4096;
+
 /** The folder that belongs to a coordinator's account. Root does not open anything in it. */
 const runDir = (dir: string): string => join(dir, 'run');
 const configFile = (dir: string): string => join(dir, 'router.json');
@@ -95,7 +98,7 @@ export async function startRouter(place: RouterPlace, config: RouterConfig): Pro
     what: WHAT,
     ...(config.datanodes === undefined
       ? { program: 'router', configFile: supervisorFile(dir) }
-      : { program: 'sharding', configFile: configFile(await reach(dir, user)) }),
+      : { program: 'sharding', configFile: configFile(await reach(dir, user)), heapMb: COORDINATOR_HEAP_MB }),
     logFile: log,
     user,
     cgroup: null,
