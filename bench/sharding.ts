@@ -117,7 +117,8 @@ export const bench: Bench = {
       for (const [load, args, names] of TRANSACTIONS)
         for (const name of round % 2 === 0 ? names : names.toReversed()) {
           const options = ['-n', '--time=2', `--client=${CLIENTS}`, ...args, uris[name]];
-          const { stdout } = await mustRun(tool('pgbench'), options);
+          // In this session, pgbench would share one scheduling group with the coordinator.
+          const { stdout } = await mustRun('setsid', ['--wait', tool('pgbench'), ...options]);
           const tps = Number(/^tps = ([\d.]+)/m.exec(stdout)?.[1]);
           if (!(tps > 0)) throw new PgorbitError('operation-failed', `pgbench failed on ${name}`);
           note(load, name, tps);

@@ -111,9 +111,11 @@ export function shapeOf(text: string): string {
 
 /** The strings and numbers that shapeOf() removes, as they are written, with their places. */
 export function literalsIn(text: string): { at: number; text: string }[] {
-  return [...text.matchAll(LITERALS)]
-    .filter(([, name, special]) => name === undefined && special === undefined)
-    .map((match) => ({ at: match.index, text: match[0] }));
+  const found: { at: number; text: string }[] = [];
+  // matchAll() would copy the regular expression for each statement.
+  for (let match = LITERALS.exec(text); match !== null; match = LITERALS.exec(text))
+    if ((match[1] ?? match[2]) === undefined) found.push({ at: match.index, text: match[0] });
+  return found;
 }
 
 type Node = Record<string, unknown>;

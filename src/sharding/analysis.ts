@@ -22,6 +22,7 @@ import { kindOf, lastName, walk, type Fields } from './tree.ts';
 
 export type Analysis =
   | { kind: 'transaction'; statement: TransactionStmt }
+  | { kind: 'empty' }
   /** SET TRANSACTION. */
   | { kind: 'modes' }
   /** Runs unchanged on the gtm. */
@@ -140,7 +141,7 @@ export class Analyst {
   }
 
   #analyse(text: string, statement: Node | null | undefined, keyOf: KeyOf): Analysis {
-    if (statement === undefined) return this.#onGtm(text, []);
+    if (statement === undefined) return { kind: 'empty' };
     if (statement === null)
       return readClusterCommand(text) === null
         ? { kind: 'refused', error: notSupported('the coordinator does not know this syntax') }

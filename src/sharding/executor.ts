@@ -1,7 +1,7 @@
 /** Executes the statements of one session, and sends their results to the client. */
 import type { ExecuteStmt } from 'libpg-query';
 import { quoteLiteral } from '../engine/quote.ts';
-import { commandComplete, noticeResponse } from '../wire/backend.ts';
+import { commandComplete, emptyQueryResponse, noticeResponse } from '../wire/backend.ts';
 import { UpstreamError } from '../wire/client.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Analysis } from './analysis.ts';
@@ -75,6 +75,8 @@ export class Executor {
       if (tag === 'ROLLBACK') this.#view.rolledBack();
       return done(request, tag);
     }
+    if (analysis.kind === 'empty')
+      return Buffer.concat([request.opening(null), emptyQueryResponse()]);
     transaction.refuseIfFailed();
     this.#view.checkReadable(request.text, analysis.kind !== 'gtm');
     if (analysis.kind === 'refused') analysis = await this.#analyseAgain(request);

@@ -1,12 +1,12 @@
 /** A client's statement, sent as a simple query or with the extended query protocol. */
 import type { Backend } from '../router/backend.ts';
 import { bindComplete, noData, parseComplete } from '../wire/backend.ts';
-import { Fields, message } from '../wire/buffer.ts';
+import { Fields } from '../wire/buffer.ts';
 import { query } from '../wire/frontend.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Message } from './client-stream.ts';
 import { FIRST_USER_OID } from './definitions.sql.ts';
-import { close, parse, SYNC, type Parameter, type Wanted } from './exchange.ts';
+import { close, parse, type Parameter, type Wanted } from './exchange.ts';
 import type { Due } from './line.ts';
 
 /** Messages for a server, and the answers that they are going to get. */
@@ -54,7 +54,19 @@ export const rewritten = (request: Request, text: string): Request => ({
   messagesFor: null,
 });
 
-export const encode = ({ type, payload }: Message): Buffer => message(type, payload);
+const SYNC: Message = { type: 'S', payload: NOTHING };
+
+/** Returns messages as they are sent, in one buffer. */
+export function encode(...messages: readonly Message[]): Buffer {
+  const bytes = Buffer.allocUnsafe(messages.reduce((sum, one) => sum + 5 + one.payload.length, 0));
+  let at = 0;
+  for (const { type, payload } of messages) {
+    bytes[at] = type.charCodeAt(0);
+    bytes.set(payload, bytes.writeInt32BE(payload.length + 4, at + 1));
+    at += 5 + payload.length;
+  }
+  return bytes;
+}
 
 /** A statement that the client has prepared with a Parse message. */
 export interface Prepared {
@@ -131,10 +143,9 @@ export function extendedRequest(
       parts.push(statement.parse);
       dues.push({ name, hidden: !has('P') });
     }
-    for (const one of messages) if (one.type !== 'P') parts.push(encode(one));
-    parts.push(SYNC);
+    parts.push(encode(...(has('P') ? messages.slice(1) : messages), SYNC));
     dues.push('sync');
-    return { bytes: Buffer.concat(parts), dues };
+    return { bytes: parts.length === 1 ? parts[0]! : Buffer.concat(parts), dues };
   };
   // The OIDs of users' types are those of the gtm, which datanodes do not know.
   const canForward = has('B') && types.every((type) => type < FIRST_USER_OID);

@@ -68,7 +68,12 @@ export async function startCompanion(options: CompanionOptions): Promise<Compani
   try {
     const before = (await log.stat()).size;
     const started = await launch({
-      command: [process.execPath, `--max-old-space-size=${options.heapMb ?? HEAP_MB}`, programFile(options.program), options.configFile],
+      command: [
+        process.execPath,
+        `--max-old-space-size=${options.heapMb ?? HEAP_MB}`,
+        programFile(options.program),
+        options.configFile,
+      ],
       user: null,
       cgroup: options.cgroup,
       log: log.fd,

@@ -98,7 +98,11 @@ export async function startRouter(place: RouterPlace, config: RouterConfig): Pro
     what: WHAT,
     ...(config.datanodes === undefined
       ? { program: 'router', configFile: supervisorFile(dir) }
-      : { program: 'sharding', configFile: configFile(await reach(dir, user)), heapMb: COORDINATOR_HEAP_MB }),
+      : {
+          program: 'sharding',
+          configFile: configFile(await reach(dir, user)),
+          heapMb: COORDINATOR_HEAP_MB,
+        }),
     logFile: log,
     user,
     cgroup: null,
