@@ -7,6 +7,7 @@ import type { Context } from './context.ts';
 import { fetchRows, portalOnServer, type Wanted } from './exchange.ts';
 import { NOTHING } from './request.ts';
 import { fullName, type Relation } from './tables.ts';
+import { onAll } from './transaction.ts';
 
 const HEAD = 5;
 
@@ -80,7 +81,7 @@ export async function runOnAll(
 ): Promise<Buffer> {
   const { method, nodes } = table.distribution!;
   const silent = method === 'replication' ? { ...context, write: () => true } : context;
-  const ends = await Promise.all(
+  const ends = await onAll(
     nodes.map((node, i) =>
       runOn(node, sql, { ...wanted, maxRows: 0 }, i === 0 ? context : silent, true),
     ),

@@ -8,7 +8,7 @@ import { redistribute } from './redistribute.ts';
 import { readClusterCommand, type ClusterCommand } from './syntax.ts';
 import type { Request } from './request.ts';
 import { fetchRows } from './exchange.ts';
-import { GTM } from './transaction.ts';
+import { GTM, onAll } from './transaction.ts';
 import { Late } from './barrier.ts';
 
 export async function runClusterCommand(request: Request, context: Context): Promise<Buffer> {
@@ -112,12 +112,10 @@ async function confirmNode(
 async function createBarrier(name: string, context: Context): Promise<void> {
   const { transaction, database, barrier } = context;
   await requireSuperuser('CREATE BARRIER', context);
-  const lines = await Promise.all(
-    [GTM, ...database.datanodes].map((node) => transaction.reach(node)),
-  );
+  const lines = await onAll([GTM, ...database.datanodes].map((node) => transaction.reach(node)));
   const sql = `select pg_catalog.pg_create_restore_point(${quoteLiteral(name)})`;
   try {
-    await barrier.run('snapshot', () => Promise.all(lines.map(({ backend }) => backend.run(sql))));
+    await barrier.run('snapshot', () => onAll(lines.map(({ backend }) => backend.run(sql))));
   } catch (error) {
     if (!(error instanceof Late)) throw error;
     throw new ClientError(

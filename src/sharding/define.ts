@@ -32,7 +32,7 @@ import { SqlText } from './sql-text.ts';
 import { runStatement, targetOf } from './statement.ts';
 import type { DistributionClause } from './syntax.ts';
 import { fullName } from './tables.ts';
-import { GTM } from './transaction.ts';
+import { GTM, onAll } from './transaction.ts';
 import { kindOf, nameOf, parseStatement, walk } from './tree.ts';
 
 const CREATES_TABLES = /^(?:Create|CreateTableAs|CreateSchema|Do)Stmt$/;
@@ -93,8 +93,8 @@ async function defineEverywhere(
   const { backend: gtm } = await transaction.on(GTM, writes);
   const end = await defineOnGtm(gtm, sql, kind, clause, context);
   if (remote !== null) {
-    const lines = await Promise.all(database.datanodes.map((node) => transaction.on(node, writes)));
-    await Promise.all(lines.map(({ backend }) => backend.run(remote)));
+    const lines = await onAll(database.datanodes.map((node) => transaction.on(node, writes)));
+    await onAll(lines.map(({ backend }) => backend.run(remote)));
   }
   const computes =
     'AlterTableStmt' in statement && computedColumns(statement.AlterTableStmt).length > 0;
@@ -141,10 +141,7 @@ async function defineOnGtm(
   if (!CONSTRAINS.test(kind) && !CREATES_TABLES.test(kind)) return answerOf(gtm, sql, context);
   const moved = new Set<string>();
   attempts: for (;;) {
-    const [, end] = await Promise.all([
-      gtm.run('savepoint pgorbit_define'),
-      answerOf(gtm, sql, context),
-    ]);
+    const [, end] = await onAll([gtm.run('savepoint pgorbit_define'), answerOf(gtm, sql, context)]);
     const created = CREATES_TABLES.test(kind)
       ? await placeNewTables(gtm, clause, [...new Set(nodes)])
       : [];

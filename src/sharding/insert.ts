@@ -18,7 +18,7 @@ import { prepareQuery } from './select.ts';
 import { SqlText } from './sql-text.ts';
 import { createStage, distributeRows } from './staging.ts';
 import { columnList, writableColumns, type Column, type Relation } from './tables.ts';
-import { GTM } from './transaction.ts';
+import { GTM, onAll } from './transaction.ts';
 import { parseStatement } from './tree.ts';
 
 /** New rows: the SQL expressions of each, and the value of its distribution column as text. */
@@ -213,7 +213,7 @@ async function insertByKey(
     method === 'roundrobin' ? nodes[(first + i) % nodes.length]! : nodeOf(distribution, key)!,
   );
   const returned = new Map(places.map((node): [string, Buffer[]] => [node, []]));
-  const ends = await Promise.all(
+  const ends = await onAll(
     [...returned].map(([node, answers]) => {
       const write = (bytes: Buffer): boolean =>
         bytes[0] === DATA_ROW ? answers.push(bytes) > 0 : context.write(bytes);

@@ -10,7 +10,7 @@ import { forDatanodes } from './gtm-objects.ts';
 import { verify } from './placement.ts';
 import type { Request } from './request.ts';
 import { SqlText } from './sql-text.ts';
-import { GTM } from './transaction.ts';
+import { GTM, onAll } from './transaction.ts';
 import { parseStatement } from './tree.ts';
 
 const NEW_INDEX = `
@@ -24,7 +24,7 @@ export async function maintain(request: Request, context: Context): Promise<Buff
   const remote = forDatanodes(text, statement, context.analyst());
   if (!('VacuumStmt' in statement)) await context.holdDatanodes();
   // Connecting to all nodes first means that nothing happens if one of them is down.
-  const [gtm, ...datanodes] = await Promise.all(
+  const [gtm, ...datanodes] = await onAll(
     [GTM, ...(remote === null ? [] : database.datanodes)].map(
       async (node) => (await transaction.on(node, true)).backend,
     ),

@@ -13,7 +13,7 @@ import { familyOf, type Distribution } from './distribution.ts';
 import { rowSteps, tablesToMove, type MovingTable } from './move-plan.ts';
 import { beginCopy } from './staging.ts';
 import { namesIn, type ClusterCommand } from './syntax.ts';
-import { GTM } from './transaction.ts';
+import { GTM, onAll } from './transaction.ts';
 
 type Command = Extract<ClusterCommand, { kind: 'alter-table' }>;
 type Moves = Map<MovingTable, Distribution>;
@@ -45,7 +45,7 @@ export async function redistribute(command: Command, context: Context): Promise<
   );
   const backends = new Map<string, Backend>();
   for (const node of nodes) backends.set(node, (await transaction.on(node, true)).backend);
-  const suspended = await Promise.all(
+  const suspended = await onAll(
     [...backends.values()].map(async (backend) => {
       await backend.run(`${SETTINGS}; lock table ${names.join(', ')}`);
       const [[resume] = []] = await backend.run(`select pg_catalog.pgxc_suspend(${tables})`);
@@ -53,11 +53,11 @@ export async function redistribute(command: Command, context: Context): Promise<
     }),
   );
   for (const [table, next] of moves) if (table.hasRows) await moveRows(table, next, backends);
-  await Promise.all(suspended.map(({ backend, resume }) => backend.run(resume)));
+  await onAll(suspended.map(({ backend, resume }) => backend.run(resume)));
   const [[version] = []] = await gtm.run(
     `select pg_catalog.pgxc_next_map(${[...moves.keys()][0]!.oid})`,
   );
-  await Promise.all(
+  await onAll(
     suspended.map(({ backend }) =>
       backend.run(`select pg_catalog.pgxc_set_guards(${tables}, ${version})`),
     ),

@@ -8,7 +8,7 @@ import { fill, gather, placeholder, type Plan } from './gather.ts';
 import { inspect } from './inspect.ts';
 import { PARTS, scatter } from './scatter.ts';
 import { readTogether } from './snapshot.ts';
-import { GTM, isConnectionLost } from './transaction.ts';
+import { GTM, isConnectionLost, onAll } from './transaction.ts';
 import { parseStatement } from './tree.ts';
 
 export interface QueryPlan extends Plan {
@@ -96,7 +96,7 @@ export async function select(
       }
       const [readings = []] = await readTogether(context, plan.parts);
       return sumOfTags(
-        await Promise.all(readings.map(({ backend, fetch }) => relay(backend, fetch, write))),
+        await onAll(readings.map(({ backend, fetch }) => relay(backend, fetch, write))),
       );
     } catch (error) {
       // A query that crashes its server must not do so again and again.

@@ -141,6 +141,15 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
     await client.query('drop view both_names; drop table s');
   });
 
+  it('changes no datanode that answers only after the statement has failed on another', async () => {
+    const session = await shards.connect({ application_name: 'without connections' });
+    // The session is now connected to the datanode of this row only.
+    await session.query('select from t where id = 5');
+    expect(await failure(session.query('update t set name = (1 / (id - 5))::text'))).toBe('22012');
+    expect(await value(session, "select count(*)::int from t where name like 'n%'")).toBe(90);
+    await session.end();
+  });
+
   it('has the functions of Citus', async () => {
     await client.query("select create_reference_table('t')");
     expect(await countsOn('t')).toEqual([90, 90, 90]);

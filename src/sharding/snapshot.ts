@@ -4,7 +4,7 @@ import { sleep } from '../system/lifecycle.ts';
 import { Late } from './barrier.ts';
 import type { Context } from './context.ts';
 import { bind, close, execute, parse, SYNC } from './exchange.ts';
-import { GID_PREFIX, GTM } from './transaction.ts';
+import { GID_PREFIX, GTM, onAll } from './transaction.ts';
 
 /** Returns the transactions that are prepared on a datanode. */
 const PREPARED = 'select gid from pg_catalog.pg_prepared_xact()';
@@ -35,7 +35,7 @@ export async function readTogether(
     backends.set(node, (await transaction.on(node)).backend);
   const nameOf = (index: number): string => `pgorbit_part_${index}`;
   const sendAll = (messages: (name: string, query: string) => Buffer[]): Promise<unknown> =>
-    Promise.all(
+    onAll(
       [...backends].map(([node, backend]) => {
         const all = queries.flatMap(({ query, nodes }, i) =>
           nodes.includes(node) ? messages(nameOf(i), query) : [],
@@ -70,10 +70,10 @@ export async function beginIsolated(
   const { transaction } = context;
   if (!transaction.isolated || nodes.some((node) => transaction.has(node))) return;
   const begin = (): Promise<unknown> =>
-    Promise.all(nodes.map(async (node) => (await transaction.on(node)).backend.run('select')));
+    onAll(nodes.map(async (node) => (await transaction.on(node)).backend.run('select')));
   for (let attempt = 1; ; attempt += 1) {
     // Connecting before the barrier means that only this session waits for a datanode that is down.
-    const lines = await Promise.all(nodes.map((node) => transaction.reach(node)));
+    const lines = await onAll(nodes.map((node) => transaction.reach(node)));
     const backends = lines.map(({ backend }) => backend);
     if (await inBarrier(context, backends, begin, attempt)) return;
     await transaction.restart(lines);
@@ -97,8 +97,8 @@ async function inBarrier(
     // Each datanode lists its prepared transactions before it takes the snapshot, and the gtm is
     // asked last. A transaction that is in only some snapshots is therefore listed and committed.
     for (const backend of datanodes) backend.cork();
-    const [lists] = await Promise.all([
-      Promise.all(datanodes.map((backend) => backend.run(PREPARED))),
+    const [lists] = await onAll([
+      onAll(datanodes.map((backend) => backend.run(PREPARED))),
       takeSnapshots(),
     ]);
     const gids = lists.flat(2).filter((gid): gid is string => gid!.startsWith(GID_PREFIX));

@@ -10,6 +10,7 @@ import type { Context } from './context.ts';
 import { nodeOf, placeOfInteger, type Distribution } from './distribution.ts';
 import { beginCopy } from './staging.ts';
 import type { Relation } from './tables.ts';
+import { onAll } from './transaction.ts';
 
 const [NEWLINE, RETURN, QUOTE, BACKSLASH, ZERO] = [10, 13, 34, 92, 48] as const;
 
@@ -44,17 +45,15 @@ export async function splitRows(
 ): Promise<Buffer> {
   const distribution = table.distribution!;
   const { nodes, method, column } = distribution;
-  const lines = await Promise.all(nodes.map((node) => transaction.on(node, true)));
-  const stored = await Promise.all(lines.map(({ backend }) => beginCopy(backend, sql)));
+  const lines = await onAll(nodes.map((node) => transaction.on(node, true)));
+  const stored = await onAll(lines.map(({ backend }) => beginCopy(backend, sql)));
   const results = Promise.allSettled(stored.map(({ end }) => end));
   /** A datanode answers before the end of the data only if its COPY has failed. */
   const failed = (): number =>
     lines.findIndex(({ backend }) => backend.isAnswered || backend.closed);
   const splitter = new RowSplitter(distribution, columns.indexOf(column ?? ''), format);
   const send = (parts: readonly Buffer[]): Promise<unknown> =>
-    Promise.all(
-      lines.map(({ backend }, i) => backend.send(copyData(parts[i]!)) || backend.drained()),
-    );
+    onAll(lines.map(({ backend }, i) => backend.send(copyData(parts[i]!)) || backend.drained()));
   let ending = copyFail('the COPY has failed on another node');
   try {
     if (failed() < 0)
@@ -74,7 +73,7 @@ export async function splitRows(
     for (const { backend } of lines) backend.send(ending);
     await results;
   }
-  const rows = await Promise.all(stored.map(({ end }) => end));
+  const rows = await onAll(stored.map(({ end }) => end));
   const total = method === 'replication' ? rows[0]! : rows.reduce((all, count) => all + count, 0);
   return commandComplete(`COPY ${total}`);
 }

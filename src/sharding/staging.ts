@@ -10,7 +10,7 @@ import type { Context } from './context.ts';
 import { placeExpression, type Distribution } from './distribution.ts';
 import { exactly } from './exact-text.ts';
 import { columnList, fullName, type Relation } from './tables.ts';
-import { GTM } from './transaction.ts';
+import { GTM, onAll } from './transaction.ts';
 
 const HEAD = 5;
 const TAB = '\t'.charCodeAt(0);
@@ -50,9 +50,9 @@ export async function distributeRows(
   const { nodes, method } = distribution;
   const columns = columnList(relation);
   const { backend: gtm } = await transaction.on(GTM);
-  const targets = await Promise.all(nodes.map((node) => transaction.on(node, true)));
+  const targets = await onAll(nodes.map((node) => transaction.on(node, true)));
   const backends = targets.map(({ backend }) => backend);
-  const stored = await Promise.all(
+  const stored = await onAll(
     backends.map((backend) =>
       beginCopy(backend, `copy ${fullName(relation)} (${columns}) from stdin`),
     ),
@@ -87,7 +87,7 @@ export async function distributeRows(
     throw error;
   }
   for (const backend of backends) backend.send(copyDone());
-  await Promise.all(stored.map(({ end }) => end));
+  await onAll(stored.map(({ end }) => end));
 }
 
 /**

@@ -48,6 +48,21 @@ export const isConnectionLost = (error: unknown): boolean =>
 export const rolledBack = (): ClientError =>
   new ClientError('40001', 'the transaction was rolled back because a server has stopped');
 
+/**
+ * Like Promise.all(), but waits for all nodes before it throws the first error. Otherwise a slow
+ * node could get its statement after the transaction has been rolled back, and commit it.
+ */
+export async function onAll<T extends readonly unknown[] | []>(
+  work: T,
+): Promise<{ -readonly [K in keyof T]: Awaited<T[K]> }> {
+  try {
+    return await Promise.all(work);
+  } catch (error) {
+    await Promise.allSettled(work);
+    throw error;
+  }
+}
+
 function unknownIfLost(error: unknown): never {
   if (!isConnectionLost(error)) throw error;
   throw new ClientError('08007', 'a server has stopped before it confirmed the commit', {
