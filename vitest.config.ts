@@ -45,7 +45,8 @@ export default defineConfig({
           pool: 'threads',
           isolate: false,
           maxWorkers: 3,
-          testTimeout: 20_000,
+          testTimeout: 60_000,
+          hookTimeout: 60_000,
           // A second, which is the default, is not enough on a busy machine.
           expect: { poll: { timeout: 15_000 } },
           sequence: { groupOrder: 0 },

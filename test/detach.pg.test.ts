@@ -11,7 +11,7 @@ import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { processesOf, signal } from './support/host.ts';
 import type { StatusDocument } from '../src/model/api.ts';
-import { EVERYTHING, ONLY_WITH_ALL } from './support/versions.ts';
+import { EVERYTHING, longTest, ONLY_WITH_ALL } from './support/versions.ts';
 
 const WAIT = { timeout: 60_000, interval: 50 };
 
@@ -56,118 +56,115 @@ async function lose(cluster: TestCluster, hosts: readonly string[]): Promise<voi
   signal((await Promise.all(hosts.map((host) => processesOf(cluster, host)))).flat(), 'SIGKILL');
 }
 
-describe.skipIf(!EVERYTHING)(
-  `a standby of a healthy cluster${EVERYTHING ? '' : ` (${ONLY_WITH_ALL})`}`,
-  () => {
-    let cluster: TestCluster;
-    beforeAll(async () => {
-      cluster = await TestCluster.open();
-      await cluster.up(manifest(cluster));
-      await askMember(cluster, 'create table t (a int); insert into t values (1), (2)');
-    });
-    afterAll(() => cluster?.destroy());
+describe('a standby of a healthy cluster', () => {
+  let cluster: TestCluster;
+  beforeAll(async () => {
+    cluster = await TestCluster.open();
+    await cluster.up(manifest(cluster));
+    await askMember(cluster, 'create table t (a int); insert into t values (1), (2)');
+  });
+  afterAll(() => cluster?.destroy());
 
-    test('can be tested in a drill, which leaves no files', async () => {
-      await expect
-        .poll(() => askMember(cluster, 'select count(*) from t', 's1').catch(String), WAIT)
-        .toBe('2');
-      const before = await cluster.pids();
-      const drilled = await cluster.must<{
-        passed: boolean;
-        how: string;
-        point: { timeline: number };
-        checks: { ok: boolean; message: string }[];
-      }>(
-        'drill',
-        's1',
-        '-c',
-        'select count(*) = 2 from t',
-        '-c',
-        'insert into t values (7); select count(*) from t',
-      );
-      expect(drilled).toMatchObject({
-        passed: true,
-        how: 'copy',
-        point: { timeline: 2 },
-        checks: [
-          { ok: true, message: 'true' },
-          { ok: true, message: '3' },
-        ],
-      });
-      const failed = await cluster.cli(
-        'drill',
-        's1',
-        '-c',
-        'select count(*) = 99 from t',
-        '-c',
-        'select 1 / 0',
-        '--json',
-      );
-      expect(failed.code).toBe(1);
-      expect(failed.json).toMatchObject({
-        passed: false,
-        checks: [
-          { ok: false, message: 'false' },
-          { ok: false, message: expect.stringContaining('division by zero') },
-        ],
-      });
-      expect(await readdir(join(cluster.home, 'old', 'h3', 'members', 'main', 's1'))).not.toContain(
-        'storage.drill',
-      );
-      expect(await cluster.pids()).toEqual(before);
-      expect(await askMember(cluster, 'select count(*) from t')).toBe('2');
+  test('can be tested in a drill, which leaves no files', async () => {
+    await expect
+      .poll(() => askMember(cluster, 'select count(*) from t', 's1').catch(String), WAIT)
+      .toBe('2');
+    const before = await cluster.pids();
+    const drilled = await cluster.must<{
+      passed: boolean;
+      how: string;
+      point: { timeline: number };
+      checks: { ok: boolean; message: string }[];
+    }>(
+      'drill',
+      's1',
+      '-c',
+      'select count(*) = 2 from t',
+      '-c',
+      'insert into t values (7); select count(*) from t',
+    );
+    expect(drilled).toMatchObject({
+      passed: true,
+      how: 'copy',
+      point: { timeline: 2 },
+      checks: [
+        { ok: true, message: 'true' },
+        { ok: true, message: '3' },
+      ],
     });
+    const failed = await cluster.cli(
+      'drill',
+      's1',
+      '-c',
+      'select count(*) = 99 from t',
+      '-c',
+      'select 1 / 0',
+      '--json',
+    );
+    expect(failed.code).toBe(1);
+    expect(failed.json).toMatchObject({
+      passed: false,
+      checks: [
+        { ok: false, message: 'false' },
+        { ok: false, message: expect.stringContaining('division by zero') },
+      ],
+    });
+    expect(await readdir(join(cluster.home, 'old', 'h3', 'members', 'main', 's1'))).not.toContain(
+      'storage.drill',
+    );
+    expect(await cluster.pids()).toEqual(before);
+    expect(await askMember(cluster, 'select count(*) from t')).toBe('2');
+  });
 
-    test('is detached, and the old cluster continues without it', async () => {
-      await expect
-        .poll(() => askMember(cluster, 'select count(*) from t', 's1').catch(String), WAIT)
-        .toBe('2');
-      const promoted = await cluster.must<Promoted>('promote', 's1', '--as', 'dr');
-      expect(promoted).toMatchObject({
-        cluster: 'dr',
-        forgotten: true,
-        recoveryPoint: {
-          timeline: 1,
-          lsn: expect.stringMatching(/^[0-9A-F]+\/[0-9A-F]+$/),
-          time: expect.stringMatching(/^20\d\d-/),
-        },
-      });
-      await ask(cluster, 'dr', 'insert into t values (3)');
-      expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('3');
-      expect(await ask(cluster, 'old', 'select count(*) from t')).toBe('2');
-      const old = await cluster.must<StatusDocument>('status', '--cluster', 'old');
-      expect(old.groups[0]).toMatchObject({
-        state: 'healthy',
-        members: [{ name: 'n1' }, { name: 'n2' }],
-      });
-      expect(
-        await ask(cluster, 'old', "select string_agg(slot_name, ' ') from pg_replication_slots"),
-      ).toBe('pgorbit_n2');
-      const marker = JSON.parse(
-        await readFile(
-          join(cluster.home, 'dr', 'h3', 'members', 'main', 's1', 'storage', 'pgorbit.json'),
-          'utf8',
-        ),
-      ) as { cluster: string };
-      expect(marker.cluster).toBe('dr');
+  test('is detached, and the old cluster continues without it', async () => {
+    await expect
+      .poll(() => askMember(cluster, 'select count(*) from t', 's1').catch(String), WAIT)
+      .toBe('2');
+    const promoted = await cluster.must<Promoted>('promote', 's1', '--as', 'dr');
+    expect(promoted).toMatchObject({
+      cluster: 'dr',
+      forgotten: true,
+      recoveryPoint: {
+        timeline: 1,
+        lsn: expect.stringMatching(/^[0-9A-F]+\/[0-9A-F]+$/),
+        time: expect.stringMatching(/^20\d\d-/),
+      },
     });
+    await ask(cluster, 'dr', 'insert into t values (3)');
+    expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('3');
+    expect(await ask(cluster, 'old', 'select count(*) from t')).toBe('2');
+    const old = await cluster.must<StatusDocument>('status', '--cluster', 'old');
+    expect(old.groups[0]).toMatchObject({
+      state: 'healthy',
+      members: [{ name: 'n1' }, { name: 'n2' }],
+    });
+    expect(
+      await ask(cluster, 'old', "select string_agg(slot_name, ' ') from pg_replication_slots"),
+    ).toBe('pgorbit_n2');
+    const marker = JSON.parse(
+      await readFile(
+        join(cluster.home, 'dr', 'h3', 'members', 'main', 's1', 'storage', 'pgorbit.json'),
+        'utf8',
+      ),
+    ) as { cluster: string };
+    expect(marker.cluster).toBe('dr');
+  });
 
-    test('gets a replica, whose name the old cluster can use too', async () => {
-      await cluster.must('add', 'replica', '--cluster', 'dr', '--name', 'r1');
-      await cluster.must('add', 'standby', '--cluster', 'old', '--name', 's1', '--host', 'h3');
-      expect(await ask(cluster, 'old', 'select count(*) from pg_stat_replication')).toBe('2');
-      expect(await ask(cluster, 'dr', 'select count(*) from pg_stat_replication')).toBe('1');
-    });
+  longTest('gets a replica, whose name the old cluster can use too', async () => {
+    await cluster.must('add', 'replica', '--cluster', 'dr', '--name', 'r1');
+    await cluster.must('add', 'standby', '--cluster', 'old', '--name', 's1', '--host', 'h3');
+    expect(await ask(cluster, 'old', 'select count(*) from pg_stat_replication')).toBe('2');
+    expect(await ask(cluster, 'dr', 'select count(*) from pg_stat_replication')).toBe('1');
+  });
 
-    test('is not affected when the old cluster is destroyed', async () => {
-      await cluster.must('destroy', '--yes', '--cluster', 'old');
-      expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('3');
-      await cluster.must('down', '--cluster', 'dr');
-      await cluster.must('up', '--cluster', 'dr');
-      expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('3');
-    });
-  },
-);
+  longTest('is not affected when the old cluster is destroyed', async () => {
+    await cluster.must('destroy', '--yes', '--cluster', 'old');
+    expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('3');
+    await cluster.must('down', '--cluster', 'dr');
+    await cluster.must('up', '--cluster', 'dr');
+    expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('3');
+  });
+});
 
 describe.skipIf(!EVERYTHING)(
   `a standby whose site is lost${EVERYTHING ? '' : ` (${ONLY_WITH_ALL})`}`,
