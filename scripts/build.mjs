@@ -40,8 +40,8 @@ async function bundle([name, main]) {
     // The CLI loads only the command that it runs. The other programs are single files, because they
     // continue to run when pgorbit is updated, and some may not read dist after giving up root.
     splitting: name === 'cli',
-    // libpg-query reads its WebAssembly from its own folder. selfsigned is large and rarely needed.
-    external: ['libpg-query', 'selfsigned', 'pg-native'],
+    // libpg-query reads its WebAssembly from its own folder.
+    external: ['libpg-query', 'pg-native'],
     banner: { js: PRELUDE },
     metafile: true,
   });

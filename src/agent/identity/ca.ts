@@ -10,6 +10,7 @@ import { createHash, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { checkServerIdentity, type PeerCertificate } from 'node:tls';
 import { PgorbitError } from '../../system/errors.ts';
+import { sign } from './signer.ts';
 import { makeKey, publicKeyOf } from './request.ts';
 
 /**
@@ -252,9 +253,7 @@ async function certify(
   return made.cert;
 }
 
-type Extension = NonNullable<
-  NonNullable<Parameters<(typeof import('selfsigned'))['generate']>[1]>['extensions']
->[number];
+type Extension = NonNullable<NonNullable<Parameters<typeof sign>[1]>['extensions']>[number];
 
 async function generate(
   name: string,
@@ -263,7 +262,6 @@ async function generate(
   signed?: { authority: Authority; publicKey: string },
   unit: string | null = null,
 ): Promise<{ cert: string; private: string }> {
-  const { default: selfsigned } = await import('selfsigned');
   const from = new Date(Date.now() - BACKDATE_MS);
   const until = new Date(from);
   until.setFullYear(until.getFullYear() + years);
@@ -271,7 +269,7 @@ async function generate(
     { name: 'commonName', value: name },
     ...(unit === null ? [] : [{ shortName: 'OU', value: unit }]),
   ];
-  return selfsigned.generate(subject, {
+  return sign(subject, {
     keyType: 'ec',
     curve: 'P-256',
     algorithm: 'sha256',
