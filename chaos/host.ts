@@ -34,14 +34,14 @@ export class ChaosHost {
   #frozen = 0;
   #fills = 0;
 
-  static async make(folder: string, node: Node, cluster: string): Promise<ChaosHost> {
+  static async make(folder: string, node: Node, cluster: string, disk = DISK): Promise<ChaosHost> {
     const host = new ChaosHost(folder, node, cluster);
     await mkdir(host.home, { mode: 0o755 });
     await mustRun('mount', [
       '-t',
       'tmpfs',
       '-o',
-      `size=${DISK},mode=755`,
+      `size=${disk},mode=755`,
       'pgorbit-chaos',
       host.home,
     ]);

@@ -1,7 +1,8 @@
 /**
  * `npm run chaos:sharded [-- --one-machine]` follows a deployment of Postgres-XC step by step with
  * examples/sharded.yaml. Then it kills the primary of a datanode, the primary of the gtm and a
- * coordinator under load. Each host has a network namespace of its own, unless `--one-machine` is
+ * coordinator under load, replaces a datanode, and restores a backup.
+ * Each host has a network namespace of its own, unless `--one-machine` is
  * given. This needs root.
  */
 import assert from 'node:assert/strict';
@@ -36,7 +37,7 @@ async function must<T>(host: ChaosHost, ...args: string[]): Promise<T> {
 
 async function deploy(folder: string, nodes: readonly Node[]): Promise<void> {
   await mkdir(join(folder, 'empty'));
-  const hosts = await Promise.all(nodes.map((node) => ChaosHost.make(folder, node, 'xc')));
+  const hosts = await Promise.all(nodes.map((node) => ChaosHost.make(folder, node, 'xc', '3g')));
   const [first, ...others] = hosts as [ChaosHost, ...ChaosHost[]];
   const example = await readFile(join(ROOT, 'examples', 'sharded.yaml'), 'utf8');
   const manifest = join(folder, 'sharded.yaml');
@@ -69,13 +70,23 @@ async function deploy(folder: string, nodes: readonly Node[]): Promise<void> {
   await Promise.all([must(first, 'up', manifest), ...others.map((host) => host.supervise())]);
   say('stopped and started again');
 
-  for (const victim of ['dn1', 'gtm', 'co1']) await killUnderLoad(first, uris, victim);
-  await must(first, 'up', manifest);
+  for (const victim of ['dn1', 'gtm', 'co1', 'dn2', 'gtm', 'co2', 'dn3', 'gtm']) {
+    await killUnderLoad(first, uris, victim);
+    await must(first, 'up', manifest);
+  }
   for (const command of [['add', 'datanode'], ['rebalance'], ['remove', 'dn2']])
     await must(first, ...command);
   await audit(uris[1]!, []);
-  say(`replaced dn2 by dn4\n${(await first.cli('status')).stdout}`);
+  say('replaced dn2 by dn4');
+  const repository = join(folder, 'backups');
+  const load = new Transfers(uris);
+  await load.progress();
+  const before = [...load.acknowledged];
+  await must(first, 'backup', '--to', repository, '--source', 'replica').finally(() => load.stop());
   await must(first, 'destroy', '--yes');
+  await must(first, 'restore', '--from', repository, '--as', 'rescue');
+  await audit((await must<{ uri: string }>(first, 'uri', '--cluster', 'rescue')).uri, before);
+  say('restored a backup that was taken from the replicas under load');
 }
 
 async function killUnderLoad(host: ChaosHost, uris: string[], victim: string): Promise<void> {
@@ -86,7 +97,7 @@ async function killUnderLoad(host: ChaosHost, uris: string[], victim: string): P
       ? groups[0]!.routers.find(({ name }) => name === victim)!
       : group.members.find(({ name }) => name === group.primary)!;
   };
-  const load = new Transfers(uris);
+  const load = new Transfers(uris, 0);
   try {
     await load.progress();
     const killed = await find();

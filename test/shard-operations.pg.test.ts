@@ -1,6 +1,6 @@
 /** Operations on a sharded cluster while clients use it. Each test continues with the same cluster. */
 import { existsSync } from 'node:fs';
-import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import type { DatanodeLoad } from '../src/control/shards/load.ts';
@@ -10,6 +10,12 @@ import { TestCluster } from './support/cluster.ts';
 import { runProgram } from './support/program.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
 import { ACCOUNTS, audit, BANK, connect, runAt, Transfers } from './support/transfers.ts';
+
+const IS_ROOT = process.getuid?.() === 0;
+/** A small disk is a tmpfs, which only root can mount. */
+const diskTest: typeof longTest = IS_ROOT
+  ? longTest
+  : (name, body) => test.skip(`${name} (skipped: needs root)`, body);
 
 let cluster: TestCluster;
 let uris: string[];
@@ -29,13 +35,13 @@ groups:
     storage: local
     sharding:
       datanodes: [dn1]
-      coordinators: { co1: { port: ${cluster.firstPort} }, co2: { port: ${cluster.firstPort + 1} } }
+      coordinators: { co1: { port: ${cluster.firstPort} } }
     members: { g1: primary }
   dn1:
     storage: local
     members: { dn1a: primary }
 `);
-  uris = await Promise.all([cluster.uri(), cluster.uri('--endpoint', 'co2')]);
+  uris = [await cluster.uri()];
   await run(...BANK, 'create database shop');
   await inShop('create table items (id int)', 'insert into items select generate_series(1, 50)');
 });
@@ -56,7 +62,12 @@ async function underLoad(work: (load: Transfers) => Promise<unknown>): Promise<v
   await audit(uris[1]!, load.acknowledged);
 }
 
-test('commands lead to a coordinator', async () => {
+test('a second coordinator is added without disturbing the first, and commands lead to them', async () => {
+  const client = await connect(uris[0]!);
+  await cluster.must('add', 'coordinator', '--port', String(cluster.firstPort + 1));
+  await client.query('select from accounts');
+  await client.end();
+  uris.push(await cluster.uri('--endpoint', 'co2'));
   expect(uris.map((uri) => Number(new URL(uri).port) - cluster.firstPort)).toEqual([0, 1]);
   expect(await cluster.must('sql', '-c', 'select count(*) from accounts')).toMatchObject({
     results: [{ rows: [[String(ACCOUNTS)]] }],
@@ -110,6 +121,26 @@ test('a backup under load is restored to one moment', async () => {
   await audit(await copy.uri(), before);
 });
 
+longTest('backups are incremental, verified and removed as a whole', async () => {
+  const repository = join(cluster.folder, 'more-backups');
+  const from = ['--from', repository];
+  for (const group of ['gtm', 'dn1', 'dn2']) await cluster.must('set', group, 'summarize_wal=on');
+  for (const kind of [[], [], ['--incremental']])
+    await cluster.must('backup', '--to', repository, ...kind);
+  await cluster.must('backup', 'rm', '--keep', '1', ...from);
+  expect(await cluster.must('backup', 'ls', ...from)).toHaveProperty('backups.length', 6);
+  expect(await cluster.must('backup', 'verify', ...from)).toMatchObject({ sound: true });
+  const copy = await TestCluster.open();
+  onTestFinished(() => copy.destroy());
+  await copy.must('restore', ...from, '--as', 'test');
+  await audit(await copy.uri(), []);
+  const part = (await readdir(repository)).find((name) => name.includes('-dn2-'))!;
+  await rm(join(repository, part), { recursive: true });
+  expect((await copy.cli('restore', ...from, '--as', 'half')).stderr).toContain(
+    'lacks the part of datanode dn2',
+  );
+});
+
 test('the agents refuse to delete a datanode that a table uses', async () => {
   await expect(cluster.call('POST /v1/edit', { kind: 'remove', members: ['dn1'] })).rejects.toThrow(
     'still uses datanode dn1',
@@ -129,7 +160,7 @@ test('a datanode is removed under load after its rows have moved away', async ()
 longTest('an edited manifest adds nodes, also if `up` is killed and repeated', async () => {
   const small = join(cluster.folder, 'small');
   await mkdir(small);
-  if (process.getuid?.() === 0)
+  if (IS_ROOT)
     expect(
       await runProgram('mount', ['-t', 'tmpfs', '-o', 'size=200m,mode=755', 'tmpfs', small]),
     ).toMatchObject({ code: 0 });
@@ -174,7 +205,7 @@ longTest('a coordinator that has slept through a move gives right answers', asyn
   await client.end();
 });
 
-longTest('a full datanode refuses rows, and nothing is half done (needs root)', async () => {
+diskTest('a full datanode refuses rows, and nothing is half done', async () => {
   const filler = join(cluster.folder, 'small', 'filler');
   const rows = "select i, repeat('x', 1000) from generate_series(1, 2000) i";
   await run(
@@ -207,7 +238,8 @@ longTest('while a datanode is down, only statements that need it fail', async ()
   process.kill((await state()).members[0]!.pid!, 'SIGKILL');
   await expect.poll(async () => (await state()).state).toBe('down');
   expect(await run(`select id from accounts where id = ${Number(here)}`)).toEqual([[here]]);
-  for (let i = 0; i < 10; i += 1) expect(await run('select id from branches')).toEqual([[1]]);
+  // The coordinator hears a little later than the status that the datanode is down.
+  await expect.poll(() => run(...Array<string>(20).fill('select id from branches'))).toEqual([[1]]);
   for (const sql of [
     `select from accounts where id = ${Number(there)}`,
     'select count(*) from accounts',
@@ -240,5 +272,21 @@ longTest(
     await run('alter database shop allow_connections true');
     await underLoad(() => cluster.up(edited));
     expect(existsSync(join(cluster.folder, 'small', 'dn1a'))).toBe(false);
+  },
+);
+
+diskTest(
+  'a datanode that cannot be created holds definitions back until it is removed',
+  async () => {
+    const small = join(cluster.folder, 'small');
+    await writeFile(join(small, 'filler'), Buffer.alloc(195 * 2 ** 20));
+    const edited = `${(await manifest()).replace('[dn2]', '[dn2, dn3]')}
+  dn3: { storage: local, members: { dn3a: { role: primary, path: ${small}/dn3a } } }
+`;
+    await writeFile(join(cluster.folder, 'work', 'manifest.yaml'), edited);
+    expect(await cluster.cli('up', 'manifest.yaml', '--timeout', '3s')).toMatchObject({ code: 4 });
+    await underLoad(() => expect(run('create role late')).rejects.toMatchObject({ code: '55000' }));
+    await cluster.must('remove', 'dn3');
+    await run('create role late');
   },
 );

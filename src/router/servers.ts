@@ -124,10 +124,6 @@ export class Servers {
     return this.#paused;
   }
 
-  get hasPrimary(): boolean {
-    return this.#primary !== null;
-  }
-
   resume(): void {
     this.#paused = false;
     for (const wake of this.#waiting) wake();

@@ -25,7 +25,7 @@ export class Barrier {
   /** With `consistency: eventual`, nothing waits, and a query may see a part of a transaction. */
   readonly isOff: boolean;
   /** Held during each phase; null if no other coordinator serves the cluster. */
-  readonly #lock: SharedLock | null;
+  #lock: SharedLock | null;
   #phase: Phase | null = null;
   #running = 0;
   /** Resolves when the lock for the phase has been taken. */
@@ -69,6 +69,13 @@ export class Barrier {
       clearTimeout(timer);
       leave();
     }
+  }
+
+  /** Takes this lock from the next phase on, unless the barrier has a lock already. */
+  share(lock: SharedLock): void {
+    if (this.#lock !== null) return;
+    this.#lock = lock;
+    this.#isOver = true;
   }
 
   close(): void {

@@ -39,6 +39,8 @@ export interface CoordinatorOptions {
   sessions: number;
   /** Connects to the primary of a node with pgorbit's own account. */
   connect: (node: string, database: string) => Promise<Backend>;
+  /** Whether the agents say that a node has no running primary. This may be some seconds late. */
+  isDown?: (node: string) => boolean;
   /** Whether the cluster has other coordinators. */
   isShared: boolean;
   /** Whether queries may see a part of a transaction, so that commits never wait for them. */
@@ -74,8 +76,8 @@ export class Coordinator {
 
   constructor(options: CoordinatorOptions) {
     this.#options = options;
-    const lock = options.isShared ? new SharedLock(() => options.connect(GTM, 'postgres')) : null;
-    this.#barrier = new Barrier(lock, options.isEventual);
+    this.#barrier = new Barrier(null, options.isEventual);
+    if (options.isShared) this.share();
     this.#datanodeLock = new DatanodeLock(
       () => options.connect(GTM, 'postgres'),
       () => this.#datanodes(),
@@ -98,6 +100,11 @@ export class Coordinator {
       });
     });
     return (server.address() as AddressInfo).port;
+  }
+
+  /** From now on, the cluster may have other coordinators. */
+  share(): void {
+    this.#barrier.share(new SharedLock(() => this.#options.connect(GTM, 'postgres')));
   }
 
   /** Sets the certificate for new connections of clients. */
@@ -185,7 +192,7 @@ export class Coordinator {
     const { nodes, connect } = this.#options;
     const answers = await Promise.allSettled(
       [...nodes]
-        .filter(([, { hasPrimary }]) => hasPrimary)
+        .filter(([node]) => !this.#options.isDown?.(node))
         .map(async ([node, servers]) => {
           const backend = await connect(node, 'postgres');
           try {
@@ -253,7 +260,7 @@ export class Coordinator {
     };
     return {
       acquire,
-      isUp: (node) => nodes.get(node)?.hasPrimary === true,
+      isUp: (node) => !this.#options.isDown?.(node),
       release: (node, backend, usable) => {
         if (usable) idle.add(backend);
         nodes.get(node)?.release(backend, usable);

@@ -40,6 +40,13 @@ export class ShardedRouter {
           },
           { need: 'write', state: NO_STATE, after: null, member: null },
         ),
+      isDown: (node) => {
+        const group = this.#groups.find(
+          ({ name }) => name === (node === GTM ? config.group : node),
+        );
+        const { state = 'unknown' } = group?.members.find(({ role }) => role === 'primary') ?? {};
+        return group?.writes !== 'open' || (state !== 'running' && state !== 'unknown');
+      },
       isShared: config.isShared === true,
       isEventual: config.consistency === 'eventual',
     });
@@ -73,6 +80,8 @@ export class ShardedRouter {
 
   use(config: RouterConfig): void {
     this.#coordinator.useTls(config.tls ?? undefined);
+    // Sharing never ends before a restart, because a removed coordinator may still be running.
+    if (config.isShared === true) this.#coordinator.share();
     this.#useNodes(config);
     this.#usePrimaries(config);
   }

@@ -62,10 +62,12 @@ export class Transfers {
   readonly errors: string[][] = [];
   readonly #rounds: number[] = [];
   readonly #running: Promise<void>[];
+  readonly #pauseMs: number;
   #going = true;
 
   /** @param uris the coordinators. A client whose connection is lost goes to the next one. */
-  constructor(uris: readonly string[]) {
+  constructor(uris: readonly string[], pauseMs = 20) {
+    this.#pauseMs = pauseMs;
     const works = [
       ...Array.from({ length: WRITERS }, () => (client: Client) => this.#transfer(client)),
       (client: Client) =>
@@ -105,7 +107,7 @@ export class Transfers {
     let next = i;
     while (this.#going)
       try {
-        await sleep(20);
+        await sleep(this.#pauseMs);
         client ??= await connect(uris[next++ % uris.length]!);
         await work(client);
         this.#rounds[i] += 1;

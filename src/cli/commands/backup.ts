@@ -1,14 +1,9 @@
 import type { Command } from 'commander';
-import { pruneBackups, removeBackup, type Removed } from '../../backup/remove.ts';
+import { pruneBackups, removeBackup } from '../../backup/remove.ts';
 import { verifyStored } from '../../backup/verify.ts';
 import { archiveOf, forgetArchive } from '../../control/backup/archive.ts';
 import { placeOf, type RepositoryOptions, repositoryOf } from '../../control/backup/repository.ts';
-import {
-  labelOf,
-  listStored,
-  openStored,
-  type StoredOptions,
-} from '../../control/backup/stored.ts';
+import { listStored, type StoredOptions } from '../../control/backup/stored.ts';
 import { takeOf, type TakeRequest } from '../../control/backup/take.ts';
 import { withCluster } from '../../control/cluster.ts';
 import { formatBytes } from '../../control/units.ts';
@@ -21,6 +16,7 @@ import { parseCount, parseSize } from '../quantities.ts';
 import { takeSharded } from '../../control/shards/backup.ts';
 import { chooseGtm } from '../../decide/cluster/shards.ts';
 import { chooseClientGroup } from '../../decide/cluster/names.ts';
+import { findBackup, removeWithParts } from '../../control/shards/stored.ts';
 
 interface TakeOptions extends RepositoryOptions {
   to?: string;
@@ -176,23 +172,31 @@ function verify(command: Command, declare: Declare): void {
     command,
     'pgorbit backup verify\npgorbit backup verify --from /srv/backups',
     async (context, [wanted = 'latest'], options) => {
-      const system = await openStored(context, options);
-      const label = await labelOf(system, wanted);
+      const { system, label, datanodes } = await findBackup(context, options, wanted);
       context.progress.step(`read backup ${label}`);
       const { info, lineage, chain, problems } = await verifyStored(system, label, {
         signal: context.signal,
         onProgress: (done, total) =>
           context.progress.detail(`${formatBytes(done)} of ${formatBytes(total)}`),
       });
+      for (const part of datanodes) {
+        context.progress.step(`read its part of ${part.info.group}`);
+        const verdict = await verifyStored(part.system, part.info.label, {
+          signal: context.signal,
+        });
+        problems.push(...verdict.problems);
+      }
       context.progress.done();
       const sound = problems.length === 0;
       const others = lineage.slice(0, -1).map((one) => one.info.label);
       const builds =
         others.length === 0 ? '' : `, and so is what it builds on, ${others.join(', ')}`;
       context.out.text(
-        sound
-          ? `${label} is ${context.style.green('sound')}${builds}; with its WAL it can be restored to any moment from ${info.stopLsn} to ${formatLsn(chain!.end)}.\n`
-          : `${label} is ${context.style.red('damaged')}:\n${problems.map(({ message }) => `  ${message}\n`).join('')}`,
+        sound && datanodes.length > 0
+          ? `${label} is ${context.style.green('sound')}, with the parts of all datanodes.\n`
+          : sound
+            ? `${label} is ${context.style.green('sound')}${builds}; with its WAL it can be restored to any moment from ${info.stopLsn} to ${formatLsn(chain!.end)}.\n`
+            : `${label} is ${context.style.red('damaged')}:\n${problems.map(({ message }) => `  ${message}\n`).join('')}`,
       );
       context.out.document({
         repository: system.store.where,
@@ -222,13 +226,11 @@ function remove(command: Command, declare: Declare): void {
     async (context, [label], options) => {
       if ((label === undefined) === (options.keep === undefined))
         throw new PgorbitError('usage', 'specify either a backup or --keep');
-      const system = await openStored(context, options);
-      context.progress.step('remove');
-      const removed: Removed =
+      const removed = await removeWithParts(context, options, (system) =>
         label === undefined
-          ? await pruneBackups(system, parseCount(options.keep ?? '', '--keep', 1, 1_000_000))
-          : await removeBackup(system, label);
-      context.progress.done();
+          ? pruneBackups(system, parseCount(options.keep ?? '', '--keep', 1, 1_000_000))
+          : removeBackup(system, label),
+      );
       for (const { backup, by } of removed.needed)
         context.progress.note(
           `${backup} stays: ${by.join(', ')} ${by.length === 1 ? 'builds' : 'build'} on it`,
@@ -238,7 +240,7 @@ function remove(command: Command, declare: Declare): void {
           ? 'There was nothing to remove.\n'
           : `Removed ${removed.backups.join(', ')}, and ${removed.segments.length} WAL segments that only they needed.\n`,
       );
-      context.out.document({ repository: system.store.where, ...removed });
+      context.out.document(removed);
     },
   );
 }

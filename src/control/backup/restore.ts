@@ -27,9 +27,10 @@ import {
 } from './restoring.ts';
 import type { BackupInfo } from '../../backup/info.ts';
 import { openSelected, type StoredBackup, type StoredOptions } from './stored.ts';
-import { awaitTransactions, findSharded } from '../shards/restore.ts';
+import { awaitTransactions } from '../shards/restore.ts';
 import { chooseSystem } from '../../backup/repository.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import { findSharded } from '../shards/stored.ts';
 
 export interface RestoreRequest {
   /** The backup of one group, or those of a gtm and of its datanodes. */

@@ -2,7 +2,7 @@
 import type { Chain } from '../../backup/chain.ts';
 import { lineageOf } from '../../backup/incremental/lineage.ts';
 import type { BackupInfo } from '../../backup/info.ts';
-import { chooseSystem, SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
+import { SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
 import { chainOf } from '../../backup/verify.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Control } from '../control.ts';
@@ -20,12 +20,7 @@ export interface StoredBackup {
   info: BackupInfo;
 }
 
-/** Opens the backups of one group. Throws `usage`, `no-such-backup`, `no-such-group`. */
-export async function openStored(control: Control, options: StoredOptions): Promise<SystemFolder> {
-  const { store, whose } = await openSelected(control, options);
-  return chooseSystem(store, whose);
-}
-
+/** Opens the repository, and says whose backups are meant. Throws `usage`, `no-such-backup`. */
 export async function openSelected(
   control: Control,
   options: StoredOptions,

@@ -1,5 +1,5 @@
 /** Compares the spec in force with the one that is wanted. Pure. */
-import type { StatusDocument } from '../../model/api.ts';
+import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { type Change, diffSpecs, formatChanges } from '../../manifest/diff.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -24,6 +24,7 @@ export function compareSpecs(
     status && runningMajor(status),
   );
   refuse(changes);
+  for (const group of groups) refuseUnheardCoordinator(group, changes);
   return changes;
 }
 
@@ -31,6 +32,24 @@ export function compareSpecs(
 export function runningMajor({ groups }: StatusDocument): number | null {
   const major = Number.parseInt(groups[0]?.engine?.replace(/^\D*/, '') ?? '', 10);
   return Number.isNaN(major) ? null : major;
+}
+
+/** A single coordinator shares its barrier only when its agent has told it of another one. */
+function refuseUnheardCoordinator(
+  { name, routers = [] }: GroupStatus,
+  changes: readonly Change[],
+): void {
+  const [only, ...others] = routers;
+  const own = changes.filter(({ kind, group }) => kind === 'coordinator' && group === name);
+  if (only?.pid !== null || others.length > 0 || own.length === 0) return;
+  if (own.some((change) => change.name === only.name)) return;
+  throw new PgorbitError(
+    'unsafe',
+    `coordinator ${only.name} cannot be told of a second coordinator, because it is not known to run`,
+    {
+      hint: `start the agent of ${only.host}; if that host is lost, give ${only.name} another host in the manifest`,
+    },
+  );
 }
 
 /** Throws one error with every change that can't be made in place. */

@@ -35,7 +35,9 @@ export function editCluster(edit: ClusterEdit, current: Current): Edited & { tex
   const nothing = { added: [], removed: [], restarts: [] };
   const { text, spec, status } = current;
   if (edit.kind === 'remove') {
-    const { text: rest, others } = withoutNodes(text, spec, edit.members);
+    // A repeated command finds that the agents are deleting the datanode already.
+    const names = edit.members.filter((name) => !status.leaving?.includes(name));
+    const { text: rest, others } = withoutNodes(text, spec, names);
     return { ...nothing, text: without(others, { ...current, text: rest }), removed: edit.members };
   }
   const group = spec.groups[chooseGroup(Object.keys(spec.groups), edit.group)]!;

@@ -165,7 +165,7 @@ export class RouterRunner {
       this.#failures = 0;
       return;
     }
-    const live = { tls: wanted?.tls, datanodes: wanted?.datanodes };
+    const live = { tls: wanted?.tls, datanodes: wanted?.datanodes, isShared: wanted?.isShared };
     if (wanted !== null && isDeepStrictEqual({ ...this.#config, ...live }, wanted)) {
       await writeConfig(this.#options, wanted);
       sendSignal(process.id.pid, 'SIGHUP');

@@ -124,7 +124,8 @@ export async function installViews(
     try {
       await within(connect(name), async (sql) => {
         await install(sql, name);
-        if (group.isDatanode) await sql.query(SET_UP_DATANODE);
+        // A datanode that is added later copies these functions from the gtm.
+        if (group.isDatanode || group.sharding) await sql.query(SET_UP_DATANODE);
         if (group.sharding) await sql.query(`${SET_UP_CATALOG}${SET_UP_NODES}`);
       });
       known.add(oid);

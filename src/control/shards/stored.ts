@@ -1,0 +1,106 @@
+/**
+ * The backups of a sharded cluster in a repository. Each consists of a backup of the gtm, whose label
+ * it has, and one of each datanode.
+ */
+import { removeBackup, type Removed } from '../../backup/remove.ts';
+import { chooseSystem, SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
+import type { Store } from '../../backup/store.ts';
+import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { labelOf, openSelected, type StoredBackup, type StoredOptions } from '../backup/stored.ts';
+import type { Control } from '../control.ts';
+
+type Parts = [gtm: StoredBackup, ...datanodes: StoredBackup[]];
+
+/**
+ * Returns the backups from old to new, each with the parts that exist. There are none if a single
+ * group is selected, or if the selected backups are not those of one sharded cluster.
+ */
+async function listSharded({ progress }: Control, store: Store, whose: Whose): Promise<Parts[]> {
+  if (whose.group !== undefined) return [];
+  const systems = await SystemFolder.all(store);
+  const selected = await systemsOf(systems, whose);
+  const all: StoredBackup[] = [];
+  for (const system of systems.length > 1 ? systems : [])
+    for (const label of await system.labels())
+      try {
+        all.push({ system, info: await system.info(label) });
+      } catch (error) {
+        if (errnoOf(error) !== 'backup-damaged') throw error;
+        if (selected.includes(system)) progress.warn((error as Error).message);
+      }
+  const meant = all.filter(({ system }) => selected.includes(system));
+  const gtms = meant.filter(({ info }) => info.sharded?.gtm === info.group);
+  if (
+    new Set(gtms.map(({ system }) => system)).size !== 1 ||
+    new Set(meant.map(({ info }) => info.cluster)).size > 1
+  )
+    return [];
+  return gtms.map((gtm) => [
+    gtm,
+    ...all.filter((one) => one !== gtm && one.info.sharded?.point === gtm.info.sharded!.point),
+  ]);
+}
+
+/**
+ * Returns all parts of a backup, or null if listSharded() finds no backups. Throws `no-such-backup`,
+ * `backup-damaged`.
+ * @param wanted a label, or `latest`
+ */
+export async function findSharded(
+  control: Control,
+  store: Store,
+  whose: Whose,
+  wanted: string,
+): Promise<Parts | null> {
+  const all = await listSharded(control, store, whose);
+  if (all.length === 0) return null;
+  const hint = `the backups of the whole cluster are: ${all.map(([{ info }]) => info.label).join(', ')}`;
+  const [gtm, ...parts] =
+    all.findLast(([{ info }]) => wanted === 'latest' || info.label === wanted) ?? [];
+  if (gtm === undefined)
+    throw new PgorbitError('no-such-backup', `there is no backup ${wanted} in ${store.where}`, {
+      hint,
+    });
+  const partOf = (group: string): StoredBackup => {
+    const part = parts.find(({ info }) => info.group === group);
+    if (part !== undefined) return part;
+    throw new PgorbitError(
+      'backup-damaged',
+      `backup ${gtm.info.label} lacks the part of datanode ${group}`,
+      { hint },
+    );
+  };
+  return [gtm, ...gtm.info.sharded!.datanodes.map(partOf)];
+}
+
+/** Finds a backup of any cluster. `datanodes` are its other parts, if the cluster is sharded. */
+export async function findBackup(
+  control: Control,
+  options: StoredOptions,
+  wanted: string,
+): Promise<{ system: SystemFolder; label: string; datanodes: StoredBackup[] }> {
+  const { store, whose } = await openSelected(control, options);
+  const [gtm, ...datanodes] = (await findSharded(control, store, whose, wanted)) ?? [];
+  const system = gtm?.system ?? (await chooseSystem(store, whose));
+  return { system, label: gtm?.info.label ?? (await labelOf(system, wanted)), datanodes };
+}
+
+/** Removes backups of any cluster. The parts of datanodes are removed with that of their gtm. */
+export async function removeWithParts(
+  control: Control,
+  options: StoredOptions,
+  remove: (system: SystemFolder) => Promise<Removed>,
+): Promise<Removed & { repository: string }> {
+  const { store, whose } = await openSelected(control, options);
+  const all = await listSharded(control, store, whose);
+  const first = all[0]?.[0].system ?? (await chooseSystem(store, whose));
+  control.progress.step('remove');
+  const removed = await remove(first);
+  // An incremental backup has to go before the one that it builds on.
+  for (const [gtm, ...parts] of all.toReversed())
+    if (removed.backups.includes(gtm.info.label))
+      for (const { system, info } of parts)
+        removed.segments.push(...(await removeBackup(system, info.label)).segments);
+  control.progress.done();
+  return { repository: store.where, ...removed };
+}
