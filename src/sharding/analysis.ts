@@ -167,8 +167,8 @@ export class Analyst {
     if (MAINTENANCE.has(kind) || JSON.stringify(fields).includes('"concurrent":true'))
       return { kind: 'maintain' };
     if (kind === 'DoStmt') return this.#codeBlock(text);
-    if (kind === 'CreateSubscriptionStmt')
-      throw notSupported('subscriptions are not supported in a sharded cluster');
+    if (kind === 'CreatePublicationStmt' || kind === 'CreateSubscriptionStmt')
+      throw notSupported('logical replication is not supported in a sharded cluster');
     let execute: ExecuteStmt | null = null;
     let createsTable = false;
     walk([statement], (one, inner) => {

@@ -7,7 +7,7 @@ import { ClientError } from '../wire/server.ts';
 import { callsIn } from './routines.ts';
 import { scatter } from './scatter.ts';
 import type { Relation, SearchPath, Tables } from './tables.ts';
-import { lastName, parseStatement, usesIn, walk, type Fields, type Uses } from './tree.ts';
+import { isTime, lastName, parseStatement, usesIn, walk, type Fields, type Uses } from './tree.ts';
 
 /** Where the names in a statement are looked up. */
 export interface Scope {
@@ -47,13 +47,6 @@ export function functionsIn(tree: unknown, tables: Tables): string[] {
 }
 
 const OID_TYPES = /^reg(?:class|type|role|namespace|proc|procedure)$/;
-
-/** Whether a node of a parse tree returns the time of the transaction or the statement. */
-export const isTime = (kind: string, fields: Fields): boolean =>
-  kind === 'SQLValueFunction'
-    ? /DATE|TIME/.test(fields['op'] as string)
-    : kind === 'FuncCall' &&
-      /^(?:now|(?:transaction|statement)_timestamp)$/.test(lastName(fields['funcname'] as Node[]));
 
 /**
  * @param views the views through which the statement has been reached

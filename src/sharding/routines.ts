@@ -39,7 +39,7 @@ const NEEDS_GTM =
 const RUNS_QUERIES = /^(?:(?:query|table|schema|database)_to_xml.*|ts_stat|crosstab\d?|connectby)$/;
 /** Built-in functions that are not immutable only because they depend on the session's settings. */
 const DEPENDS_ON_SETTINGS =
-  /^(?:extract|date|date_(?:part|trunc)|timezone|to_(?:char|date|number|timestamp|jsonb?|tsvector)|\w*to_tsquery|length|concat(?:_ws)?|format|array_to_string|row_to_json|jsonb?_build_\w+)$/;
+  /^(?:current_setting|extract|date|date_(?:part|trunc)|timezone|to_(?:char|date|number|timestamp|jsonb?|tsvector)|\w*to_tsquery|length|concat(?:_ws)?|format|array_to_string|row_to_json|jsonb?_build_\w+)$/;
 /** Only after one of these words can source code contain the name of a table that it uses. */
 const BEFORE_TABLE = /\b(?:from|into|update|table|truncate|copy|lock)\b/i;
 export const DEFINES = /\b(?:create|alter|drop|grant|revoke)\s/i;

@@ -15,7 +15,7 @@ import { areColocated, type Distribution } from './distribution.ts';
 import { canonical, deparse, NotFaithful } from './deparse.ts';
 import { equalityOf, isKey, levelOf, sourceOf, type Level, type Source } from './pins.ts';
 import type { Relation, Tables } from './tables.ts';
-import { lastName, nameOf, walk } from './tree.ts';
+import { isTime, lastName, nameOf, walk } from './tree.ts';
 
 export interface Scatter {
   nodes: readonly string[];
@@ -54,7 +54,6 @@ const INDIVISIBLE = new Set([
   'RangeFunction',
   'RangeTableSample',
   'RangeTableFunc',
-  'SQLValueFunction',
   'GroupingSet',
   'GroupingFunc',
   'ParamRef',
@@ -175,7 +174,7 @@ function checkCollations(expressions: unknown, { sources }: Level): void {
 function checkExpressions(select: SelectStmt, { routines }: Tables): boolean {
   let aggregates = false;
   walk(select, (kind, fields) => {
-    if (INDIVISIBLE.has(kind)) throw new Indivisible();
+    if (INDIVISIBLE.has(kind) || isTime(kind, fields)) throw new Indivisible();
     if (kind !== 'FuncCall') return;
     const { funcname, over, agg_distinct, agg_order, agg_within_group } = fields as FuncCall;
     const name = lastName(funcname);

@@ -6,12 +6,12 @@ import type { Context } from './context.ts';
 import { exactly } from './exact-text.ts';
 import { ALL_AS_TEXT, type Description, type Wanted } from './exchange.ts';
 import { insert } from './insert.ts';
-import { CHANGES, inspect, isTime, notSupported } from './inspect.ts';
+import { CHANGES, inspect, notSupported } from './inspect.ts';
 import { headingOf, planQuery, select } from './select.ts';
 import { SqlText, type Replacement } from './sql-text.ts';
 import type { Relation } from './tables.ts';
 import { GTM } from './transaction.ts';
-import { kindOf, parseStatement, walk, type Fields } from './tree.ts';
+import { isTime, kindOf, parseStatement, walk, type Fields } from './tree.ts';
 
 /**
  * Executes the statement in the open transaction, and sends its rows without their description.

@@ -33,6 +33,13 @@ export const nameOf = (node: Node | undefined): string | undefined =>
 
 export const lastName = (names: readonly Node[] | undefined): string => nameOf(names?.at(-1)) ?? '';
 
+/** Whether a node of a parse tree returns the time of the transaction or the statement. */
+export const isTime = (kind: string, fields: Fields): boolean =>
+  kind === 'SQLValueFunction'
+    ? /DATE|TIME/.test(fields['op'] as string)
+    : kind === 'FuncCall' &&
+      /^(?:now|(?:transaction|statement)_timestamp)$/.test(lastName(fields['funcname'] as Node[]));
+
 /** The relations that a statement uses. */
 export interface Uses {
   relations: ReadonlyMap<RangeVar, Relation>;

@@ -126,8 +126,10 @@ export class TestShards {
   /** Creates a database with the catalogs that an agent would add. */
   async createDatabase(name: string): Promise<void> {
     await (await this.connect()).query(`create database ${name}`);
-    const gtm = this.sqlOf(GTM, name);
-    await gtm.query(SET_UP_CATALOG).finally(() => gtm.close());
+    for (const node of this.servers.keys()) {
+      const sql = this.sqlOf(node, name);
+      await sql.query(node === GTM ? SET_UP_CATALOG : SET_UP_DATANODE).finally(() => sql.close());
+    }
   }
 
   /** A superuser's session on one server. */
