@@ -19,6 +19,11 @@ export interface Endpoint {
 export interface Predecessor {
   member: string;
   host: string;
+  /**
+   * The member has not accepted writes. It is listed only because it may have received WAL that the
+   * old primary has lost, so a promotion does not depend on its data.
+   */
+  onlyFollowed?: true;
 }
 
 /**

@@ -116,7 +116,12 @@ export function startPromotionAcceptingLoss(
   const writers =
     record.promotion === null
       ? [record.primary ?? candidate]
-      : [...record.promotion.predecessors.map(({ member }) => member), record.promotion.candidate];
+      : [
+          ...record.promotion.predecessors
+            .filter((one) => !one.onlyFollowed)
+            .map(({ member }) => member),
+          record.promotion.candidate,
+        ];
   const replicas = Object.values(record.members)
     .filter(({ role }) => role === 'replica')
     .map(({ name }) => name);
@@ -132,7 +137,11 @@ export function startPromotionAcceptingLoss(
       timeline: context.input.site === null ? null : nextTimeline(context),
       catchUp: null,
       atLeast: null,
-      predecessors: names.map((name) => ({ member: name, host: context.member(name).host })),
+      predecessors: names.map((name) => ({
+        member: name,
+        host: context.member(name).host,
+        ...(writers.includes(name) ? {} : { onlyFollowed: true as const }),
+      })),
       primary: (record.promotion ?? record).primary,
       acceptLoss: true,
       planned: false,
@@ -286,8 +295,9 @@ export function promotionFailed(context: Context): boolean {
   const next =
     candidates(context).find((name) => name !== promotion.candidate) ??
     promotion.predecessors.find(
-      ({ member }) =>
+      ({ member, onlyFollowed }) =>
         context.record.members[member] !== undefined &&
+        (!onlyFollowed || context.member(member).joined) &&
         member !== spared &&
         context.report(member)?.empty !== true,
     )?.member;

@@ -519,6 +519,20 @@ const TESTS: Record<string, () => void> = {
       candidate: 'n2',
       acceptLoss: false,
     });
+
+    const twice = new Scene();
+    delete twice.reports['n1'];
+    delete twice.reports['n2'];
+    twice.ask(ask);
+    twice.decide();
+    twice.report('n3', { ...down(false), failures: 2, goalTerm: 2, state: 'failed' });
+    expect(
+      twice.decide().promotion?.predecessors.map((one) => [one.member, one.onlyFollowed]),
+      'the next candidate does not need the data of a replica that never accepted writes',
+    ).toEqual([
+      ['n2', true],
+      ['n3', undefined],
+    ]);
   },
   restart() {
     const scene = new Scene(['n1', 'n2']);

@@ -26,17 +26,24 @@ export async function takeOver(
   const { dirOf } = member.place;
   const story: string[] = [];
   const dirs =
-    dirOf === null ? [] : goal.predecessors.map(({ member: name }) => ({ name, dir: dirOf(name) }));
+    dirOf === null
+      ? []
+      : goal.predecessors.map(({ member: name, onlyFollowed = false }) => ({
+          name,
+          dir: dirOf(name),
+          onlyFollowed,
+        }));
   // All predecessors must be down before the WAL of the first one is read.
-  for (const { name, dir } of dirs) {
+  for (const { name, dir, onlyFollowed } of dirs) {
     const started = member.now();
     member.nowDoing(`fencing ${name}`);
-    const how = await fencePredecessor(member, dir, name, term, goal.acceptLoss);
+    const how = await fencePredecessor(member, dir, name, term, goal.acceptLoss || onlyFollowed);
     story.push(`fenced ${name} (${how}) in ${ms(member.now() - started)}`);
   }
-  for (const { name, dir } of dirs) {
+  for (const { name, dir, onlyFollowed } of dirs) {
     member.nowDoing('replaying');
-    story.push(await replayAll(member, name, join(dir, 'data'), goal.acceptLoss, signal));
+    const ifUnreadable = onlyFollowed ? 'ignore' : goal.acceptLoss ? 'report' : 'fail';
+    story.push(await replayAll(member, name, join(dir, 'data'), ifUnreadable, signal));
   }
   const promoting = member.now();
   member.nowDoing('promoting');
@@ -70,11 +77,11 @@ async function fencePredecessor(
   dir: string,
   name: string,
   term: number,
-  acceptLoss: boolean,
+  mayBeMissing: boolean,
 ): Promise<string> {
   const { machine } = member.environment;
   const marker = await machine.readMarker(dir);
-  const gone = marker === null && acceptLoss;
+  const gone = marker === null && mayBeMissing;
   if (
     !gone &&
     (marker === null || marker.clusterId !== member.place.clusterId || marker.member !== name)
@@ -119,14 +126,13 @@ async function refuseLiving(machine: Machine, dir: string, name: string): Promis
 /**
  * Replays the predecessor's WAL up to its last valid record.
  * @returns a description of what was done
- * @throws `wal-invalid` if WAL is missing or can't be read. If an administrator has accepted the
- * loss, it is reported as an event instead.
+ * @throws `wal-invalid` if WAL is missing or can't be read, and `ifUnreadable` is `fail`
  */
 async function replayAll(
   member: Member,
   name: string,
   dataDir: string,
-  acceptLoss: boolean,
+  ifUnreadable: 'fail' | 'report' | 'ignore',
   signal: AbortSignal,
 ): Promise<string> {
   const started = member.now();
@@ -142,13 +148,13 @@ async function replayAll(
       if (signal.aborted) throw error;
       return { end: null, doubt: toReport(error).message };
     });
-  if (left.doubt !== null && !acceptLoss) {
+  if (left.doubt !== null && ifUnreadable === 'fail') {
     throw new PgorbitError(
       'wal-invalid',
       `commits that ${name} acknowledged can't be read: ${left.doubt}; restore that folder, or continue without it: ${anyway(member)}`,
     );
   }
-  if (left.doubt !== null)
+  if (left.doubt !== null && ifUnreadable === 'report')
     member.tell({
       level: 'error',
       kind: 'loss-accepted',
