@@ -3,8 +3,10 @@
  * when it has finished the last one.
  */
 import { fork, type ChildProcess } from 'node:child_process';
+import { rm } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
+import { build } from 'esbuild';
 import type { Outcome } from './run.ts';
 import type { TopologyName } from './world/topology.ts';
 
@@ -21,8 +23,14 @@ const BATCH = 10;
  * number of collections.
  */
 const YOUNG = ['--max-semi-space-size=32'];
-const LAUNCHER = fileURLToPath(new URL('../scripts/run.mjs', import.meta.url));
 const WORKER = fileURLToPath(new URL('./worker.ts', import.meta.url));
+/**
+ * The workers run from one bundled file. tsx makes them much slower, because it assigns a name to
+ * every closure at run time.
+ */
+const BUNDLE = fileURLToPath(
+  new URL(`../node_modules/.cache/sim-${process.pid}.mjs`, import.meta.url),
+);
 
 export interface PoolOptions {
   first: number;
@@ -48,11 +56,20 @@ export async function runPool(options: PoolOptions): Promise<void> {
     return batch;
   };
   const size = Math.max(1, Math.min(availableParallelism(), Math.ceil(options.count / BATCH)));
-  const workers = Array.from({ length: size }, () => fork(LAUNCHER, [WORKER], { execArgv: YOUNG }));
+  await build({
+    entryPoints: [WORKER],
+    outfile: BUNDLE,
+    bundle: true,
+    platform: 'node',
+    format: 'esm',
+    packages: 'external',
+  });
+  const workers = Array.from({ length: size }, () => fork(BUNDLE, { execArgv: YOUNG }));
   try {
     await Promise.all(workers.map((worker) => serve(worker, take, options.onOutcome)));
   } finally {
     for (const worker of workers) worker.kill();
+    await rm(BUNDLE);
   }
 }
 

@@ -13,10 +13,13 @@ interface Recipient {
 
 interface Entry {
   at: number;
-  order: number;
   run: () => void;
   to: Recipient | null;
+  next: Entry | null;
 }
+
+/** A power of two. */
+const LAP_MS = 2_048;
 
 const SETTLED = Promise.resolve();
 
@@ -27,24 +30,22 @@ export class Clock {
   failure: Error | null = null;
   /** Whether the last event may have continued asynchronous functions. */
   resumed = false;
-  #order = 0;
-  readonly #heap: Entry[] = [];
+  /**
+   * A calendar queue: the events of each millisecond form a list that is sorted by time. The
+   * milliseconds of later laps around the calendar share these lists.
+   */
+  readonly #lists = Array.from({ length: LAP_MS }, (): Entry | null => null);
 
   after(ms: number, run: () => void, to: Recipient | null = null): void {
-    const heap = this.#heap;
     const at = ms > 0 ? this.now + ms : this.now;
-    const entry: Entry = { at, order: this.#order++, run, to };
-    let index = heap.length;
-    heap.push(entry);
+    const index = at & (LAP_MS - 1);
+    let previous: Entry | null = null;
+    let next = this.#lists[index] ?? null;
     // A new entry comes after all entries with the same time.
-    while (index > 0) {
-      const parent = (index - 1) >> 1;
-      const above = heap[parent]!;
-      if (above.at <= at) break;
-      heap[index] = above;
-      index = parent;
-    }
-    heap[index] = entry;
+    for (; next !== null && next.at <= at; next = next.next) previous = next;
+    const entry = { at, run, to, next };
+    if (previous === null) this.#lists[index] = entry;
+    else previous.next = entry;
   }
 
   /** Processes events until the time `end`, or until `done` returns true. */
@@ -64,50 +65,25 @@ export class Clock {
       };
       // Asynchronous functions come to their next wait before the next event: Node runs a callback
       // of nextTick() that was requested by a promise only when no other promise is left to settle.
-      const settle = (): void => void SETTLED.then(() => process.nextTick(go));
+      const settle = (): void => void SETTLED.then(next);
+      const next = (): void => process.nextTick(go);
       settle();
     });
   }
 
   /** Processes the next event. @returns false if there is none until `end` */
   #turn(end: number): boolean {
-    const next = this.#heap[0];
-    if (next === undefined || next.at > end) {
-      this.now = end;
-      return false;
+    for (let ms = this.now | 0; ms <= end; ms += 1) {
+      const index = ms & (LAP_MS - 1);
+      const entry = this.#lists[index] ?? null;
+      if (entry === null || entry.at >= ms + 1 || entry.at > end) continue;
+      this.#lists[index] = entry.next;
+      this.now = entry.at;
+      if (entry.to === null) entry.run();
+      else entry.to.deliver(entry.run);
+      return true;
     }
-    this.#pop();
-    this.now = next.at;
-    if (next.to === null) next.run();
-    else next.to.deliver(next.run);
-    return true;
+    this.now = end;
+    return false;
   }
-
-  #pop(): void {
-    const heap = this.#heap;
-    const last = heap.pop()!;
-    const { length } = heap;
-    if (length === 0) return;
-    let index = 0;
-    for (;;) {
-      let child = index * 2 + 1;
-      if (child >= length) break;
-      let below = heap[child]!;
-      if (child + 1 < length) {
-        const other = heap[child + 1]!;
-        if (before(other, below)) {
-          child += 1;
-          below = other;
-        }
-      }
-      if (!before(below, last)) break;
-      heap[index] = below;
-      index = child;
-    }
-    heap[index] = last;
-  }
-}
-
-function before(a: Entry, b: Entry): boolean {
-  return a.at !== b.at ? a.at < b.at : a.order < b.order;
 }

@@ -68,7 +68,6 @@ export class SimProcess implements SystemClock {
       this.#held.push(run);
       return;
     }
-    this.#clock.resumed ||= this.#isAsync;
     run();
   }
 
@@ -76,19 +75,26 @@ export class SimProcess implements SystemClock {
     return this.#clock.now;
   }
 
-  /** Calls `run` after `ms`, as a timer of this process. */
+  /**
+   * Calls `run` after `ms`, as a timer of this process. Every wait of an asynchronous function has
+   * a timer, and ends when the timer expires or is cancelled.
+   */
   after(ms: number, run: () => void): () => void {
     let cancelled = false;
+    const clock = this.#clock;
     if (ms !== Infinity)
-      this.#clock.after(
+      clock.after(
         ms,
         () => {
-          if (!cancelled) run();
+          if (cancelled) return;
+          clock.resumed ||= this.#isAsync;
+          run();
         },
         this,
       );
     return () => {
       cancelled = true;
+      clock.resumed ||= this.#isAsync;
     };
   }
 }

@@ -158,9 +158,9 @@ export class ModelAgent {
   }
 
   /** Waits for a random time, in ms. */
-  async pause(most = 4, least = 0, signal?: AbortSignal): Promise<void> {
+  pause(most = 4, least = 0, signal?: AbortSignal): Promise<void> {
     const ms = this.world.random.int(least, most);
-    if (ms > 0) await sleep(ms, signal, this.process);
+    return ms > 0 ? sleep(ms, signal, this.process) : Promise.resolve();
   }
 
   /** Begins an operation that a user requests. */
@@ -182,7 +182,12 @@ export class ModelAgent {
   }
 
   #run(work: () => Promise<unknown>): void {
-    this.process.deliver(() => this.#life.run('a request', async () => void (await work())));
+    this.process.deliver(() => this.#begin('a request', work));
+  }
+
+  #begin(what: string, work: () => Promise<unknown>): void {
+    this.world.clock.resumed = true;
+    this.#life.run(what, async () => void (await work()));
   }
 
   #newLife(): Lifecycle {
@@ -252,7 +257,7 @@ export class ModelAgent {
     if (record !== null)
       this.view.groups.set(this.world.group, { revision: record.revision, record: record.value });
     this.#updating = this.#updating.then(() => this.#update());
-    this.#life.run('updating the members', () => this.#updating);
+    this.#begin('updating the members', () => this.#updating);
     this.#decider.soon();
   }
 

@@ -2,12 +2,13 @@
  * The simulated counterpart of src/members/machine.ts: what the members' code does outside its own
  * process. Time passes before each change, so that faults can happen between any two of them.
  */
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import type { Machine } from '../../src/members/machine.ts';
 import type { PromiseFile } from '../../src/members/postgres/promises.ts';
 import { PgorbitError } from '../../src/system/errors.ts';
 import { sameOwner } from '../../src/volume/lock-owner.ts';
 import { lockedError } from '../../src/volume/lock.ts';
+import { parentOf } from '../world/disks.ts';
 import type { ModelAgent } from './agent.ts';
 import { processesOf } from './processes.ts';
 import { dataDirectoryOf, folderAt } from './storage.ts';
@@ -39,10 +40,12 @@ export function machineOf(agent: ModelAgent): Machine {
       if (rules.fence) folder.fenced = Math.max(folder.fenced ?? 0, term);
     },
     readSpace: async () => ({ total: 1e12, free: 1e12, ballast: 0 }),
-    list: async (dir) =>
-      [...disks.folders.keys()].flatMap((path) =>
-        dirname(path) === dir ? [path.slice(dir.length + 1)] : [],
-      ),
+    async list(dir) {
+      const names: string[] = [];
+      for (const path of disks.folders.keys())
+        if (parentOf(path) === dir) names.push(path.slice(dir.length + 1));
+      return names;
+    },
     openData: (_, path) => dataDirectoryOf(agent, path),
     reach: async (path) => path,
 

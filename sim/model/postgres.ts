@@ -21,8 +21,10 @@ interface Conf {
   synchronousNames: string;
 }
 
+const USED = /^(?:primary_conninfo|primary_slot_name|synchronous_standby_names) .*/gm;
+
 function confOf(text: string): Conf {
-  const settings = settingsIn(text);
+  const settings = settingsIn(text.match(USED)?.join('\n') ?? '');
   const conninfo = settings.get('primary_conninfo') ?? '';
   const port = /port='(\d+)'/.exec(conninfo)?.[1];
   return {

@@ -1,9 +1,9 @@
 /** A connection of an agent to a simulated PostgreSQL server. */
-import { dirname } from 'node:path';
 import type { SqlTarget } from '../../src/engine/sql.ts';
 import type { PostgresClient, Progress, UpstreamLook } from '../../src/members/postgres/client.ts';
 import type { InForce, Observation } from '../../src/members/postgres/observe.ts';
 import { PgorbitError } from '../../src/system/errors.ts';
+import { parentOf } from '../world/disks.ts';
 import type { ModelAgent } from './agent.ts';
 import { ModelPostgres } from './postgres.ts';
 import { lsnOf, timelineOf } from './wal.ts';
@@ -50,8 +50,9 @@ export class ModelSql implements PostgresClient {
   #find(): ModelPostgres | undefined {
     const { host, port } = this.#target;
     const { disks } = this.#agent.world;
+    const home = parentOf(host);
     const server = host.startsWith('/')
-      ? disks.servers.find((one) => one.home === dirname(host) && one.phase !== 'booting')
+      ? disks.servers.find((one) => one.home === home && one.phase !== 'booting')
       : disks.listening(port);
     return server instanceof ModelPostgres ? server : undefined;
   }

@@ -111,7 +111,8 @@ const LIMITS: ControlData['limits'] = {
 export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory {
   const { world } = agent;
   const { disks, random, rules } = world;
-  const folderHere = (): Folder => folderAt(disks, dirname(path));
+  const dir = dirname(path);
+  const folderHere = (): Folder => folderAt(disks, dir);
   const here = (): Data => {
     const { data } = folderHere();
     if (data !== null) return data;
@@ -119,7 +120,7 @@ export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory 
   };
   return {
     async look() {
-      const folder = disks.folders.get(dirname(path));
+      const folder = disks.folders.get(dir);
       const data = folder?.data ?? null;
       const server = disks.serverIn(folder);
       return {

@@ -19,7 +19,9 @@ const SEGMENT = 16;
 export const segmentStart = (position: number): number => position - (position % SEGMENT);
 
 export const timelineOf = (wal: Wal): number => wal.at(-1)?.timeline ?? 0;
-export const lsnOf = (position: number): string => `0/${position.toString(16).toUpperCase()}`;
+const lsns: string[] = [];
+export const lsnOf = (position: number): string =>
+  (lsns[position] ??= `0/${position.toString(16).toUpperCase()}`);
 
 /** The end of the last valid record, which the server itself may not report. */
 export const positionOnDisk = (wal: Wal): { timeline: number; lsn: string } => ({
@@ -32,10 +34,14 @@ export const beginOf = (wal: Wal, timeline: number): number =>
   wal.findIndex((record) => record.timeline === timeline);
 
 /** The starting points of all timelines except the first. */
-export const historyOf = (wal: Wal): TimelineFork[] =>
-  wal.flatMap(({ timeline }, i) =>
-    i > 0 && wal[i - 1]!.timeline !== timeline ? [{ timeline, begin: lsnOf(i) }] : [],
-  );
+export function historyOf(wal: Wal): TimelineFork[] {
+  const forks: TimelineFork[] = [];
+  for (let i = 1; i < wal.length; i += 1) {
+    const { timeline } = wal[i]!;
+    if (wal[i - 1]!.timeline !== timeline) forks.push({ timeline, begin: lsnOf(i) });
+  }
+  return forks;
+}
 
 /**
  * Checks whether a server with the WAL `own` can continue from `source`, of which `end` records are

@@ -92,7 +92,7 @@ export class Disks {
 
   /** The folder to which a data directory, or a folder in it, belongs. */
   folderOf(dataDir: string): Folder | undefined {
-    return this.folders.get(dirname(dataDir)) ?? this.folders.get(dirname(dirname(dataDir)));
+    return this.folders.get(parentOf(dataDir)) ?? this.folders.get(parentOf(parentOf(dataDir)));
   }
 
   /** The members' folders, without those that were set aside. */
@@ -131,6 +131,18 @@ export class Disks {
     for (const [path, home] of this.#homes)
       if (path.startsWith(join('/', host, '/'))) home.promised = home.promisedDurably;
   }
+}
+
+const parents = new Map<string, string>();
+
+/** Like dirname(), but faster for the few paths that a simulation has. */
+export function parentOf(path: string): string {
+  let parent = parents.get(path);
+  if (parent === undefined) {
+    parent = dirname(path);
+    parents.set(path, parent);
+  }
+  return parent;
 }
 
 /** Whether the folder was set aside: see steps/clear.ts. */

@@ -179,15 +179,16 @@ export class RaftNode {
       else this.#spread();
     } else if (this.isVoter && now - this.#heardAt >= this.#patience) this.#campaign(true);
     this.#announce();
-    this.#process.after(
+    this.#world.clock.after(
       this.role === 'leader' ? HEARTBEAT_MS : this.#world.random.int(150, 300),
       () => this.#tick(),
+      this.#process,
     );
   }
 
   /** Announces a change of the leader. */
   #announce(): void {
-    const leader = this.self() ? `${this.#host}, which decides` : this.leader;
+    const leader = this.self() ? 'this agent, which decides' : this.leader;
     if (leader === this.#announced) return;
     this.#announced = leader;
     this.#tell.led();
@@ -372,11 +373,14 @@ export class RaftNode {
     });
     const { voters } = this.#world;
     if (!voters.includes(from)) return;
-    const asked = voters
-      .filter((host) => host !== this.#host)
-      .map((host) => this.#held.get(host)?.at ?? -Infinity)
-      .sort((a, b) => b - a);
-    this.#majorityAt = asked[Math.floor(voters.length / 2) - 1] ?? -Infinity;
+    // Each of these times is that of a majority if enough others are at least as late.
+    for (const host of voters) {
+      const time = this.#held.get(host)?.at ?? -Infinity;
+      if (time <= this.#majorityAt) continue;
+      let count = 1;
+      for (const other of voters) if ((this.#held.get(other)?.at ?? -Infinity) >= time) count += 1;
+      if (count * 2 > voters.length) this.#majorityAt = time;
+    }
     this.#advance();
   }
 

@@ -119,7 +119,13 @@ export class Decider {
     return Math.min(
       ROUND_MS,
       ...Object.values(spec.groups).map((group) =>
-        nextDecisionIn(this.#input(spec, group, groups.get(group.name)?.record ?? null)),
+        nextDecisionIn({
+          spec: group,
+          record: groups.get(group.name)?.record ?? null,
+          seen: this.seen(group.name),
+          now: this.#options.clock.now(),
+          leaderFor: this.leaderFor,
+        }),
       ),
     );
   }
@@ -333,6 +339,8 @@ export class Decider {
   }
 
   #input(spec: ClusterSpec, group: GroupSpec, record: GroupRecord | null): DecisionInput {
+    const addresses: Record<string, string> = {};
+    for (const host of Object.values(spec.hosts)) addresses[host.name] = host.address;
     return {
       spec: group,
       record,
@@ -340,9 +348,7 @@ export class Decider {
       now: this.#options.clock.now(),
       timers: this.#timers.get(group.name) ?? {},
       leaderFor: this.leaderFor,
-      addresses: Object.fromEntries(
-        Object.values(spec.hosts).map((host) => [host.name, host.address]),
-      ),
+      addresses,
       exclusiveShare: this.#options.exclusiveShare(group.name),
       archive: this.archive(group.name),
       site: this.#options.site(group.name),

@@ -153,7 +153,8 @@ export class Reporter {
     if (this.#open.length > OPEN_AT_MOST) this.#open.shift();
     send(this.#id, {
       host,
-      ...process,
+      pid: process.pid,
+      started: process.started,
       number: this.#id,
       reports: reports(),
       ...services?.(),

@@ -27,6 +27,7 @@ export interface ConfigInput {
  * reverses this.
  */
 export function quoteSetting(value: string): string {
+  if (/^[\w .]*$/.test(value)) return `'${value}'`;
   if (value.includes('\0'))
     throw new PgorbitError('setting-refused', 'a setting cannot contain a NUL character');
   const escaped = value
@@ -43,9 +44,9 @@ export function renderConfig(input: ConfigInput): string {
   for (const [name, value] of Object.entries(input.user)) {
     if (!isProtected(name)) settings.set(name, value);
   }
-  const lines = [...settings]
-    .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([name, value]) => `${name} = ${quoteSetting(value)}`);
+  const lines = [...settings.keys()]
+    .sort()
+    .map((name) => `${name} = ${quoteSetting(settings.get(name)!)}`);
   return `# Written by pgorbit, which overwrites all changes. Change the settings in the manifest, then run "pgorbit up".\n${lines.join('\n')}\n`;
 }
 

@@ -5,6 +5,10 @@
 export async function allEnded<const T extends readonly unknown[]>(
   work: T,
 ): Promise<{ -readonly [I in keyof T]: Awaited<T[I]> }> {
-  await Promise.allSettled(work);
-  return Promise.all(work);
+  try {
+    return await Promise.all(work);
+  } catch {
+    await Promise.allSettled(work);
+    return Promise.all(work);
+  }
 }

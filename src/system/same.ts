@@ -14,13 +14,24 @@ export function same(a: unknown, b: unknown, except?: string): boolean {
   }
   const one = a as Record<string, unknown>;
   const other = b as Record<string, unknown>;
-  let left = 0;
+  let keys = 0;
   for (const key in one) {
-    left += 1;
+    keys += 1;
     const value = one[key];
-    if (key === except) continue;
-    if (!same(value, other[key]) || (value === undefined && !(key in other))) return false;
+    const second = other[key];
+    const equal = value === second ? value !== undefined || key in other : same(value, second);
+    if (!equal && key !== except) return false;
   }
-  for (const _ in other) left -= 1;
-  return left === 0;
+  return keys === Object.keys(other).length;
+}
+
+/** Keeps the result of a computation as long as its input stays the same. */
+export class LastResult<T> {
+  #last: { input: unknown; result: T } | null = null;
+
+  of(input: unknown, compute: () => T): T {
+    if (this.#last !== null && same(this.#last.input, input)) this.#last.input = input;
+    else this.#last = { input, result: compute() };
+    return this.#last.result;
+  }
 }

@@ -27,6 +27,8 @@ export function nextDecisionIn({
     spec.electionTimeoutMs + spec.electionDelayMs,
   ];
   const silences = [leaderFor, ...Object.values(seen).map(({ at }) => now - at)];
-  const left = silences.flatMap((silence) => patience.map((ms) => Math.ceil(ms - silence)));
-  return Math.min(ROUND_MS, ...left.filter((ms) => ms > 0));
+  let next = ROUND_MS;
+  for (const silence of silences)
+    for (const ms of patience) if (ms > silence) next = Math.min(next, Math.ceil(ms - silence));
+  return next;
 }

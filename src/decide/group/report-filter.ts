@@ -13,7 +13,11 @@ const silence = ({ heardMs }: MemberReport): number | null =>
 
 /** Whether a decision can depend on the difference between the two reports about a member. */
 export const isNews = (before: MemberReport | null | undefined, report: MemberReport): boolean =>
-  before == null || silence(before) !== silence(report) || !same(before, report, 'heardMs');
+  before == null ||
+  // The position is what changes most often.
+  before.lsn !== report.lsn ||
+  silence(before) !== silence(report) ||
+  !same(before, report, 'heardMs');
 
 /**
  * Whether the report comes from the host on which the record places the member. A host that has not

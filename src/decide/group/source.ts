@@ -29,6 +29,7 @@ const ROLES: ReadonlySet<string> = new Set<Role>(['replica', 'logger', 'standby'
  * begins where the primary was when the logger joined, and old WAL is purged.
  */
 export function upstreamOf(context: Context, member: MemberRecord, primary: string): string {
+  if (member.role !== 'standby') return primary;
   const present = followedBy(member.goal);
   const found = sources(context, member)
     .filter((name) => name !== primary)

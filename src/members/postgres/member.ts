@@ -4,12 +4,18 @@
  */
 import type { Account } from '../../system/account.ts';
 import { allEnded } from '../../system/all-ended.ts';
-import type { DataDirectory, DataLook, Expected } from '../../engine/data-directory.ts';
+import type {
+  Configuration,
+  DataDirectory,
+  DataLook,
+  Expected,
+} from '../../engine/data-directory.ts';
 import type { Engine } from '../../engine/find.ts';
 import type { Postmaster } from '../../engine/postmaster.ts';
 import { superuserSettings, whyUnanswered } from '../../engine/sql.ts';
 import { errnoOf, ifMissing, PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
+import { LastResult } from '../../system/same.ts';
 import type { EventDraft } from '../../system/event.ts';
 import type { Log } from '../../system/log.ts';
 import { refuseFenced } from '../../volume/fencemark.ts';
@@ -166,8 +172,9 @@ export class Member {
   #passwordsBack = 0;
   /** Whether the agent connects to the server's address, because its Unix socket is missing. */
   #byAddress = false;
-  /** The last result of #configuration(), and what it was made from. */
-  #rendered: { from: readonly unknown[]; settings: string; text: string } | null = null;
+  /** The last results of #configuration(). */
+  readonly #access = new LastResult<{ hba: string; ident: string; text: string }>();
+  readonly #rendered = new LastResult<{ files: Configuration; text: string }>();
   /** The process ID of the postmaster that was watched last. */
   #lastPid: number | null = null;
   /** Whether guardTablespaces() was called since the running server accepts writes. */
@@ -237,7 +244,7 @@ export class Member {
     this.removed &&= this.orders.goal.kind === 'remove';
     const holding: Holding = this.removed ? { kind: 'nothing' } : await this.holding();
     const there = holding.kind !== 'nothing';
-    if (there) await this.adopt();
+    if (there && this.postmaster === null) await this.adopt();
     if (!this.removed && this.postmaster === null) await this.#sweep();
     const whole = holding.kind === 'data' && holding.marker.incarnation > 0 ? holding.marker : null;
     const { postmaster } = this;
@@ -455,16 +462,18 @@ export class Member {
     if (this.postmaster === null) this.problems.forget();
     // A server that stops, or does not answer for a moment, keeps its problems.
     if (observation === null || inForce === null || this.stopping) return;
-    const changes = this.problems.look({
-      member: this.place.member,
-      quorum: this.#quorum,
-      observation,
-      inForce,
-      free,
-      refused,
-      limits: data !== null && 'limits' in data.control ? data.control.limits : null,
-      written: this.#written,
-    });
+    const changes = this.problems.look(
+      {
+        member: this.place.member,
+        quorum: this.#quorum,
+        observation,
+        inForce,
+        free,
+        refused,
+        limits: data !== null && 'limits' in data.control ? data.control.limits : null,
+      },
+      this.#written,
+    );
     for (const event of changes)
       this.tell({ ...event, message: `${this.place.member}: ${event.message}` });
   }
@@ -585,8 +594,7 @@ export class Member {
       this.#machine.writeCredentials(homeDir, ownCredentials(this), user),
     ]);
     this.#reached = reached;
-    const { settings, text } = await this.#configuration(standby, goal, data);
-    const files = { settings, ...ownAccess(this) };
+    const { files, text } = await this.#configuration(standby, goal, data);
     // The data of a new standby may be a copy of another member's, including that member's
     // configuration.
     const expected = signal === true ? { ...this.#expected, written: null } : this.#expected;
@@ -596,7 +604,7 @@ export class Member {
         kind: 'setting-put-back',
         message: `${this.place.member}: ${change}`,
       });
-    this.#written = settings;
+    this.#written = files.settings;
     return text;
   }
 
@@ -616,14 +624,14 @@ export class Member {
   }
 
   /**
-   * @returns the text of pgorbit.conf, and a text that also contains all other files which the
+   * @returns the configuration files, and a text that also contains all other files which the
    * server reads
    */
   async #configuration(
     standby: boolean,
     goal: Goal,
     { config, control }: DataLook,
-  ): Promise<{ settings: string; text: string }> {
+  ): Promise<{ files: Configuration; text: string }> {
     const { environment, place, orders } = this;
     this.#reached ??= await this.#machine.reach(place.homeDir, environment.account.user);
     // These goals leave a running member as it is, including its settings.
@@ -633,14 +641,17 @@ export class Member {
       throw new PgorbitError('postgres-failed', control.unreadable);
     const limits = standby && 'limits' in control ? control.limits : null;
     const { spec, engine, addresses, tls } = orders;
-    const from = [kept, goal, spec, engine, addresses, tls, environment.secrets, this.#reached];
-    from.push(JSON.stringify(limits));
-    if (this.#rendered?.from.every((value, i) => value === from[i]) !== true) {
-      const settings = kept ?? ownSettings(this, goal, this.#reached, limits);
-      const text = `${settings}\n${JSON.stringify([ownAccess(this), ownCredentials(this)])}`;
-      this.#rendered = { from, settings, text };
-    }
-    return this.#rendered;
+    const from = [spec, engine, addresses, tls, environment.secrets];
+    const access = this.#access.of(from, () => {
+      const { hba, ident } = ownAccess(this);
+      return { hba, ident, text: [hba, ident, JSON.stringify(ownCredentials(this))].join('\n') };
+    });
+    const home = this.#reached;
+    return this.#rendered.of([kept, goal, home, limits, from], () => {
+      const settings = kept ?? ownSettings(this, goal, home, limits);
+      const { hba, ident, text } = access;
+      return { files: { settings, hba, ident }, text: `${settings}\n${text}` };
+    });
   }
 
   // ------------------------------------------------------------------ the process

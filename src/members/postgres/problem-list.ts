@@ -8,6 +8,7 @@ import { compareProblems, findProblems, type Looked } from './problems.ts';
 
 /** A disk that writes no WAL for this long is reported. */
 const STALLED_MS = 5_000;
+const NO_SETTINGS: ReadonlyMap<string, string> = new Map();
 
 export class ProblemList {
   readonly #clock: Clock;
@@ -40,22 +41,25 @@ export class ProblemList {
    * @param written the text of pgorbit.conf
    * @returns an event for each problem that has begun or ended
    */
-  look({
-    written,
-    observation,
-    ...rest
-  }: Omit<Looked, 'refusal' | 'stalled' | 'wanted' | 'observation'> & {
-    written: string | null;
-    observation: Observation;
-  }): ReturnType<typeof compareProblems>['events'] {
+  look(
+    looked: Omit<Looked, 'refusal' | 'stalled' | 'wanted'> & { observation: Observation },
+    written: string | null,
+  ): ReturnType<typeof compareProblems>['events'] {
+    const { member, quorum, observation, inForce, free, refused, limits } = looked;
     const found = findProblems({
-      ...rest,
+      member,
+      quorum,
       observation,
+      inForce,
+      free,
+      refused,
+      limits,
       refusal: this.#newClients.look(observation.crowded),
       stalled: this.#isStalled(observation),
       // Parsing takes longer than everything else here, and few servers have such settings.
-      wanted: settingsIn(rest.inForce.foreign.length > 0 ? (written ?? '') : ''),
+      wanted: inForce.foreign.length > 0 ? settingsIn(written ?? '') : NO_SETTINGS,
     });
+    if (found.length === 0 && this.#present.length === 0) return [];
     const changes = compareProblems(this.#present, found, new Date().toISOString());
     this.#present = changes.problems;
     return changes.events;

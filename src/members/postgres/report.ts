@@ -50,10 +50,7 @@ export function reportOf(input: ReportInput): MemberReport {
     oldest: null,
     retained: observation?.retained ?? {},
     logicalSlots: observation?.logicalSlots ?? [],
-    followers: (observation?.followers ?? []).map(({ name, ...rest }) => ({
-      ...splitName(name),
-      ...rest,
-    })),
+    followers: (observation?.followers ?? []).map(followerOf),
     heardMs: observation?.heardMs ?? null,
     promised: facts?.promised ?? null,
     synchronousNames: observation?.synchronousNames ?? null,
@@ -107,8 +104,14 @@ function stateOf({
   return observation.streamingFrom === null ? 'catching-up' : 'streaming';
 }
 
-/** Splits an application_name: `n2@7` is the member n2 in term 7. */
-function splitName(name: string): { name: string; term: number | null } {
-  const [, member, term] = /^(.*)@(\d+)$/.exec(name) ?? [];
-  return member === undefined ? { name, term: null } : { name: member, term: Number(term) };
+/** Splits the application_name: `n2@7` is the member n2 in term 7. */
+function followerOf({
+  name,
+  replay,
+  flush,
+  synchronous,
+}: Observation['followers'][number]): MemberReport['followers'][number] {
+  const parts = /^(.*)@(\d+)$/.exec(name);
+  const term = parts === null ? null : Number(parts[2]);
+  return { name: parts?.[1] ?? name, term, replay, flush, synchronous };
 }
