@@ -262,9 +262,21 @@ const left = task(
 
 /** Gives access to the data directory `path`, which belongs to `account`. */
 export function openDataDirectory(account: Account, path: string): DataDirectory {
-  const at = (): Promise<string> => reach(path, account.user);
+  /** Whether the last look has shown that the account can read `path` without a bind mount. */
+  let direct = false;
+  const at = async (): Promise<string> => (direct ? path : reach(path, account.user));
   return {
-    look: async (expected) => account.run(look, { dataDir: await at(), ...expected }),
+    async look(expected) {
+      const dataDir = await at();
+      try {
+        const found = await account.run(look, { dataDir, ...expected });
+        direct = dataDir === path && !('unreadable' in found.control);
+        return found;
+      } catch (error) {
+        direct = false;
+        throw error;
+      }
+    },
     initdb: async (options) =>
       account.run(makeSystem, {
         ...options,

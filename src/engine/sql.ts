@@ -33,6 +33,8 @@ export interface QueryOptions {
    * How long an answer may take; 5000 when it is left out. Afterwards the connection is dropped.
    */
   timeoutMs?: number;
+  /** Keeps the statement prepared under this name, so that the server plans it only once. */
+  name?: string;
 }
 
 const CONNECT_TIMEOUT_MS = 2_000;
@@ -143,7 +145,7 @@ export class SqlSession {
     });
     const answer = simple
       ? client.query<T>(withParameters(text, params))
-      : client.query<T>(text, [...params]);
+      : client.query<T>({ text, values: [...params], name: options.name });
     try {
       return (await Promise.race([answer, late])).rows;
     } catch (error) {

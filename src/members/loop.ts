@@ -82,6 +82,8 @@ export abstract class MemberLoop<F, S extends { do: string }> {
   }
 
   abstract report(): MemberReport;
+  /** The last facts if they are enough for the first step under new orders; otherwise null. */
+  protected knownFacts?(orders: Orders): F | null;
   protected abstract decide(orders: Orders, facts: F): S | Rest;
   /** @param signal aborts when newer orders, or the agent's end, make the step pointless */
   protected abstract take(step: S, signal: AbortSignal): Promise<void>;
@@ -176,7 +178,7 @@ export abstract class MemberLoop<F, S extends { do: string }> {
     const { member } = this;
     try {
       const { orders } = member;
-      const facts = await member.facts();
+      const facts = this.knownFacts?.(orders) ?? (await member.facts());
       // There are newer orders, or the loop is being stopped: begin no step.
       if (member.orders !== orders || signal.aborted) return 0;
       this.facts = facts;

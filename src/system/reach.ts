@@ -92,10 +92,10 @@ async function closedPart(
 ): Promise<{ closed: string; source: string } | null> {
   const folders = chain(path);
   let closed: string | null = null;
-  for (const folder of folders.slice(0, -1)) {
-    const found = await stat(folder).catch(() => null);
+  const above = folders.slice(0, -1).map((folder) => stat(folder).catch(() => null));
+  for (const [i, found] of (await Promise.all(above)).entries()) {
     if (found === null) break;
-    if (!maySearch(found, user)) closed = folder;
+    if (!maySearch(found, user)) closed = folders[i]!;
   }
   if (closed === null) return null;
   const below = folders[folders.indexOf(closed) + 1]!;

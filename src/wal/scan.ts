@@ -69,6 +69,8 @@ export interface WalEnd {
 }
 
 const CHUNK = 1 << 20;
+/** A record usually begins close to a given position, so the search for it reads less at a time. */
+const SEARCH_CHUNK = 1 << 16;
 
 /**
  * Reads WAL from `from` to the last valid record. If the returned end is before `from`, there is no
@@ -134,14 +136,14 @@ async function* startsBefore(
   reader: SegmentReader,
   options: FindWalEndOptions,
 ): AsyncGenerator<Start> {
-  const chunk = Buffer.allocUnsafe(CHUNK);
+  const chunk = Buffer.allocUnsafe(SEARCH_CHUNK);
   const page = BigInt(WAL_PAGE);
   const last = options.from === 0n ? 0n : options.from - 1n;
   let top = last - (last % page) + page;
   while (top > 0n) {
     options.signal?.throwIfAborted();
     const segment = segmentStart(top - 1n, reader.segmentSize);
-    const bottom = top - segment > BigInt(CHUNK) ? top - BigInt(CHUNK) : segment;
+    const bottom = top - segment > BigInt(SEARCH_CHUNK) ? top - BigInt(SEARCH_CHUNK) : segment;
     const got = await reader.read(bottom, chunk.subarray(0, Number(top - bottom)));
     if (got === null) return;
     for (let address = top - page; address >= bottom; address -= page) {
@@ -278,9 +280,10 @@ async function walk(
         stop = 'no-segment';
         break;
       }
-      // The next chunk of the same segment is read while the current chunk is checked.
+      // The next chunk of the same segment is read while the current chunk is checked, except
+      // for the first one, in which the WAL often ends.
       const next = at + BigInt(wanted);
-      if (got === wanted && segmentOffset(next, reader.segmentSize) !== 0) {
+      if (walker.records > 0 && got === wanted && segmentOffset(next, reader.segmentSize) !== 0) {
         const size = chunkLength(next, reader.segmentSize);
         const reading = reader.read(next, buffers[1].subarray(0, size));
         reading.catch(() => {}); // the next iteration awaits the read and throws its error

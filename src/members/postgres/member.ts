@@ -129,8 +129,6 @@ export class Member {
   /** The settings of the running server, as they were read last. */
   readonly settings: SettingsInForce;
   readonly problems: ProblemList;
-  /** Whether the server ran with the configuration for its goal when facts() last looked. */
-  configured = false;
   step: string | null = null;
   stopping = false;
   /** The value of checkpointKey() at the last checkpoint. */
@@ -147,6 +145,7 @@ export class Member {
   history: { timeline: number; begins: TimelineFork[] } | null = null;
   #sql: PostgresClient | null = null;
   #sqlFor = '';
+  #lastLook: DataLook | null = null;
   /** The port of the running server, which is part of the name of its Unix socket. */
   #listening: number | null = null;
   #configuredAs: string | null = null;
@@ -245,15 +244,17 @@ export class Member {
     const holding: Holding = this.removed ? { kind: 'nothing' } : await this.holding();
     const there = holding.kind !== 'nothing';
     if (there && this.postmaster === null) await this.adopt();
+    // The look that adopt() has taken is still valid unless processes of the server were left.
+    const looked = there && this.postmaster === null && this.#swept ? this.#lastLook : null;
     if (!this.removed && this.postmaster === null) await this.#sweep();
     const whole = holding.kind === 'data' && holding.marker.incarnation > 0 ? holding.marker : null;
     const { postmaster } = this;
     const [process, runtime, promise, fencedTerm, data, asked, space] = await allEnded([
-      this.#look(),
+      this.observe(),
       machine.readRuntime(place.homeDir),
       machine.readPromise(place.homeDir),
       there ? machine.readFenced(place.dir) : null,
-      there ? this.lookAtData() : null,
+      there ? (looked ?? this.lookAtData()) : null,
       postmaster === null ? null : machine.readPromotionAsked(place.homeDir),
       postmaster === null ? null : machine.readSpace(place.dir).catch(ifMissing(null)),
     ]);
@@ -270,16 +271,10 @@ export class Member {
       process === 'none' && whole !== null && data !== null
         ? await howItStopped(this.data, data.control, goal.kind === 'stop', this.environment.log)
         : null;
-    this.configured =
-      process === 'ready' &&
-      this.#reloadedFor === this.orders.record.reloads &&
-      data !== null &&
-      this.#configuredAs ===
-        (await this.#configuration(observation?.inRecovery ?? false, goal, data)).text &&
-      data.changes.length === 0 &&
-      !this.settings.isHarmful(this.#quorum);
+    const configured = process === 'ready' && data !== null && (await this.isConfiguredFor(goal));
     const { secrets } = this.environment;
-    if (!primary) this.accounts.forget();
+    // The report of a promotion does not wait for the comparison of passwords.
+    if (!primary || goal.kind === 'promote') this.accounts.forget();
     else if (await this.accounts.look(this.sql(), secrets))
       this.tell({
         level: 'warning',
@@ -309,7 +304,7 @@ export class Member {
       inRecovery: observation?.inRecovery ?? null,
       startedFor:
         whole !== null && runtime.incarnation === whole.incarnation ? runtime.restarts : 0,
-      configured: this.configured,
+      configured,
       accounts:
         this.accounts.areSetFor(secrets) &&
         withSettings(secrets, this.settings.value?.sessionSettings ?? []).length === 0,
@@ -385,7 +380,8 @@ export class Member {
     return this.postmaster?.id.pid ?? (this.#swept ? null : this.#lastPid);
   }
 
-  async #look(): Promise<Facts['process']> {
+  /** Asks the server about its state, and keeps the answer in `observation`. */
+  async observe(): Promise<Facts['process']> {
     if (this.postmaster === null) {
       this.observation = null;
       return 'none';
@@ -451,8 +447,21 @@ export class Member {
     return { written: this.#written, quorum: this.#quorum };
   }
 
-  lookAtData(): Promise<DataLook> {
-    return this.data.look(this.#expected);
+  async lookAtData(): Promise<DataLook> {
+    this.#lastLook = await this.data.look(this.#expected);
+    return this.#lastLook;
+  }
+
+  /** Whether the running server has the configuration for the goal, according to the last look. */
+  async isConfiguredFor(goal: Goal): Promise<boolean> {
+    const data = this.#lastLook;
+    return (
+      this.#reloadedFor === this.orders.record.reloads &&
+      data?.changes.length === 0 &&
+      !this.settings.isHarmful(this.#quorum) &&
+      this.#configuredAs ===
+        (await this.#configuration(this.observation?.inRecovery ?? false, goal, data)).text
+    );
   }
 
   /** Updates the list of problems, and reports an event when a problem begins and when it ends. */
@@ -588,9 +597,11 @@ export class Member {
   ): Promise<string> {
     const { homeDir } = this.place;
     const { user } = this.environment.account;
+    // An election waits for this configuration, and the running server was looked at a moment ago.
+    const hurried = goal.kind === 'promise' && this.postmaster !== null;
     const [data, reached] = await allEnded([
-      this.lookAtData(),
-      this.#machine.reach(homeDir, user),
+      (hurried ? this.#lastLook : null) ?? this.lookAtData(),
+      (hurried ? this.#reached : null) ?? this.#machine.reach(homeDir, user),
       this.#machine.writeCredentials(homeDir, ownCredentials(this), user),
     ]);
     this.#reached = reached;

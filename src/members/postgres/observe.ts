@@ -104,7 +104,7 @@ const OBSERVE_MS = 2_000;
 
 /** @throws the errors of SqlSession, also if the server does not answer within two seconds */
 export async function observe(sql: Sql): Promise<Observation> {
-  const rows = await sql.query<Observation>(FACTS, [], { timeoutMs: OBSERVE_MS });
+  const rows = await sql.query<Observation>(FACTS, [], { timeoutMs: OBSERVE_MS, name: 'observe' });
   const row = rows[0];
   if (row === undefined) throw new Error('the query of facts returned no row');
   return row;

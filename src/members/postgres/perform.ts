@@ -10,7 +10,6 @@ import { attach, type AttachTimes } from './steps/attach.ts';
 import { attachByCopy } from './steps/attach-copy.ts';
 import { removeFolders, setAside } from './steps/clear.ts';
 import { createSystem } from './steps/create.ts';
-import { promise } from './steps/promise.ts';
 import { rewindMember } from './steps/rewind.ts';
 import { start } from './steps/start.ts';
 import { takeOverElected } from './steps/take-over-elected.ts';
@@ -28,7 +27,7 @@ export interface Attached extends AttachTimes {
  */
 export async function perform(
   member: Member,
-  step: Step,
+  step: Exclude<Step, { do: 'promise' }>,
   signal: AbortSignal,
 ): Promise<Attached | null> {
   const { orders, environment } = member;
@@ -76,10 +75,6 @@ export async function perform(
     }
     case 'rewind':
       await rewindMember(member, signal);
-      return null;
-    case 'promise':
-      member.nowDoing('promising');
-      await promise(member, orders.term, signal);
       return null;
     case 'set-aside':
       await setAside(member.place, environment);

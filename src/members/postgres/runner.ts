@@ -13,6 +13,7 @@ import { reportOf } from './report.ts';
 import type { Place } from './place.ts';
 import { IDLE_MS, restAsFollower, restAsPrimary } from './rest.ts';
 import { dropAside } from './steps/clear.ts';
+import { promise } from './steps/promise.ts';
 
 type Looked = Facts & { systemIdentifier: string | null };
 type Doing = Exclude<Step, { do: 'nothing' }>;
@@ -79,23 +80,40 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
     });
   }
 
+  /**
+   * Clients wait during an election. A running standby therefore goes from following to its promise,
+   * and from there to its promotion, without a look in between. The promise itself asks the server
+   * whether it is still a standby, and the promotion checks the lease.
+   */
+  protected override knownFacts({ goal, term }: Orders): Looked | null {
+    const { facts, member } = this;
+    if (facts?.inRecovery !== true || !facts.current || member.observation?.inRecovery !== true)
+      return null;
+    const before = this.seenUnder?.goal.kind;
+    const promises = goal.kind === 'promise' && before === 'follow' && this.step?.do === 'nothing';
+    const elected =
+      goal.kind === 'promote' && this.step?.do === 'promise' && facts.promised?.term === term;
+    return promises || elected ? facts : null;
+  }
+
   protected decide(orders: Orders, facts: Looked): Step {
     return nextStep({ goal: orders.goal, member: orders.record, term: orders.term, facts });
   }
 
   protected async take(step: Doing, signal: AbortSignal): Promise<void> {
     try {
-      this.#attached = (await perform(this.member, step, signal)) ?? this.#attached;
-      if (step.do === 'promise') await this.#promised();
+      if (step.do === 'promise') await this.#promise(signal);
+      else this.#attached = (await perform(this.member, step, signal)) ?? this.#attached;
     } finally {
       this.member.step = null;
     }
   }
 
   /** Takes the promise into the facts, so that it is reported before the next look at the member. */
-  async #promised(): Promise<void> {
-    const { environment, place } = this.member;
-    const { term, position } = await environment.machine.readPromise(place.homeDir);
+  async #promise(signal: AbortSignal): Promise<void> {
+    const { term } = this.member.orders;
+    this.member.step = 'promising';
+    const position = await promise(this.member, term, signal);
     if (this.facts !== null && position !== null)
       this.facts = { ...this.facts, promisedTerm: term, promised: { term, ...position } };
   }

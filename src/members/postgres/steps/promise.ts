@@ -5,6 +5,7 @@
  * configuration, and the WAL receiver is checked to have ended for good. Only then is the end of
  * the WAL read from disk.
  */
+import { allEnded } from '../../../system/all-ended.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import type { Goal, PromisedPosition } from '../../../model/record.ts';
 import type { Member } from '../member.ts';
@@ -26,13 +27,21 @@ const QUIET_MS = 1_000;
  */
 const SPARE_MS = 500;
 
-export async function promise(member: Member, term: number, signal: AbortSignal): Promise<void> {
+/** @returns the promised position, or null if the server has turned out not to run as a standby */
+export async function promise(
+  member: Member,
+  term: number,
+  signal: AbortSignal,
+): Promise<PromisedPosition | null> {
   const { homeDir } = member.place;
   const { savePromise } = member.environment.machine;
   const holding = await member.holding();
   // A member without complete data can't have acknowledged anything, and has no WAL position.
-  if (holding.kind !== 'data' || holding.marker.incarnation === 0)
-    return savePromise(homeDir, { term, position: { timeline: 0, lsn: '0/0' } });
+  if (holding.kind !== 'data' || holding.marker.incarnation === 0) {
+    const none = { timeline: 0, lsn: '0/0' };
+    await savePromise(homeDir, { term, position: none });
+    return none;
+  }
   const saved = savePromise(homeDir, { term, position: null });
   let position: PromisedPosition;
   if (member.postmaster === null) {
@@ -47,10 +56,26 @@ export async function promise(member: Member, term: number, signal: AbortSignal)
     await member.writeConfiguration(!primary);
     position = await member.data.walEnd(null, signal);
   } else {
-    await cutUpstream(member, member.orders.goal, signal, saved);
-    position = await positionOfStandby(member, signal);
+    const { goal } = member.orders;
+    await allEnded([cutUpstream(member, goal, signal, saved), prepareSlots(member, goal)]);
+    [position] = await allEnded([positionOfStandby(member, signal), member.observe()]);
+    if (member.observation?.inRecovery !== true) return null;
   }
   await savePromise(homeDir, { term, position });
+  return position;
+}
+
+/**
+ * Creates the slots that the likely candidate needs as the primary. The promise does not depend on
+ * them, and the promotion creates those that are missing.
+ */
+async function prepareSlots(member: Member, goal: Goal): Promise<void> {
+  try {
+    for (const slot of goal.kind === 'promise' ? (goal.slots ?? []) : [])
+      if (member.observation?.slots.includes(slot) === false) await member.sql().makeSlot(slot);
+  } catch (error) {
+    member.environment.log.warn({ err: error }, 'a replication slot could not be created');
+  }
 }
 
 /**

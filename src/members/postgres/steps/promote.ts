@@ -1,4 +1,5 @@
 /** Promotes a standby. */
+import { allEnded } from '../../../system/all-ended.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import type { Member } from '../member.ts';
 import { processKey } from '../runtime.ts';
@@ -14,9 +15,12 @@ export async function notePromotion(member: Member): Promise<void> {
   const { postmaster, place, environment } = member;
   const { machine } = environment;
   const runtime = await machine.readRuntime(place.homeDir);
-  await machine.writeRuntime(place.homeDir, { ...runtime, standby: false });
-  if (postmaster !== null)
-    await machine.writePromotionAsked(place.homeDir, processKey(postmaster.id));
+  await allEnded([
+    machine.writeRuntime(place.homeDir, { ...runtime, standby: false }),
+    postmaster === null
+      ? null
+      : machine.writePromotionAsked(place.homeDir, processKey(postmaster.id)),
+  ]);
 }
 
 /**

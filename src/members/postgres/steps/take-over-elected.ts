@@ -9,6 +9,7 @@ import { parseLsn } from '../../../system/lsn.ts';
 import { covers } from '../../../decide/group/context.ts';
 import type { CatchUp, Goal, WalPosition } from '../../../model/record.ts';
 import type { Member } from '../member.ts';
+import { sameSlots } from '../slots.ts';
 import { cutUpstream } from './promise.ts';
 import { notePromotion, promote, reserveTimelines } from './promote.ts';
 import { positionOfStandby, replayed, replayTo } from './replay.ts';
@@ -35,17 +36,21 @@ export async function takeOverElected(
     );
   }
   member.nowDoing('promoting');
+  // What the server said just before this step need not be asked again.
+  const seen = goal.catchUp === null ? member.observation : null;
   const [end] = await allEnded([
     disconnect(member, goal, term, signal),
-    member.sql().syncSlots(goal.slots),
+    seen !== null && sameSlots(seen.slots, goal.slots) ? null : member.sql().syncSlots(goal.slots),
     reserveTimelines(member, goal.timeline),
+    member.sql().resumeReplay(),
   ]);
-  await member.sql().resumeReplay();
   // Replay is completed before the promotion is requested. Otherwise a server that has much WAL to
   // replay could not be distinguished from one that hangs.
-  member.nowDoing('replaying');
-  await replayTo(member, parseLsn(end.lsn), signal);
-  member.nowDoing('promoting');
+  if (parseLsn(seen?.lsn ?? '0/0') < parseLsn(end.lsn)) {
+    member.nowDoing('replaying');
+    await replayTo(member, parseLsn(end.lsn), signal);
+    member.nowDoing('promoting');
+  }
   const promoting = member.now();
   signal.throwIfAborted();
   await allEnded([member.markTerm(term), notePromotion(member)]);
@@ -87,7 +92,7 @@ async function disconnect(
     atLeast === null
   ) {
     // The member disconnected before it promised this term, and has received nothing since.
-    if (!member.configured) await member.reload(goal);
+    if (!(await member.isConfiguredFor(goal))) await member.reload(goal);
     return promised.position;
   }
   // If the old primary was shut down, there is nothing to disconnect from.
