@@ -9,6 +9,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { SqlSession } from '../../src/engine/sql.ts';
 import { placeOf, type Place } from '../../src/members/postgres/place.ts';
+import { cleanEnvironment } from '../../src/system/environment.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
 import { parseLsn, type Lsn } from '../../src/system/lsn.ts';
 import { postgresOsUser } from '../../src/system/os-user.ts';
@@ -91,7 +92,7 @@ class Server {
     await promisify(execFile)(
       join(dirname(program), 'pg_ctl'),
       ['restart', '-w', '-D', dataDir, '-l', '/dev/null'],
-      { ...account, cwd: '/' },
+      { ...account, cwd: '/', env: cleanEnvironment() },
     );
   }
 
