@@ -282,7 +282,8 @@ export function promotionFailed(context: Context): boolean {
   const broken =
     pauseOver &&
     tried &&
-    ((report.pid === null && (report.state === 'failed' || report.empty)) ||
+    ((report.pid === null &&
+      (report.state === 'failed' || report.empty || report.error?.code === 'unsafe')) ||
       report.failures >= FAILURES_BEFORE_NEXT);
   if (!slow && !broken) return false;
   const why = broken
@@ -305,7 +306,7 @@ export function promotionFailed(context: Context): boolean {
   const failed = context.member(promotion.candidate);
   const predecessors = [
     ...promotion.predecessors,
-    { member: failed.name, host: failed.host },
+    ...(wasPromotedByHand(context, promotion) ? [] : [{ member: failed.name, host: failed.host }]),
   ].filter(({ member }) => member !== next);
   context.change({
     term: context.record.term + 1,
@@ -327,6 +328,25 @@ export function promotionFailed(context: Context): boolean {
     message: `could not promote ${failed.name}: ${why}; trying ${next} next`,
   });
   return true;
+}
+
+/**
+ * Whether the candidate has accepted writes although pgorbit has promoted it in none of the attempts,
+ * which would have marked its data with their term. Its WAL is then not the group's. Its agent has
+ * stopped it, and it stays down until it is reinitialized.
+ */
+function wasPromotedByHand(context: Context, { candidate, primary, attempts }: Promotion): boolean {
+  const { term, operation } = context.record;
+  // A promotion that accepts a loss does not count the attempts before it.
+  if (candidate === primary || (operation?.kind === 'promote' && operation.acceptLoss))
+    return false;
+  const report = context.report(candidate);
+  return (
+    report?.goalTerm === term &&
+    report.pid === null &&
+    report.inRecovery === false &&
+    report.term < term - attempts
+  );
 }
 
 /**

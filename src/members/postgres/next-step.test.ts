@@ -397,6 +397,9 @@ describe('a step', () => {
     expect(next('follow')).toEqual({ do: 'stop', mode: 'fast', astray: true });
     const stopped = { process: 'none' as const, inRecovery: null, astray: true };
     expect(next('follow', stopped)).toEqual({ do: 'nothing', reached: false });
+    expect(next('promote', stopped), 'nor is it promoted').toMatchObject({
+      error: { code: 'unsafe' },
+    });
     const old = { ...stopped, data: { ...standby, incarnation: 1 } };
     expect(next('follow', old), 'the leading agent wants new data').toEqual({ do: 'set-aside' });
   });

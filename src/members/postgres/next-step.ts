@@ -308,6 +308,12 @@ function promote({ facts, member, term }: StepInput): Step {
       `${member.name} was fenced in term ${facts.fencedTerm}: it may not be promoted in term ${term}`,
     );
   }
+  // A start as a standby would hide that its WAL is not the group's.
+  if (facts.astray)
+    return refused(
+      'unsafe',
+      `${member.name} has accepted writes without being promoted by pgorbit`,
+    );
   if (facts.process === 'none') {
     const standby = data.standbySignal || data.term !== term;
     return standby || facts.leased ? { do: 'start', as: standby ? 'standby' : 'primary' } : waiting;

@@ -51,6 +51,8 @@ export async function takeOverElected(
     await replayTo(member, parseLsn(end.lsn), signal);
     member.nowDoing('promoting');
   }
+  // Somebody may have promoted the server by hand before it had all WAL. The next look finds out.
+  if (!(await member.sql().isInRecovery())) return;
   const promoting = member.now();
   signal.throwIfAborted();
   await allEnded([member.markTerm(term), notePromotion(member)]);

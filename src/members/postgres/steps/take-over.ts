@@ -45,6 +45,8 @@ export async function takeOver(
     const ifUnreadable = onlyFollowed ? 'ignore' : goal.acceptLoss ? 'report' : 'fail';
     story.push(await replayAll(member, name, join(dir, 'data'), ifUnreadable, signal));
   }
+  // Somebody may have promoted the server by hand before it had all WAL. The next look finds out.
+  if (!(await member.sql().isInRecovery())) return;
   const promoting = member.now();
   member.nowDoing('promoting');
   // This is the last moment at which newer orders can cancel the promotion.
