@@ -11,7 +11,7 @@ import { lsnOf, timelineOf } from './wal.ts';
 /** How long a statement waits for a server that is frozen or out of reach, in ms. */
 const TIMEOUT_MS = 2_000;
 /** The server answers at most so late after it can be reached again, in ms. */
-const LATE_MS = 100;
+const LATE_MS = 20;
 
 const IN_FORCE: InForce = {
   pendingRestart: [],

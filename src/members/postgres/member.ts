@@ -250,7 +250,7 @@ export class Member {
     const whole = holding.kind === 'data' && holding.marker.incarnation > 0 ? holding.marker : null;
     const { postmaster } = this;
     const [process, runtime, promise, fencedTerm, data, asked, space] = await allEnded([
-      this.observe(),
+      whole !== null && this.#mustStop() ? 'ready' : this.observe(),
       machine.readRuntime(place.homeDir),
       machine.readPromise(place.homeDir),
       there ? machine.readFenced(place.dir) : null,
@@ -273,8 +273,8 @@ export class Member {
         : null;
     const configured = process === 'ready' && data !== null && (await this.isConfiguredFor(goal));
     const { secrets } = this.environment;
-    // The report of a promotion does not wait for the comparison of passwords.
-    if (!primary || goal.kind === 'promote') this.accounts.forget();
+    // Neither the report of a promotion nor a stop waits for the comparison of passwords.
+    if (!primary || goal.kind === 'promote' || this.#mustStop()) this.accounts.forget();
     else if (await this.accounts.look(this.sql(), secrets))
       this.tell({
         level: 'warning',
@@ -320,7 +320,7 @@ export class Member {
       promised: promise.position === null ? null : { term: promise.term, ...promise.position },
       current: this.environment.current(),
       leased: this.mayWrite(),
-      mayGoOn: this.mayWrite() || (this.environment.justBegun() && !this.environment.superseded()),
+      mayGoOn: this.#mayGoOn(),
       promotionAsked: this.postmaster !== null && asked === processKey(this.postmaster.id),
       rewindFailed: this.rewindFailedFor === this.orders.record.incarnation,
       astray: isAstray(
@@ -341,6 +341,23 @@ export class Member {
     const { environment, orders, place } = this;
     const needsLease = place.dirOf === null && orders.spec.withoutMajority === 'stop';
     return !environment.superseded() && (!needsLease || environment.leased());
+  }
+
+  /** See Facts.mayGoOn. */
+  #mayGoOn(): boolean {
+    return this.mayWrite() || (this.environment.justBegun() && !this.environment.superseded());
+  }
+
+  /** Whether the server accepts writes without the lease. Its stop must not wait for a query. */
+  #mustStop(): boolean {
+    const { goal, leaves } = this.orders;
+    return (
+      this.observation?.inRecovery === false &&
+      !this.stopping &&
+      goal.kind !== 'create' &&
+      leaves !== true &&
+      !this.#mayGoOn()
+    );
   }
 
   async #readHistory(timeline: number): Promise<void> {
