@@ -3,10 +3,11 @@
  * logger. A client commits one row at a time, finds the writable server itself, and records which
  * commits were acknowledged.
  */
+import { syncTree } from '../../src/system/files.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
 import { targetsIn } from '../../test/support/ask.ts';
 import { TestCluster } from '../../test/support/cluster.ts';
-import type { Target } from '../../test/support/connect.ts';
+import { connectTo, type Target } from '../../test/support/connect.ts';
 import { processesOf, signal } from '../../test/support/host.ts';
 import { quorumManifest } from '../../test/support/manifest.ts';
 import { Writer } from '../../test/support/writer.ts';
@@ -49,7 +50,9 @@ export async function quorum(context: BenchContext): Promise<BenchResult> {
     ups.push(seconds(ms));
     try {
       await initialise(await cluster.uri(), context.quick ? 1 : 5);
-      const bench = new QuorumBench(context, cluster, await targetsIn(cluster));
+      const targets = await targetsIn(cluster);
+      await writeOut(cluster, targets);
+      const bench = new QuorumBench(context, cluster, targets);
       for (const step of Object.keys(STEPS) as Step[])
         if (steps.includes(step)) rows.push(await bench.round(step, round));
       rows.push(...(await bench.bare(round)));
@@ -99,6 +102,18 @@ async function bringUp(): Promise<{ cluster: TestCluster; ms: number }> {
     throw error;
   }
   return { cluster, ms: performance.now() - started };
+}
+
+/**
+ * Writes the loaded tables to disk. Otherwise the first failover would share the disk with this work,
+ * unlike the failover by bare commands, which follows the checkpoints of a switchover.
+ */
+async function writeOut(cluster: TestCluster, targets: readonly Target[]): Promise<void> {
+  for (const target of targets) {
+    const client = await connectTo(target);
+    await client.query('checkpoint').finally(() => client.end());
+  }
+  await syncTree(cluster.home);
 }
 
 /**
