@@ -13,7 +13,7 @@ import { reportOf } from './report.ts';
 import type { Place } from './place.ts';
 import { IDLE_MS, restAsFollower, restAsPrimary } from './rest.ts';
 import { dropAside } from './steps/clear.ts';
-import { promise } from './steps/promise.ts';
+import { prepareSlots, promise } from './steps/promise.ts';
 
 type Looked = Facts & { systemIdentifier: string | null };
 type Doing = Exclude<Step, { do: 'nothing' }>;
@@ -111,11 +111,13 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
 
   /** Takes the promise into the facts, so that it is reported before the next look at the member. */
   async #promise(signal: AbortSignal): Promise<void> {
-    const { term } = this.member.orders;
+    const { term, goal } = this.member.orders;
     this.member.step = 'promising';
     const position = await promise(this.member, term, signal);
-    if (this.facts !== null && position !== null)
-      this.facts = { ...this.facts, promisedTerm: term, promised: { term, ...position } };
+    if (this.facts === null || position === null) return;
+    this.facts = { ...this.facts, promisedTerm: term, promised: { term, ...position } };
+    this.tell();
+    await prepareSlots(this.member, goal);
   }
 
   protected async rest(step: Rest): Promise<number> {

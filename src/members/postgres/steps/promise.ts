@@ -56,8 +56,7 @@ export async function promise(
     await member.writeConfiguration(!primary);
     position = await member.data.walEnd(null, signal);
   } else {
-    const { goal } = member.orders;
-    await allEnded([cutUpstream(member, goal, signal, saved), prepareSlots(member, goal)]);
+    await cutUpstream(member, member.orders.goal, signal, saved);
     [position] = await allEnded([positionOfStandby(member, signal), member.observe()]);
     if (member.observation?.inRecovery !== true) return null;
   }
@@ -66,13 +65,15 @@ export async function promise(
 }
 
 /**
- * Creates the slots that the likely candidate needs as the primary. The promise does not depend on
- * them, and the promotion creates those that are missing.
+ * Creates the slots that the likely candidate needs as the primary, while the election is decided.
+ * The promotion creates those that are still missing.
  */
-async function prepareSlots(member: Member, goal: Goal): Promise<void> {
+export async function prepareSlots(member: Member, goal: Goal): Promise<void> {
+  const present = member.observation?.slots;
+  if (goal.kind !== 'promise' || goal.slots === undefined || present === undefined) return;
   try {
-    for (const slot of goal.kind === 'promise' ? (goal.slots ?? []) : [])
-      if (member.observation?.slots.includes(slot) === false) await member.sql().makeSlot(slot);
+    for (const slot of goal.slots) if (!present.includes(slot)) await member.sql().makeSlot(slot);
+    await member.observe();
   } catch (error) {
     member.environment.log.warn({ err: error }, 'a replication slot could not be created');
   }
