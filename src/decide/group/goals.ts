@@ -21,6 +21,9 @@ export const slotName = (member: string): string => `pgorbit_${member.replaceAll
  */
 export const ARCHIVE_SLOT = 'pgorbit__archive';
 
+/** The step that a candidate reports once it has all WAL and its data are marked with the term. */
+export const PROMOTING = 'promoting';
+
 /** Recomputes the goals of all members from the record. */
 export function settleGoals(context: Context): void {
   for (const member of Object.values(context.record.members)) {
@@ -74,9 +77,13 @@ function goalOf(context: Context, member: MemberRecord): Goal {
       };
     }
     if (local && predecessors.some((one) => one.member === member.name)) return { kind: 'promise' };
-    // On local storage the members that promised follow the candidate at once, since its first
-    // commit needs their acknowledgements.
-    if (local && member.role !== 'standby') return followOf(context, member, candidate);
+    // On local storage the members that promised follow the candidate as soon as it is being
+    // promoted, since its first commit needs their acknowledgements. If they followed earlier and
+    // somebody promoted it by hand, a logger would discard the WAL that the candidate lacks.
+    if (local && member.role !== 'standby')
+      return member.goal.kind === 'promise' && !isBeingPromoted(context, candidate)
+        ? { kind: 'promise' }
+        : followOf(context, member, candidate);
     // A member that may have accepted writes stays down until there is a new primary to follow.
     if (predecessors.some((one) => one.member === member.name)) return { kind: 'stop' };
     // The others keep their goal: until the promotion is done, it is not certain whom they will
@@ -119,6 +126,11 @@ function goalOf(context: Context, member: MemberRecord): Goal {
   if (record.primary === null)
     return member.goal.kind === 'follow' ? member.goal : { kind: 'stop' };
   return followOf(context, member, record.primary);
+}
+
+function isBeingPromoted(context: Context, candidate: string): boolean {
+  const report = context.report(candidate);
+  return report?.goalTerm === context.record.term && report.step === PROMOTING;
 }
 
 function followOf(

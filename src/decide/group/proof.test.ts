@@ -30,6 +30,8 @@ describe('after an election', () => {
     ] as const)
       promise(scene, name, lsn);
     expect(scene.decide().promotion).toMatchObject({ phase: 'promote', candidate: 'n3' });
+    scene.report('n3', { goalTerm: 2, step: 'promoting' });
+    scene.decide();
     expect(names(scene)).toEqual([undefined, 'n2@0', undefined, 'n4@2', 'n5@2']);
     scene.report('n3', {
       inRecovery: false,
@@ -55,6 +57,8 @@ describe('after an election', () => {
     const scene = elections();
     promise(scene, 'n3', '0/300', 2);
     promise(promise(scene, 'n4', '0/300', 2), 'n5', '0/100').decide();
+    scene.report('n3', { goalTerm: 2, step: 'promoting' });
+    scene.decide();
     expect(names(scene)).toEqual([undefined, 'n2@0', undefined, 'n4@2', 'n5@0']);
   });
 });

@@ -267,6 +267,9 @@ const TESTS: Record<string, () => void> = {
       timeline: 2,
       synchronousNames: 'ANY 1 ("n1@2", "n3@2")',
     });
+    expect(scene.member('n3').goal.kind, 'until the candidate has all WAL').toBe('promise');
+    scene.report('n2', { goalTerm: 2, step: 'promoting' });
+    scene.decide();
     expect(scene.member('n3').goal).toMatchObject({
       kind: 'follow',
       upstream: { member: 'n2' },

@@ -7,6 +7,7 @@ import { allEnded } from '../../../system/all-ended.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { parseLsn } from '../../../system/lsn.ts';
 import { covers } from '../../../decide/group/context.ts';
+import { PROMOTING } from '../../../decide/group/goals.ts';
 import type { CatchUp, Goal, WalPosition } from '../../../model/record.ts';
 import type { Member } from '../member.ts';
 import { sameSlots } from '../slots.ts';
@@ -16,6 +17,7 @@ import { positionOfStandby, replayed, replayTo } from './replay.ts';
 
 type Promote = Extract<Goal, { kind: 'promote' }>;
 
+const PREPARING = 'preparing its promotion';
 const POLL_MS = 10;
 /** If the catch-up makes no progress for this long, it has failed. */
 const STALLED_MS = 10_000;
@@ -35,7 +37,7 @@ export async function takeOverElected(
       `fetched WAL up to ${goal.catchUp.lsn} from ${goal.catchUp.upstream.member} in ${ms(member.now() - started)}`,
     );
   }
-  member.nowDoing('promoting');
+  member.step = PREPARING;
   // What the server said just before this step need not be asked again.
   const seen = goal.catchUp === null ? member.observation : null;
   const [end] = await allEnded([
@@ -49,7 +51,7 @@ export async function takeOverElected(
   if (parseLsn(seen?.lsn ?? '0/0') < parseLsn(end.lsn)) {
     member.nowDoing('replaying');
     await replayTo(member, parseLsn(end.lsn), signal);
-    member.nowDoing('promoting');
+    member.step = PREPARING;
   }
   // Somebody may have promoted the server by hand before it had all WAL. The next look finds out.
   if (!(await member.sql().isInRecovery())) return;
@@ -64,6 +66,7 @@ export async function takeOverElected(
       `${member.place.member} is not promoted: the agents' majority is out of reach, so that another may have been chosen`,
     );
   }
+  member.nowDoing(PROMOTING);
   await promote(member, signal);
   member.tell({
     level: 'info',
