@@ -148,8 +148,11 @@ export function elect(context: Context): boolean {
   context.change({
     promotion: {
       ...promotion,
-      // A promotion by hand may have begun the timeline that was assigned to this one.
-      ...(strays.length === 0 ? {} : { strays, timeline: nextTimeline(context) }),
+      ...(strays.length === 0 ? {} : { strays }),
+      timeline:
+        strays.length > 0 || isTimelineTaken(context, promotion)
+          ? nextTimeline(context)
+          : promotion.timeline,
       phase: 'promote',
       candidate: candidate.member.name,
       catchUp: behind
@@ -171,6 +174,15 @@ export function elect(context: Context): boolean {
     message: `elected ${candidate.member.name} as the primary of term ${context.record.term}, which ${promised.map(({ member }) => member.name).join(', ')} promised${how}`,
   });
   return true;
+}
+
+/** Whether a promotion by hand may have begun the timeline that was assigned to this promotion. */
+function isTimelineTaken({ input }: Context, { timeline, predecessors }: Promotion): boolean {
+  return Object.values(input.seen).some(
+    ({ report }) =>
+      report.timeline === timeline ||
+      (report.inRecovery === false && predecessors.every(({ member }) => member !== report.member)),
+  );
 }
 
 /**
