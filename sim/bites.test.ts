@@ -67,7 +67,7 @@ describe('without', () => {
         ...shared,
         rules: { cgroup: false, lock: false, markAgain: false },
         freezeIn: 'start',
-        faults: ['kill-primary', 'kill-any'],
+        faults: ['blackout'],
       },
       ['two-writers', 'lost-commit'],
     ],
