@@ -169,6 +169,11 @@ export interface MemberRecord {
 /** A change of primary in progress. */
 export interface Promotion {
   /**
+   * Shared storage, after a failed attempt: the term in which each candidate was first tried, unless
+   * it may have accepted writes before.
+   */
+  firstTried?: Record<string, number>;
+  /**
    * `promise` (local storage only): the voters promise this term and report their WAL positions.
    * `promote`: the candidate has been chosen and takes over.
    */

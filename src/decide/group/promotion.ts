@@ -304,15 +304,29 @@ export function promotionFailed(context: Context): boolean {
     )?.member;
   if (next === undefined) return false;
   const failed = context.member(promotion.candidate);
+  const { term } = context.record;
+  const isFirst = promotion.attempts === 0 && !promotion.acceptLoss;
+  const firstTried = isFirst ? { [failed.name]: term } : { ...promotion.firstTried };
+  if (promotion.predecessors.every(({ member }) => member !== next)) firstTried[next] ??= term + 1;
+  // pgorbit marks the data with the term before it promotes them. If the candidate has accepted
+  // writes without that mark, somebody has promoted it by hand, and its WAL is not the group's. Its
+  // agent has stopped it, and it stays down until it is reinitialized.
+  const byHand =
+    tried &&
+    report.incarnation === failed.incarnation &&
+    report.pid === null &&
+    report.inRecovery === false &&
+    report.term < (firstTried[failed.name] ?? 0);
   const predecessors = [
     ...promotion.predecessors,
-    ...(wasPromotedByHand(context, promotion) ? [] : [{ member: failed.name, host: failed.host }]),
+    ...(byHand ? [] : [{ member: failed.name, host: failed.host }]),
   ].filter(({ member }) => member !== next);
   context.change({
     term: context.record.term + 1,
     promotion: {
       ...promotion,
       candidate: next,
+      firstTried,
       timeline: promotion.timeline === null ? null : nextTimeline(context),
       predecessors,
       acceptLoss: false,
@@ -328,25 +342,6 @@ export function promotionFailed(context: Context): boolean {
     message: `could not promote ${failed.name}: ${why}; trying ${next} next`,
   });
   return true;
-}
-
-/**
- * Whether the candidate has accepted writes although pgorbit has promoted it in none of the attempts,
- * which would have marked its data with their term. Its WAL is then not the group's. Its agent has
- * stopped it, and it stays down until it is reinitialized.
- */
-function wasPromotedByHand(context: Context, { candidate, primary, attempts }: Promotion): boolean {
-  const { term, operation } = context.record;
-  // A promotion that accepts a loss does not count the attempts before it.
-  if (candidate === primary || (operation?.kind === 'promote' && operation.acceptLoss))
-    return false;
-  const report = context.report(candidate);
-  return (
-    report?.goalTerm === term &&
-    report.pid === null &&
-    report.inRecovery === false &&
-    report.term < term - attempts
-  );
 }
 
 /**

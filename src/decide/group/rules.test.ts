@@ -137,6 +137,15 @@ const TESTS: Record<string, () => void> = {
     });
   },
   'promotion-failed'() {
+    const byHand = failover();
+    const { candidate } = byHand.record!.promotion!;
+    const error = { code: 'unsafe', message: 'it has accepted writes' } as const;
+    byHand.report(candidate, { ...down(true), inRecovery: false, goalTerm: 2, error });
+    expect(byHand.decide(), 'the WAL of a promotion by hand is not replayed').toMatchObject({
+      term: 3,
+      promotion: { predecessors: [{ member: 'n1' }] },
+    });
+
     const scene = failover();
     expect(scene.decide(14_000).promotion?.candidate).toBe('n2');
     expect(
