@@ -65,8 +65,8 @@ export class Clock {
       };
       // Asynchronous functions come to their next wait before the next event: Node runs a callback
       // of nextTick() that was requested by a promise only when no other promise is left to settle.
-      const settle = (): void => void SETTLED.then(next);
-      const next = (): void => process.nextTick(go);
+      const settle = (): void => void SETTLED.then(goOn);
+      const goOn = (): void => process.nextTick(go);
       settle();
     });
   }

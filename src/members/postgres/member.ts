@@ -25,6 +25,7 @@ import { withSettings } from '../../engine/accounts.ts';
 import type { Machine } from '../machine.ts';
 import type { PostgresClient } from './client.ts';
 import { ownCredentials, type MemberTls } from './credentials.ts';
+import { mayGoOn, mayWrite, mustStop, refuseUnleased } from './may-write.ts';
 import type { Facts } from './next-step.ts';
 import type { Observation } from './observe.ts';
 import { holdingOf, type Holding, type Place } from './place.ts';
@@ -250,7 +251,7 @@ export class Member {
     const whole = holding.kind === 'data' && holding.marker.incarnation > 0 ? holding.marker : null;
     const { postmaster } = this;
     const [process, runtime, promise, fencedTerm, data, asked, space] = await allEnded([
-      whole !== null && this.#mustStop() ? 'ready' : this.observe(),
+      whole !== null && mustStop(this) ? 'ready' : this.observe(),
       machine.readRuntime(place.homeDir),
       machine.readPromise(place.homeDir),
       there ? machine.readFenced(place.dir) : null,
@@ -274,7 +275,7 @@ export class Member {
     const configured = process === 'ready' && data !== null && (await this.isConfiguredFor(goal));
     const { secrets } = this.environment;
     // Neither the report of a promotion nor a stop waits for the comparison of passwords.
-    if (!primary || goal.kind === 'promote' || this.#mustStop()) this.accounts.forget();
+    if (!primary || goal.kind === 'promote' || mustStop(this)) this.accounts.forget();
     else if (await this.accounts.look(this.sql(), secrets))
       this.tell({
         level: 'warning',
@@ -319,8 +320,8 @@ export class Member {
       promisedTerm: promise.term,
       promised: promise.position === null ? null : { term: promise.term, ...promise.position },
       current: this.environment.current(),
-      leased: this.mayWrite(),
-      mayGoOn: this.#mayGoOn(),
+      leased: mayWrite(this),
+      mayGoOn: mayGoOn(this),
       promotionAsked: this.postmaster !== null && asked === processKey(this.postmaster.id),
       rewindFailed: this.rewindFailedFor === this.orders.record.incarnation,
       astray: isAstray(
@@ -330,34 +331,6 @@ export class Member {
       ),
       systemIdentifier: observation?.systemIdentifier ?? null,
     };
-  }
-
-  /**
-   * Whether the member may accept writes, because no other member can have been promoted, on this
-   * site or on the other one. On shared storage no lease is needed, because a new primary fences the
-   * old one.
-   */
-  mayWrite(): boolean {
-    const { environment, orders, place } = this;
-    const needsLease = place.dirOf === null && orders.spec.withoutMajority === 'stop';
-    return !environment.superseded() && (!needsLease || environment.leased());
-  }
-
-  /** See Facts.mayGoOn. */
-  #mayGoOn(): boolean {
-    return this.mayWrite() || (this.environment.justBegun() && !this.environment.superseded());
-  }
-
-  /** Whether the server accepts writes without the lease. Its stop must not wait for a query. */
-  #mustStop(): boolean {
-    const { goal, leaves } = this.orders;
-    return (
-      this.observation?.inRecovery === false &&
-      !this.stopping &&
-      goal.kind !== 'create' &&
-      leaves !== true &&
-      !this.#mayGoOn()
-    );
   }
 
   async #readHistory(timeline: number): Promise<void> {
@@ -716,7 +689,7 @@ export class Member {
     let postmaster: Postmaster;
     try {
       if (as === 'primary') await refuseFenced(place.dir, orders.term, machine.readFenced);
-      this.#refuseUnleased(as, orders.goal);
+      refuseUnleased(this, as, orders.goal);
       const holding = await this.holding();
       const incarnation = holding.kind === 'data' ? holding.marker.incarnation : 0;
       const { former = {} } = await machine.readRuntime(place.homeDir);
@@ -753,33 +726,13 @@ export class Member {
     );
     try {
       if (as === 'primary') await refuseFenced(place.dir, orders.term, machine.readFenced);
-      this.#refuseUnleased(as, orders.goal);
+      refuseUnleased(this, as, orders.goal);
     } catch (error) {
       await this.#machine.stopPostgres(postmaster, 'immediate', FAST_STOP_MS);
       throw error;
     }
     this.#configuredAs = configured;
     this.#reloadedFor = orders.record.reloads;
-  }
-
-  /**
-   * Checks again that a server that is started as a primary may accept writes. The agent may have
-   * been suspended after it decided on the start, and another member may have been promoted
-   * meanwhile.
-   * @throws `unsafe`
-   */
-  #refuseUnleased(as: 'primary' | 'standby', goal: Goal): void {
-    if (
-      as === 'standby' ||
-      goal.kind === 'create' ||
-      this.orders.leaves === true ||
-      this.mayWrite()
-    )
-      return;
-    const why = this.environment.superseded()
-      ? 'the other site is the primary one now'
-      : "the agents' majority is out of reach, so that another may have been promoted";
-    throw new PgorbitError('unsafe', `${this.place.member} does not accept writes: ${why}`);
   }
 
   /**

@@ -1,0 +1,52 @@
+/** Whether a member's server may accept writes, according to the lease and the other site. */
+import type { Goal } from '../../model/record.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import type { Member } from './member.ts';
+
+/**
+ * Whether the member may accept writes, because no other member can have been promoted, on this
+ * site or on the other one. On shared storage no lease is needed, because a new primary fences the
+ * old one.
+ */
+export function mayWrite(member: Member): boolean {
+  const { environment, orders, place } = member;
+  const needsLease = place.dirOf === null && orders.spec.withoutMajority === 'stop';
+  return !environment.superseded() && (!needsLease || environment.leased());
+}
+
+/** See Facts.mayGoOn. */
+export function mayGoOn(member: Member): boolean {
+  return mayWrite(member) || (member.environment.justBegun() && !member.environment.superseded());
+}
+
+/** Whether the server accepts writes without the lease. Its stop must not wait for a query. */
+export function mustStop(member: Member): boolean {
+  const { goal, leaves } = member.orders;
+  return (
+    member.observation?.inRecovery === false &&
+    !member.stopping &&
+    goal.kind !== 'create' &&
+    leaves !== true &&
+    !mayGoOn(member)
+  );
+}
+
+/**
+ * Checks again that a server that is started as a primary may accept writes. The agent may have
+ * been suspended after it decided on the start, and another member may have been promoted
+ * meanwhile.
+ * @throws `unsafe`
+ */
+export function refuseUnleased(member: Member, as: 'primary' | 'standby', goal: Goal): void {
+  if (
+    as === 'standby' ||
+    goal.kind === 'create' ||
+    member.orders.leaves === true ||
+    mayWrite(member)
+  )
+    return;
+  const why = member.environment.superseded()
+    ? 'the other site is the primary one now'
+    : "the agents' majority is out of reach, so that another may have been promoted";
+  throw new PgorbitError('unsafe', `${member.place.member} does not accept writes: ${why}`);
+}
