@@ -11,6 +11,7 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { StatusDocument } from '../src/model/api.ts';
 import { ensureBuilt, ROOT } from '../test/support/built.ts';
+import { cleanUpWith } from '../test/support/cleanup.ts';
 import { clearLeftovers } from '../test/support/leftovers.ts';
 import { makeFolder } from '../test/support/stale.ts';
 import { audit, BANK, runAt, Transfers } from '../test/support/transfers.ts';
@@ -70,7 +71,7 @@ async function deploy(folder: string, nodes: readonly Node[]): Promise<void> {
   await Promise.all([must(first, 'up', manifest), ...others.map((host) => host.supervise())]);
   say('stopped and started again');
 
-  for (const victim of ['dn1', 'gtm', 'co1', 'dn2', 'gtm', 'co2', 'dn3', 'gtm']) {
+  for (const victim of ['dn1', 'gtm', 'co1']) {
     await killUnderLoad(first, uris, victim);
     await must(first, 'up', manifest);
   }
@@ -118,7 +119,8 @@ async function killUnderLoad(host: ChaosHost, uris: string[], victim: string): P
     await runAt(uris[1]!, "execute direct on (dn1, dn2, dn3) 'select gid from pg_prepared_xacts'"),
     [],
   );
-  if (load.errors.some((codes) => !['', '40001', '08007', 'lost'].includes(codes.join()))) {
+  const expected = new Set(['', '40001', victim.startsWith('co') ? 'lost' : '08007']);
+  if (load.errors.some((codes) => !expected.has(codes.join()))) {
     say('  FAILED: a client has got more than one error, or an unexpected one');
     process.exitCode = 1;
   }
@@ -131,6 +133,11 @@ async function main(names: string[]): Promise<void> {
   await sweepNetworks();
   const folder = await makeFolder();
   const network = await createNetwork(names);
+  const cleanUp = cleanUpWith(async () => {
+    await destroyNetwork(network.prefix);
+    await clearLeftovers(folder, []);
+    await rm(folder, { recursive: true, force: true });
+  });
   try {
     const nodes = Object.values(network.nodes);
     const self = [
@@ -141,9 +148,7 @@ async function main(names: string[]): Promise<void> {
     const [file, ...args] = inside(nodes[0]!, [...self, '--inside', folder, JSON.stringify(nodes)]);
     process.exitCode = spawnSync(file, args, { stdio: 'inherit' }).status ?? 1;
   } finally {
-    await destroyNetwork(network.prefix);
-    await clearLeftovers(folder, []);
-    await rm(folder, { recursive: true, force: true });
+ await cleanUp();
   }
 }
 

@@ -279,8 +279,9 @@ diskTest(
   'a datanode that cannot be created holds definitions back until it is removed',
   async () => {
     const small = join(cluster.folder, 'small');
-    await writeFile(join(small, 'filler'), Buffer.alloc(195 * 2 ** 20));
-    const edited = `${(await manifest()).replace('[dn2]', '[dn2, dn3]')}
+    // The disk has enough space, so `up` accepts it, but it cannot hold enough files.
+ await runProgram('mount', ['-o', 'remount,nr_inodes=100', small]);
+    const edited = `${(await manifest()).replace('[dn2', '[dn3, dn2')}
   dn3: { storage: local, members: { dn3a: { role: primary, path: ${small}/dn3a } } }
 `;
     await writeFile(join(cluster.folder, 'work', 'manifest.yaml'), edited);

@@ -4,7 +4,7 @@
  * files below the folder, mounts by their source, and cgroups by the ID of the cluster.
  */
 import { postgresAccount } from '../../src/system/account.ts';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { runningAgent } from '../../src/agent/pid-file.ts';
@@ -68,6 +68,7 @@ export async function clearLeftovers(
   volumes: readonly string[] = [],
 ): Promise<void> {
   await endAgents(folder);
+  for (const id of findRouters(folder)) await kill(id, 'router');
   // Kills all processes in the cgroup, including the backends of a postmaster that is already dead.
   for (const name of await cgroupsOf(folder)) {
     const cgroup = await findCgroup(name);
@@ -135,6 +136,18 @@ async function findAgents(folder: string): Promise<Leftovers['agents']> {
       found.push({ dir: home, id });
   }
   return found;
+}
+
+/** Routers and coordinators have no cgroup. They are found by the log that they write to. */
+function findRouters(folder: string): ProcessId[] {
+  return allPids().flatMap((pid) => {
+    try {
+      const log = readlinkSync(`/proc/${pid}/fd/2`);
+      return isBelow(log, folder) && log.includes('/router.log') ? (identify(pid) ?? []) : [];
+    } catch {
+      return []; // The process has ended, or belongs to another user.
+    }
+  });
 }
 
 /** The value of `--home` on the command line of an agent, or null for other processes. */

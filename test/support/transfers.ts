@@ -3,8 +3,9 @@
  * transfer also adds a row to a ledger, by which acknowledged commits are found again.
  */
 import assert from 'node:assert/strict';
-import { Client } from 'pg';
+import { Client, DatabaseError } from 'pg';
 import { sleep } from '../../src/system/lifecycle.ts';
+import { isAway } from '../../src/engine/sql.ts';
 
 export const ACCOUNTS = 300;
 const WRITERS = 4;
@@ -112,8 +113,8 @@ export class Transfers {
         await work(client);
         this.#rounds[i] += 1;
       } catch (error) {
-        const { severity, code } = error as { severity?: string; code: string };
-        this.errors[i].push(severity === 'ERROR' ? code : 'lost');
+        const { code, message } = error as { code?: string; message: string };
+        this.errors[i].push((isAway(error) || message.includes('not queryable')) && !(error instanceof DatabaseError) ? 'lost' : (code ?? message));
         await client?.query('rollback').catch(() => (client = null));
       }
     await client?.end();
