@@ -148,7 +148,7 @@ async function main(names: string[]): Promise<void> {
     const [file, ...args] = inside(nodes[0]!, [...self, '--inside', folder, JSON.stringify(nodes)]);
     process.exitCode = spawnSync(file, args, { stdio: 'inherit' }).status ?? 1;
   } finally {
- await cleanUp();
+    await cleanUp();
   }
 }
 

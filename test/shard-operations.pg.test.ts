@@ -280,7 +280,7 @@ diskTest(
   async () => {
     const small = join(cluster.folder, 'small');
     // The disk has enough space, so `up` accepts it, but it cannot hold enough files.
- await runProgram('mount', ['-o', 'remount,nr_inodes=100', small]);
+    await runProgram('mount', ['-o', 'remount,nr_inodes=100', small]);
     const edited = `${(await manifest()).replace('[dn2', '[dn3, dn2')}
   dn3: { storage: local, members: { dn3a: { role: primary, path: ${small}/dn3a } } }
 `;

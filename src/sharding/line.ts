@@ -28,6 +28,7 @@ export interface LineOwner {
 
 /** The length of a ReadyForQuery message. */
 const READY_BYTES = 6;
+const READY = 'Z'.charCodeAt(0);
 const HEAD = 5;
 const NOTHING: Buffer = Buffer.alloc(0);
 
@@ -97,6 +98,9 @@ export class Line implements BackendUser {
   }
 
   lost(loss: Loss): void {
+    // The end of the answer may have arrived together with the server's FATAL error. Its
+    // ReadyForQuery must not reach the client, which would take it for the end of the commit.
+    if (loss.unanswered === 0 && this.#held.at(-READY_BYTES) === READY) return this.answered();
     const passing = this.#passing;
     this.#passing = null;
     // The client may already have the beginning of a message that ends in this part.

@@ -114,7 +114,11 @@ export class Transfers {
         this.#rounds[i] += 1;
       } catch (error) {
         const { code, message } = error as { code?: string; message: string };
-        this.errors[i].push((isAway(error) || message.includes('not queryable')) && !(error instanceof DatabaseError) ? 'lost' : (code ?? message));
+        this.errors[i].push(
+          (isAway(error) || message.includes('not queryable')) && !(error instanceof DatabaseError)
+            ? 'lost'
+            : (code ?? message),
+        );
         await client?.query('rollback').catch(() => (client = null));
       }
     await client?.end();
