@@ -3,6 +3,7 @@ import { Client } from 'pg';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { isAlive, identify } from '../src/system/proc.ts';
 import { ReplicationClient } from '../src/wire/replication-client.ts';
+import { longTest } from '../src/system/testing/long-tests.ts';
 import { TestCluster } from './support/cluster.ts';
 import { signal } from './support/host.ts';
 import { quorumManifest } from './support/manifest.ts';
@@ -129,6 +130,58 @@ test('workers with new settings take the place of the old one between two transa
   expect(rows).toEqual([{ a: 1 }]);
   manifest = changed;
 });
+
+for (const consistency of ['session', 'global'])
+  longTest(
+    `no read through split is stale during failovers, with ${consistency} consistency`,
+    async () => {
+      await cluster.up(manifest.replace('router: {', `router: { consistency: ${consistency},`));
+      const admin = await cluster.uri('--db', 'pgorbit');
+      const settings = async (): Promise<unknown[]> => {
+        const client = new Client({ connectionString: admin });
+        await client.connect();
+        return (await client.query('show config').finally(() => client.end())).rows;
+      };
+      await expect.poll(settings).toContainEqual({ name: 'consistency', value: consistency });
+      const table = `${consistency}_counters`;
+      await (
+        await connect('rw')
+      ).query(`create table ${table} as select generate_series(0, 3) as id, 0 as n`);
+      const reads = { all: 0, onReplica: 0, stale: 0 };
+      const over = new AbortController();
+      const work = async (id: number): Promise<void> => {
+        const writer = await connect('split');
+        const reader = consistency === 'global' ? await connect('split') : writer;
+        for (let n = 1; !over.signal.aborted; n += 1)
+          try {
+            await writer.query(`update ${table} set n = $1 where id = $2`, [n, id]);
+            const { rows } = await reader.query(
+              `select n, current_setting('in_hot_standby') as standby from ${table} where id = $1`,
+              [id],
+            );
+            reads.all += 1;
+            if (rows[0].standby === 'on') reads.onReplica += 1;
+            if (rows[0].n !== n) reads.stale += 1;
+          } catch (error) {
+            if ((error as { code?: string }).code !== '08007') throw error;
+          }
+      };
+      const goesOn = async (): Promise<void> => {
+        await cluster.waitHealthy({ members: 3 });
+        await expect.poll(() => reads.onReplica).toBeGreaterThan(reads.onReplica + 100);
+      };
+      const disturb = async (): Promise<void> => {
+        await goesOn();
+        await cluster.must('switchover');
+        await goesOn();
+        await cluster.kill((await cluster.primary()).name);
+        await goesOn();
+      };
+      await Promise.all([disturb().finally(() => over.abort()), ...[0, 1, 2, 3].map(work)]);
+      console.log(consistency, reads);
+      expect(reads.stale).toBe(0);
+    },
+  );
 
 test('reads come from the replica, and the router outlives its agent until the manifest drops it', async () => {
   const reader = await connect('ro');

@@ -106,7 +106,8 @@ export class BackendPool {
 
   /** The session that uses the connection may have to give it up from now on. */
   rests(backend: Backend): void {
-    this.#resting.delete(backend);
+    // The order matters only when connections are scarce.
+    if (this.#count >= this.#limit) this.#resting.delete(backend);
     this.#resting.add(backend);
     if (backend.retired) void backend.user?.yieldBackend();
     else this.#serve();
@@ -154,6 +155,7 @@ export class BackendPool {
   #serve(): void {
     this.#changed = true;
     if (this.#serving || this.#waiting.length === 0) return;
+    if (this.#count >= this.#limit && this.#free.length + this.#resting.size === 0) return;
     this.#serving = true;
     void this.#serveAll();
   }
@@ -167,7 +169,8 @@ export class BackendPool {
           const resting = this.#longestResting(next.kind.key);
           if (resting === undefined) break;
           this.#resting.delete(resting);
-          await resting.user?.yieldBackend();
+          const yielded = resting.user?.yieldBackend();
+          if (resting.user !== null) await yielded;
         }
       }
     }
@@ -176,11 +179,12 @@ export class BackendPool {
 
   #reuse({ kind, state, resolve, reject }: Waiting): boolean {
     if (this.#free.length === 0) return false;
-    const same = this.#free.filter(({ key }) => key === kind.key);
-    const found =
-      same.findLast(({ backend }) => backend.state === state) ??
-      same.findLast(({ backend }) => backend.state === NO_STATE) ??
-      same.at(-1);
+    let found: Free | undefined;
+    const rankOf = ({ backend }: Free): number =>
+      backend.state === state ? 2 : Number(backend.state === NO_STATE);
+    for (const free of this.#free)
+      if (free.key === kind.key && (found === undefined || rankOf(free) >= rankOf(found)))
+        found = free;
     if (found === undefined) return false;
     this.#free.splice(this.#free.indexOf(found), 1);
     const { backend } = found;

@@ -128,6 +128,7 @@ export class Backend {
   #held: Buffer | null = null;
   /** How many bytes of a message that is being passed on are still to come. */
   #left = 0;
+  #reported: string | null = null;
   #onClosed: () => void = () => {};
 
   /**
@@ -149,6 +150,11 @@ export class Backend {
     socket.on('drain', () => this.user?.drained());
     socket.on('close', () => this.#close(null));
     readFrom(socket, (chunk) => this.#receive(chunk));
+  }
+
+  /** A text that is equal for connections with equal `parameters`. */
+  get reported(): string {
+    return (this.#reported ??= JSON.stringify([...this.parameters]));
   }
 
   /** Whether everything that was sent has been answered. */
@@ -323,6 +329,7 @@ export class Backend {
     } else if (type === STATUS) {
       const { name, value } = parseParameterStatus(bytes.subarray(from, end));
       this.parameters.set(name, value);
+      this.#reported = null;
     } else if (type === ERROR) {
       this.copiesIn = false;
       this.failed = true;

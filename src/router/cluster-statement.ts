@@ -58,12 +58,16 @@ export class ClusterStatements {
   /** The statement that the next Execute message runs. */
   #bound: string | null = null;
 
+  /** Whether the message that begins at `at` has to be given to take(). */
+  mayTake(type: string, bytes: Buffer, at: number): boolean {
+    return this.#prepared.size > 0 || mayBegin(type, bytes, at + HEAD);
+  }
+
   /**
    * Returns the answer to a message; a statement that is to be carried out before the message is
    * answered; or null if the message is for a server.
    */
   take(type: string, bytes: Buffer): Buffer | string | null {
-    if (this.#prepared.size === 0 && !mayBegin(type, bytes)) return null;
     const [first = '', second = ''] = bytes.toString('latin1', HEAD, HEAD + LONGEST).split('\0', 2);
     switch (type) {
       case 'Q':
@@ -92,9 +96,9 @@ export class ClusterStatements {
 }
 
 /** Spares almost all statements a closer look. */
-function mayBegin(type: string, bytes: Buffer): boolean {
+function mayBegin(type: string, bytes: Buffer, body: number): boolean {
   if (type !== 'Q' && type !== 'P') return false;
-  const first = bytes[type === 'Q' ? HEAD : bytes.indexOf(0, HEAD) + 1] ?? 0;
+  const first = bytes[type === 'Q' ? body : bytes.indexOf(0, body) + 1] ?? 0;
   return (first | 0x20) === A || first <= SPACE;
 }
 

@@ -161,7 +161,7 @@ export class Listener {
       cancelKeys.revoke(key);
       return backends.release(backend, true);
     }
-    session = new Session(client.detach(), backends, backend.parameters, backend);
+    session = new Session(client.detach(), backends, backend);
     this.#sessions.set(session, {
       user,
       database,

@@ -5,11 +5,24 @@
  */
 import { cstring, int16, message } from '../wire/buffer.ts';
 import type { Backend } from './backend.ts';
-import type { Traits } from './statement.ts';
+import { endOfName, NOTHING, textIn } from './requests.ts';
+import { traitsOf, type Traits } from './statement.ts';
+
+const HEAD = 5;
 
 interface Prepared {
   parse: Buffer;
   traits: Traits;
+}
+
+/** Reads the Parse message from `at` to `end`. `parse` is empty if its end has not arrived. */
+export function preparedBy(bytes: Buffer, at: number, end: number): [name: string, Prepared] {
+  const first = endOfName(bytes, at + HEAD, end);
+  const name = bytes.toString('utf8', at + HEAD, first);
+  let parse = end <= bytes.length ? bytes.subarray(at, end) : NOTHING;
+  // A statement that is kept for long must not keep the memory of other messages.
+  if (name !== '') parse = Buffer.from(new Uint8Array(parse).buffer);
+  return [name, { parse, traits: traitsOf(textIn(bytes, first + 1, bytes.indexOf(0, first + 1))) }];
 }
 
 export class PreparedStatements {
@@ -21,6 +34,13 @@ export class PreparedStatements {
 
   forget(name: string): void {
     this.#byName.delete(name);
+  }
+
+  /** Notes a statement that no server has seen yet. Returns false if its name is taken. */
+  defer(name: string, prepared: Prepared): boolean {
+    if (this.#byName.has(name)) return false;
+    this.#byName.set(name, prepared);
+    return true;
   }
 
   /** For a Parse message. */

@@ -1,4 +1,6 @@
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { connect as connectSocket } from 'node:net';
 import type { Client, ClientConfig } from 'pg';
 import { afterAll, beforeAll, beforeEach, afterEach, describe, expect, it } from 'vitest';
@@ -6,7 +8,7 @@ import { PgorbitError } from '../system/errors.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
 import { formatVerifier, makeVerifier } from '../wire/scram.ts';
-import { suiteVersions, TestPostgres } from '../wal/testing/postgres.ts';
+import { command, suiteVersions, TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
 import { loadParser } from './statement.ts';
 import {
   cancel,
@@ -171,6 +173,18 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
       `select pg_terminate_backend(pid) from pg_stat_activity where wait_event = 'PgSleep'`,
     );
   });
+
+  it.skipIf(VERSIONS[15] === undefined)(
+    'serves pgbench with prepared statements and fewer connections than clients (needs PostgreSQL 15)',
+    async () => {
+      await restart({ connections: 2 });
+      const uri = `postgresql://root:root@127.0.0.1:${router.port}/postgres`;
+      const script = join(server.dir, 'script.sql');
+      writeFileSync(script, 'begin;\nselect 1;\nend;\n');
+      const args = ['-n', '-c8', '-t5', '-Mprepared', `-f${script}`, uri];
+      expect(await command(join(VERSIONS[15]!, 'pgbench'), args)).toContain('processed: 40/40');
+    },
+  );
 
   it('lets a database be dropped whose clients have left', async () => {
     await restart({ unusedMs: 0 });

@@ -19,7 +19,7 @@ import type { Backend, BackendUser, Loss, TransactionStatus } from './backend.ts
 import { ClusterStatements } from './cluster-statement.ts';
 import { outcomeOf } from './lost-backend.ts';
 import { NO_STATE, readState, restoreState, type SessionState } from './session-state.ts';
-import { PreparedStatements, together } from './prepared-statements.ts';
+import { preparedBy, PreparedStatements, together } from './prepared-statements.ts';
 import { FUNCTION_CALL, traitsOf, type Traits } from './statement.ts';
 import type { ReadOnlyStatements } from './read-only.ts';
 import { endOfName, neededOf, NOTHING, part, statementsIn, textIn } from './requests.ts';
@@ -66,6 +66,7 @@ const HEAD = 5;
 const MAX_MESSAGE = 0x3fff_ffff;
 /** How much a client may send while its request waits, before it is no longer read. Bytes. */
 const HELD_BYTES = 64 * 1024;
+const SYNC = 'S'.charCodeAt(0);
 const STATEMENT = 'S'.charCodeAt(0);
 const UNREAD = 'settings that could not be read';
 const CANCELED = new ClientError('57014', 'canceling statement due to user request');
@@ -138,24 +139,17 @@ export class Session implements BackendUser {
   readonly #customSettings = new Set<string>();
   /** The user-defined functions that the session has called. */
   readonly #functions = new Set<string>();
-  readonly #parameters: Map<string, string>;
+  /** Backend.reported, as the client knows it. */
+  #reported: string;
 
-  /**
-   * @param parameters the reported settings that the client has been told
-   * @param backend the connection with which the session begins, if it has one already
-   */
-  constructor(
-    client: DetachedSocket,
-    backends: Backends,
-    parameters: ReadonlyMap<string, string>,
-    backend: Backend | null,
-  ) {
+  /** @param backend the connection with which the session begins; the client knows its parameters */
+  constructor(client: DetachedSocket, backends: Backends, backend: Backend) {
     this.#client = client.socket;
     this.#write = writerOf(client.socket);
     this.#backends = backends;
-    this.#parameters = new Map(parameters);
+    this.#reported = backend.reported;
     this.#held = client.received.length > 0 ? client.received : null;
-    if (backend !== null && !backend.closed) {
+    if (!backend.closed) {
       this.#discardSequences(backend);
       this.#take(backend);
       backends.rests(backend);
@@ -225,6 +219,7 @@ export class Session implements BackendUser {
     const backend = this.#backend;
     if (backend === null) return;
     this.#status = backend.status;
+    this.#reported = backend.reported;
     if (this.#queued) return this.#goOn();
     if (!this.#rests()) return;
     if (this.#farewell !== null) return this.end(this.#farewell);
@@ -339,8 +334,11 @@ export class Session implements BackendUser {
     const order = this.#order;
     this.#order = null;
     try {
-      if (order === null) await this.#connect();
-      else await this.#backends.carryOut!(order);
+      if (order !== null) await this.#backends.carryOut!(order);
+      // A session that can't move stays until its server stops.
+      else if (this.#backend !== null) await this.yieldBackend();
+      while (order === null && this.#backend === null && !this.#ended)
+        await this.#moveTo(await this.#waitForBackend());
       this.#carriedOut = order !== null;
     } catch (error) {
       this.#refusal = serverErrorOf(error);
@@ -360,13 +358,6 @@ export class Session implements BackendUser {
     this.#receive(NOTHING);
   }
 
-  /** Gets a server connection for the message that waits, and gives it the session's state. */
-  async #connect(): Promise<void> {
-    // A session that can't move stays until its server stops.
-    if (this.#backend !== null) await this.yieldBackend();
-    while (this.#backend === null && !this.#ended) await this.#moveTo(await this.#waitForBackend());
-  }
-
   /** Like #acquire(), but a cancel request ends the wait. */
   #waitForBackend(): Promise<Backend> {
     return new Promise((resolve, reject) => {
@@ -375,20 +366,20 @@ export class Session implements BackendUser {
         isWanted = false;
         reject(reason);
       };
-      this.#acquire().then(
+      const acquired =
+        this.#need === 'read' ? this.#catchUp().then(() => this.#acquire()) : this.#acquire();
+      acquired.then(
         (backend) => (isWanted ? resolve(backend) : this.#backends.release(backend, true)),
         reject,
       );
     });
   }
 
-  async #acquire(): Promise<Backend> {
+  /** Finds out what the next read must see. */
+  async #catchUp(): Promise<void> {
     const { consistency, endpoint } = this.#backends;
     const hasWritten = this.#unseen && endpoint === 'split';
-    if (
-      this.#need === 'read' &&
-      (consistency === 'global' || (consistency === 'session' && hasWritten))
-    ) {
+    if (consistency === 'global' || (consistency === 'session' && hasWritten)) {
       const waiter = this.#giveUp;
       const position = await this.#backends.position();
       // After a cancel request, the session may have written again meanwhile.
@@ -396,7 +387,10 @@ export class Session implements BackendUser {
       this.#after = position;
       this.#unseen = false;
     }
-    return await this.#backends.acquire({
+  }
+
+  #acquire(): Promise<Backend> {
+    return this.#backends.acquire({
       need: this.#need,
       state: this.#state,
       after: this.#after,
@@ -420,11 +414,8 @@ export class Session implements BackendUser {
     }
     if (this.#ended || backend.closed || backend.retired)
       return this.#backends.release(backend, false);
-    for (const [name, value] of backend.parameters)
-      if (this.#parameters.get(name) !== value) {
-        this.#parameters.set(name, value);
-        this.#write(parameterStatus(name, value));
-      }
+    if (backend.reported !== this.#reported)
+      this.#write(Buffer.concat([...backend.parameters].map((one) => parameterStatus(...one))));
     this.#take(backend);
   }
 
@@ -569,7 +560,8 @@ export class Session implements BackendUser {
     const backend = this.#backend;
     if (!this.#placed && (backend === null || this.#rests())) {
       this.#need = this.#needOf(bytes, at);
-      if (!this.#fits(backend)) return 'wait';
+      if (!this.#fits(backend))
+        return type === 'P' && this.#defersBegin(bytes, at, end) ? 'drop' : 'wait';
     }
     if (backend === null) return 'wait';
     // In a pipeline, only the answers tell whether the next request may go to another server.
@@ -592,6 +584,18 @@ export class Session implements BackendUser {
     return before ?? 'forward';
   }
 
+  /**
+   * Preparing BEGIN needs no server, because it can't fail. While pgbench waits for this answer, it
+   * does not go on with its other sessions, whose transactions may have all connections.
+   */
+  #defersBegin(bytes: Buffer, at: number, end: number): boolean {
+    if (bytes[end] !== SYNC || this.#status !== 'I') return false;
+    const [name, prepared] = preparedBy(bytes, at, end);
+    if (!prepared.traits.begins || !this.#prepared.defer(name, prepared)) return false;
+    this.#write(message('1'));
+    return true;
+  }
+
   #statementsAt(bytes: Buffer, at: number): Traits[] | null {
     return statementsIn(part(bytes, at, bytes.length), (name) => this.#prepared.traitsOf(name));
   }
@@ -601,6 +605,7 @@ export class Session implements BackendUser {
    * and behind messages that are not answered yet, the server gets the statement, and refuses it.
    */
   #forCluster(type: string, bytes: Buffer, at: number, end: number): Decision | null {
+    if (!this.#clusterStatements.mayTake(type, bytes, at)) return null;
     if (this.#backends.carryOut === undefined || this.#status !== 'I' || this.#unsynced)
       return null;
     if (this.#backend?.isBusy === true) return null;
@@ -648,14 +653,8 @@ export class Session implements BackendUser {
     const body = at + HEAD;
     const first = endOfName(bytes, body, end);
     if (type === 'P') {
-      const isWhole = end <= bytes.length;
-      if (!isWhole) this.#tieBy('a very long prepared statement');
-      const name = bytes.toString('utf8', body, first);
-      // A statement that is kept for long must not keep the memory of other messages.
-      let parse = isWhole ? bytes.subarray(at, end) : NOTHING;
-      if (name !== '') parse = Buffer.from(new Uint8Array(parse).buffer);
-      const traits = traitsOf(textIn(bytes, first + 1, bytes.indexOf(0, first + 1)));
-      return this.#prepared.parse(name, { parse, traits }, backend);
+      if (end > bytes.length) this.#tieBy('a very long prepared statement');
+      return this.#prepared.parse(...preparedBy(bytes, at, end), backend);
     }
     if (type === 'B') {
       const name = bytes.toString('utf8', first + 1, endOfName(bytes, first + 1, end));

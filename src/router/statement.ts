@@ -100,13 +100,18 @@ const LITERALS =
  * parsed once.
  */
 export function shapeOf(text: string): string {
-  let exact = false;
-  const shape = text.replace(LITERALS, (found, name: string | undefined, special: unknown) => {
-    exact ||= special !== undefined;
-    if (name !== undefined) return name;
-    return found.startsWith("'") ? "''" : '0';
-  });
-  return exact ? text : shape;
+  let shape = '';
+  let from = 0;
+  for (let match = LITERALS.exec(text); match !== null; match = LITERALS.exec(text)) {
+    if (match[2] !== undefined) {
+      LITERALS.lastIndex = 0;
+      return text;
+    }
+    if (match[1] !== undefined) continue;
+    shape += text.slice(from, match.index) + (text[match.index] === "'" ? "''" : '0');
+    from = LITERALS.lastIndex;
+  }
+  return shape + text.slice(from);
 }
 
 /** The strings and numbers that shapeOf() removes, as they are written, with their places. */

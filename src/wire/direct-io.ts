@@ -34,6 +34,8 @@ export function writerOf(socket: Socket): (bytes: Buffer) => boolean {
 
 /** All sockets read into this memory, one after the other. */
 const MEMORY = Buffer.allocUnsafeSlow(64 * 1024);
+/** Up to this length, a loop is faster than copy(). */
+const SHORT_BYTES = 200;
 
 /** The keys under which a socket stores the two parts of the option `onread`. */
 const [MEMORY_KEY, CALLBACK_KEY] = (() => {
@@ -55,7 +57,8 @@ export function readFrom(socket: Socket, receive: (chunk: Buffer) => void): void
   Reflect.set(socket, MEMORY_KEY, MEMORY);
   Reflect.set(socket, CALLBACK_KEY, (length: number) => {
     const chunk = Buffer.allocUnsafe(length);
-    MEMORY.copy(chunk, 0, 0, length);
+    if (length > SHORT_BYTES) MEMORY.copy(chunk, 0, 0, length);
+    else for (let i = 0; i < length; i += 1) chunk[i] = MEMORY[i]!;
     receive(chunk);
   });
   handle.useUserBuffer(MEMORY);
