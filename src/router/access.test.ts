@@ -51,7 +51,11 @@ it.each<[rule: string, applies: boolean, client?: Partial<Stranger>]>([
   ['host replication all all reject', true, { replicates: true }],
   ['host replication all all reject', false],
 ])('knows whether "%s" applies: %s', async (rule, applies, client) => {
-  expect((await refusal([rule], client)) !== null).toBe(applies);
+  expect((await refusal([rule, 'host replication all all md5'], client)) !== null).toBe(applies);
+});
+
+it('refuses physical replication that no rule allows', async () => {
+  expect(await refusal([], { replicates: true })).toContain('no pg_hba.conf entry');
 });
 
 it('refuses those whom it could not authenticate as the rule says', async () => {

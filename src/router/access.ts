@@ -66,16 +66,17 @@ export class AccessRules {
   }
 
   /**
-   * If no rule matches, the router lets the client log in with its password.
+   * If no rule matches, the router lets the client log in with its password. Physical replication
+   * needs a rule, as on the servers.
    * @throws ClientError
    */
   async admit(client: Stranger): Promise<void> {
+    const { address, user, database, isEncrypted } = client;
+    const who = `host "${address}", user "${user}", database "${database}", ${isEncrypted ? 'SSL encryption' : 'no encryption'}`;
     for (const rule of this.#rules) {
       if (!(await this.#applies(rule, client))) continue;
       const { method, options } = rule;
       if (PASSWORDS.has(method) && options.length === 0) return;
-      const { address, user, database, isEncrypted } = client;
-      const who = `host "${address}", user "${user}", database "${database}", ${isEncrypted ? 'SSL encryption' : 'no encryption'}`;
       throw method === 'reject'
         ? new ClientError('28000', `pg_hba.conf rejects connection for ${who}`)
         : new ClientError('28000', `the router can't authenticate ${who}`, {
@@ -83,6 +84,8 @@ export class AccessRules {
             hint: 'Connect to the server directly.',
           });
     }
+    if (client.replicates)
+      throw new ClientError('28000', `no pg_hba.conf entry for replication connection from ${who}`);
   }
 
   async #applies(rule: Rule, client: Stranger): Promise<boolean> {

@@ -16,7 +16,7 @@ import { Users } from './users.ts';
 
 const PASSWORD = "ann's";
 const MESSAGES = EVERYTHING ? 1_000_000 : 10_000;
-const BATCH = 40;
+const BATCH = 100;
 const MB = 1024 ** 2;
 
 describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (version) => {
@@ -26,8 +26,8 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
 
   beforeAll(async () => {
     await loadParser();
-    server = await TestPostgres.create(version);
-    const verifier = formatVerifier(makeVerifier(PASSWORD));
+    server = await TestPostgres.create(version, { settings: { log_min_messages: 'panic' } });
+    const verifier = formatVerifier(makeVerifier(PASSWORD, undefined, 1));
     const admin = await server.connect();
     await admin.query(`create role ann login password '${verifier}'`);
     await admin.end();
