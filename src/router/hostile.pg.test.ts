@@ -34,7 +34,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
     await server.requirePasswords();
     router = await TestRouter.start(
       { primary: { member: 'n1', host: '127.0.0.1', port: server.port }, replicas: [] },
-      { users: new Users(async () => ({ verifier, isSuperuser: false })), connections: 3 },
+      { users: new Users(async () => ({ verifier, isSuperuser: false })), connections: 9 },
     );
     honest = await router.connect();
   });
@@ -75,7 +75,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
     const fuzz = async (): Promise<void> => {
       while (read < MESSAGES) {
         const socket = (await logIn()).resume();
-        for (let i = 0; i < 50; i += 1) {
+        for (let i = 0; i < 50 && read < MESSAGES; i += 1) {
           const messages = Buffer.concat(
             Array.from({ length: BATCH }, () => randomMessage(random)),
           );
@@ -98,7 +98,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
         socket.destroySoon();
       }
     };
-    await Promise.all(Array.from({ length: 4 }, fuzz));
+    await Promise.all(Array.from({ length: 12 }, fuzz));
   }, 600_000);
 
   it('has room for clients while a thousand others do not finish their login', async () => {
