@@ -15,7 +15,7 @@ const IS_ROOT = process.getuid?.() === 0;
 /** A small disk is a tmpfs, which only root can mount. */
 const diskTest: typeof longTest = IS_ROOT
   ? longTest
-  : (name, body) => test.skip(`${name} (skipped: needs root)`, body);
+  : (name, body) => test.skipIf(true)(`${name} (skipped: needs root)`, body);
 
 let cluster: TestCluster;
 let uris: string[];

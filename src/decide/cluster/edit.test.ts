@@ -92,8 +92,12 @@ groups:
     const wanted = { kind: 'set', settings: { consistency: 'eventual' } } as const;
     expect(() => editCluster(wanted, current)).toThrow('has no router');
     for (const router of ['true', '{ consistency: global }']) {
-      const text = current.text.replace(/^( +)members:/m, `$1router: ${router}\n$&`);
-      const edited = editCluster(wanted, { ...current, text, spec: settledSpec(document, text) });
+      const before = current.text.replace(/^( +)members:/m, `$1router: ${router}\n$&`);
+      const edited = editCluster(wanted, {
+        ...current,
+        text: before,
+        spec: settledSpec(document, before),
+      });
       expect(settledSpec(document, edited.text).groups['main']).toMatchObject({
         router: { consistency: 'eventual' },
       });
