@@ -320,6 +320,8 @@ export interface GroupRecord {
   voterChange: VoterChange | null;
   /** Number of changes of the voters so far. */
   voterChanges: number;
+  /** The highest timeline that a diverged member has begun. Its standbys may still be on it. */
+  strayTimeline?: number;
   /** Where each timeline that a promotion began forks from its parent, oldest first. */
   timelines: TimelineFork[];
   members: Record<string, MemberRecord>;

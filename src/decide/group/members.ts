@@ -209,6 +209,8 @@ export function diverged(context: Context): boolean {
     const forked = position.timeline !== 0 && (next !== undefined || stray);
     const wrote = report.inRecovery === false && (known || record.standbySite === true);
     if (!(forked || wrote) || report.streamingFrom !== null) continue;
+    if (stray && position.timeline > (context.record.strayTimeline ?? 1))
+      context.change({ strayTimeline: position.timeline });
     const why = stray
       ? `it is on timeline ${position.timeline}, which the primary ${record.primary} does not have; either somebody promoted it by hand, for which there is \`pgorbit switchover\`, or a promotion was cancelled`
       : forked

@@ -61,6 +61,7 @@ export function newestTimeline(record: GroupRecord, seen: Readonly<Record<string
   return Math.max(
     1,
     record.promotion?.timeline ?? 1,
+    record.strayTimeline ?? 1,
     ...record.timelines.map(({ timeline }) => timeline),
     ...reported,
   );
