@@ -11,7 +11,14 @@ import { literalsIn, shapeOf, traitsOf } from '../router/statement.ts';
 import { ClientError } from '../wire/server.ts';
 import { citusCallIn } from './citus-functions.ts';
 import { nodeOf } from './distribution.ts';
-import { CHANGES, inspect, nodesWithCopies, notSupported, type Inspection } from './inspect.ts';
+import {
+  CHANGES,
+  checkDefinition,
+  inspect,
+  nodesWithCopies,
+  notSupported,
+  type Inspection,
+} from './inspect.ts';
 import { keyParameter } from './parameter.ts';
 import { constantOf, pinsOf, type Key, type KeyOf, type Pin } from './pins.ts';
 import type { Request } from './request.ts';
@@ -164,6 +171,7 @@ export class Analyst {
         'Use SET TRANSACTION with a transaction mode. Run pg_dump without --jobs.',
       );
     if (SESSION.has(kind)) return this.#onGtm(text, [], /^(?:VariableSet|Discard)/.test(kind));
+    checkDefinition(statement, this);
     if (MAINTENANCE.has(kind) || JSON.stringify(fields).includes('"concurrent":true'))
       return { kind: 'maintain' };
     if (kind === 'DoStmt') return this.#codeBlock(text);

@@ -26,7 +26,8 @@ export function copy(text: string, statement: CopyStmt, context: Context): Promi
   const sql = new SqlText(text);
   const onGtm = async (command: string): Promise<Buffer> =>
     (await transaction.on(GTM, isFrom)).pass({ bytes: simpleQuery(command), dues: ['query'] });
-  const rest = sql.slice(sql.find(0, 'from', 'to'));
+  // In the oldest syntax, BINARY precedes the table.
+  const rest = `${sql.slice(sql.find(0, 'from', 'to'))} ${sql.word(1) === 'binary' ? 'binary' : ''}`;
   const throughGtm = async (source: string): Promise<Buffer> =>
     onGtm(`copy (${await prepareQuery(source, context)}) ${rest}`);
   if (query !== undefined)

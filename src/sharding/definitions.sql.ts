@@ -33,6 +33,11 @@ const RELATION_ROWS = Object.entries(RELATION_CATALOGS)
   )
   .join(' union all ');
 
+/** @param events TRIGGER_TYPE_INSERT and the like, from PostgreSQL's catalog/pg_trigger.h */
+const triggersFor = (events: number): string => `
+  array(select proname from pg_trigger join pg_proc p on p.oid = tgfoid
+    where tgrelid = c.oid and not tgisinternal and tgenabled <> 'D' and tgtype & ${events} <> 0)`;
+
 /**
  * Returns the JSON document that Tables reads: the versions of all relations and routines, and the
  * definitions of those whose versions the caller does not know yet.
@@ -77,8 +82,8 @@ select json_build_object(
     'policies', array(select concat_ws(' and ', pg_get_expr(polqual, c.oid), pg_get_expr(polwithcheck, c.oid))
       from pg_policy where polrelid = c.oid and relrowsecurity),
     'hasRules', exists (select from pg_rewrite where ev_class = c.oid and ev_type <> '1'),
-    'triggers', array(select proname from pg_trigger join pg_proc p on p.oid = tgfoid
-      where tgrelid = c.oid and not tgisinternal and tgenabled <> 'D'),
+    'triggers', ${triggersFor(4 | 8 | 16)},
+    'truncateTriggers', ${triggersFor(32)},
     'checks', array(select pg_get_expr(conbin, conrelid) from pg_constraint
       where conrelid = c.oid and contype = 'c'),
     'changedBy', array(select inhparent from pg_inherits where inhrelid = c.oid

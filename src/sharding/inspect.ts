@@ -114,6 +114,27 @@ export const nodesWithCopies = (relations: readonly Relation[]): string[] =>
     ),
   );
 
+/**
+ * Checks the functions that a DDL statement calls, or that PostgreSQL is going to call later
+ * although no statement names them.
+ * @throws ClientError if one of them may use distributed tables
+ */
+export function checkDefinition(statement: Node, { tables, path }: Scope): void {
+  const { routines } = tables;
+  if ('TruncateStmt' in statement) {
+    const named = [...usesIn(statement, tables, path).relations.values()];
+    routines.check(
+      named.flatMap((one) => tables.changedWith(one)).flatMap((one) => one.truncateTriggers),
+    );
+  }
+  if ('CreateEventTrigStmt' in statement)
+    routines.check([lastName(statement.CreateEventTrigStmt.funcname)]);
+  if ('CreateCastStmt' in statement)
+    routines.check([lastName(statement.CreateCastStmt.func?.objname)]);
+  if ('IndexStmt' in statement || 'CreateDomainStmt' in statement || 'AlterDomainStmt' in statement)
+    routines.check(functionsIn(statement, tables));
+}
+
 function checkPolicies({ name, policies, distribution }: Relation, { tables, path }: Scope): void {
   if (policies.length === 0 || distribution === null) return;
   const tree = parseStatement(`select ${policies.filter(Boolean).join(', ')}`);

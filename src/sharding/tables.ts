@@ -39,8 +39,9 @@ export interface Relation {
   /** The expressions of its row security policies, and of its CHECK constraints. */
   policies: readonly string[];
   checks: readonly string[];
-  /** The names of its triggers' functions. */
+  /** The names of the functions of its triggers for changed rows, and for TRUNCATE. */
   triggers: readonly string[];
+  truncateTriggers: readonly string[];
   /** The OIDs of its parents, and of the tables whose changes cascade to it. */
   changedBy: readonly string[];
 }
@@ -109,6 +110,7 @@ const local = (schema: string, name: string, definition: string | null = null): 
   policies: [],
   checks: [],
   triggers: [],
+  truncateTriggers: [],
   changedBy: [],
 });
 

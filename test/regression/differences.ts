@@ -21,7 +21,7 @@ function resultsOf(lines: readonly string[], output: string): string[] {
     if (line !== lines[next] && /\bstdin\b|from stdout/i.test(lines[next - 1] ?? '')) {
       let end = lines.indexOf('\\.', next);
       if (/stdin.*stdin/i.test(lines[next - 1]!)) end = lines.indexOf('\\.', end + 1);
-      if (end >= 0 && lines[end + 1] === line && lines[next] !== '--') next = end + 1;
+      if (end >= 0 && lines[end + 1] === line) next = end + 1;
     }
     if (line === lines[next]) next += 1;
     else if (line !== '') results[Math.max(0, next - 1)] += `${line}\n`;

@@ -4,7 +4,8 @@
  *
  *   npm run regress:sharded -- --source postgresql-15.18 [--tests "boolean char"] [--keep DIR]
  *
- * main.ts says how to get the source. `--keep` saves all differences of each file.
+ * main.ts says how to get the source. The `psql` in PATH has to be of the same minor release.
+ * `--keep` saves all differences of each file.
  */
 import { spawn } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -121,7 +121,9 @@ update t set v = 1 where v = 2 returning *
 create or replace function stamp() returns trigger language plpgsql as $$ begin new.id := -new.id; return new; end $$
 ? update t set v = 1
 create or replace function stamp() returns trigger language plpgsql as $$ begin delete from r; return new; end $$
-? update t set v = 1 where id = 1`,
+? update t set v = 1 where id = 1
+truncate t; create trigger emptied after truncate on t execute function stamp()
+? truncate t`,
 
   migrations: `
 create table users (name text, id int not null, email text); create table posts (id int primary key, author int)
