@@ -5,6 +5,9 @@
  */
 import { DEFINITION_FUNCTIONS } from './definitions.sql.ts';
 
+/** The same as gidOf() in transaction.ts. */
+const GID = `'pgorbit_' || encode(sha256(convert_to(secret, 'UTF8')), 'hex')`;
+
 /** Creates the catalogs that do not exist yet. A superuser has to execute it. */
 export const SET_UP_CATALOG = `
 set allow_system_table_mods = on;
@@ -21,7 +24,7 @@ do $$ begin
   -- Whether the coordinator has chosen the distribution, and may therefore choose another one.
   if not exists (select from pg_attribute where attrelid = 'pgxc_class'::regclass and attname = 'pcautomatic') then
     alter table pg_catalog.pgxc_class add pcautomatic bool not null default false;
-    drop function if exists pg_catalog.pgxc_distribute;
+    drop function if exists pg_catalog.pgxc_distribute, pg_catalog.pgxc_commit, pg_catalog.pgxc_settle;
   end if;
 end $$;
 create table if not exists pg_catalog.pgxc_group (
@@ -62,21 +65,24 @@ begin
       pcautomatic = coalesce(automatic, old.pcautomatic and old.pclocatortype = method and old.pcattnum = attribute);
 end $$;
 
-create or replace function pg_catalog.pgxc_commit(gid text) returns void
+-- Every role can see the identifiers of prepared transactions. An identifier is therefore the hash
+-- of a secret, and only the coordinator that knows the secret can decide the outcome.
+create or replace function pg_catalog.pgxc_commit(secret text) returns void
 language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 begin
-  insert into pg_catalog.pgxc_transaction values (gid, session_user, true);
+  insert into pg_catalog.pgxc_transaction values (${GID}, session_user, true);
   -- The decision has to be durable, whatever the session has set.
   if current_setting('synchronous_commit') <> 'on' then
     set local synchronous_commit = on;
   end if;
 end $$;
 
-create or replace function pg_catalog.pgxc_settle(gid text) returns bool
+create or replace function pg_catalog.pgxc_settle(secret text) returns bool
 language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 begin
-  insert into pgxc_transaction values (pgxc_settle.gid, session_user, false) on conflict do nothing;
-  return (select commits and owner = session_user from pgxc_transaction t where t.gid = pgxc_settle.gid);
+  set local synchronous_commit = on;
+  insert into pgxc_transaction values (${GID}, session_user, false) on conflict do nothing;
+  return (select commits from pgxc_transaction where gid = ${GID});
 end $$;
 
 -- Returns a table, and all that are connected with it by foreign keys or inheritance (MovingTable).

@@ -26,7 +26,8 @@ const DEADLOCK_TIMEOUT_MS = 1_000;
 
 /** Returns the sessions that wait for a lock, each with a session that holds it. */
 const WAITING = `
-select waiter.pid, holder.pid, waiter.application_name, holder.application_name,
+select waiter.pid, waiter.application_name, waiter.usename,
+  holder.pid, holder.application_name, holder.usename,
   pg_catalog.starts_with(waiter.query, 'set local ${MAP_SETTING} ')
 from pg_catalog.pg_stat_activity as waiter,
   pg_catalog.unnest(pg_catalog.pg_blocking_pids(waiter.pid)) as blocking(pid)
@@ -35,6 +36,7 @@ where waiter.wait_event_type operator(pg_catalog.=) 'Lock'`;
 
 /** A session of this coordinator. */
 export interface Waiting {
+  /** Its process ID on the gtm and its login role. Another role can forge only the first. */
   readonly id: string;
   /**
    * performance.now() when it began to wait for its current statement; null if it does not wait.
@@ -83,19 +85,14 @@ async function waitsOn(
   isGtm: boolean,
   movers: Set<string>,
 ): Promise<[string, string][]> {
-  const idOf = (pid: string, name: string): string => {
-    if (isGtm) return pid;
+  const idOf = ([pid, name, user]: (string | null)[]): string => {
+    if (isGtm) return `${pid} ${user}`;
     // Other processes sort first, so that they are never chosen as the victim.
-    return name.startsWith(SESSION_NAME)
-      ? name.slice(SESSION_NAME.length)
+    return name?.startsWith(SESSION_NAME)
+      ? `${name.slice(SESSION_NAME.length)} ${user}`
       : ` ${backend.connection.where} ${pid}`;
   };
-  const rows = await backend.run(WAITING);
-  for (const [pid, , name, , moves] of rows) if (moves === 't') movers.add(idOf(pid!, name ?? ''));
-  return rows.map(([waiter, holder, waiterName, holderName]) => [
-    idOf(waiter!, waiterName ?? ''),
-    idOf(holder!, holderName ?? ''),
-  ]);
+  return (await backend.run(WAITING)).map((row) => [idOf(row), idOf(row.slice(3))]);
 }
 
 /** Looks for deadlocks while a session of this coordinator waits for longer than the timeout. */

@@ -49,7 +49,14 @@ export function forDatanodes(text: string, statement: Node, { path }: Scope): st
       throw notSupported('LIKE cannot copy a temporary table to a distributed one');
     return text;
   }
-  if (!isTemporary(statement)) return text;
+  if (!isTemporary(statement)) {
+    walk(statement, (_, { names }) => {
+      const name = nameOf((names as Node[] | undefined)?.[0]);
+      if (path.temporary.has(name!))
+        throw notSupported(`a permanent object cannot use the temporary type "${name}"`);
+    });
+    return text;
+  }
   const key = ['objects', 'relations', 'rels'].find((one) => one in fields);
   const others =
     key === undefined ? [] : (fields[key] as Node[]).filter((one) => !isTemporary(one));

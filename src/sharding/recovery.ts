@@ -24,17 +24,14 @@ const PREPARED = `
 select gid, owner::text, database::text, prepared < now() - make_interval(secs => ${PATIENCE_S}) as old
 from pg_catalog.pg_prepared_xacts where starts_with(gid, '${GID_PREFIX}')`;
 
-/**
- * Records a rollback if no outcome is recorded, and returns whether to commit. A recorded commit
- * counts only if the role that has recorded it is a member of the transaction's owner.
- */
+/** Records a rollback if no outcome is recorded, and returns whether to commit. */
 const DECIDE = `
 with mine as (
   insert into pg_catalog.pgxc_transaction values ($1, $2, false) on conflict do nothing returning commits
 )
 select commits from mine
 union all
-select commits and pg_has_role(owner, $2, 'MEMBER') from pg_catalog.pgxc_transaction where gid = $1`;
+select commits from pg_catalog.pgxc_transaction where gid = $1`;
 
 /**
  * A datanode or a transaction that fails does not keep the others from being finished. The first

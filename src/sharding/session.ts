@@ -103,7 +103,8 @@ export class Session implements Waiting {
   }
 
   get id(): string {
-    return this.#transaction.sessionId;
+    const [line] = this.#transaction.lines;
+    return `${this.#transaction.sessionId} ${line?.backend.login}`;
   }
 
   /** Serves the client until it disconnects. */

@@ -7,7 +7,7 @@ import { command, suiteVersions, TestPostgres, VERSIONS } from '../wal/testing/p
 import { nodeOf } from './distribution.ts';
 import { finishTransactions } from './recovery.ts';
 import { TestShards } from './testing/test-shards.ts';
-import { GTM } from './transaction.ts';
+import { gidOf, GTM } from './transaction.ts';
 import type { Connect } from './servers.ts';
 
 const NODES = ['dn1', 'dn2', 'dn3'];
@@ -249,7 +249,7 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
   });
 
   it('finishes the transactions of a coordinator that stopped during their commit', async () => {
-    const gid = (name: string): string => `pgorbit_${name}`;
+    const gid = (name: string): string => (name === 'decided' ? gidOf(name) : `pgorbit_${name}`);
     for (const [node, name] of [
       ['dn1', 'decided'],
       ['dn2', 'decided'],
@@ -262,7 +262,9 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
       await session.end();
     }
     const gtm = await shards.servers.get(GTM)!.connect();
-    await gtm.query(`select pgxc_commit('${gid('decided')}')`);
+    // The identifier, which everybody can see, is not enough to decide.
+    await gtm.query(`select pgxc_settle('${gid('decided')}')`);
+    await gtm.query("select pgxc_commit('decided')");
     await gtm.end();
     const connect =
       (node: string): Connect =>

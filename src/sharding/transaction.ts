@@ -3,7 +3,7 @@
  * than one node is committed in two phases: each datanode prepares it, the gtm records the
  * decision, and the datanodes commit.
  */
-import { randomUUID } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Backend, TransactionStatus } from '../router/backend.ts';
 import { restoreState, NO_STATE, type SessionState } from '../router/session-state.ts';
@@ -21,6 +21,9 @@ import type { Line } from './line.ts';
 export const GTM = 'gtm';
 /** The prefix of the identifiers with which datanodes prepare distributed transactions. */
 export const GID_PREFIX = 'pgorbit_';
+
+/** Returns the identifier of the transaction whose outcome pgxc_commit(secret) records. */
+export const gidOf = (secret: string): string => GID_PREFIX + hash('sha256', secret);
 
 /** The source of a session's server connections. */
 export interface Nodes {
@@ -385,7 +388,8 @@ export class Transaction {
   }
 
   async #commitInTwoPhases(writers: readonly Line[]): Promise<void> {
-    const gid = GID_PREFIX + randomUUID();
+    const secret = randomUUID();
+    const gid = gidOf(secret);
     const datanodes = writers.filter(({ node }) => node !== GTM);
     const { backend: gtm } = await this.reach(GTM);
     const prepared = await Promise.allSettled(
@@ -402,24 +406,24 @@ export class Transaction {
       throw isConnectionLost(failed.reason) ? rolledBack() : failed.reason;
     }
     await this.#barrier.run('commit', async () => {
-      await this.#decide(gid, gtm, datanodes);
+      await this.#decide(secret, gtm, datanodes);
       await Promise.all(datanodes.map((line) => this.#commitPrepared(line, gid)));
     });
   }
 
   /** Records on the gtm that the transaction is committed. This decides its outcome. */
-  async #decide(gid: string, gtm: Backend, datanodes: readonly Line[]): Promise<void> {
+  async #decide(secret: string, gtm: Backend, datanodes: readonly Line[]): Promise<void> {
     const begin = this.has(GTM) ? '' : 'begin read write; ';
     try {
-      await gtm.run(`${begin}select pg_catalog.pgxc_commit('${gid}'); commit`);
+      await gtm.run(`${begin}select pg_catalog.pgxc_commit('${secret}'); commit`);
     } catch (error) {
       await gtm.run('rollback').catch(() => gtm.close());
       // The gtm may have recorded the decision before it stopped. Its new primary then has the
       // record.
-      if (!(error instanceof UpstreamError) && (await this.#isDecided(gid))) return;
+      if (!(error instanceof UpstreamError) && (await this.#isDecided(secret))) return;
       await Promise.all(
         datanodes.map((line) =>
-          line.backend.run(`rollback prepared '${gid}'`).catch(() => undefined),
+          line.backend.run(`rollback prepared '${gidOf(secret)}'`).catch(() => undefined),
         ),
       );
       // A unique violation means that the commit took so long that recovery.ts has recorded a
@@ -434,12 +438,11 @@ export class Transaction {
    * rollback, so that the transaction can never be committed.
    * @throws ClientError 08007 if the gtm cannot be reached
    */
-  async #isDecided(gid: string): Promise<boolean> {
+  async #isDecided(secret: string): Promise<boolean> {
     try {
       const gtm = await this.#nodes.acquire(GTM, this.state);
       try {
-        await restoreState(gtm, this.state);
-        const [[commits] = []] = await gtm.run(`select pg_catalog.pgxc_settle('${gid}')`);
+        const [[commits] = []] = await gtm.run(`select pg_catalog.pgxc_settle('${secret}')`);
         return commits === 't';
       } finally {
         this.#nodes.release(GTM, gtm, false);

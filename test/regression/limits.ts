@@ -12,7 +12,7 @@ export const REFUSALS: Record<string, RegExp> = {
   Views: /because it reads distributed tables|materialized views of distributed/,
   'Copied rows': /copies rows between nodes|can read only replicated|data-modifying WITH query is/,
   'Other statements':
-    /not supported (?:in a sharded cluster|for distributed tables)|MERGE cannot change|EXPLAIN supports only|from a sequence|LIKE cannot copy|only the client encoding|does not know this syntax/,
+    /not supported (?:in a sharded cluster|for distributed tables)|MERGE cannot change|EXPLAIN supports only|from a sequence|LIKE cannot copy|the temporary type|only the client encoding|does not know this syntax/,
 };
 
 /** Statements that are not refused, but have another result than on one server, by file. */

@@ -25,7 +25,10 @@ const { values } = parseArgs({
 if (values.source === undefined) throw new Error('--source is missing: see the top of this file');
 const dir = makeDir();
 const read = (...path: string[]): string => readFileSync(join(dir, ...path), 'utf8');
-const shards = await TestShards.start(15, { datanodes: ['dn1', 'dn2'], settings: { autovacuum: 'on', jit: 'off' } });
+const shards = await TestShards.start(15, {
+  datanodes: ['dn1', 'dn2'],
+  settings: { autovacuum: 'on', jit: 'off' },
+});
 
 try {
   cpSync(resolve(values.source, 'src/test/regress'), dir, { recursive: true });
