@@ -63,7 +63,7 @@ export interface Description {
 }
 
 /** Reads a RowDescription message. */
-export function columnsIn(description: Buffer): ResultColumn[] {
+function columnsIn(description: Buffer): ResultColumn[] {
   let next = HEAD + 2;
   return Array.from({ length: description.readInt16BE(HEAD) }, () => {
     const end = description.indexOf(0, next);

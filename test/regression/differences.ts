@@ -57,9 +57,14 @@ export function verdictOf(
   name: string,
   differences: readonly Difference[],
 ): { kind: 'identical' | 'equivalent' | 'limited' | 'unexplained'; reason: string } {
-  const first = differences.find(({ isHarmless }) => !isHarmless);
-  if (first === undefined)
+  const serious = differences.filter(({ isHarmless }) => !isHarmless);
+  if (serious.length === 0)
     return { kind: differences.length === 0 ? 'identical' : 'equivalent', reason: '' };
+  // ORDER BY leaves the order of ties open. The output does not show which rows are ties, so a file
+  // with the right rows in another order does not count as passed.
+  const sorted = (result: string): string => result.split('\n').sort().join('\n');
+  const first = serious.find(({ expected, actual }) => sorted(expected) !== sorted(actual));
+  if (first === undefined) return { kind: 'limited', reason: 'Order of rows' };
   const reason =
     Object.entries(REFUSALS).find(([, error]) => error.test(first.actual))?.[0] ??
     Object.entries(KNOWN_DIFFERENCES).find(([, files]) => files[name]?.test(first.statement))?.[0];

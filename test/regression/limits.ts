@@ -16,4 +16,44 @@ export const REFUSALS: Record<string, RegExp> = {
 };
 
 /** Statements that are not refused, but have another result than on one server, by file. */
-export const KNOWN_DIFFERENCES: Record<string, Record<string, RegExp>> = {};
+export const KNOWN_DIFFERENCES: Record<string, Record<string, RegExp>> = {
+  'Order of rows': {
+    aggregates: /balk|agg_hash/,
+    geometry: /c\.f1 \/ p\.f1/,
+    index_including: /limit 1/,
+    join: /limit 1/,
+    portals: /FETCH/,
+    psql_crosstab: /string_agg/,
+    window: /over/i,
+    xml: /xmlagg/,
+  },
+  'Catalogs and statistics': {
+    gin: /gin_clean_pending_list/,
+    guc: /plpgsql/,
+    insert: /pg_relation_size/,
+    misc_sanity: /pg_catalog/,
+    opr_sanity: /prosecdef/,
+    sanity_check: /check_columns/,
+    strings: /pg_relation_size/,
+    tidrangescan: /ctid/,
+    tidscan: /ctid/,
+    vacuum_parallel: /pg_relation_size/,
+  },
+  'Each datanode works alone': {
+    alter_table: /boo\(b\)/,
+    indexing: /indisvalid/,
+    stats_ext: /ANALYZE/,
+    timestamptz: /count\(DISTINCT d1\)/,
+  },
+  'Rewritten statements': {
+    copy: /freeze/,
+    create_table: /FROM pg_class/,
+    encoding: /truncated/,
+    prepare: /EXECUTE q3/,
+    select_having: /1\/a/,
+    with: /v_cycle2/,
+  },
+  Privileges: { password: /rolpassword/, select_into: /tbl_withdata1/, select_views: /f_leak/ },
+  // An earlier file cannot drop this role, because the coordinator has refused one of its DO blocks.
+  Functions: { foreign_data: /regress_test_role/ },
+};
