@@ -23,6 +23,7 @@ import { keyParameter } from './parameter.ts';
 import { constantOf, pinsOf, type Key, type KeyOf, type Pin } from './pins.ts';
 import type { Request } from './request.ts';
 import { callsIn, DEFINES } from './routines.ts';
+import { depthOf } from './sql-text.ts';
 import { readClusterCommand } from './syntax.ts';
 import type { SearchPath, Tables } from './tables.ts';
 import { kindOf, lastName, walk, type Fields } from './tree.ts';
@@ -94,6 +95,8 @@ const QUERIES = new Set(['SelectStmt', 'InsertStmt', 'UpdateStmt', 'DeleteStmt']
 const USE_ROWS = new Set(['CopyStmt', 'ExplainStmt', 'DeclareCursorStmt', 'MergeStmt', 'CallStmt']);
 const PLANNED: Analysis = { kind: 'planned' };
 
+/** A deeper statement could overflow the parser's stack, which would damage it for all sessions. */
+const MAX_DEPTH = 2_000;
 /** Longer statements are not kept in the cache. */
 const KEPT_LENGTH = 16_384;
 /** The maximum number of analyses in the cache. */
@@ -110,7 +113,10 @@ export class Analyst {
     this.path = path;
   }
 
-  /** @param text one statement */
+  /**
+   * @param text one statement
+   * @throws ClientError 54001 if it is nested too deeply
+   */
   analyse(text: string): Analysis {
     // A statement without literals is its own shape.
     let found = this.#known.get(text);
@@ -118,6 +124,8 @@ export class Analyst {
     const shape = text.length > KEPT_LENGTH ? text : shapeOf(text);
     found = this.#known.get(shape);
     if (found !== undefined) return found;
+    if (shape.length > MAX_DEPTH && depthOf(shape) > MAX_DEPTH)
+      throw new ClientError('54001', 'the statement is nested too deeply for a coordinator');
     // Some literals matter: `float(0)` is a syntax error, and the string after DO is code.
     const statement = parse(shape);
     if (statement == null || 'DoStmt' in statement)

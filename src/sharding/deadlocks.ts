@@ -92,7 +92,9 @@ async function waitsOn(
       ? `${name.slice(SESSION_NAME.length)} ${user}`
       : ` ${backend.connection.where} ${pid}`;
   };
-  return (await backend.run(WAITING)).map((row) => [idOf(row), idOf(row.slice(3))]);
+  const rows = await backend.run(WAITING);
+  for (const row of rows) if (row.at(-1) === 't') movers.add(idOf(row));
+  return rows.map((row) => [idOf(row), idOf(row.slice(3))]);
 }
 
 /** Looks for deadlocks while a session of this coordinator waits for longer than the timeout. */

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { replaceParameters, SqlText, statementsIn } from './sql-text.ts';
+import { depthOf, replaceParameters, SqlText, statementsIn } from './sql-text.ts';
 
 it.each([
   [`select ';', ";", E'\\';', $a$ $$; $a$ /* /* ; */ ; */ -- ;\n, 'ä'`, 'select 2'],
@@ -11,6 +11,12 @@ it.each([
 
 it('replaces parameters, but not their text in constants and names', () => {
   expect(replaceParameters(`select 'ä$1',a$1,$2,$1;`, ['x', 'y'])).toBe(`select 'ä$1',a$1, y , x `);
+});
+
+it('finds deep statements, but does not take long ones for deep', () => {
+  for (const part of ['+ 1', '+ (1)', 'union select 1, 2', '+ (1', '::int'])
+    expect(depthOf(`select 1 ${`${part} `.repeat(500)}`)).toBeGreaterThan(500);
+  expect(depthOf(`values ${'(1, -2::int), '.repeat(500)} (3, 4)`)).toBeLessThan(20);
 });
 
 it('returns the items of a list', () => {

@@ -166,6 +166,32 @@ export function statementsIn(text: string): string[] {
   return statements.length === 0 ? [text] : [...statements, sql.slice(from)];
 }
 
+/** Returns an upper bound for the depth of a statement's parse tree. Long lists do not add to it. */
+export function depthOf(text: string): number {
+  /** Within one pair of parentheses: `chain` counts words such as UNION, which nest across lists. */
+  const open = { chain: 1, operators: 0, inner: 0 };
+  const levels = [{ ...open, deepest: 0 }];
+  const close = (): number => {
+    const { chain, operators, inner, deepest } = levels.pop()!;
+    return chain + Math.max(deepest, operators + inner);
+  };
+  for (const { word } of new SqlText(text).tokens) {
+    const level = levels.at(-1)!;
+    if (/^(?:[([]|case)$/.test(word)) levels.push({ ...open, deepest: 0 });
+    else if (/^(?:[)\]]|end)$/.test(word) && levels.length > 1) {
+      const depth = close();
+      levels.at(-1)!.inner = Math.max(levels.at(-1)!.inner, depth);
+    } else if (/^(?:union|except|intersect|join|between)$/.test(word)) level.chain += 1;
+    else if (/^(?:,|and|or|when)$/.test(word)) {
+      level.deepest = Math.max(level.deepest, level.operators + level.inner);
+      level.operators = level.inner = 0;
+    } else level.operators += 1;
+  }
+  let depth = 0;
+  while (levels.length > 0) depth += close();
+  return depth;
+}
+
 /** @param values an SQL expression for each parameter */
 export function replaceParameters(text: string, values: readonly string[]): string {
   const sql = new SqlText(text);

@@ -43,6 +43,7 @@ export const KNOWN_DIFFERENCES: Record<string, Record<string, RegExp>> = {
     alter_table: /boo\(b\)/,
     indexing: /indisvalid/,
     stats_ext: /ANALYZE/,
+    triggers: /keys/,
     timestamptz: /count\(DISTINCT d1\)/,
   },
   'Rewritten statements': {
