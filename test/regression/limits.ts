@@ -22,6 +22,7 @@ export const KNOWN_DIFFERENCES: Record<string, Record<string, RegExp>> = {
     geometry: /c\.f1 \/ p\.f1/,
     index_including: /limit 1/,
     join: /limit 1/,
+    limit: /fetch/,
     portals: /FETCH/,
     psql_crosstab: /string_agg/,
     window: /over/i,
@@ -47,11 +48,14 @@ export const KNOWN_DIFFERENCES: Record<string, Record<string, RegExp>> = {
     timestamptz: /count\(DISTINCT d1\)/,
   },
   'Rewritten statements': {
+    compression: /pg_column_compression/,
     copy: /freeze/,
     create_table: /FROM pg_class/,
     encoding: /truncated/,
     prepare: /EXECUTE q3/,
     select_having: /1\/a/,
+    // The first difference only comes from the tests' role, which does not own pg_class.
+    sequence: /OWNED BY pg_class|nextval/,
     with: /v_cycle2/,
   },
   Privileges: { password: /rolpassword/, select_into: /tbl_withdata1/, select_views: /f_leak/ },
