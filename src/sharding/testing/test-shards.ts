@@ -26,7 +26,7 @@ export type CoordinatorChoices = Partial<Pick<CoordinatorOptions, 'isShared' | '
 
 export class TestShards {
   readonly servers = new Map<string, TestPostgres>();
-  readonly #pools = new Map<string, Servers>();
+  readonly #pools: Servers[] = [];
   readonly #coordinators: Coordinator[] = [];
   readonly #verifier = formatVerifier(makeVerifier(PASSWORD));
   readonly #clients: Client[] = [];
@@ -51,7 +51,7 @@ export class TestShards {
           shards.servers.set(name, server);
         }),
       );
-      await shards.#begin(datanodes);
+      await shards.#begin();
       shards.port = await shards.addCoordinator(options);
     } catch (error) {
       await shards.stop();
@@ -60,7 +60,7 @@ export class TestShards {
     return shards;
   }
 
-  async #begin(datanodes: readonly string[]): Promise<void> {
+  async #begin(): Promise<void> {
     for (const [name, server] of this.servers) {
       const admin = await server.connect();
       await admin.query(`create role ann superuser login password '${this.#verifier}'`);
@@ -68,7 +68,12 @@ export class TestShards {
       await admin.end();
       await server.requirePasswords();
     }
-    for (const name of [GTM, ...datanodes]) {
+  }
+
+  /** @returns the port of the new coordinator */
+  addCoordinator({ isShared = false, isEventual = false }: CoordinatorChoices): Promise<number> {
+    const pools = new Map<string, Servers>();
+    for (const name of [...this.servers.keys()].sort()) {
       const pool = new Servers({
         connections: 50,
         waitMs: 20_000,
@@ -79,21 +84,18 @@ export class TestShards {
         primary: { member: name, host: '127.0.0.1', port: this.servers.get(name)!.port },
         replicas: [],
       });
-      this.#pools.set(name, pool);
+      pools.set(name, pool);
+      this.#pools.push(pool);
     }
-  }
-
-  /** @returns the port of the new coordinator */
-  addCoordinator({ isShared = false, isEventual = false }: CoordinatorChoices): Promise<number> {
     const coordinator = new Coordinator({
-      nodes: this.#pools,
+      nodes: pools,
       users: new Users(async () => ({ verifier: this.#verifier, isSuperuser: true })),
       sessions: 100,
       isShared,
       isEventual,
       access: new AccessRules(['host all stranger all reject'], async () => false),
       connect: (node, database) =>
-        this.#pools
+        pools
           .get(node)!
           .acquire(
             loginOf(new Map(Object.entries({ user: 'postgres', database })), null, undefined),
@@ -141,7 +143,7 @@ export class TestShards {
   async stop(): Promise<void> {
     await Promise.all(this.#clients.map((client) => client.end().catch(() => undefined)));
     await Promise.all(this.#coordinators.map((coordinator) => coordinator.close()));
-    await Promise.all([...this.#pools.values()].map((pool) => pool.close()));
+    await Promise.all(this.#pools.map((pool) => pool.close()));
     await Promise.all([...this.servers.values()].map((server) => server.destroy()));
   }
 }
