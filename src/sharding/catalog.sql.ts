@@ -24,6 +24,7 @@ do $$ begin
   -- Whether the coordinator has chosen the distribution, and may therefore choose another one.
   if not exists (select from pg_attribute where attrelid = 'pgxc_class'::regclass and attname = 'pcautomatic') then
     alter table pg_catalog.pgxc_class add pcautomatic bool not null default false;
+    alter table if exists pg_catalog.pgxc_transaction add recovered timestamptz;
     drop function if exists pg_catalog.pgxc_distribute, pg_catalog.pgxc_commit, pg_catalog.pgxc_settle;
   end if;
 end $$;
@@ -35,8 +36,12 @@ create table if not exists pg_catalog.pgxc_transaction (
   gid text primary key,
   owner name not null,
   commits bool not null,
-  decided timestamptz not null default now()
+  decided timestamptz not null default now(),
+  -- When an agent has finished the transaction, because its coordinator did not.
+  recovered timestamptz
 );
+create or replace view pg_catalog.pgxc_recovered_xacts as
+  select * from pg_catalog.pgxc_transaction where recovered is not null;
 create table if not exists pg_catalog.pgxc_barrier ();
 create table if not exists pg_catalog.pgxc_datanode (node_name name primary key);
 create table if not exists pg_catalog.pgxc_map as select 0::int8 as version;
@@ -47,7 +52,7 @@ do $$ begin
   end if;
   grant select, update on pg_catalog.pgxc_datanode to pgorbit_monitor;
 exception when undefined_object then null; end $$;
-grant select on pg_catalog.pgxc_class, pg_catalog.pgxc_group,
+grant select on pg_catalog.pgxc_recovered_xacts, pg_catalog.pgxc_class, pg_catalog.pgxc_group,
   pg_catalog.pgxc_transaction to public;
 
 create or replace function pg_catalog.pgxc_distribute(
@@ -128,7 +133,7 @@ ${DEFINITION_FUNCTIONS}
 
 insert into pg_init_privs
   select oid, 'pg_class'::regclass, 0, 'i', relacl from pg_class
-  where relname in ('pgxc_class', 'pgxc_group', 'pgxc_transaction', 'pgxc_barrier', 'pgxc_datanode', 'pgxc_map')
+  where relname in ('pgxc_class', 'pgxc_group', 'pgxc_transaction', 'pgxc_barrier', 'pgxc_datanode', 'pgxc_map', 'pgxc_recovered_xacts')
     and relnamespace = 'pg_catalog'::regnamespace and relacl is not null
     and not exists (select from pg_init_privs where objoid = oid and classoid = 'pg_class'::regclass);
 reset allow_system_table_mods;

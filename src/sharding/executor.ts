@@ -90,10 +90,15 @@ export class Executor {
     const node = this.#view.analyst.route(analysis, request, transaction);
     if (node === null || analysis.kind !== 'routed') return this.#planned(request);
     const forwarded = analysis.hasUserTypes ? { ...request, messagesFor: null } : request;
-    // Outside a transaction block, the datanode would commit without the barrier.
-    if (analysis.writes && transaction.status === 'I' && !context.barrier.isOff)
-      return transaction.within(() => this.#forward(node, forwarded, true));
-    return this.#forward(node, forwarded, analysis.writes);
+    const { writes } = analysis;
+    // Outside a transaction block, the datanode would commit without the barrier. With REPEATABLE
+    // READ, it could also take its snapshot before rows that are being moved have arrived.
+    const needsBarrier = (writes && !context.barrier.isOff) || transaction.isIsolatedByDefault;
+    if (transaction.status !== 'I' || !needsBarrier) return this.#forward(node, forwarded, writes);
+    return transaction.within(async () => {
+      await beginIsolated(context, [node]);
+      return this.#forward(node, forwarded, writes);
+    });
   }
 
   /** Forgets a statement that the client has prepared with a Parse message. */
@@ -185,7 +190,8 @@ export class Executor {
       if ('CopyStmt' in statement) return copy(text, statement.CopyStmt, context);
       const call = citusCallIn(statement);
       if (call !== null) return runCitusCall(call, context);
-      return context.transaction.within((isNew) => {
+      return context.transaction.within(async (isNew) => {
+        await beginIsolated(context);
         if (/\bset_config\b/i.test(text)) this.#noteSettings(request, '');
         if ('ExplainStmt' in statement)
           return explain(text, statement.ExplainStmt, request, context);

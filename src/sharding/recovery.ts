@@ -26,12 +26,8 @@ from pg_catalog.pg_prepared_xacts where starts_with(gid, '${GID_PREFIX}')`;
 
 /** Records a rollback if no outcome is recorded, and returns whether to commit. */
 const DECIDE = `
-with mine as (
-  insert into pg_catalog.pgxc_transaction values ($1, $2, false) on conflict do nothing returning commits
-)
-select commits from mine
-union all
-select commits from pg_catalog.pgxc_transaction where gid = $1`;
+insert into pg_catalog.pgxc_transaction (gid, owner, commits, recovered) values ($1, $2, false, now())
+on conflict (gid) do update set recovered = now() returning commits`;
 
 /**
  * A datanode or a transaction that fails does not keep the others from being finished. The first
@@ -50,11 +46,8 @@ export async function finishTransactions(
       await sql.query('set synchronous_commit = on');
       return sql.query<{ commits: boolean }>(DECIDE, [gid, owner]);
     });
-    // The statement has waited for a coordinator's decision, which its snapshot does not contain.
-    // The next call finds it.
-    if (found === undefined) return;
     await within(datanode(database), (sql) =>
-      sql.query(`${found.commits ? 'commit' : 'rollback'} prepared ${quoteLiteral(gid)}`),
+      sql.query(`${found!.commits ? 'commit' : 'rollback'} prepared ${quoteLiteral(gid)}`),
     );
     finished += 1;
   };

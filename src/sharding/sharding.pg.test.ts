@@ -275,6 +275,8 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
       .poll(async () => (finished += await finishTransactions(connect(GTM), NODES.map(connect))))
       .toBe(3);
     expect(total(await countsOn("t where name = 'left'"))).toBe(2);
+    const { rows } = await client.query('select commits from pgxc_recovered_xacts order by 1');
+    expect(rows).toEqual([{ commits: false }, { commits: true }]);
   });
 
   it('ends a deadlock between datanodes', async () => {

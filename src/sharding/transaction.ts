@@ -121,6 +121,10 @@ export class Transaction {
     return this.status === 'T' && ISOLATED.test(`${this.#defaultModes} ${this.modes}`);
   }
 
+  get isIsolatedByDefault(): boolean {
+    return ISOLATED.test(this.#defaultModes);
+  }
+
   get isReadOnly(): boolean {
     return READ_ONLY.test(`${this.#defaultModes} ${this.modes}`);
   }

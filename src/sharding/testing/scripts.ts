@@ -27,6 +27,8 @@ commit
 begin; savepoint a; delete from t where id = 8; savepoint b; delete from t where id = 9; release b
 ! insert into t values (10), (100), (101)
 rollback to a; delete from t where id = 11; commit
+set default_transaction_isolation = 'repeatable read'
+update t set v = 9 where id = 12 returning current_setting('transaction_isolation')
 table t`,
 
   'settings and privileges': `${TABLES}
