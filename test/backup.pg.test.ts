@@ -17,10 +17,9 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { StatusDocument } from '../src/model/api.ts';
 import { sleep } from '../src/system/lifecycle.ts';
-import { command } from '../src/wal/testing/postgres.ts';
 import { TestCluster } from './support/cluster.ts';
 import { sharedManifest } from './support/manifest.ts';
-import type { Running } from './support/program.ts';
+import { mustRun, type Running } from './support/program.ts';
 import { EVERYTHING, ONLY_WITH_ALL } from './support/versions.ts';
 
 const VERIFY = '/usr/lib/postgresql/15/bin/pg_verifybackup';
@@ -104,7 +103,7 @@ describe.skipIf(!EVERYTHING).each([18, 15])(
       expect(['n2', 'n3']).toContain(other.backup.source);
       for (const { data } of [taken, other]) {
         if (version === 15)
-          expect(await command(VERIFY, [data])).toContain('successfully verified');
+          expect((await mustRun(VERIFY, [data])).stdout).toContain('successfully verified');
         expect(existsSync(join(data, 'standby.signal'))).toBe(false);
       }
       for (const { backup } of [taken, other])

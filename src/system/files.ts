@@ -43,10 +43,13 @@ export function inside(dir: string, path: string): Buffer {
 
 /**
  * Reads the end of a file: at most 16 kB, and nothing before `from`. This is used for what a server
- * has logged since its start.
+ * has logged since its start. A server that has never started has no log, which counts as empty.
  */
 export async function readTail(file: string, from = 0): Promise<string> {
-  const handle = await open(file, 'r');
+  const handle = await open(file, 'r').catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ENOENT') throw error;
+  });
+  if (handle === undefined) return '';
   try {
     const { size } = await handle.stat();
     const start = Math.max(from, size - TAIL_BYTES);
