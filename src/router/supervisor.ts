@@ -1,7 +1,7 @@
 /**
  * Keeps the ports of a router open, and hands each client to one of the worker processes. Workers
- * come and go without a connection being refused. The supervisor keeps the agent's account, so that
- * it can start them, and therefore never reads what a client sends.
+ * come and go without a connection being refused. The supervisor runs with the agent's account so
+ * that it can start them. Because it has these privileges, it never reads what a client sends.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
@@ -146,7 +146,10 @@ export class Supervisor {
     }
   }
 
-  /** A worker confirms before it reads, so another one can have the client if it ends before. */
+  /**
+   * A worker acknowledges a connection before it reads from it. If it exits without acknowledging,
+   * the connection can therefore be passed to another worker.
+   */
   async #hand(socket: Socket, address: string): Promise<void> {
     socket.on('error', () => socket.destroy());
     const until = performance.now() + WAIT_MS;

@@ -17,6 +17,8 @@ const PHASE_MS = 20;
  * (snapshot.ts). A snapshot that took too long has to be taken again. ms
  */
 const HOLD_MS = 250;
+/** After this attempt, the time limit of a snapshot no longer grows. */
+export const LAST_SLOW_ATTEMPT = 8;
 
 /** The snapshot took too long, so it may contain only a part of a transaction. */
 export class Late extends Error {}
@@ -41,7 +43,7 @@ export class Barrier {
 
   /**
    * Runs `work` in a phase of the given kind, and waits for such a phase if necessary.
-   * @param attempt multiplies the time limit, so that even a slow snapshot succeeds in the end
+   * @param attempt multiplies the time limit, so that a slow snapshot gets more time
    * @throws the errors of `work`, PgorbitError if the gtm cannot be reached, and Late for a
    * snapshot that took too long
    */
@@ -61,7 +63,7 @@ export class Barrier {
     let timer: NodeJS.Timeout | undefined;
     try {
       await this.#taken;
-      timer = setTimeout(leave, HOLD_MS * Math.min(attempt, 8));
+      timer = setTimeout(leave, HOLD_MS * Math.min(attempt, LAST_SLOW_ATTEMPT));
       const result = await work();
       if (phase === 'snapshot' && (!holds || this.#lock?.isLost === true)) throw new Late();
       return result;
@@ -96,7 +98,7 @@ export class Barrier {
     }, PHASE_MS);
   }
 
-  /** Begins the phase for which the first in the queue waits, with all others that wait for it. */
+  /** Begins the phase that the first waiter has requested, and admits all waiters of this kind. */
   #advance(): void {
     if (this.#running > 0 || this.#phase === null) return;
     const [first] = this.#waiting;

@@ -57,9 +57,10 @@ export async function define(
   const gtm = (await transaction.reach(GTM)).backend;
   // A statement with Postgres-XC's clauses may still have a syntax error, which the gtm reports.
   if (clause !== NO_CLAUSE) await describe(gtm, text, request.types);
-  const isQuery = /^(?:Select|CreateTableAs)Stmt$/.test(kindOf(parseStatement(text)));
+  const kind = kindOf(parseStatement(text));
+  const isQuery = kind === 'SelectStmt' || kind === 'CreateTableAsStmt';
   // Outside a transaction block, PostgreSQL reports that LOCK is not allowed there.
-  if (transaction.status === 'I' && /^\s*lock\b/i.test(text)) await gtm.run(text);
+  if (transaction.status === 'I' && kind === 'LockStmt') await gtm.run(text);
   const end = await transaction.within(async (isNew) => {
     if (!isQuery) return defineEverywhere(text, clause, context, isNew);
     const { parameters } = await describe(gtm, text, request.types);
@@ -124,7 +125,7 @@ export async function answerOf(backend: Backend, sql: string, { write }: Context
 
 /**
  * Executes the statement on the gtm, and distributes the tables that it creates. If the statement
- * needs another distribution of a table than the coordinator has chosen, the table gets it first.
+ * conflicts with the automatically chosen distribution of a table, that is changed first.
  */
 async function defineOnGtm(
   gtm: Backend,

@@ -153,14 +153,14 @@ function checkPolicies({ name, policies, distribution }: Relation, { tables, pat
 function checkTarget(target: Relation, tables: Tables): void {
   if (target.kind !== 'local' && target.definition !== null)
     throw notSupported(
-      `view "${target.name}" cannot be changed because it reads distributed tables`,
-      'Change the tables instead.',
+      `view "${target.name}" is not updatable because it reads distributed tables`,
+      'Modify the rows of the tables instead.',
     );
   const { routines } = tables;
   for (const table of tables.changedWith(target)) {
     const { name, triggers, checks, columns, distribution } = table;
     if (table.hasRules)
-      throw notSupported(`relation "${name}" cannot be changed because it has rules`);
+      throw notSupported(`the rows of "${name}" cannot be modified because it has rules`);
     const expressions = [...checks, ...columns.map((column) => column.default ?? '')];
     routines.check([...triggers, ...expressions.flatMap(callsIn)]);
     if (distribution === null) continue;
@@ -170,7 +170,9 @@ function checkTarget(target: Relation, tables: Tables): void {
       'i',
     );
     for (const trigger of triggers) {
-      const bodies = routines.named(trigger).map(({ body }) => body.replaceAll(/--.*/g, ''));
+      const bodies = routines
+        .named(trigger)
+        .map(({ body }) => body.replaceAll(/--.*|\/\*[^]*?\*\//g, ''));
       if (key !== undefined && bodies.some((body) => assignsKey.test(body)))
         throw notSupported(
           `trigger function ${trigger} may change the distribution column of table "${name}"`,

@@ -2,8 +2,8 @@
  * Keeps the definitions of all datanodes equal while datanodes are added and removed. The table
  * pgxc_datanode, in the gtm's database `postgres`, lists the datanodes; it is empty until they change
  * for the first time. A coordinator changes definitions only while it has a lock on this table, and
- * only if it knows exactly the listed datanodes. It learns of a new datanode when that has copied
- * the gtm, so no definition changes during the copy.
+ * only if it knows exactly the listed datanodes. A new datanode is listed before it is copied from
+ * the gtm, but coordinators learn of it only afterwards. DDL therefore waits during the copy.
  */
 import type { Sql } from '../engine/sql.ts';
 import { errnoOf, PgorbitError } from '../system/errors.ts';
@@ -30,7 +30,7 @@ export function tablesOf(gtm: Connect, database: string): Promise<PlacedTable[]>
   return within(gtm(database), (sql) => sql.query<PlacedTable>(PLACED)).catch((cause: Error) => {
     throw new PgorbitError(
       'unsafe',
-      `it is not known on which datanodes the tables of database ${database} are: ${cause.message}`,
+      `could not determine the datanodes of the tables in database ${database}: ${cause.message}`,
       {
         hint: 'make sure that the database accepts connections, and try again',
         cause,
@@ -62,7 +62,7 @@ export async function holdDefinitions(gtm: Sql): Promise<string[]> {
 }
 
 /**
- * Lists these datanodes. Afterwards, no table uses one of `removed`, and none can begin to.
+ * Replaces the list of datanodes. Afterwards, no table is or can be stored on one of `removed`.
  * @throws `unsafe` if a table uses one of them, and `locked`
  */
 export function listDatanodes(

@@ -40,7 +40,7 @@ export class SessionView {
   #usesUtf8 = true;
   #hasStandardStrings = true;
   #isStale = true;
-  /** Whether the open transaction has changed the session, which its end may take back. */
+  /** Whether the open transaction has changed session state that may revert when it ends. */
   #isProvisional = false;
   /** The definitions as the open transaction has changed them; null if it has changed none. */
   #uncommitted: Tables | null = null;
@@ -72,7 +72,7 @@ export class SessionView {
     );
   }
 
-  /** Whether a statement or transaction has ended that has changed the session or definitions. */
+  /** Whether session state or definitions have changed, and no transaction is open. */
   get hasPendingChanges(): boolean {
     return this.#transaction.status === 'I' && (this.#isStale || this.#isProvisional);
   }

@@ -1,7 +1,8 @@
 /** Takes snapshots on several datanodes that contain the same transactions. */
 import type { Backend, Hear } from '../router/backend.ts';
 import { sleep } from '../system/lifecycle.ts';
-import { Late } from './barrier.ts';
+import { ClientError } from '../wire/server.ts';
+import { LAST_SLOW_ATTEMPT, Late } from './barrier.ts';
 import type { Context } from './context.ts';
 import { bind, close, execute, parse, SYNC } from './exchange.ts';
 import { GID_PREFIX, GTM, onAll } from './transaction.ts';
@@ -9,6 +10,12 @@ import { GID_PREFIX, GTM, onAll } from './transaction.ts';
 /** Returns the transactions that are prepared on a datanode. */
 const PREPARED = 'select gid from pg_catalog.pg_prepared_xact()';
 const RETRY_MS = 20;
+/** These attempts take longer than recovery.ts needs to finish a transaction. */
+const ATTEMPTS = 1_500;
+
+const noSnapshot = (detail: string): ClientError =>
+  new ClientError('40001', 'could not take a consistent snapshot of the datanodes', { detail });
+
 const ignore: Hear = () => undefined;
 
 /** A query that has its snapshot, and has not returned rows yet. */
@@ -92,10 +99,13 @@ async function inBarrier(
   attempt: number,
 ): Promise<boolean> {
   if (barrier.isOff) return takeSnapshots().then(() => true);
+  if (attempt > ATTEMPTS)
+    throw noSnapshot('A distributed transaction is not finished on all datanodes.');
   if (attempt > 1) await sleep(RETRY_MS);
   const work = async (): Promise<boolean> => {
     // Each datanode lists its prepared transactions before it takes the snapshot, and the gtm is
-    // asked last. A transaction that is in only some snapshots is therefore listed and committed.
+    // asked last. If a transaction is visible in only some of the snapshots, it therefore appears
+    // in at least one list, and the gtm reports it as committed.
     for (const backend of datanodes) backend.cork();
     const [lists] = await onAll([
       onAll(datanodes.map((backend) => backend.run(PREPARED))),
@@ -105,7 +115,8 @@ async function inBarrier(
     return gids.length === 0 || !(await database.hasCommitted(gids));
   };
   return barrier.run('snapshot', work, attempt).catch((error: unknown) => {
-    if (error instanceof Late) return false;
-    throw error;
+    if (!(error instanceof Late)) throw error;
+    if (attempt < LAST_SLOW_ATTEMPT) return false;
+    throw noSnapshot('A datanode takes too long to plan the query.');
   });
 }

@@ -80,8 +80,13 @@ export class TestShards {
         maxLagMs: 10_000,
         probe: async () => Promise.reject(new Error('not needed')),
       });
+      // As in a real cluster, servers on the coordinator's host are reached by their Unix sockets.
       pool.use({
-        primary: { member: name, host: '127.0.0.1', port: this.servers.get(name)!.port },
+        primary: {
+          member: name,
+          host: this.servers.get(name)!.dir,
+          port: this.servers.get(name)!.port,
+        },
         replicas: [],
       });
       pools.set(name, pool);
