@@ -81,14 +81,16 @@ test('transfers between datanodes are whole while a primary is killed', async ()
   for (let i = 0; i < 10; i += 1) expect(await sum()).toBe(ACCOUNTS * 100);
   await cluster.kill('n1');
   const before = transfers;
+  const sums = new Set<number>();
   await expect
     .poll(async () => {
-      expect(await sum()).toBe(ACCOUNTS * 100);
+      sums.add(await sum());
       return transfers;
     })
     .toBeGreaterThan(before + 50);
   going = false;
   await Promise.all(writing);
+  expect([...sums]).toEqual([ACCOUNTS * 100]);
   expect(await sum()).toBe(ACCOUNTS * 100);
   expect(failures.filter((code) => !EXPECTED.has(code))).toEqual([]);
   expect((await cluster.member('n2')).role).toBe('primary');
@@ -96,4 +98,11 @@ test('transfers between datanodes are whole while a primary is killed', async ()
     "execute direct on (main, dn2) 'select count(*)::int as n from pg_prepared_xacts'",
   );
   expect(prepared.rows).toEqual([{ n: 0 }, { n: 0 }]);
+});
+
+test('lets coordinators into a database that is no longer open to everybody', async () => {
+  const client = await connect();
+  await client.query('revoke connect on database template1 from public');
+  const sql = "select has_database_privilege('pgorbit_monitor', 'template1', 'connect') as open";
+  await expect.poll(async () => (await client.query(sql)).rows).toEqual([{ open: true }]);
 });

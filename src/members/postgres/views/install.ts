@@ -110,17 +110,20 @@ export async function installViews(
   group: Pick<GroupSpec, 'sharding' | 'isDatanode'> = {},
 ): Promise<InstallFailure[]> {
   const databases = await within(connect('postgres'), (sql) =>
-    sql.query<{ oid: number; name: string }>(
+    sql.query<{ oid: number; name: string; open: boolean | null }>(
       // A limit of -2 means that DROP DATABASE was interrupted.
-      `select d.oid, d.datname as name from pg_catalog.pg_database d where d.datallowconn and d.datconnlimit ${NE} -2 and not pg_catalog.pg_is_in_recovery()`,
+      `select d.oid, d.datname as name,
+        pg_catalog.has_database_privilege(pg_catalog.to_regrole('pgorbit_monitor')::pg_catalog.oid, d.oid, 'connect') as open
+      from pg_catalog.pg_database d where d.datallowconn and d.datconnlimit ${NE} -2 and not pg_catalog.pg_is_in_recovery()`,
     ),
   );
   for (const oid of known) {
     if (!databases.some((database) => database.oid === oid)) known.delete(oid);
   }
   const failures: InstallFailure[] = [];
-  for (const { oid, name } of databases) {
-    if (known.has(oid)) continue;
+  for (const { oid, name, open } of databases) {
+    // After REVOKE CONNECT FROM PUBLIC, SET_UP_CATALOG lets the coordinators in again.
+    if (known.has(oid) && !(group.sharding && open === false)) continue;
     try {
       await within(connect(name), async (sql) => {
         await install(sql, name);
