@@ -262,8 +262,8 @@ describe('a standby of a shared group', () => {
   });
 
   test('an incomplete copy is never used, and is completed after the agent was killed', async () => {
-    // A port that the agent chooses is reserved only while it runs, so another test could take it.
-    const command = await begin('s6', '--host', 'h3', '--port', String(cluster.firstPort + 20));
+    const command = await begin('s6', '--host', 'h3');
+    expect((await cluster.member('s6')).port).toBeGreaterThan(cluster.firstPort);
     await cluster.killAgent('h3');
     expect(await incarnationOf(far('s6'))).toBe(0);
     await command.stop('SIGINT');

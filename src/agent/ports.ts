@@ -75,9 +75,15 @@ export async function reservePort(address: string, port: number): Promise<boolea
  * Assigns a port to every member and every router of `spec` that has none.
  */
 export async function choosePorts(spec: ClusterSpec, ask: AskForPort): Promise<void> {
+  // The ports of a cluster stay together. A free port elsewhere may belong to a stopped cluster.
+  const known = Object.values(spec.groups).flatMap(({ members }) =>
+    Object.values(members).flatMap(({ port }) => port ?? []),
+  );
+  const from =
+    known.length === 0 ? FIRST_MEMBER_PORT : Math.max(FIRST_MEMBER_PORT, Math.min(...known));
   for (const { address, group, host, member } of openPorts(spec)) {
     const except = usedPorts(spec, address);
-    const port = await ask(host, { address, from: FIRST_MEMBER_PORT, except, exactly: false });
+    const port = await ask(host, { address, from, except, exactly: false });
     if (port === null)
       throw new PgorbitError('port-in-use', `no port of ${address} is free for member ${member}`);
     spec.groups[group]!.members[member]!.port = port;
