@@ -268,7 +268,7 @@ longTest(
   async () => {
     const edited = (await manifest()).replace('[dn2, dn1]', '[dn2]').replace(/^ {2}dn1:[^]*/m, '');
     await run('alter database shop allow_connections false');
-    await expect(cluster.up(edited)).rejects.toThrow('the tables of database shop');
+    await expect(cluster.up(edited)).rejects.toThrow('the tables in database shop');
     await run('alter database shop allow_connections true');
     await underLoad(() => cluster.up(edited));
     expect(existsSync(join(cluster.folder, 'small', 'dn1a'))).toBe(false);
