@@ -40,7 +40,7 @@ const partitioned: Wanted = {
   faults: ['freeze-primary-host', 'isolate-primary', 'minority', 'replay-conflict'],
 };
 
-describe('without', () => {
+describe('the simulation finds a violation without the rule', () => {
   it.each<[string, Wanted, string[]]>([
     // Either of the two is sufficient, because a take-over fails while the predecessor runs.
     [

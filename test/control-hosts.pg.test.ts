@@ -41,7 +41,7 @@ const voters = async (): Promise<string[]> =>
     .map(({ host }) => host)
     .sort();
 
-longTest('five hosts vote, and a sixth runs a primary that others take over from', async () => {
+longTest('five hosts vote, and a primary on a sixth host can fail over', async () => {
   expect(await voters()).toEqual(['h1', 'h2', 'h3', 'h4', 'h5']);
   expect(await askMember(cluster, 'create table t (a int); select 1', 'n1')).toBe('1');
   await cluster.killAgent('h6');

@@ -54,7 +54,7 @@ test("the replication account does not get in with the router's address", async 
   ).rejects.toThrow('pg_hba.conf rejects connection');
 });
 
-test('a switchover and a crash cost no session, no acknowledged commit, and repeat nothing', async () => {
+test('a switchover and a crash lose no session or acknowledged commit, and repeat nothing', async () => {
   const writers = await Promise.all(Array.from({ length: 8 }, () => connect('rw')));
   await writers[0]!.query('create table written (writer int, n int)');
   await writers[0]!.query("set application_name = 'kept'");

@@ -51,7 +51,7 @@ describe.skipIf(address === undefined).each(onVersion(18))(
       await expect.poll(encrypted, { timeout: 60_000 }).toBe('true true');
     });
 
-    test('the URI has clients check the server', async () => {
+    test('the URI makes clients verify the server', async () => {
       const { uri } = await cluster.must<{ uri: string }>('uri');
       expect(uri).toContain('sslmode=verify-full&sslrootcert=');
     });

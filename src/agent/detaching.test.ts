@@ -1,4 +1,4 @@
-/** Whom an election counts on leaves only where nobody has led for 10 seconds. */
+/** A voter may be detached only after the agents have had no leader for 10 seconds. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import type { MemberRecord } from '../model/record.ts';
 import type { GroupSpec, SecretsDocument } from '../model/spec.ts';
@@ -16,13 +16,13 @@ const viewOf = (storage: GroupSpec['storage'], site: View['site'] = null): View 
   site,
 });
 const member = (role: MemberRecord['role']): MemberRecord => ({ name: 'n2', role }) as MemberRecord;
-/** Led from `begin` to `end`, s from now. */
+/** The agents have a leader from `begin` to `end`, in seconds from now. */
 function ledBetween(begin: number, end: number): () => boolean {
   const now = performance.now();
   return () => performance.now() >= now + 1000 * begin && performance.now() < now + 1000 * end;
 }
 
-test('whoever was followed gets another password for replication, the same for the same owner; the other accounts stay', () => {
+test('detaching a primary or replica derives a new replication password, and keeps the others', () => {
   const account = (user: string): SecretsDocument['agent'] => ({
     user,
     password: `${user}-secret`,
@@ -51,11 +51,11 @@ describe('mustBeFree', () => {
     vi.useRealTimers();
   });
 
-  test('asks nothing for a standby', async () => {
+  test('allows a standby without any check', async () => {
     await mustBeFree(viewOf('shared'), 'main', member('standby'), () => true, signal);
   });
 
-  test('refuses whoever has the data of a volume, or of a site', async () => {
+  test('refuses a replica on a shared volume, or in a cluster with two sites', async () => {
     await expect(
       mustBeFree(viewOf('shared'), 'main', member('replica'), () => false, signal),
     ).rejects.toMatchObject({ code: 'usage' });
@@ -73,7 +73,7 @@ describe('mustBeFree', () => {
   test.each([
     [0, 1],
     [9, 20],
-  ])('refuses where somebody leads from second %i to %i', async (begin, end) => {
+  ])('refuses if the agents have a leader from second %i to %i', async (begin, end) => {
     const ended = mustBeFree(
       viewOf('local'),
       'main',
@@ -85,7 +85,7 @@ describe('mustBeFree', () => {
     expect(await ended).toMatchObject({ code: 'unsafe', hint: 'pgorbit switchover --to n2' });
   });
 
-  test('lets go where nobody has led for 10 seconds, and not before', async () => {
+  test('allows it only after 10 seconds without a leading agent', async () => {
     let free = false;
     const done = mustBeFree(
       viewOf('local'),

@@ -5,11 +5,11 @@ const h1 = { host: 'h1', address: '10.0.0.1', port: 7400 };
 const h2 = { host: 'h2', address: '10.0.0.2', port: 7400 };
 const h3 = { host: 'h3', address: '10.0.0.3', port: 7400 };
 
-it('takes the hints while there is nothing else', () => {
+it('uses the configured addresses until the cluster has recorded any', () => {
   expect(knownAgents([h1, h2], null, null)).toEqual([h1, h2]);
 });
 
-it('learns who joined and who moved, and forgets who left', () => {
+it('tracks agents that join, change their address, or leave', () => {
   const document = {
     h1: { address: '10.0.0.1', port: 7400 },
     h2: { address: '10.9.9.9', port: 7401 },
@@ -20,13 +20,13 @@ it('learns who joined and who moved, and forgets who left', () => {
     { host: 'h2', address: '10.9.9.9', port: 7401 },
     h3,
   ]);
-  // A founder that has not been here yet is known by the hint alone.
+  // A founder that has not announced itself yet keeps its configured address.
   expect(
     knownAgents([h1, h2, h3], { h1: { address: '10.0.0.1', port: 7400 } }, ['h1', 'h2']),
   ).toEqual([h1, h2]);
 });
 
-it('has a client for each, and another one where the address changes', () => {
+it('keeps one client per agent, and replaces it when the address changes', () => {
   const told: string[][] = [];
   const directory = new Directory([h1, h2], { ca: '', cert: '', key: '' }, (agents) =>
     told.push(agents.map((agent) => `${agent.host}@${agent.address}`)),

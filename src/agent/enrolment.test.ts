@@ -88,7 +88,7 @@ const invite = async (): Promise<Token> =>
 const refusal = (code: string, message: string): object =>
   expect.objectContaining({ code, message: expect.stringContaining(message) });
 
-it('admits a host by its token: a certificate for its own key, and its address for all', async () => {
+it('admits a host with a token, certifies its key, and publishes its address', async () => {
   const token = await invite();
   expect(token).toMatchObject({
     cluster: 'shop',
@@ -137,7 +137,7 @@ it('admits a host by its token: a certificate for its own key, and its address f
   );
 });
 
-it("gives nothing for a token that has expired, to a key that is not the sender's, or to a host that is not in the manifest", async () => {
+it("refuses an expired token, a key that is not the sender's, and an unknown host", async () => {
   const { secret } = await invite();
   const request = makeRequest('h2', makeKey());
   await expect(
@@ -151,7 +151,7 @@ it("gives nothing for a token that has expired, to a key that is not the sender'
   await expect(
     enrolment.join({ name: 'h2', secret, port: 1, request: makeRequest('h1', makeKey()) }),
   ).rejects.toEqual(refusal('usage', 'request is for h1'));
-  // Whether there is a host of that name is told to nobody who has no token for it.
+  // A caller without a token must not learn whether a host exists.
   for (const name of ['h1', 'h9'])
     await expect(
       enrolment.join({ name, secret, port: 1, request: makeRequest(name, makeKey()) }),
@@ -175,7 +175,7 @@ it("gives a person's command line a certificate that no agent can use", async ()
   expect(new X509Certificate(cert).keyUsage).not.toContain('1.3.6.1.5.5.7.3.1');
 });
 
-it('takes note of where agents are once the manifest names them, and forgets who left', async () => {
+it('records the addresses of hosts in the manifest, and forgets removed hosts', async () => {
   expect(await enrolment.announce('h3', { address: '10.0.0.3', port: 1, seal }, null)).toBe(false);
   expect(await enrolment.announce('h1', { address: '10.0.0.1', port: 7500, seal }, null)).toBe(
     true,
@@ -186,7 +186,7 @@ it('takes note of where agents are once the manifest names them, and forgets who
   expect([documents.value('agents'), documents.value('tokens')]).toEqual([{}, {}]);
 });
 
-it('replaces the authority in steps that may each come twice', async () => {
+it('replaces the authority in steps that can each be repeated', async () => {
   const before = documents.value<AuthorityDocument>('ca').cert;
   expect((await enrolment.rotateAuthority('introduce')).next).toBe('switch');
   const { ca } = await enrolment.rotateAuthority('introduce');
@@ -197,7 +197,7 @@ it('replaces the authority in steps that may each come twice', async () => {
   const after = documents.value<AuthorityDocument>('ca').cert;
   expect(certificatesIn(both)).toHaveLength(2);
   expect(new X509Certificate(cert).checkIssued(new X509Certificate(after))).toBe(true);
-  // By name, too: OpenSSL would otherwise take the wrong one of the two.
+  // The names must differ too, or OpenSSL would choose the wrong authority.
   expect(new X509Certificate(cert).checkIssued(new X509Certificate(before))).toBe(false);
   await enrolment.rotateAuthority('drop');
   expect(trusted(documents.value<AuthorityDocument>('ca'))).toBe(`${after.trimEnd()}\n`);

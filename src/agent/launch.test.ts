@@ -34,12 +34,12 @@ async function prepare(
   return { home, cluster: 'c', host, entry, dir };
 }
 
-it('starts an agent apart from its starter, and ends it', async () => {
+it('starts an agent in its own session, and stops it', async () => {
   const options = await prepare('h1');
   const pid = await launchAgent(options);
   const running = await runningAgent(options.dir);
   expect(running).toMatchObject({ ...identify(pid), listens: { address: '127.0.0.1' } });
-  // Fields 5 and 6 of proc_pid_stat(5): process group and session, its own.
+  // Fields 5 and 6 of proc_pid_stat(5) are the process group and the session.
   const fields = (await readFile(`/proc/${pid}/stat`, 'latin1')).split(') ')[1]!.split(' ');
   expect([fields[2], fields[3]]).toEqual([String(pid), String(pid)]);
   expect(await readlink(`/proc/${pid}/cwd`)).toBe('/');
@@ -48,7 +48,7 @@ it('starts an agent apart from its starter, and ends it', async () => {
   expect(await stopAgent(options.dir)).toBe(false);
 });
 
-it('passes on where things are, and nothing else of the environment', async () => {
+it('passes only the environment variables with paths to the agent', async () => {
   process.env['PGHOST'] = 'elsewhere';
   onTestFinished(() => {
     delete process.env['PGHOST'];
@@ -66,14 +66,14 @@ it('passes on where things are, and nothing else of the environment', async () =
   ).toEqual({ LC_ALL: 'C', PGORBIT_HOME: '/p' });
 });
 
-it('leaves an agent that runs as it is, also when two start it at once', async () => {
+it('starts no second agent, even if two callers try at once', async () => {
   const options = await prepare('h1');
   const [one, two] = await Promise.all([launchAgent(options), launchAgent(options)]);
   expect(one).toBe(two);
   expect(await launchAgent(options)).toBe(one);
 });
 
-it('fails with the end of the log when the agent ends', async () => {
+it('reports the end of the log if the agent exits', async () => {
   await expect(launchAgent(await prepare('broken'))).rejects.toMatchObject({
     code: 'agent-failed',
     message: expect.stringMatching(/ended with status 7[^]*this agent cannot start/),
@@ -81,7 +81,7 @@ it('fails with the end of the log when the agent ends', async () => {
   });
 });
 
-it('fails where there is no identity', async () => {
+it('fails if the agent has no identity', async () => {
   const home = await mkdtemp(join(tmpdir(), 'pgorbit-launch-'));
   onTestFinished(() => rm(home, { recursive: true, force: true }));
   await expect(launchAgent({ home, cluster: 'c', host: 'h1', entry })).rejects.toMatchObject({
@@ -89,7 +89,7 @@ it('fails where there is no identity', async () => {
   });
 });
 
-it('kills an agent that does not end by itself, and starts another after it', async () => {
+it('kills an agent that does not stop, and can then start another', async () => {
   const options = await prepare('stubborn');
   const first = await launchAgent(options);
   expect(await stopAgent(options.dir, { timeoutMs: 50 })).toBe(true);

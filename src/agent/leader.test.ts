@@ -4,7 +4,7 @@ import type { Leadership } from '../consensus/store.ts';
 import { byLeader, type LeaderCalls } from './leader.ts';
 import type { RpcClient } from './rpc/client.ts';
 
-/** An agent that sees these leaderships, one a look; the last one stays. */
+/** An agent that sees the next of these leaderships at each check. The last one stays. */
 function agent(leaderships: Leadership[], call: (host: string) => Promise<unknown>): LeaderCalls {
   return {
     store: { leadership: () => (leaderships.length > 1 ? leaderships.shift()! : leaderships[0]!) },
@@ -23,7 +23,7 @@ const asked = (caller: string) => ({
 });
 const cluster = { revision: 7, document: null };
 
-it('answers itself while it leads, and asks the leader otherwise', async () => {
+it('handles a call itself as the leader, and forwards it otherwise', async () => {
   const here = byLeader(
     agent([self], async () => 'never'),
     'GET /v1/cluster',
@@ -38,7 +38,7 @@ it('answers itself while it leads, and asks the leader otherwise', async () => {
   expect(await there({}, asked('admin'))).toEqual({ ...cluster, revision: 8 });
 });
 
-it('waits out an election and a leader that has just gone', async () => {
+it('waits for a new leader during an election, or if the leader is gone', async () => {
   let calls = 0;
   const gone = async (): Promise<unknown> => {
     calls += 1;
@@ -53,7 +53,7 @@ it('waits out an election and a leader that has just gone', async () => {
   expect(calls).toBe(1);
 });
 
-it('does not pass on what another agent passed on, and lets other errors through', async () => {
+it('does not forward a call twice, and passes on other errors', async () => {
   const handler = byLeader(
     agent([other], async () => cluster),
     'GET /v1/cluster',
@@ -70,7 +70,7 @@ it('does not pass on what another agent passed on, and lets other errors through
   await expect(refused({}, asked('admin'))).rejects.toMatchObject({ code: 'unsafe' });
 });
 
-it('asks the next leader for what it can no longer answer, if the call only reads', async () => {
+it('forwards a read-only call to the next leader after losing leadership', async () => {
   const lost = async (): Promise<never> => {
     throw new PgorbitError('agent-unreachable', 'another agent leads');
   };

@@ -20,29 +20,29 @@ it('finds a port that can be bound, and leaves it free', async () => {
   expect(await listener('127.0.0.1', port!)).toBe(port);
 });
 
-it('passes over a port that is taken', async () => {
+it('skips a port that is in use', async () => {
   const taken = await listener('127.0.0.1');
   expect(await findPort({ ...wish, from: taken })).toBeGreaterThan(taken);
   expect(await findPort({ ...wish, from: taken, exactly: true })).toBeNull();
 });
 
-it('passes over a port that is taken on all addresses', async () => {
+it('skips a port that is in use on all addresses', async () => {
   const taken = await listener('0.0.0.0');
   expect(await findPort({ ...wish, from: taken, exactly: true })).toBeNull();
 });
 
-it('takes a port that is taken on another address only', async () => {
+it('accepts a port that is in use only on another address', async () => {
   const taken = await listener('127.0.0.2');
   expect(await findPort({ ...wish, from: taken, exactly: true })).toBe(taken);
 });
 
-it('leaves out what is promised', async () => {
+it('skips the ports that the caller excludes', async () => {
   const first = await findPort({ ...wish, from: 21_000 });
   expect(await findPort({ ...wish, from: first!, except: [first!] })).toBeGreaterThan(first!);
   expect(await findPort({ ...wish, from: first!, except: [first!], exactly: true })).toBeNull();
 });
 
-it('passes over a port that another process has reserved, unless it is asked for', async () => {
+it('skips a port that another process has reserved, unless it is requested', async () => {
   const first = (await findPort({ ...wish, from: 22_000, exactly: true }))!;
   const other = createServer();
   await new Promise<void>((resolve) => {
@@ -64,7 +64,7 @@ it('reserves the port that it finds, and finds it again', async () => {
   expect(await findPort({ ...wish, from: port })).toBe(port);
 });
 
-it('finds none above the last port', async () => {
+it('finds no port beyond the highest port number', async () => {
   expect(await findPort({ ...wish, from: 65_535, except: [65_535] })).toBeNull();
 });
 

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 import { checkRequest, openApi } from './public-api.ts';
 
-// Written anew by `npx vitest run --update src/agent/public-api.test.ts`.
-it('schema/openapi.json is what the code gives', async () => {
+// To update the file, run `npx vitest run --update src/agent/public-api.test.ts`.
+it('schema/openapi.json is up to date', async () => {
   await expect(openApi()).toMatchFileSnapshot(
     new URL('../../schema/openapi.json', import.meta.url).pathname,
   );

@@ -52,7 +52,7 @@ const next = async (fixture: Fixture): Promise<number> => {
   return fixture.sent.at(-1)!.id;
 };
 
-it('knows since when a leader knows of this host: since the report was written, not since it was answered', async () => {
+it('measures the age of an acknowledged report from the time when it was sent', async () => {
   const fixture = reporting();
   expect(fixture.sent).toEqual([
     {
@@ -74,20 +74,20 @@ it('knows since when a leader knows of this host: since the report was written, 
   fixture.now = 400;
   fixture.reporter.answered(second, true);
   expect(fixture.reporter.takenMsAgo()).toBe(300);
-  // An answer that nobody asked for, and one that comes late, say nothing.
+  // Unexpected and late answers are ignored.
   fixture.reporter.answered(99, true);
   fixture.reporter.answered(1, true);
   expect(fixture.reporter.takenMsAgo()).toBe(300);
 });
 
-it('tries again soon when its report was not taken', async () => {
+it('retries soon if a report was not accepted', async () => {
   const fixture = reporting();
   fixture.reporter.answered(1, false);
   await until(() => expect(fixture.sent).toHaveLength(2));
   expect(fixture.reporter.takenMsAgo()).toBe(Infinity);
 });
 
-it('says once that nobody takes its reports, and that somebody does again', async () => {
+it('logs once that reports are not accepted, and once that they are again', async () => {
   const fixture = reporting();
   fixture.now = 1_000;
   await next(fixture);
@@ -101,7 +101,7 @@ it('says once that nobody takes its reports, and that somebody does again', asyn
   expect(fixture.warned[1]).toBe('the deciding agent answers again');
 });
 
-it('reports along with what leaves for the leader when a report would be due soon, but not where a lease depends on it', () => {
+it('sends a report early with other messages, unless a lease depends on it', () => {
   const fixture = reporting();
   fixture.now = 600;
   fixture.reporter.along();

@@ -35,7 +35,7 @@ beforeEach(async () => {
   servers = open(join(dir, 'servers'));
 });
 
-it('is for the address alone, of a server and no client, and never passes for the agent', async () => {
+it('issues a server-only certificate for the address, which is not valid for an agent', async () => {
   await servers.renew();
   const certificate = new X509Certificate(servers.current!.cert);
   expect(certificate.checkIP('10.0.0.1')).toBe('10.0.0.1');
@@ -47,7 +47,7 @@ it('is for the address alone, of a server and no client, and never passes for th
   expect(checkAgent('h1', named)?.message).toContain('not that of the agent');
 });
 
-it('is renewed for another address or by another authority, and not without a reason', async () => {
+it('renews the certificate only for a reason, such as a new address or authority', async () => {
   await servers.renew();
   await servers.renew();
   expect(certified).toEqual(['server:h1']);
@@ -59,7 +59,7 @@ it('is renewed for another address or by another authority, and not without a re
   expect(certified).toHaveLength(3);
 });
 
-it('is not needed on a loopback address, nor before the address is known', async () => {
+it('needs no certificate for a loopback address or an unknown address', async () => {
   for (const one of ['127.0.0.1', null]) {
     address = one;
     await servers.renew(true);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { agentHostIn, endStarting } from './starting.ts';
 
-test('only the agent of that home and cluster is meant', () => {
+test('recognizes an agent by the home and cluster in its command line', () => {
   const argv = [
     '/usr/bin/node',
     '--optimize-for-size',
@@ -27,7 +27,7 @@ test('only the agent of that home and cluster is meant', () => {
   expect(agentHostIn([], '/h', 'c')).toBeNull();
 });
 
-test('an agent that has claimed nothing yet is ended', async () => {
+test('stops an agent that has not locked its folder yet', async () => {
   const home = await mkdtemp(join(tmpdir(), 'pgorbit-starting-'));
   try {
     await mkdir(join(home, 'agent'));

@@ -50,7 +50,7 @@ function statusAt(
 const group = (status: ReturnType<typeof statusOf>) => status.groups[0]!;
 
 describe('the status of a group', () => {
-  it('is healthy while everyone streams, with the roles as they are now', () => {
+  it('is healthy while all members stream, and shows their current roles', () => {
     const status = statusAt(new Scene());
     expect(group(status)).toMatchObject({ state: 'healthy', reason: '', primary: 'n1', term: 1 });
     expect(group(status).members.map(({ name, role, state }) => [name, role, state])).toEqual([
@@ -84,7 +84,7 @@ describe('the status of a group', () => {
     });
   });
 
-  it('is degraded by a problem that a person has to put right, not by one that somebody may have wanted', () => {
+  it('is degraded by a problem that needs a user, but not by one that may be intended', () => {
     const problem = {
       code: 'replay-paused',
       level: 'warning' as const,
@@ -102,12 +102,12 @@ describe('the status of a group', () => {
     expect(group(statusAt(scene)).members[1]).toMatchObject({ problems: [problem] });
   });
 
-  it('does not believe a receiver that the primary does not know', () => {
+  it('does not count a WAL receiver that the primary does not list', () => {
     const scene = new Scene().report('n2', { streamingFrom: null });
     expect(group(statusAt(scene)).members[1]).toMatchObject({ name: 'n2', state: 'catching-up' });
   });
 
-  it('shows whom a standby follows, and what its slot there holds back', () => {
+  it('shows the upstream of a standby, and the WAL that its slot retains', () => {
     const scene = new Scene();
     scene.spec.members['n3'] = memberSpec('n3', { role: 'standby', source: 'n2' });
     scene.record!.members['n3'] = memberRecord('n3', { role: 'standby', joined: false });
@@ -161,11 +161,11 @@ describe('the status of a group', () => {
     expect(
       shown({ state: 'waiting', error: { code: 'volume-full', message: 'no room' } }),
     ).toMatchObject({ state: 'degraded', reason: 'WAL is not archived: no room' });
-    // Of an earlier assignment.
+    // A report from an earlier epoch is ignored.
     expect(shown({ epoch: 0 }).archive).toMatchObject({ host: 'h1', state: 'unknown', lsn: null });
   });
 
-  it('of a standby site is well while its members follow, names no primary, and whom the leading member follows', () => {
+  it('on a standby site is healthy without a primary, and names the upstream', () => {
     const scene = new Scene();
     const endpoint = { member: 'p1', address: '10.0.0.1', port: 5432, site: 'other' };
     const upstream = { endpoint, writable: true, systemIdentifier: '7', timelines: [], newest: 1 };
@@ -222,7 +222,7 @@ describe('the status of a group', () => {
     });
   });
 
-  it('is down with the primary, and says why', () => {
+  it('is down if the primary is down, and says why', () => {
     const scene = new Scene().report('n1', {
       state: 'failed',
       pid: null,
@@ -244,7 +244,7 @@ describe('the status of a group', () => {
     });
   });
 
-  it('is degraded until the manifest in force was decided upon, and down after `down`', () => {
+  it('is degraded until the current manifest is processed, and down after `down`', () => {
     expect(group(statusAt(new Scene(), { settled: () => false }))).toMatchObject({
       state: 'degraded',
       reason: 'the manifest has just been changed',
@@ -280,7 +280,7 @@ describe('the status of a group', () => {
         .report('n3', { lsn: null, received: '0/200' });
       return scene;
     }
-    /** As statusAt, with the reports as they are: the scene's own account of followers left out. */
+    /** Like statusAt, but does not add followers to the reports. */
     const statusOfScene = (scene: Scene) =>
       group(
         statusAt(scene, {
@@ -313,7 +313,7 @@ describe('the status of a group', () => {
       return scene.report('n2', { promised: { term: 8, timeline: 1, lsn: '0/200' } });
     };
 
-    it('says who votes, who confirms, and how far a logger is', () => {
+    it('shows the voters, which of them acknowledge, and the position of a logger', () => {
       const status = statusOfScene(quorum());
       expect(status).toMatchObject({ state: 'healthy', reason: '' });
       expect(
@@ -402,7 +402,7 @@ describe('the status of a group', () => {
     });
   });
 
-  it("measures lag by the primary's own account", () => {
+  it("takes the lag from the primary's report", () => {
     const scene = new Scene().report('n1', { lsn: '0/300' }).report('n2', { lsn: '0/100' });
     expect(group(statusAt(scene)).members[1]?.lagBytes).toBe(0x200);
   });

@@ -28,7 +28,7 @@ const step = (
   });
 };
 
-it('lets a new host learn before it votes, and removes one that left, one step at a time', () => {
+it('adds a host as a learner before it votes, and removes hosts one at a time', () => {
   const voters = ['h1', 'h2'];
   expect(step({ voters, learners: [] }, all)).toEqual({ do: 'add', host: 'h3' });
   expect(step({ voters, learners: ['h3'] }, all)).toEqual({ do: 'choose', host: 'h3' });
@@ -49,7 +49,7 @@ it('keeps the vote of a host until its members are gone', () => {
   expect(step(conf, ['h1', 'h2'])).toEqual({ do: 'remove', host: 'h3' });
 });
 
-it('waits for a host that has not joined, and keeps a founder that has not said where it is', () => {
+it('waits for a host that has not joined, and keeps a founder without an address', () => {
   expect(step({ voters: ['h1', 'h2'], learners: [] }, all, { joined: ['h1', 'h2'] })).toBeNull();
   expect(step({ voters: ['h1', 'h2'], learners: [] }, ['h1', 'h2'], { joined: [] })).toBeNull();
 });

@@ -19,37 +19,37 @@ const names = (found: ReturnType<typeof walChain>): string[] =>
   );
 
 describe('walChain', () => {
-  it('is what the backup has itself where nothing is archived', () => {
+  it('is the WAL in the backup if nothing is archived', () => {
     const found = chain([]);
     expect(names(found)).toEqual([`${seg(1, 2)} own`, `${seg(1, 3)} own`]);
     expect(found).toMatchObject({ missing: [], end: 0x400000n });
   });
 
-  it('goes on with the archive, to the part of the newest segment', () => {
+  it('continues through the archive, including the last partial segment', () => {
     const found = chain([seg(1, 1), seg(1, 2), seg(1, 3), seg(1, 4), `${seg(1, 5)}.partial`]);
     expect(names(found)).toEqual([seg(1, 2), seg(1, 3), seg(1, 4), `${seg(1, 5)} partial`]);
     expect(found).toMatchObject({ missing: [], end: 0x600000n });
   });
 
-  it('names what is missing between, and ends there', () => {
+  it('ends at a gap, and names the missing segments', () => {
     const found = chain([seg(1, 5), seg(1, 7)]);
     expect(found.missing).toEqual([seg(1, 4), seg(1, 6)]);
     expect(found.end).toBe(0x400000n);
   });
 
-  it('names what the backup itself lacks', () => {
+  it('names segments that are missing from the backup', () => {
     expect(chain([seg(1, 3)], [], { own: [seg(1, 3)] }).missing).toEqual([seg(1, 2)]);
     expect(chain([], [], { own: [seg(1, 2)] }).missing).toEqual([seg(1, 3)]);
   });
 
-  it('takes a part of a segment that others follow for a gap', () => {
+  it('treats a partial segment before other segments as a gap', () => {
     const found = chain([`${seg(1, 4)}.partial`, seg(1, 5)]);
     expect(found).toMatchObject({ missing: [seg(1, 4)], end: 0x400000n });
   });
 
-  it('follows the newest timeline that the backup lies on, and no other', () => {
+  it('follows the newest timeline that descends from the backup', () => {
     const two: [number, string] = [2, '1\t0/480000\tno recovery target specified\n'];
-    // Timeline 3 left timeline 1 before the backup ended: it is somebody else's past.
+    // Timeline 3 forked before the backup ended, so it does not descend from the backup.
     const three: [number, string] = [3, '1\t0/280000\tno recovery target specified\n'];
     const found = chain(
       [seg(1, 4), `${seg(1, 4)}.partial`, seg(1, 5), seg(2, 4), seg(2, 5), seg(3, 2), seg(3, 9)],
@@ -60,7 +60,7 @@ describe('walChain', () => {
     expect(found.missing).toEqual([]);
   });
 
-  it('needs the segment of the new timeline in which that began', () => {
+  it('needs the first segment of a new timeline', () => {
     const found = chain(
       [seg(1, 4), seg(2, 5)],
       [[2, '1\t0/480000\tno recovery target specified\n']],

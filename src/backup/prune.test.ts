@@ -18,17 +18,17 @@ const pruned = (all: readonly BackupInfo[], keep: number): { gone: string[]; nee
 };
 
 describe('choosePruned', () => {
-  it('keeps the newest', () => {
+  it('keeps the newest backups', () => {
     expect(pruned(infos, 2)).toEqual({ gone: ['a'], needed: [] });
     expect(pruned(infos, 1)).toEqual({ gone: ['a', 'b'], needed: [] });
   });
 
-  it('drops nothing while there are no more than are kept', () => {
+  it('drops nothing if the number of backups is within the limit', () => {
     expect(pruned(infos, 3)).toEqual({ gone: [], needed: [] });
     expect(pruned([], 1)).toEqual({ gone: [], needed: [] });
   });
 
-  it('keeps what a kept one builds on, and says for whom', () => {
+  it('keeps the ancestors of a kept backup, and says which backup needs them', () => {
     expect(pruned(lineages, 1)).toEqual({
       gone: ['a', 'b', 'c'],
       needed: [{ backup: 'd', by: ['e'] }],
@@ -49,7 +49,7 @@ describe('choosePruned', () => {
 });
 
 describe('dependentsOf', () => {
-  it('names all that build on a backup', () => {
+  it('lists all descendants of a backup', () => {
     expect(['a', 'b', 'c', 'd', 'e'].map((label) => dependentsOf(lineages, label))).toEqual([
       ['b', 'c'],
       ['c'],
@@ -70,7 +70,7 @@ describe('chooseUnneeded', () => {
     'other',
   ];
 
-  it('drops segments that end before the oldest kept backup begins, of every timeline, and no history', () => {
+  it('drops segments of all timelines before the oldest kept backup, but no history file', () => {
     expect(chooseUnneeded(names, infos.slice(1))).toEqual([
       '000000010000000000000003',
       '000000020000000000000003.partial',

@@ -51,7 +51,7 @@ async function withBackups(
 }
 
 describe('FolderStore', () => {
-  it('gives back what was put, and nothing for what was not', async () => {
+  it('returns stored values, and null for missing keys', async () => {
     const store = new FolderStore(join(dir, 'a', 'b'));
     await store.put('x/y', Buffer.from('one'));
     await store.put('x/y', Buffer.from('three'));
@@ -68,7 +68,7 @@ describe('FolderStore', () => {
     ]).toEqual([null, null, [], []]);
   });
 
-  it('counts nothing that is only half written', async () => {
+  it('ignores incompletely written entries', async () => {
     const store = new FolderStore(dir);
     mkdirSync(join(dir, 'x'));
     writeFileSync(join(dir, 'x', '.y.1.ab.tmp'), 'half');
@@ -77,7 +77,7 @@ describe('FolderStore', () => {
 });
 
 describe('openRepository', () => {
-  it('makes one of an empty folder, and refuses what it did not make', async () => {
+  it('initializes an empty folder, and refuses one with other contents', async () => {
     expect(await errorOf(openRepository(join(dir, 'r')))).toMatchObject({ code: 'no-such-backup' });
     await openRepository(join(dir, 'r'), { make: true });
     await openRepository(join(dir, 'r'));
@@ -89,7 +89,7 @@ describe('openRepository', () => {
     });
   });
 
-  it('refuses one of a format that it does not know', async () => {
+  it('refuses a repository with an unknown format', async () => {
     writeFileSync(join(dir, 'pgorbit-backups.json'), '{"format":2}');
     expect(await errorOf(openRepository(dir))).toMatchObject({ code: 'not-ours' });
   });
@@ -102,7 +102,7 @@ describe('chooseSystem', () => {
     group?: string,
   ): { cluster: string | undefined; group: string | undefined } => ({ cluster, group });
 
-  it('takes the only one, or the one of the named cluster', async () => {
+  it('chooses the only system, or that of the named cluster', async () => {
     const store = new FolderStore(dir);
     expect(await errorOf(chooseSystem(store, anybody))).toMatchObject({ code: 'no-such-backup' });
     await store.makeFolder('shop-main-7/backups');
@@ -115,7 +115,7 @@ describe('chooseSystem', () => {
     });
   });
 
-  it('does not take another cluster for it whose name begins alike', async () => {
+  it('does not match a cluster by a prefix of its name', async () => {
     const store = new FolderStore(dir);
     await withBackups(store, [INFO]);
     await store.put(
@@ -126,7 +126,7 @@ describe('chooseSystem', () => {
     expect((await chooseSystem(store, of('shop-east'))).name).toBe('shop-east-main-9');
   });
 
-  it('tells groups of a cluster apart by --group, and systems of one name by the whole name', async () => {
+  it('selects a group by --group, and one of several systems by its full name', async () => {
     const store = new FolderStore(dir);
     for (const [system, group] of [
       ['shop-main-7', 'main'],
@@ -153,7 +153,7 @@ describe('chooseSystem', () => {
 });
 
 describe('backup.json', () => {
-  it('comes back as it was', () => {
+  it('is read back unchanged', () => {
     expect(decodeInfo(encodeInfo(INFO), 'x')).toEqual(INFO);
   });
 
@@ -193,7 +193,7 @@ describe('backup.json', () => {
 });
 
 describe('lockFile', () => {
-  it('keeps a second one out until it is given up, and takes over from the dead', async () => {
+  it('is exclusive until it is released, or its owner has died', async () => {
     const file = join(dir, 'lock');
     const release = await lockFile(file, 'a backup');
     expect(await errorOf(lockFile(file, 'another'))).toMatchObject({
@@ -215,7 +215,7 @@ describe('lockFile', () => {
     expect(existsSync(file)).toBe(false);
   });
 
-  it('does not judge processes of other machines', async () => {
+  it('never assumes that a process on another machine is dead', async () => {
     const file = join(dir, 'lock');
     writeFileSync(
       file,
@@ -235,7 +235,7 @@ describe('lockFile', () => {
   });
 });
 
-describe('removing', () => {
+describe('removing backups', () => {
   it('keeps the newest, with the WAL that they need', async () => {
     const store = await openRepository(join(dir, 'r'), { make: true });
     const system = await withBackups(store, [
@@ -259,7 +259,7 @@ describe('removing', () => {
     expect(await errorOf(pruneBackups(system, 0))).toMatchObject({ code: 'usage' });
   });
 
-  it('removes a damaged one by its name, and then leaves WAL alone that a damaged one may need', async () => {
+  it('removes a damaged backup by name, and keeps all WAL as long as it exists', async () => {
     const store = await openRepository(join(dir, 'r'), { make: true });
     const system = await withBackups(store, [
       { label: '20260101T000000Z-full' },
@@ -285,7 +285,7 @@ describe('removing', () => {
     });
   });
 
-  it('refuses to remove what another builds on, and keeps it beyond the number that is kept', async () => {
+  it('neither removes nor prunes a backup that another one builds on', async () => {
     const store = await openRepository(join(dir, 'r'), { make: true });
     const [full, next, last] = [
       '20260101T000000Z-full',
@@ -319,7 +319,7 @@ describe('removing', () => {
     expect(await removeBackup(system, full)).toMatchObject({ backups: [full] });
   });
 
-  it('clears what a killed one left, once nobody is at work', async () => {
+  it('removes the leftovers of a killed backup once no backup is running', async () => {
     const store = await openRepository(join(dir, 'r'), { make: true });
     const system = await withBackups(store, []);
     mkdirSync(system.path('backups', '.x.new', 'data'), { recursive: true });

@@ -1,6 +1,4 @@
-/**
- * What every store promises: the same for a folder and for S3, with and without conditional writes.
- */
+/** The contract of a store, tested for a folder and for S3 with and without conditional writes. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -45,7 +43,7 @@ describe.each<[string, () => Promise<Store>]>([
     store = await make();
   });
 
-  it('gives back what was put, and nothing for what was not', async () => {
+  it('returns stored values, and null for missing keys', async () => {
     await store.put('x/y', Buffer.from('one'));
     await store.put('x/y', Buffer.from('three'));
     await store.put('x/empty', Buffer.alloc(0));
@@ -66,14 +64,14 @@ describe.each<[string, () => Promise<Store>]>([
     expect(errnoOf(await errorOf(textOf(store.read('x/y'))))).toBe('ENOENT');
   });
 
-  it('creates only what is not there', async () => {
+  it('creates a key only if it does not exist', async () => {
     expect(await store.create('a/b', Buffer.from('first'))).toBe(true);
     expect(await store.create('a/b', Buffer.from('second'))).toBe(false);
     expect((await store.get('a/b'))?.toString()).toBe('first');
     expect(keysOf(await store.listAll('.'))).toEqual(['a/b']);
   });
 
-  it('lists what is below a folder, and not beside it, in however many pages', async () => {
+  it('lists exactly the keys below a folder, across several pages', async () => {
     const keys = ['a/1', 'a/2', 'a/3', 'a/4', 'a/5', 'a/b/6', 'a/b/c/7', 'a/d/8', 'ab/9', 'top'];
     for (const key of keys) await store.put(key, Buffer.from(key));
     expect(keysOf(await store.list('a'))).toEqual(keys.slice(0, 5));
@@ -114,7 +112,7 @@ describe.each<[string, () => Promise<Store>]>([
     ]);
   });
 
-  it('clears what was begun and never published, for good', async () => {
+  it('permanently removes folders that were never published', async () => {
     const fresh = await store.begin('f/half');
     await store.put(`${fresh}/data/x`, Buffer.from('half'));
     const whole = await store.begin('f/whole');
@@ -125,7 +123,7 @@ describe.each<[string, () => Promise<Store>]>([
     expect(keysOf(await store.listAll('f')).filter((key) => key.endsWith('x'))).toEqual([
       'f/whole/x',
     ]);
-    // Its maker was only stopped, and goes on.
+    // The process that began the folder was only suspended, and now continues.
     await store.put(`${fresh}/data/z`, Buffer.from('late'));
     const late = await errorOf(store.publish('f/half'));
     if (store.local('.') === null) expect(late).toMatchObject({ code: 'locked' });
@@ -142,7 +140,7 @@ describe.each<[string, () => Promise<Store>]>([
       () => {},
       (error) => void failures.push(error),
     );
-    // The folder's own list takes names for UTF-8, which a data directory's need not be.
+    // A folder lists names as UTF-8, but names in a data directory may be any bytes.
     const odd = store.local('.') === null ? '\xe9%' : '%';
     const files: Record<string, Buffer> = {
       PG_VERSION: Buffer.from('18\n'),
@@ -172,7 +170,7 @@ describe.each<[string, () => Promise<Store>]>([
     if (store.local('.') === null) expect(target.folders).toEqual(['base', 'base/1', 'pg_notify']);
   });
 
-  it('locks for one, until it lets go', async () => {
+  it('keeps a lock exclusive until it is released', async () => {
     const held = await store.lock('s/lock', 'a backup');
     expect(await errorOf(store.lock('s/lock', 'another'))).toMatchObject({
       code: 'locked',
@@ -185,7 +183,7 @@ describe.each<[string, () => Promise<Store>]>([
     await again.release();
   });
 
-  it('locks for one of many that come at the same time', async () => {
+  it('gives the lock to one of many concurrent callers', async () => {
     for (let round = 0; round < 3; round++) {
       const came = await Promise.allSettled(
         Array.from({ length: 4 }, (_, who) => store.lock('s/lock', `number ${who}`)),

@@ -3,7 +3,7 @@ import { foldersOf } from './restore/fetch.ts';
 import { keyOf, pathOf } from './stored-files.ts';
 
 describe('keyOf', () => {
-  it('takes any bytes there and back, and leaves usual names as they are', () => {
+  it('encodes any bytes reversibly, and does not change ordinary names', () => {
     const all = Array.from({ length: 255 }, (_, at) => String.fromCharCode(at + 1)).join('');
     expect(pathOf(keyOf(all))).toBe(all);
     expect(keyOf(all)).toMatch(/^[\w%./-]+$/);
@@ -13,7 +13,7 @@ describe('keyOf', () => {
 });
 
 describe('foldersOf', () => {
-  it('has all that is needed, outer ones first', () => {
+  it('lists all required folders, parents first', () => {
     expect(foldersOf(['.', 'base/1', 'pg_notify', 'base'])).toEqual([
       '',
       'base',

@@ -25,7 +25,7 @@ import { cleanUpIn, errorOf } from '../system/testing/fixtures.ts';
 const VERIFY = '/usr/lib/postgresql/15/bin/pg_verifybackup';
 const cleanup = cleanUpIn(afterEach);
 
-/** What the repository holds that counts as a backup, and what does not. */
+/** The repository's published backups, and its other entries. */
 async function contents(store: Store): Promise<{ labels: string[]; folders: string[] }> {
   const [system] = await SystemFolder.all(store);
   return {
@@ -37,7 +37,7 @@ async function contents(store: Store): Promise<{ labels: string[]; folders: stri
   };
 }
 
-/** Lets connections through to `port` until `cut` is called, `after` bytes later at the latest. */
+/** A proxy for `port` that cuts connections after `after` bytes. */
 async function proxy(port: number, after: number): Promise<{ port: number; server: Server }> {
   const server = createServer((client) => {
     const upstream = connectSocket(port, '127.0.0.1');
@@ -72,7 +72,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
   });
   afterAll(() => server.destroy());
 
-  it('a backup under load verifies, is what pg_verifybackup accepts, and pg_ctl alone starts it', async () => {
+  it('a backup taken under load passes verification and pg_verifybackup, and starts', async () => {
     const load = await startLoad(server, 2);
     while (load.acknowledged() < 30) await new Promise((resolve) => setTimeout(resolve, 20));
     const before = load.numbers();
@@ -109,7 +109,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     ).toEqual([[0]]);
   });
 
-  it('a backup of a replica is a server of its own, not a standby', async () => {
+  it('a backup of a replica starts as a primary', async () => {
     const options = await takeOptions(server, cleanup);
     const first = await takeBackup(options);
     const { port } = await startCopy(
@@ -134,7 +134,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     ]);
   });
 
-  it('a flipped bit, a missing file and a missing segment are found, by name', async () => {
+  it('verification names a damaged file, a missing file and a missing segment', async () => {
     const { system, info } = await takeBackup(await takeOptions(server, cleanup));
     const data = system.dataDir(info.label);
     const told = async (): Promise<string[]> =>
@@ -172,7 +172,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     });
   });
 
-  it('a connection that drops and a source that dies leave nothing behind, and the next try succeeds', async () => {
+  it('a lost connection or a dead source leaves nothing, and the next backup succeeds', async () => {
     const options = await takeOptions(server, cleanup);
     const { port } = await proxy(server.port, 4 << 20);
     expect(
@@ -197,7 +197,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
   });
 
   it.skipIf(process.getuid?.() !== 0)(
-    'a full file system leaves nothing behind, and with room there the next try succeeds (needs root for tmpfs)',
+    'a full file system leaves nothing, and a later backup succeeds (needs root for tmpfs)',
     async () => {
       const small = join(scratch(cleanup), 'small');
       mkdirSync(small);
@@ -217,7 +217,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     },
   );
 
-  it('one that is killed leaves nothing that counts, and the next one clears it', async () => {
+  it('a killed backup is not listed, and the next one removes its files', async () => {
     const options = await takeOptions(server, cleanup);
     const once = fileURLToPath(new URL('testing/take-once.ts', import.meta.url));
     const child = spawn(process.execPath, ['--import', 'tsx', once], {

@@ -102,7 +102,7 @@ describe('the command line', () => {
     ['a command of commands alone', ['volume']],
     ['a file that is not there', ['up', 'nowhere.yaml']],
     ['a folder as manifest', ['up', '.']],
-  ])('refuses %s as wrong use, and changes nothing', async (_what, argv) => {
+  ])('refuses %s with a usage error, and changes nothing', async (_what, argv) => {
     const { code, out, err } = await pgorbit(...argv);
     expect(code).toBe(2);
     expect(out.replace(/^\{[^]*\}\n$/, '')).toBe('');
@@ -130,7 +130,7 @@ describe('the command line', () => {
     expect(err).toContain('pgorbit up');
   });
 
-  it('prints an error as the one JSON document', async () => {
+  it('prints an error as a single JSON document', async () => {
     const { code, out, err } = await pgorbit('status', '--json');
     expect(code).toBe(2);
     expect(JSON.parse(out)).toMatchObject({ error: { code: 'no-such-cluster' } });
@@ -140,7 +140,7 @@ describe('the command line', () => {
     });
   });
 
-  it('shows every error of a manifest where it stands, and writes nothing', async () => {
+  it('shows every error of a manifest with its position, and writes nothing', async () => {
     writeFileSync(
       join(home, 'bad.yaml'),
       'cluster: shop\nhosts: { h1: 127.0.0.1 }\nvolumes: { main: ./v }\ngroups:\n  main:\n    storage: shared\n    volume: mian\n    members:\n      n1: { host: h1, role: primray }\n',
@@ -179,7 +179,7 @@ describe('commandIn and wantsJson', () => {
     expect(commandIn(['--help'])).toBeUndefined();
   });
 
-  it('do not take an operand for the option', () => {
+  it('do not mistake an operand for the option', () => {
     expect(wantsJson(['status', '--json'])).toBe(true);
     expect(wantsJson(['psql', '--', '--json'])).toBe(false);
   });

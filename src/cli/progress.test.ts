@@ -13,7 +13,7 @@ function recorder(isTTY: boolean): {
 }
 
 describe('TerminalProgress', () => {
-  it('writes a line when a step begins, where nobody watches', () => {
+  it('writes one line per step if the output is not a terminal', () => {
     let now = 0;
     const { text, sink } = recorder(false);
     const progress = new TerminalProgress({ sink, now: () => now });
@@ -28,7 +28,7 @@ describe('TerminalProgress', () => {
     );
   });
 
-  it('moves one line on a terminal, and leaves what was done', () => {
+  it('updates one line on a terminal, and keeps the finished steps', () => {
     let now = 0;
     let draw = (): void => undefined;
     let stopped = 0;
@@ -51,7 +51,7 @@ describe('TerminalProgress', () => {
     expect(stopped).toBe(1);
   });
 
-  it('says nothing but warnings when it is to be quiet', () => {
+  it('prints only warnings in quiet mode', () => {
     const { text, sink } = recorder(false);
     const progress = new TerminalProgress({ sink, now: () => 0, quiet: true });
     progress.step('check');
@@ -78,7 +78,7 @@ describe('Output', () => {
     expect(plain.text()).toBe('for people');
   });
 
-  it('is the error where that came first', () => {
+  it('contains only the error if that came first', () => {
     const { text, sink } = recorder(false);
     new Output(sink, true).failure({ code: 'locked', message: 'busy', hint: 'wait' });
     expect(JSON.parse(text())).toEqual({
@@ -88,7 +88,7 @@ describe('Output', () => {
 });
 
 describe('renderError', () => {
-  it('puts what to do below what is wrong', () => {
+  it('prints the hint below the message', () => {
     expect(renderError({ code: 'usage', message: 'a\nb', hint: 'c\nd' }, PLAIN)).toBe(
       'error: a\nb\nhint: c\n      d\n',
     );

@@ -18,7 +18,7 @@ describe('quantities', () => {
     ['5min', 300_000],
     ['2h', 7_200_000],
     ['250ms', 250],
-  ])('reads the span %s', (text, ms) => {
+  ])('reads the duration %s', (text, ms) => {
     expect(parseSpan(text, '--timeout')).toBe(ms);
   });
 
@@ -33,12 +33,12 @@ describe('quantities', () => {
     () => parseCount('2.5', '--replicas', 0, 15),
     () => parseCount('16', '--replicas', 0, 15),
     () => parseCount('', '--replicas', 0, 15),
-  ])('refuses what is none as wrong use', (parse) => {
+  ])('refuses invalid values with a usage error', (parse) => {
     expect(parse).toThrow(PgorbitError);
     expect(parse).toThrow(/--(size|timeout|replicas) is/);
   });
 
-  it('says which numbers may be given', () => {
+  it('names the allowed range of numbers', () => {
     expect(() => parseCount('-1', '--replicas', 0, 15)).toThrow(
       '--replicas is -1; it may be 0 to 15',
     );

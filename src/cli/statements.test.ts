@@ -47,7 +47,7 @@ describe('splitStatements', () => {
     ],
     ['a transaction', 'begin; select 1; end; select 2', ['begin', 'select 1', 'end', 'select 2']],
     ['an unclosed string', "select 'a; b", ["select 'a; b"]],
-  ])('knows %s', (_what, text, statements) => {
+  ])('handles %s', (_what, text, statements) => {
     expect(splitStatements(text)).toEqual(statements);
   });
 });

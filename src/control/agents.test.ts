@@ -1,4 +1,4 @@
-/** Agents that do not run keep their ports from those of other clusters. */
+/** The ports of stopped agents are not given to other clusters. */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { beforeEach, expect, test } from 'vitest';
 import { agentConfigFile } from '../agent/config.ts';
@@ -25,7 +25,7 @@ async function agent(cluster: string, host: string): Promise<void> {
   );
 }
 
-test("the ports of this machine's agents of other clusters are promised, by address; those of agents elsewhere are not", async () => {
+test("reserves the ports of other clusters' agents on this machine only, by address", async () => {
   for (const host of ['h1', 'h3']) await agent('old', host);
   expect(await promisedPorts(home, 'new', '127.0.0.1')).toEqual([7400]);
   expect(await promisedPorts(home, 'new', '10.0.0.3')).toEqual([7400]);

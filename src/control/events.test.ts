@@ -2,7 +2,7 @@ import { expect, it, describe } from 'vitest';
 import { mergeEvents } from './events.ts';
 
 describe('events', () => {
-  it('become one story', () => {
+  it('of several hosts are merged in order of time', () => {
     const event = (time: string, host: string, sequence: number) => ({
       time,
       host,

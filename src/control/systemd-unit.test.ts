@@ -28,7 +28,7 @@ const facts: UnitFacts = {
   wantedBy: 'multi-user.target',
 };
 
-it('keeps PostgreSQL running without the agent, and the agent running', () => {
+it('restarts the agent, and does not stop PostgreSQL with it', () => {
   const lines = renderUnit(facts).split('\n');
   expect(lines).toEqual(
     expect.arrayContaining([
@@ -51,7 +51,7 @@ it('keeps PostgreSQL running without the agent, and the agent running', () => {
   expect(unitName(facts)).toBe('pgorbit-shop-h1.service');
 });
 
-it('quotes what systemd would take apart or expand', () => {
+it('quotes arguments that systemd would split or expand', () => {
   const text = renderUnit({
     ...facts,
     home: '/srv/my data',

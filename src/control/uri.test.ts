@@ -35,7 +35,7 @@ describe('uri', () => {
     );
   });
 
-  it('writes load_balance_hosts, an error to libpq before 16, only when asked', () => {
+  it('adds load_balance_hosts only on request, because libpq before 16 refuses it', () => {
     expect(endpointUri('ro', { members }, options)).not.toContain('load_balance_hosts');
     expect(endpointUri('ro', { members }, { ...options, balance: true })).toContain(
       '&load_balance_hosts=random',
@@ -86,7 +86,7 @@ describe('uri', () => {
     expect(answering(members[0]!)).toBe(members[0]);
   });
 
-  it('gives libpq the same by its environment, and drops what would lead elsewhere', () => {
+  it('sets the equivalent libpq variables, and removes conflicting ones', () => {
     const env = libpqEnvironment(members.slice(0, 2), account, {
       PATH: '/bin',
       PGHOST: 'else',

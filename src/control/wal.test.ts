@@ -71,7 +71,7 @@ describe('pgorbit wal', () => {
     ]);
   });
 
-  it('finds whole WAL sound', async () => {
+  it('finds no fault in intact WAL', async () => {
     const wal = writeWal(join(root, 'wal'));
     const { code, out } = await pgorbit('wal', 'verify', '.');
     expect(code).toBe(0);

@@ -64,7 +64,7 @@ describe.each(await testEngines(home))('PostgreSQL $version', (engine) => {
     );
   });
 
-  test('no password is in the log with log_statement = ddl, and each one is good', async () => {
+  test('passwords work, and are not logged with log_statement = ddl', async () => {
     const log = await readFile(instance.logFile, 'utf8');
     expect(log).toMatch(/(create|alter) role "monitor"/);
     for (const { password } of [secrets.superuser, secrets.replication, secrets.monitor])
@@ -126,7 +126,7 @@ describe.each(await testEngines(home))('PostgreSQL $version', (engine) => {
     await run('select 1', { plain: true });
   });
 
-  test('the replication account reads no database, by logical replication neither', async () => {
+  test('the replication account cannot read a database, even by logical replication', async () => {
     await connect({ ...secrets.replication, replication: 'true', database: 'replication' });
     for (const host of ['127.0.0.1', instance.folder])
       for (const more of [{}, { replication: 'database' }])
@@ -135,7 +135,7 @@ describe.each(await testEngines(home))('PostgreSQL $version', (engine) => {
         ).rejects.toThrow(/pg_hba\.conf rejects/);
   });
 
-  test("no operator of another role's runs with the agent's rights", async () => {
+  test("operators of other roles never run with the agent's privileges", async () => {
     const sql = instance.connect();
     await sql.query('create role mallory');
     await sql.query('grant create on schema public to mallory');

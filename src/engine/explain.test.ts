@@ -111,7 +111,7 @@ test.each([
   expect(report.hint).not.toBe('');
 });
 
-test('the last crash of a process, but no process that ended by itself', () => {
+test('finds the last crash of a process, and ignores normal exits', () => {
   const log = `2026-01-01 00:00:00.000 UTC [7] LOG:  client backend (PID 8) was terminated by signal 9: Killed
 2026-01-01 00:00:00.000 UTC [7] DETAIL:  Failed process was running: select 1
 2026-01-01 00:00:00.000 UTC [7] LOG:  terminating any other active server processes

@@ -75,7 +75,7 @@ test('members that copy logical slots reach the database postgres, and no other'
   expect(lines.indexOf('host\tall,replication\trepl\tall\treject')).toBeGreaterThan(allowed);
 });
 
-test('whoever comes from another machine needs TLS', () => {
+test('connections from other machines need TLS', () => {
   const lines = linesOf(
     renderHba({
       ...input,

@@ -29,19 +29,22 @@ const impostors: [what: string, answer: Buffer][] = [
   ['asks for no password', Buffer.concat([authenticationOk(), readyForQuery()])],
 ];
 
-test.each(impostors)('a server that %s gets neither it nor a statement', async (_, answer) => {
-  const { port, heard } = await impostor(answer);
-  const target = { host: '127.0.0.1', port, user: 'ann', password: PASSWORD };
+test.each(impostors)(
+  'a server that %s receives no password and no statement',
+  async (_, answer) => {
+    const { port, heard } = await impostor(answer);
+    const target = { host: '127.0.0.1', port, user: 'ann', password: PASSWORD };
 
-  const session = new SqlSession(target);
-  await expect(session.query('select 1')).rejects.toMatchObject({ code: 'unsafe' });
-  await session.close();
-  await expect(
-    ReplicationClient.connect({ ...target, applicationName: 'test', timeoutMs: 5000 }),
-  ).rejects.toMatchObject({ code: 'unsafe' });
+    const session = new SqlSession(target);
+    await expect(session.query('select 1')).rejects.toMatchObject({ code: 'unsafe' });
+    await session.close();
+    await expect(
+      ReplicationClient.connect({ ...target, applicationName: 'test', timeoutMs: 5000 }),
+    ).rejects.toMatchObject({ code: 'unsafe' });
 
-  expect(heard()).toContain('ann');
-  expect(heard()).not.toContain(PASSWORD);
-  expect(heard()).not.toContain('md5');
-  expect(heard()).not.toContain('select');
-});
+    expect(heard()).toContain('ann');
+    expect(heard()).not.toContain(PASSWORD);
+    expect(heard()).not.toContain('md5');
+    expect(heard()).not.toContain('select');
+  },
+);

@@ -4,7 +4,7 @@ import { SqlSession, isAway } from './sql.ts';
 
 const withCode = (code: string): Error => Object.assign(new Error('x'), { code });
 
-test('a server that is away is told from one that refuses, and from trouble on this side', async () => {
+test('distinguishes an unreachable server from a refusal and from a local error', async () => {
   for (const code of [
     'ECONNREFUSED',
     'ECONNRESET',

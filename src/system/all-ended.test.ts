@@ -2,11 +2,11 @@ import { expect, test } from 'vitest';
 import { allEnded } from './all-ended.ts';
 import { sleep } from './lifecycle.ts';
 
-test('the results have the order of the work', async () => {
+test('returns the results in the order of the promises', async () => {
   expect(await allEnded([sleep(5).then(() => 1), Promise.resolve('two')])).toEqual([1, 'two']);
 });
 
-test('an error is thrown when all the other work has ended', async () => {
+test('throws an error only after all other promises have settled', async () => {
   let ended = false;
   const slow = sleep(20).then(() => {
     ended = true;

@@ -15,7 +15,7 @@ afterEach(async () => {
   vi.unstubAllEnvs();
 });
 
-it('is where only root can make a folder, or for an ordinary user below the temporary folder', () => {
+it('uses a folder that only root can create, or the temporary folder without root', () => {
   expect(socketFolder('/home/socket')).toBe('/home/socket');
   const uid = vi.spyOn(process, 'getuid').mockReturnValue(0);
   expect(socketFolder(long)).toMatch(/^\/run\/pgorbit\/socket-/);
@@ -24,7 +24,7 @@ it('is where only root can make a folder, or for an ordinary user below the temp
   uid.mockRestore();
 });
 
-it('is private below the temporary folder, and refused where another could have made it', async () => {
+it('creates a private temporary folder, and refuses one that another user could have made', async () => {
   const folder = join(temporary, 'pgorbit-1');
   await makeSocketFolder(folder, null);
   await makeSocketFolder(folder, null);

@@ -19,7 +19,7 @@ const u32 = (value: number): Buffer => {
 const locator = (a: number, b: number, c: number): Buffer =>
   Buffer.concat([u32(a), u32(b), u32(c)]);
 
-/** A record whose bytes behind the header are these. */
+/** A record with these bytes after its header. */
 function recordOf(...parts: Buffer[]): { start: bigint; totalLength: number; head: Uint8Array } {
   const body = Buffer.concat(parts);
   const header = Buffer.alloc(24);
@@ -35,7 +35,7 @@ const DATA = 0x20;
 const SAME = 0x80;
 
 describe('the headers of a record', () => {
-  it('name each block, with the relation of the one before where they say so', () => {
+  it('name each block, and may reuse the relation of the previous block', () => {
     const found = decodeRecord(
       recordOf(
         u8(252),
@@ -66,7 +66,7 @@ describe('the headers of a record', () => {
     expect([found.rmid, found.info, found.dataLength]).toEqual([10, 0x61, 3]);
   });
 
-  it('are found behind images, plain, with a hole, and compressed with one', () => {
+  it('are parsed after full-page images: plain, with a hole, or compressed', () => {
     const image = (info: number, bytes: number): Buffer =>
       Buffer.concat([u16(bytes), u16(100), u8(info)]);
     const found = decodeRecord(
@@ -105,7 +105,7 @@ describe('the headers of a record', () => {
     expect(found.dataLength).toBe(70_000);
   });
 
-  it('need not be followed by main data, nor be there at all', () => {
+  it('may be absent, and need no main data', () => {
     const found = decodeRecord(
       recordOf(u8(0, DATA), u16(5), locator(1663, 5, 1), u32(1), Buffer.alloc(5)),
     );
@@ -113,7 +113,7 @@ describe('the headers of a record', () => {
     expect(decodeRecord(recordOf()).blocks).toEqual([]);
   });
 
-  it('are refused where they do not add up', () => {
+  it('are refused if their lengths are inconsistent', () => {
     for (const parts of [
       [u8(40), Buffer.alloc(10)],
       [u8(0, SAME), u16(0), u32(1)],
@@ -125,7 +125,7 @@ describe('the headers of a record', () => {
   });
 });
 
-describe('a walk that tells of its records', () => {
+describe('a walk that reports records', () => {
   it('gives the first bytes of each, wherever pages and chunks are cut', () => {
     const wal = new WalBuilder({ start: 0x0300_0000n, segmentSize: 1 << 20 });
     const lengths = [0, 10, 990, 1000, 1001, 30_000, 8100, 7, 40_000, 100];

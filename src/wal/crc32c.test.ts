@@ -42,7 +42,7 @@ describe('crc32c', () => {
     );
   });
 
-  it('agrees with the definition for long pieces, of any length, at any place', () => {
+  it('agrees with the definition for long inputs of any length and alignment', () => {
     const { least, most } = FOLD_BYTES;
     const bytes = Uint8Array.from(
       { length: 3 * most },
@@ -73,7 +73,7 @@ describe('crc32c', () => {
     }
   });
 
-  it('agrees with itself for streams, whatever their pieces, several at a time', () => {
+  it('gives the same result for concurrent streams, however they are divided', () => {
     const bytes = Uint8Array.from(
       { length: 3 * FOLD_BYTES.most },
       (_, i) => (Math.imul(i, 0x9e3779b1) >>> 11) ^ (i >>> 9),
@@ -100,7 +100,7 @@ describe('crc32c', () => {
     );
   });
 
-  it('finds any one bit that is flipped in a long piece', () => {
+  it('detects any flipped bit in a long input', () => {
     const piece = new Uint8Array(FOLD_BYTES.least + 100).fill(0x5a);
     const whole = crc32c(piece);
     for (let at = 0; at < piece.length; at++) {

@@ -27,7 +27,7 @@ describe('history files', () => {
     expect(formatHistory(parseHistory(1, ''))).toBe('');
   });
 
-  it('passes over comments, blank lines and a missing reason', () => {
+  it('accepts comments, blank lines and a missing reason', () => {
     expect(parseHistory(9, '# by hand\n\n  4 0/A0\n').parents).toEqual([
       { timeline: 4, switchpoint: 0xa0n, reason: '' },
     ]);
@@ -72,7 +72,7 @@ describe('questions about timelines', () => {
     ]);
   });
 
-  it('lets follow only who has not gone past the fork', () => {
+  it('allows a server to follow only if it has no WAL past the fork', () => {
     expect([
       follows(1, 0x3000a28n),
       follows(1, 0x3000a29n),

@@ -19,7 +19,7 @@ afterEach(async () => {
   for (const server of servers.splice(0)) await server.destroy();
 });
 
-/** Where PostgreSQL itself comes to when it replays a copy of the files. */
+/** The position at which PostgreSQL ends when it replays a copy of the files. */
 async function replayed(server: TestPostgres): Promise<Lsn> {
   const copy = await server.copyAsStandby();
   try {
@@ -80,7 +80,7 @@ const RECYCLE = {
 };
 
 describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) => {
-  it('ends where replay ends, kill after kill, with recycled and missing segments', async () => {
+  it('the scan ends where replay does after each kill, with recycled and missing segments', async () => {
     const server = await made(
       TestPostgres.create(version, { segmentMegabytes: 1, settings: RECYCLE }),
     );
@@ -97,8 +97,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
       const found = await scan(server, from, MB);
       expect(formatLsn(found.end)).toBe(formatLsn(expected));
       expect(found.laterSegment).toBeNull();
-      // Any position that the WAL is known to hold leads to the same end: boundaries, middles, page
-      // edges.
+      // A scan finds the same end from any position: inside records, and at all boundaries.
       const span = found.end - from;
       for (const step of [1n, 3n, 7n, 20n, 60n, 99n]) {
         const at = from + (span * step) / 100n;
@@ -122,7 +121,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
     expect(recycled).toBeGreaterThan(0);
   });
 
-  it('ends where replay ends after a switch, with sparse new segments, inside a record of many segments, and past its replacement', async () => {
+  it('the scan ends where replay does after a segment switch, and around an aborted record', async () => {
     const server = await made(
       TestPostgres.create(version, {
         segmentMegabytes: 1,
@@ -143,12 +142,11 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
     const atSwitch = await scan(server, from, MB);
     expect(formatLsn(atSwitch.end)).toBe(formatLsn(await replayed(server)));
     expect(atSwitch.end % BigInt(MB)).toBe(0n);
-    // From within what the switch skipped, too.
+    // This includes the part of the segment that the switch skipped.
     expect((await scan(server, atSwitch.end - 9000n, MB)).end).toBe(atSwitch.end);
     expect((await scan(server, atSwitch.end, MB)).end).toBe(atSwitch.end);
 
-    // Until a kill has cut a record off, and recovery has put XLOG_OVERWRITE_CONTRECORD in its
-    // place.
+    // Repeat until a kill interrupts a record, and recovery writes XLOG_OVERWRITE_CONTRECORD.
     const segments = (): number => readdirSync(server.walDir).length;
     for (let round = 0; round < 3 || (overwrittenPages(server) === 0 && round < 10); round++) {
       await server.start();
@@ -193,8 +191,8 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
   });
 });
 
-describe.skipIf(VERSIONS[15] === undefined)('beside pg_waldump', () => {
-  it('sees the same records, from each of them', async () => {
+describe.skipIf(VERSIONS[15] === undefined)('compared with pg_waldump', () => {
+  it('finds the same records from any starting record', async () => {
     const server = await made(
       TestPostgres.create(15, { settings: { wal_keep_size: '1GB', max_wal_size: '1GB' } }),
     );
@@ -204,7 +202,7 @@ describe.skipIf(VERSIONS[15] === undefined)('beside pg_waldump', () => {
     await server.kill();
     await load.ended;
     const size = 16 * MB;
-    // pg_waldump exits with an error at the end of the WAL: that is what is looked for.
+    // pg_waldump is expected to exit with an error at the end of the WAL.
     const dump = await command('/bin/sh', [
       '-c',
       `"${join(server.bin, 'pg_waldump')}" -p "${server.walDir}" -s ${formatLsn(segmentStart(from, size) + 40n)} 2>/dev/null || true`,
@@ -225,7 +223,7 @@ describe.skipIf(VERSIONS[15] === undefined)('beside pg_waldump', () => {
       const inside = await scan(server, at + 4n, size);
       const boundary = await scan(server, at, size);
       expect([boundary.end, boundary.last, inside.end]).toEqual([whole.end, whole.last, whole.end]);
-      // Counted from where each began, none is left out.
+      // Each scan has counted all records after its start.
       expect(boundary.records).toBe(records.length - records.indexOf(boundary.start));
     }
   });

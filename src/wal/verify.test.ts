@@ -71,7 +71,7 @@ describe('a WAL directory', () => {
 });
 
 describe('verifying', () => {
-  it('finds nothing wrong with whole WAL, and its end', async () => {
+  it('accepts intact WAL, and finds its end', async () => {
     writeFileSync(join(dir, name(6)), wal.segment(segment(1))); // recycled: no damage
     const verdict = await verifyWal(dir);
     expect([verdict.records, verdict.end, verdict.gaps, verdict.damaged]).toEqual([
@@ -129,14 +129,14 @@ const find = (from: bigint, more = {}): ReturnType<typeof findWalEnd> =>
 const before = (lsn: bigint): bigint => wal.records.findLast((r) => r.end <= lsn)!.end;
 
 describe('looking for the end', () => {
-  it('tells of written segments after the end: WAL before them was lost', async () => {
+  it('reports segments after the end, which indicate lost WAL', async () => {
     unlinkSync(join(dir, name(3)));
     const found = await find(segment(1));
     expect([found.stop, found.laterSegment]).toEqual(['no-segment', name(4)]);
     expect(found.end).toBe(before(segment(3)));
   });
 
-  it('begins after `from` where the segment before is gone', async () => {
+  it('begins after `from` if the previous segment is missing', async () => {
     unlinkSync(join(dir, name(0)));
     const found = await find(segment(1));
     expect([found.start, found.end]).toEqual([
@@ -155,7 +155,7 @@ describe('looking for the end', () => {
     }
   });
 
-  it('takes a `from` inside the unfinished last record back to the end before it', async () => {
+  it('returns the previous end if `from` is inside the incomplete last record', async () => {
     const last = wal.records.at(-1)!;
     const bytes = wal.segment(segment(5));
     bytes.fill(0, Number(last.start - segment(5)) + 1000);
@@ -176,7 +176,7 @@ describe('looking for the end', () => {
     await expect(find(segment(40))).rejects.toThrow(/has no valid WAL record/);
   });
 
-  it('stops when told to', async () => {
+  it('stops when it is cancelled', async () => {
     await expect(find(START, { signal: AbortSignal.abort(new Error('enough')) })).rejects.toThrow(
       'enough',
     );

@@ -36,10 +36,7 @@ function bytesOf(wal: WalBuilder, segments = 3): Buffer {
   );
 }
 
-/**
- * 300 records, then the bytes changed by `damage`: why the walk stops, and after how many of them,
- * to the byte.
- */
+/** Damages 300 records with `damage`. Returns why the walk stops, and after how many. */
 function stopAfter(
   damage: (bytes: Buffer, wal: WalBuilder) => void,
   timelines = [1],
@@ -62,7 +59,7 @@ const firstPageAfter = (wal: WalBuilder, record: number): number =>
 const across = (wal: WalBuilder, offset: number): number =>
   wal.records.findIndex((r) => at(r.start) < offset && at(r.end) > offset);
 
-describe('a walk over whole WAL', () => {
+describe('a walk over intact WAL', () => {
   it('ends after the last record, whatever the lengths and wherever the chunks are cut', () => {
     const length = fc.oneof(
       fc.integer({ min: 0, max: 300 }),
@@ -126,7 +123,7 @@ describe('a walk over whole WAL', () => {
   });
 });
 
-describe('a walk stops exactly where the last whole record ends', () => {
+describe('a walk stops exactly after the last complete record', () => {
   it('at a flipped bit in data, header or padding of the header', () => {
     for (const [byte, stop] of [
       [30, 'crc'],
@@ -253,7 +250,7 @@ describe('a walk stops exactly where the last whole record ends', () => {
     }
   });
 
-  it('does not take a stale record that happens to begin where the next would', () => {
+  it('at a stale record that begins where the next one would', () => {
     const old = build();
     for (let i = 0; i < 40; i++) old.record(100);
     const wal = build();

@@ -78,13 +78,13 @@ const pems = await generate([{ name: 'commonName', value: 'localhost' }], {
 const tls = { key: pems.private, cert: pems.cert };
 
 describe('a connection', () => {
-  it('is opened without a password where everybody is trusted', async () => {
+  it('needs no password with trust authentication', async () => {
     const client = await open(await serve({ users: null }));
     expect(client.parameters.get('server_version')).toBe('18.4');
     expect(await whoAmI(client)).toEqual({ kind: 'rows', rows: [['ann']] });
   });
 
-  it('needs the password where there is one', async () => {
+  it('needs the password if one is set', async () => {
     const port = await serve({ users });
     expect(await whoAmI(await open(port, { password: 's3cret' }))).toEqual({
       kind: 'rows',
@@ -110,7 +110,7 @@ describe('a connection', () => {
     );
   });
 
-  it('is given up where the server does not complete the TLS handshake', async () => {
+  it('times out if the server does not complete the TLS handshake', async () => {
     const server = createServer((socket) => socket.once('data', () => socket.write('S')));
     servers.push(server);
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -120,7 +120,7 @@ describe('a connection', () => {
     );
   });
 
-  it('refuses what was sent in clear behind the request for TLS', async () => {
+  it('refuses clear text that follows the request for TLS', async () => {
     const socket = connect(await serve({ users: null, tls }), '127.0.0.1');
     const closed = new Promise<Buffer>((resolve) => {
       const got: Buffer[] = [];
@@ -132,7 +132,7 @@ describe('a connection', () => {
     expect((await closed).toString()).not.toContain('S');
   });
 
-  it('is closed where a client that has not logged in sends too much, or takes too long', async () => {
+  it('is closed if a client sends too much or takes too long before logging in', async () => {
     const ended = (port: number, bytes: Buffer): Promise<unknown> =>
       new Promise((resolve) => {
         const socket = connect(port, '127.0.0.1');
@@ -151,7 +151,7 @@ describe('a connection', () => {
     await ended(await serve({ users, timeoutMs: 10 }), start);
   });
 
-  it('is closed where a client that was refused keeps its end open', async () => {
+  it('is closed even if a refused client keeps its end open', async () => {
     const port = await serve({ users, requireTls: true, timeoutMs: 200 });
     const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: true });
     socket.on('error', () => undefined).resume();
@@ -170,14 +170,14 @@ describe('a connection', () => {
     expect(told.subarray(0, 13)).toEqual(Buffer.from([0x76, 0, 0, 0, 21, 0, 3, 0, 2, 0, 0, 0, 1]));
   });
 
-  it('that nobody takes is an error that says where', async () => {
+  it('that is refused gives an error with the address', async () => {
     const port = await serve({ users: null });
     servers.splice(0).forEach((server) => server.close());
     await expect(open(port)).rejects.toThrow(`cannot connect to 127.0.0.1:${port}`);
   });
 });
 
-describe('a copy read to memory that is used again', () => {
+describe('COPY data in a reused buffer', () => {
   const PIECES = 20;
   const COPY_OUT = Buffer.from([0x48, 0, 0, 0, 7, 0, 0, 0]);
 
@@ -209,7 +209,7 @@ describe('a copy read to memory that is used again', () => {
     return { port: (server.address() as AddressInfo).port, sendOne: () => sendOne() };
   }
 
-  it('comes whole, in short reads, and waits while it is paused', async () => {
+  it('arrive completely in short reads, and not during a pause', async () => {
     const { port, sendOne } = await copying();
     const client = await open(port, { memory: Buffer.alloc(4096) });
     expect(await client.command('BASE_BACKUP')).toMatchObject({ kind: 'copy-out' });
@@ -230,7 +230,7 @@ describe('a copy read to memory that is used again', () => {
     client.destroy();
   });
 
-  it('that is cut says so', async () => {
+  it('cause an error if the connection is lost', async () => {
     const { port } = await copying();
     const client = await open(port, { memory: Buffer.alloc(4096) });
     await client.command('BASE_BACKUP');

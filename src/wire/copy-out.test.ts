@@ -29,7 +29,7 @@ function feed(stream: Buffer, lengths: number[]): { payloads: string[]; rest: st
   return { payloads, rest: '' };
 }
 
-it('hands on every payload whole, however the stream is cut, and stops at the first other message', () => {
+it('delivers every payload however the stream is divided, and stops at another message', () => {
   fc.assert(
     fc.property(
       fc.array(fc.uint8Array({ minLength: 1, maxLength: 40 }), { maxLength: 10 }),
@@ -46,6 +46,6 @@ it('hands on every payload whole, however the stream is cut, and stops at the fi
   );
 });
 
-it('refuses CopyData without anything in it', () => {
+it('refuses an empty CopyData message', () => {
   expect(() => feed(message('d'), [100])).toThrow('a CopyData message of 0 bytes');
 });

@@ -20,7 +20,7 @@ const target = (port: number): ConnectOptions => ({
   parameters: { database: 'postgres' },
 });
 
-/** A router for ordinary clients, as small as it can be. */
+/** A minimal router for ordinary clients. */
 async function startRouter(server: number): Promise<{ port: number; sessions: DetachedSocket[] }> {
   const cancelKeys = new CancelKeys();
   const sessions: DetachedSocket[] = [];
@@ -46,7 +46,7 @@ async function startRouter(server: number): Promise<{ port: number; sessions: De
 }
 
 describe.each(suiteVersions(15))('a router in front of PostgreSQL %i', (version) => {
-  it('forwards a message larger than it may keep, and cancels a query', async () => {
+  it('forwards a message larger than its buffer limit, and cancels a query', async () => {
     const server = await TestPostgres.create(version);
     cleanups.push(() => server.destroy());
     const { port, sessions } = await startRouter(server.port);
@@ -73,7 +73,7 @@ describe.each(suiteVersions(15))('a router in front of PostgreSQL %i', (version)
     cleanups.push(() => reader.destroy());
     const { socket } = reader.detach();
     socket.write(query("select repeat('x', 200000000)"));
-    // Nothing is read here until the router reads no more from the server.
+    // Wait until back-pressure has stopped the router from reading.
     while (sessions.length < 4 || !sessions[3]!.socket.isPaused())
       await new Promise((resolve) => setTimeout(resolve, 10));
     let bytes = 0;

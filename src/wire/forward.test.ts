@@ -12,7 +12,7 @@ const side = (): DetachedSocket & { socket: PassThrough } =>
   };
 
 describe('forwarding', () => {
-  it('ends behind the wanted message, however the stream is cut, and goes on from there', async () => {
+  it('stops after the wanted message however the stream is divided, and can resume', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(fc.uint8Array({ maxLength: 30 }), { maxLength: 8 }),

@@ -63,7 +63,7 @@ describe('replication commands', () => {
     'BASE_BACKUP',
     'START_REPLICATION "',
     '"IDENTIFY_SYSTEM"',
-  ])('leaves %j to others', (text) => {
+  ])('does not treat %j as a replication command', (text) => {
     expect(parseReplicationCommand(text)).toEqual({ kind: 'other', text });
   });
 });

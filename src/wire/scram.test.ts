@@ -19,8 +19,7 @@ function exchange(client: ScramClient, server: ScramServer): boolean {
 
 describe('SCRAM-SHA-256', () => {
   it('computes the proof and signature of RFC 7677, section 3', () => {
-    // The RFC's client names its user, PostgreSQL's does not; the server's half can be held to the
-    // example itself.
+    // Only the server can be checked against the example, since our client sends no user name.
     const salt = Buffer.from('W22ZaJ0SNY7soEsUEjb6gQ==', 'base64');
     const server = new ScramServer(makeVerifier('pencil', salt), '%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0');
     expect(server.challenge('n,,n=user,r=rOprNGfwEbeRWgbNEkqO')).toBe(
@@ -33,7 +32,7 @@ describe('SCRAM-SHA-256', () => {
     ).toBe('v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=');
   });
 
-  it('lets in who knows the password, and nobody else', () => {
+  it('accepts only the correct password', () => {
     const verifier = parseVerifier(formatVerifier(makeVerifier('pässwörd')));
     expect(exchange(new ScramClient('pässwörd'), new ScramServer(verifier))).toBe(true);
     expect(exchange(new ScramClient('wrong'), new ScramServer(verifier))).toBe(false);
@@ -61,7 +60,7 @@ describe('SCRAM-SHA-256', () => {
     );
   });
 
-  it('refuses a challenge that would keep it busy', () => {
+  it('refuses a challenge with too many iterations', () => {
     expect(() => new ScramClient('x', 'n').final('r=nonce,s=AAAA,i=2000000000')).toThrow(
       /invalid SCRAM challenge/,
     );

@@ -22,7 +22,7 @@ import {
 const body = (bytes: Buffer): Buffer => bytes.subarray(5);
 
 describe('the splitter', () => {
-  it('gives back the messages, however the stream is cut, also out of memory that is used again', () => {
+  it('returns the messages however the stream is divided, also from a reused buffer', () => {
     const memory = Buffer.alloc(40);
     fc.assert(
       fc.property(
@@ -56,7 +56,7 @@ describe('the splitter', () => {
     );
   });
 
-  it('refuses lengths that no message has', () => {
+  it('refuses invalid message lengths', () => {
     for (const length of [0, 3, -1, 0x7fffffff]) {
       const splitter = new MessageSplitter({ untypedFirst: false });
       splitter.push(Buffer.concat([Buffer.from('d'), int32(length)]));
@@ -111,7 +111,7 @@ describe('messages', () => {
     ]).toEqual([1, 'timeline', 0, 0, 20, 8, -1, 0, 0]);
   });
 
-  it('that run short are refused', () => {
+  it('that are truncated are refused', () => {
     expect(() => parseDataRow(Buffer.from([0, 1, 0, 0, 0, 9, 65]))).toThrow(
       /shorter than its fields/,
     );

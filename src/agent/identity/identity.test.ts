@@ -24,7 +24,7 @@ beforeAll(async () => {
 const years = (certificate: X509Certificate): number =>
   new Date(certificate.validTo).getUTCFullYear() - new Date(certificate.validFrom).getUTCFullYear();
 
-it('makes an authority on EC P-256 for ten years', () => {
+it('creates an EC P-256 authority that is valid for ten years', () => {
   const certificate = new X509Certificate(authority.cert);
   expect(certificate.ca).toBe(true);
   expect(certificate.publicKey.asymmetricKeyDetails).toEqual({ namedCurve: 'prime256v1' });
@@ -55,7 +55,7 @@ it('issues a host certificate that names the host, its address and the cluster',
   expect(certificate.verify(new X509Certificate(authority.cert).publicKey)).toBe(true);
 });
 
-it('names an address that is a DNS name or IPv6, and none twice', async () => {
+it('accepts DNS names and IPv6 addresses, and lists each only once', async () => {
   expect(await names('db1.example.org')).toContain('DNS:db1.example.org');
   expect(await names('fd00::5')).toContain('IP Address:FD00:0:0:0:0:0:0:5');
   expect(await names('127.0.0.1')).toBe(
@@ -63,7 +63,7 @@ it('names an address that is a DNS name or IPv6, and none twice', async () => {
   );
 });
 
-it('gives the CLI its name, and no host', async () => {
+it('issues the CLI a certificate that names no host', async () => {
   const admin = await issueAdmin(authority);
   expect(commonName(admin.cert)).toBe('admin');
   await expect(
@@ -93,7 +93,7 @@ it('issues further certificates from an authority that was read back', async () 
   expect(new X509Certificate(cert).checkIssued(new X509Certificate(authority.cert))).toBe(true);
 });
 
-it('tells control hosts from others, and lets no request name itself one', async () => {
+it('marks control hosts, and lets no request claim to be one', async () => {
   const of = async (control: boolean): Promise<boolean> =>
     isControlHost((await issueHost(authority, { host: 'h1', address: 'h1', control })).cert);
   expect([await of(true), await of(false)]).toEqual([true, false]);
@@ -102,7 +102,7 @@ it('tells control hosts from others, and lets no request name itself one', async
   );
 });
 
-it('says where an identity was looked for', async () => {
+it('names the path if an identity is missing', async () => {
   const dir = temporaryFolder();
   await expect(readIdentity(dir)).rejects.toMatchObject({
     code: 'no-such-cluster',

@@ -19,14 +19,14 @@ const token: Token = {
 const invalid = (message: string): object =>
   expect.objectContaining({ code: 'token-invalid', message: expect.stringContaining(message) });
 
-it('is one word that holds everything', () => {
+it('encodes all fields of a token in one word', () => {
   const text = encodeToken(token);
   expect(text).toMatch(/^pgorbit-join-[\w-]+$/);
   expect(decodeToken(` ${text}\n`, 'join')).toEqual(token);
   expect(Buffer.from(secret, 'base64url')).toHaveLength(32);
 });
 
-it('says what is wrong with a text that is none', () => {
+it('explains why a text is not a token', () => {
   const text = encodeToken(token);
   expect(() => decodeToken('hello', 'join')).toThrow(invalid('not a pgorbit token'));
   expect(() => decodeToken(text.slice(0, -1), 'join')).toThrow(invalid('incomplete'));
@@ -44,7 +44,7 @@ const given = (): TokensDocument =>
     0,
   );
 
-it('is good once, and again only for who had it first', () => {
+it('accepts a used token again only with the same key', () => {
   const used = useToken(given(), asked, 5);
   expect(used['join/h2']?.used?.at).toBe(5);
   expect(JSON.stringify(used)).not.toContain(secret);
@@ -54,7 +54,7 @@ it('is good once, and again only for who had it first', () => {
   );
 });
 
-it('is refused when it is wrong, expired, replaced or not known', () => {
+it('refuses a token that is wrong, expired, replaced or unknown', () => {
   expect(() => useToken(given(), { ...asked, secret: drawSecret() }, 5)).toThrow(invalid('wrong'));
   expect(() => useToken(given(), asked, HOUR)).toThrow(
     invalid('expired at 1970-01-01T01:00:00.000Z'),
@@ -74,7 +74,7 @@ it('is refused when it is wrong, expired, replaced or not known', () => {
   );
 });
 
-it('is forgotten a week after its time', () => {
+it('forgets a token a week after it has expired', () => {
   const later = withToken(
     given(),
     'join/h3',

@@ -95,7 +95,7 @@ function longPoll(): { handlers: Handlers; began: Promise<void>; aborted: Promis
   return { handlers, began: began.promise, aborted: aborted.promise };
 }
 
-it('answers GET with the query, POST with the body, and knows the caller', async () => {
+it('passes the query of a GET, the body of a POST, and the caller to the handler', async () => {
   const callers: string[] = [];
   const { port } = await serve({
     'GET /v1/events': async ({ after, waitMs }, { caller }) => {
@@ -151,7 +151,7 @@ it('refuses an agent of another cluster, and one of another host', async () => {
   });
 });
 
-it("does not take the CLI's certificate for an agent's", async () => {
+it("does not accept the CLI's certificate as an agent's", async () => {
   const { port } = await serve({ 'GET /v1/ping': async () => ping }, { identity: admin });
   await expect(client(port, h1, 'admin').call('GET /v1/ping', {})).rejects.toMatchObject({
     code: 'agent-unreachable',
@@ -193,7 +193,7 @@ it('keeps the connection, and resumes the session on a new one', async () => {
     });
   });
   expect((await get({ session, agent: false })).resumed).toBe(true);
-  // The certificate comes out of the session where none is sent.
+  // A resumed session provides the certificate, which is not sent again.
   expect(callers).toEqual(['h2', 'h2', 'h2']);
 });
 
@@ -214,7 +214,7 @@ it('passes on the error of a handler, with its code and hint', async () => {
   });
 });
 
-it('answers an unforeseen error with "internal", logs it with its stack, and lives on', async () => {
+it('answers an unexpected error with "internal", logs its stack, and keeps running', async () => {
   const logged: object[] = [];
   const log: Log = { ...silentLog(), error: (fields) => logged.push(fields), debug: () => {} };
   const { port } = await serve(
@@ -240,7 +240,7 @@ it('answers an unforeseen error with "internal", logs it with its stack, and liv
   expect(await client(port).call('GET /v1/secrets', {})).toEqual({ secrets: null });
 });
 
-it('refuses calls that it does not know, whatever they are called', async () => {
+it('refuses unknown calls, whatever their names', async () => {
   const { port } = await serve({});
   await expect(client(port).call('GET /v1/status', {})).rejects.toMatchObject({
     code: 'usage',
@@ -251,7 +251,7 @@ it('refuses calls that it does not know, whatever they are called', async () => 
   });
 });
 
-it('takes a large body, refuses one beyond the limit before it is sent, and lives on', async () => {
+it('accepts a large body, and refuses an oversized one before it is sent', async () => {
   const { port } = await serve({
     'POST /v1/port': async ({ address }) => ({ port: address.length }),
   });
@@ -267,7 +267,7 @@ it('takes a large body, refuses one beyond the limit before it is sent, and live
   expect(await asking('x')).toEqual({ port: 1 });
 });
 
-it('reads no more than the limit of a body that is sent all the same', async () => {
+it('stops reading an oversized body at the limit', async () => {
   const { port } = await serve({
     'GET /v1/ping': async () => ping,
     'POST /v1/operate': async () => ({ id: 'never' }),
@@ -288,7 +288,7 @@ it('reads no more than the limit of a body that is sent all the same', async () 
         resolve(`status ${response.statusCode}`);
       },
     );
-    // The connection is cut while the body still comes, which may overtake the answer.
+    // The server closes the connection during the upload, so the answer may be lost.
     call.on('error', (error) => resolve((error as NodeJS.ErrnoException).code ?? error.message));
     call.end('x'.repeat(3 * BODY_LIMIT));
   });
@@ -296,7 +296,7 @@ it('reads no more than the limit of a body that is sent all the same', async () 
   expect(await client(port).call('GET /v1/ping', {})).toEqual(ping);
 });
 
-it('gives back a large answer whole', async () => {
+it('returns a large answer completely', async () => {
   const text = 'é'.repeat(3_000_000);
   const { port } = await serve({ 'GET /v1/logs': async () => ({ text, offset: 1 }) });
   expect(
@@ -333,7 +333,7 @@ it('refuses a body that is not a JSON object', async () => {
   expect(statuses).toEqual([400, 400, 400, 400]);
 });
 
-it('lives on after connections that speak no TLS, or stop in the middle', async () => {
+it('survives connections that do not use TLS or are interrupted', async () => {
   const { port } = await serve({
     'GET /v1/ping': async () => ping,
     'POST /v1/operate': async () => ({ id: 'never' }),
@@ -359,7 +359,7 @@ it('lives on after connections that speak no TLS, or stop in the middle', async 
   expect(await client(port).call('GET /v1/ping', {})).toEqual(ping);
 });
 
-it('aborts a long poll when its caller goes', async () => {
+it('aborts a long poll when its caller disconnects', async () => {
   const poll = longPoll();
   const { port } = await serve(poll.handlers);
   const caller = new AbortController();
@@ -400,7 +400,7 @@ it('closes in spite of connections that are idle or never finished their handsha
   });
 });
 
-it('gives up after its time, and says that it may still happen', async () => {
+it('times out, and says that the call may still take effect', async () => {
   const poll = longPoll();
   const { port } = await serve(poll.handlers);
   await expect(client(port).call('GET /v1/ping', {}, { timeoutMs: 30 })).rejects.toMatchObject({
@@ -409,7 +409,7 @@ it('gives up after its time, and says that it may still happen', async () => {
   });
 });
 
-it('gives up on a connection that nobody takes up, and on no other', async () => {
+it('applies the connection timeout to the handshake, but not to a slow answer', async () => {
   const mute = createTcpServer(() => undefined).listen(0, '127.0.0.1');
   await once(mute, 'listening');
   onTestFinished(() => void mute.close());
@@ -430,7 +430,7 @@ it('gives up on a connection that nobody takes up, and on no other', async () =>
   await expect(client(port).call('GET /v1/ping', {}, { connectMs: 1_000 })).resolves.toEqual(ping);
 });
 
-it('says where nobody listens', async () => {
+it('names the address if the connection is refused', async () => {
   const { port, close } = await serve({});
   await close();
   await expect(client(port).call('GET /v1/ping', {})).rejects.toMatchObject({
@@ -460,7 +460,7 @@ it('ends running calls when the client is closed', async () => {
   await expect(running).rejects.toMatchObject({ code: 'agent-unreachable' });
 });
 
-it('says when its port is taken or its address is not here', async () => {
+it('reports a port that is in use, and an address of another machine', async () => {
   const taken = createTcpServer();
   await new Promise<void>((resolve) => taken.listen(0, '127.0.0.1', resolve));
   onTestFinished(() => new Promise<void>((resolve) => taken.close(() => resolve())));
@@ -474,7 +474,7 @@ it('says when its port is taken or its address is not here', async () => {
   await expect(start('192.0.2.1')).rejects.toMatchObject({ code: 'host-unreachable' });
 });
 
-it('lets a guest ask for nothing but to be let in', async () => {
+it('allows a caller without a certificate only the calls for joining', async () => {
   const callers: string[] = [];
   const { port } = await serve({
     'GET /v1/ping': async () => ping,
@@ -498,11 +498,11 @@ it('lets a guest ask for nothing but to be let in', async () => {
   expect(await get('/v1/ca')).toBe('status 200');
   expect(callers).toEqual(['']);
   expect(await get('/v1/ping')).toBe('ECONNRESET');
-  // A certificate of somebody else's is worse than none, even if it bears a host's name.
+  // A foreign certificate is refused, even if it has the name of a host.
   expect(await get('/v1/ca', { cert: stranger.cert, key: stranger.key })).toBe('ECONNRESET');
 });
 
-it('does not let a stranger in by the session of an earlier connection', async () => {
+it('does not accept a foreign certificate through a resumed TLS session', async () => {
   const { port } = await serve({ 'GET /v1/ping': async () => ping });
   const session = await new Promise<Buffer | null>((resolve) => {
     const socket = tlsConnect({
@@ -598,7 +598,7 @@ it('lets another site make the calls between sites, and no others', async () => 
   expect(seen).toEqual(['site:other']);
 });
 
-it('takes no stream of another site: over it goes the consensus', async () => {
+it('refuses a stream from another site, because streams carry the consensus', async () => {
   const taken: string[] = [];
   const server = await startRpcServer({
     address: '127.0.0.1',
@@ -662,7 +662,7 @@ it("does not send a token's secret to a program with the certificate of PostgreS
   expect(secrets).toEqual(['hush']);
 });
 
-it('answers a host what a host may ask, and refuses it what administrators may', async () => {
+it('allows a host the calls for hosts, but not those for administrators', async () => {
   const made: string[] = [];
   const { port } = await serve({
     'GET /v1/ping': async () => ping,
@@ -686,7 +686,7 @@ it('answers a host what a host may ask, and refuses it what administrators may',
   expect(await client(port).call('GET /v1/secrets', {})).toEqual({ secrets: null });
 });
 
-it('believes control hosts alone when they say whose call they pass on', async () => {
+it('trusts only control hosts to name the caller of a forwarded call', async () => {
   const callers: (string | null)[][] = [];
   const { port } = await serve(
     {
@@ -706,7 +706,7 @@ it('believes control hosts alone when they say whose call they pass on', async (
   expect(callers).toEqual([['admin', 'h2']]);
 });
 
-it('refuses the certificate of a host that was removed, on connections that it has as well', async () => {
+it('refuses the certificate of a removed host, also on open connections', async () => {
   let revoked = '';
   const { port } = await serve(
     { 'GET /v1/ping': async () => ping },
@@ -722,7 +722,7 @@ it('refuses the certificate of a host that was removed, on connections that it h
   expect(await client(port).call('GET /v1/ping', {})).toEqual(ping);
 });
 
-it('tells guests what is wrong with their request, and nothing about the cluster', async () => {
+it('tells unauthenticated callers their mistake, but nothing about the cluster', async () => {
   const logged: object[] = [];
   const log: Log = { ...silentLog(), error: (fields) => logged.push(fields) };
   const failures = [
@@ -772,7 +772,7 @@ it('tells guests what is wrong with their request, and nothing about the cluster
   expect(logged).toEqual([]);
 });
 
-it('keeps few connections of strangers, for a short time, and lets others in meanwhile', async () => {
+it('limits unauthenticated connections, and still accepts authenticated ones', async () => {
   const { port } = await serve(
     { 'GET /v1/ping': async () => ping, 'GET /v1/ca': async () => ({ ca: '' }) },
     { limits: { strangers: 3, strangerMs: 60_000, perCaller: 1 } },
@@ -788,20 +788,20 @@ it('keeps few connections of strangers, for a short time, and lets others in mea
   };
   for (let i = 0; i < 5; i += 1) await knock(i);
   await expect.poll(() => open).toEqual([false, false, true, true, true]);
-  // The oldest stranger makes way for whoever shows a certificate, and is then no stranger.
+  // The oldest unauthenticated connection is closed to make room for a new one.
   const first = client(port);
   expect(await first.call('GET /v1/ping', {})).toEqual(ping);
   await expect.poll(() => open).toEqual([false, false, false, true, true]);
   await knock(5);
   expect(await first.call('GET /v1/ping', {})).toEqual(ping);
-  // One holder of a certificate has a limit, too.
+  // The connections with one certificate are limited, too.
   await expect(client(port).call('GET /v1/ping', {})).rejects.toMatchObject({
     code: 'agent-unreachable',
   });
   expect(await client(port, h2).call('GET /v1/ping', {})).toEqual(ping);
 });
 
-it('ends the connection of a stranger after its time, whatever it has sent', async () => {
+it('closes an unauthenticated connection after a timeout, whatever it has sent', async () => {
   const { port } = await serve({}, { limits: { strangers: 9, strangerMs: 50, perCaller: 9 } });
   const silent = connect(port, '127.0.0.1');
   const shaken = tlsConnect({ host: '127.0.0.1', port, rejectUnauthorized: false });
@@ -809,7 +809,7 @@ it('ends the connection of a stranger after its time, whatever it has sent', asy
   await Promise.all([once(silent, 'close'), once(shaken, 'close')]);
 });
 
-it('answers one question a connection to a guest, however many are sent at once', async () => {
+it('answers only one request on each unauthenticated connection', async () => {
   let asked = 0;
   const { port } = await serve({
     'GET /v1/ca': async () => {

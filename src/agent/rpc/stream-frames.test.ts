@@ -11,12 +11,12 @@ it.each([1, 2, 3, 5, 7, bytes.length])('reads frames that come in pieces of %i b
   expect(values).toEqual([[1, 'ü'], [], [{ a: [] }]]);
 });
 
-it('refuses a frame that is too large before it has come', () => {
+it('refuses an oversized frame before its contents arrive', () => {
   const header = Buffer.alloc(4);
   header.writeUInt32BE(FRAME_LIMIT + 1);
   expect(() => new FrameReader().push(header)).toThrow(/larger/);
 });
 
-it('refuses what is no JSON', () => {
+it('refuses a frame that is not JSON', () => {
   expect(() => new FrameReader().push(Buffer.from([0, 0, 0, 1, 0x5b]))).toThrow(/JSON/);
 });

@@ -15,7 +15,7 @@ it('keeps the newest of too many messages, in order', () => {
   expect(outbox.empty).toBe(true);
 });
 
-it('keeps one report and one answer, the newest', () => {
+it('keeps only the newest report and the newest answer', () => {
   const outbox = new Outbox();
   outbox.report(1, request, 0);
   outbox.report(2, request, 0);
@@ -27,7 +27,7 @@ it('keeps one report and one answer, the newest', () => {
   ]);
 });
 
-it('answers on a new connection nothing that was asked on an earlier one', () => {
+it('drops answers to reports of an earlier connection', () => {
   const outbox = new Outbox();
   outbox.ack(1, true, 0);
   outbox.raft({ n: 1 }, 0);
@@ -35,7 +35,7 @@ it('answers on a new connection nothing that was asked on an earlier one', () =>
   expect(taken(outbox, 0)).toEqual([{ kind: 'raft', message: { n: 1 } }]);
 });
 
-it('forgets what has waited too long', () => {
+it('drops messages that have waited too long', () => {
   const outbox = new Outbox();
   outbox.raft({ n: 1 }, 0);
   outbox.report(1, request, 0);
@@ -43,7 +43,7 @@ it('forgets what has waited too long', () => {
   expect(taken(outbox, 1_500)).toEqual([{ kind: 'raft', message: { n: 2 } }]);
 });
 
-it('ends a frame that is full, and goes on with the next', () => {
+it('starts a new frame when one is full', () => {
   const outbox = new Outbox();
   for (let n = 1; n <= 3; n += 1) outbox.raft({ n, data: 'x'.repeat(200_000) }, 0);
   expect([outbox.take(0).length, outbox.empty, outbox.take(0).length, outbox.empty]).toEqual([

@@ -28,14 +28,14 @@ beforeAll(async () => {
   stranger = await (await testCluster('theirs')).host('h1');
 });
 
-/** A TCP relay in front of an agent, which loses, cuts and counts. */
+/** A TCP relay in front of an agent. It can drop bytes, and cut and count connections. */
 interface Relay {
   port: number;
   to: number;
   connections: number;
-  /** Bytes from the agent that is called are read and thrown away, and the other way round. */
+  /** Discards the bytes from the called agent (`back`), or those to it (`forth`). */
   mute: { back: boolean; forth: boolean };
-  /** Cuts every connection once it has passed this many more bytes forth. */
+  /** Cuts every connection after this many more bytes to the called agent. */
   cutAfter: number;
   cut(): void;
 }
@@ -94,7 +94,7 @@ interface Node {
   reports: ReportRequest[];
   answers: [number, boolean][];
   leads: boolean;
-  /** Something leaves for the peer. */
+  /** Called before a frame is sent to the peer. */
   beforeSend: (peer: string) => void;
   told: EventEmitter;
   /** What was logged. */
@@ -170,7 +170,7 @@ async function node(
   return made;
 }
 
-/** h1, which opens, and h2, with a relay between them. */
+/** Two agents with a relay between them. h1 opens the connection. */
 async function agents(
   options: { now?: () => number } = {},
 ): Promise<{ h1: Node; h2: Node; between: Relay }> {
@@ -189,7 +189,7 @@ const both = (...nodes: Node[]): Promise<void> =>
 const messages = ({ received }: Node): unknown[] => received.map(({ message }) => message);
 const reasons = ({ log }: Node): unknown[] => log.flatMap(({ fields }) => fields['why'] ?? []);
 
-it('brings messages both ways over one connection, in order, also those from before it was there', async () => {
+it('delivers messages in order in both directions, including those queued earlier', async () => {
   const { h1, h2, between } = await agents();
   for (const n of [1, 2, 3]) h1.streams.send('h2', { n });
   h2.streams.send('h1', { n: 'back' });
@@ -204,7 +204,7 @@ it('brings messages both ways over one connection, in order, also those from bef
   expect(between.connections).toBe(1);
 });
 
-it('drops what is for a host that it does not know', async () => {
+it('drops messages for an unknown host', async () => {
   const { h1, h2 } = await agents();
   h1.streams.send('h9', { n: 0 });
   h1.streams.report('h9', 1, { host: 'h1', pid: 1, started: 1, number: 1, reports: [] });
@@ -213,7 +213,7 @@ it('drops what is for a host that it does not know', async () => {
   expect(h2.reports).toEqual([]);
 });
 
-it('brings reports and the answers to them, and only the newest of those that wait', async () => {
+it('delivers the newest of the waiting reports, and its answer', async () => {
   const { h1, h2 } = await agents();
   const report = (pid: number): ReportRequest => ({
     host: 'h2',
@@ -231,7 +231,7 @@ it('brings reports and the answers to them, and only the newest of those that wa
   await until(() => expect(h2.answers.at(-1)).toEqual([3, false]));
 });
 
-it('believes a host that does not vote only what it reports', async () => {
+it('accepts reports from a host without a vote, but does not treat it as a voter', async () => {
   const member = await node('member', { h1: 1 });
   const h1 = await node('h1', { member: member.server.port });
   h1.streams.start();
@@ -241,7 +241,7 @@ it('believes a host that does not vote only what it reports', async () => {
   const report = { host: 'member', pid: 1, started: 1, number: 1, reports: [] };
   member.streams.report('h1', 1, report);
   await until(() => expect(h1.reports).toHaveLength(1));
-  // The answer comes along with it.
+  // This message carries the answer.
   h1.streams.send('member', { n: 2 });
   await until(() => expect(member.answers).toEqual([[1, true]]));
   expect([h1.reports, h1.voters, h1.streams.showsControl('member')]).toEqual([[report], [], false]);
@@ -262,7 +262,7 @@ it('believes a host that does not vote only what it reports', async () => {
   await until(() => expect(h1.voters).toContain('member'));
 });
 
-it('answers a report that came along with something else along with something else', async () => {
+it('delays the answer to a piggybacked report until the next message', async () => {
   const { h1, h2 } = await agents();
   await both(h1, h2);
   const report: ReportRequest = { host: 'h2', pid: 1, started: 1, number: 1, reports: [] };
@@ -280,7 +280,7 @@ it('answers a report that came along with something else along with something el
   expect(h2.answers).toEqual([[1, true]]);
 });
 
-it('is there again when the connection was cut in the middle of a frame, and keeps nothing of the torn frame', async () => {
+it('reconnects after a cut in the middle of a frame, and discards that frame', async () => {
   const { h1, h2, between } = await agents();
   await both(h1, h2);
   between.cutAfter = 100_000;
@@ -291,15 +291,14 @@ it('is there again when the connection was cut in the middle of a frame, and kee
   await until(() => expect(messages(h2)).toEqual([{ n: 1 }]));
 });
 
-it('drops a connection on which nothing comes back, and another is opened', async () => {
+it('replaces a connection on which nothing arrives', async () => {
   let skipped = 0;
   const { h1, h2, between } = await agents({ now: () => performance.now() + skipped });
   await both(h1, h2);
   h2.streams.send('h1', {});
   await until(() => expect(h1.received).toHaveLength(1));
   between.mute.back = true;
-  // As much time as a check may miss at a time without taking this process for one that stood
-  // still.
+  // Advance the clock in steps too small to be mistaken for a pause of this process.
   const skipping = setInterval(() => {
     skipped += 400;
   }, 500);
@@ -313,7 +312,7 @@ it('drops a connection on which nothing comes back, and another is opened', asyn
   });
 }, 20_000);
 
-it('does not take a peer for dead because it stood still itself', async () => {
+it('does not consider a peer dead after a pause of its own process', async () => {
   let skipped = 0;
   const { h1, h2, between } = await agents({ now: () => performance.now() + skipped });
   await both(h1, h2);
@@ -326,7 +325,7 @@ it('does not take a peer for dead because it stood still itself', async () => {
   expect(between.connections).toBe(1);
 });
 
-it('says that it is alive when there is nothing else to say', async () => {
+it('sends keepalives on an idle connection', async () => {
   let skipped = 0;
   const { h1, h2, between } = await agents({ now: () => performance.now() + skipped });
   await both(h1, h2);
@@ -340,7 +339,7 @@ it('says that it is alive when there is nothing else to say', async () => {
   expect([...reasons(h1), ...reasons(h2)]).toEqual([]);
 }, 20_000);
 
-it('finds a peer again that was started anew on its port, and one that comes late', async () => {
+it('connects to a peer that has restarted, and to one that starts late', async () => {
   const { h1, h2, between } = await agents();
   await both(h1, h2);
   await h2.stop();
@@ -352,7 +351,7 @@ it('finds a peer again that was started anew on its port, and one that comes lat
   await until(() => expect(messages(h1)).toEqual([{ n: 1 }]));
 });
 
-it('calls an agent that joins, and leaves one that left', async () => {
+it('connects to an agent that joins, and disconnects from one that leaves', async () => {
   const h2 = await node('h2', {});
   const h1 = await node('h1', {});
   h1.streams.start();
@@ -410,7 +409,7 @@ it.each([
     ]),
     /another shape/,
   ],
-])('ends a connection on which %s comes, and says why', async (_what, bytes, why) => {
+])('closes a connection that receives %s, and logs the reason', async (_what, bytes, why) => {
   const h2 = await node('h2', { h1: 1 });
   const context = createSecureContext({ ...identities['h1']!, minVersion: 'TLSv1.3' });
   const { socket } = await openStream(
@@ -427,7 +426,7 @@ it.each([
   expect([h2.reports, h2.received]).toEqual([[], []]);
 });
 
-it('goes on when what a message brings about fails', async () => {
+it('continues if the handler of a message fails', async () => {
   const { h1, h2, between } = await agents();
   h2.streams.onMessage((from, message) => {
     if ((message as { n: number }).n === 1) throw new Error('a defect');
@@ -439,7 +438,7 @@ it('goes on when what a message brings about fails', async () => {
   expect(between.connections).toBe(1);
 });
 
-it('takes streams of other agents of the cluster only', async () => {
+it('accepts streams only from other agents of the cluster', async () => {
   const h2 = await node('h2', { h1: 1 });
   const target = { host: 'h2', address: '127.0.0.1', port: h2.server.port };
   const opened = (identity: Identity): Promise<unknown> =>
@@ -468,7 +467,7 @@ it('takes streams of other agents of the cluster only', async () => {
   ).rejects.toThrow(/h3/);
 });
 
-it('hears an agent that it does not know, and that has to open the stream because of it', async () => {
+it('accepts a stream from an agent whose address it does not know', async () => {
   const h1 = await node('h1', {});
   const h2 = await node('h2', { h1: h1.server.port });
   h1.streams.start();

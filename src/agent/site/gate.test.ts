@@ -1,4 +1,4 @@
-/** An agent asks the other site before its primaries start; the two speak over real connections. */
+/** An agent asks the other site before its primaries start. The connections are real. */
 import { expect, it, onTestFinished } from 'vitest';
 import { silentLog } from '../../system/log.ts';
 import type { SiteAnswer, SiteDocument } from '../../model/site.ts';
@@ -10,7 +10,7 @@ import { startRpcServer } from '../rpc/server.ts';
 import { testCluster } from '../testing/identities.ts';
 import { SiteGate } from './gate.ts';
 
-/** This site is primary in epoch 1; what the other one answers may be changed. */
+/** This site is the primary one in epoch 1. Tests can change the other site's answer. */
 async function setUp(): Promise<{
   gate: SiteGate;
   view: { site: { revision: number; document: SiteDocument } | null };
@@ -67,14 +67,14 @@ async function setUp(): Promise<{
   return { gate, view, answer, asked, changes: () => changes };
 }
 
-it('lets the site go on when the other one says that it is the standby', async () => {
+it('lets primaries start if the other site says that it is the standby', async () => {
   const { gate, asked } = await setUp();
   await gate.pass(new AbortController().signal);
   expect(gate.superseded()).toBe(false);
   expect(asked).toEqual(['site:a id-a']);
 });
 
-it('holds everything back when the other one is the primary of a later epoch, until the documents say so, too', async () => {
+it('blocks primaries if the other site has a later epoch, until this is recorded', async () => {
   const { gate, view, answer, changes } = await setUp();
   answer.site = { role: 'primary', epoch: 2, handOver: null, declined: 0 };
   let passed = false;
@@ -86,7 +86,7 @@ it('holds everything back when the other one is the primary of a later epoch, un
   expect(gate.superseded()).toBe(false);
 });
 
-it('heeds neither an earlier epoch nor the answer of another cluster', async () => {
+it('ignores an earlier epoch, and the answer of another cluster', async () => {
   const { gate, answer } = await setUp();
   answer.site = { role: 'primary', epoch: 1, handOver: null, declined: 0 };
   await gate.pass(new AbortController().signal);
@@ -99,7 +99,7 @@ it('heeds neither an earlier epoch nor the answer of another cluster', async () 
   expect(gate.superseded()).toBe(false);
 });
 
-it('asks nobody where the cluster is on its own, or the standby site', async () => {
+it('makes no request on a standby site, or if there is no other site', async () => {
   const { gate, view, asked } = await setUp();
   view.site = { revision: 2, document: { ...view.site!.document, role: 'standby' } };
   await gate.pass(new AbortController().signal);

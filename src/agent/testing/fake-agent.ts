@@ -1,7 +1,4 @@
-/**
- * The least that launchAgent and stopAgent need of an agent: claims its folder, answers ping, ends
- * on SIGTERM.
- */
+/** A minimal agent for tests: it locks its folder, answers pings, and exits on SIGTERM. */
 import { parseArgs } from 'node:util';
 import { agentDir } from '../../system/home.ts';
 import { createLog } from '../../system/log.ts';

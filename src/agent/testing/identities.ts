@@ -1,4 +1,4 @@
-/** Identities for tests: one cluster's authority, made once a test file. */
+/** Identities for tests. The cluster's authority is created once per test file. */
 import {
   type Authority,
   createAuthority,

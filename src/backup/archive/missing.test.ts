@@ -2,11 +2,11 @@ import { describe, expect, it } from 'vitest';
 import { Behind } from './continuous.ts';
 import { GONE_MS, Missing, UNHEARD_MS } from './missing.ts';
 
-describe('WAL that is due', () => {
+describe('the next WAL to archive', () => {
   let now = 0;
   const due = { timeline: 1, lsn: 100n };
 
-  it('is gone when everybody says so for a while; first a newer backup is tried, then the present', () => {
+  it('is skipped if all sources lack it for a while: up to a newer backup, or else to now', () => {
     now = 0;
     const missing = new Missing(() => now);
     expect(missing.start(['n1'])).toBe('archive');
@@ -25,7 +25,7 @@ describe('WAL that is due', () => {
     expect(missing.start(['n1', 'n2'])).toBe('archive');
   });
 
-  it('is waited for while one who may have it does not answer', () => {
+  it('is not skipped while a source that may have it does not answer', () => {
     now = 0;
     const missing = new Missing(() => now);
     missing.lacks('n1', due);
@@ -36,8 +36,8 @@ describe('WAL that is due', () => {
   });
 });
 
-describe('how far an archive is behind', () => {
-  it('is since the moment at which the source had no more than is archived', () => {
+describe('the lag of an archive', () => {
+  it('counts from the last time at which the source had only WAL that is now archived', () => {
     let now = 1000;
     const behind = new Behind(() => now);
     expect(behind.currentAt).toBe(null);

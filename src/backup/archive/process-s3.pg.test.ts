@@ -1,7 +1,4 @@
-/**
- * The archiver's process with a repository in S3: it gets there by its environment, and gives way
- * to a later one.
- */
+/** The archiver's process with a repository in S3, whose keys are in its environment. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -38,7 +35,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
     });
   }
 
-  it('archives the whole segments and the part of the last, and ends when a later one comes', async () => {
+  it('archives complete and partial segments, and exits when a newer archiver starts', async () => {
     const load = (): Promise<string> =>
       server.value(
         "select pg_logical_emit_message(true, 'x', repeat('x', 100000)) from generate_series(1, 35)",

@@ -57,7 +57,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     return found?.id.pid ?? 0;
   };
 
-  /** The names of whole segments; each is the server's where that still has it. */
+  /** Lists the complete segments, and compares them with those that the server still has. */
   async function segments(): Promise<string[]> {
     const own = await system();
     const names = readdirSync(own.path('wal'))
@@ -76,7 +76,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
   const whole = (names: string[]): void =>
     expect(numbers(names)).toEqual(numbers(names).map((_, i) => numbers(names)[0]! + i));
 
-  it('archives what is written, as the server has it, by its slot, and says how far it is', async () => {
+  it('archives an exact copy of the WAL through its slot, and reports its position', async () => {
     await archived();
     await load(3);
     const status = await archived();
@@ -96,7 +96,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     await takeBackup(await takeOptions(server, cleanup, { store: await openRepository(to) }));
   });
 
-  it('goes on where it was when it is killed, with all that was written meanwhile', async () => {
+  it('resumes without a gap after it was killed', async () => {
     const pid = pidIn(dir);
     sendSignal(pid, 'SIGKILL');
     while (pidIn(dir) === pid) await sleep(5);
@@ -107,7 +107,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     whole(await segments());
   });
 
-  it('ends as soon as a later one of the group is running, and never takes anything back', async () => {
+  it('exits when an archiver with a higher epoch runs, and cannot take over again', async () => {
     const before = dir;
     const pid = pidIn(before);
     config = { ...config, epoch: 2, make: false };
@@ -123,7 +123,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     whole(await segments());
   });
 
-  it('leaves the repository alone while somebody else archives to it by hand, and says so', async () => {
+  it('waits while a manually started archiver uses the repository, and reports this', async () => {
     const own = await system();
     const pid = pidIn(dir);
     sendSignal(pid, 'SIGTERM');
@@ -140,7 +140,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     await archived();
   });
 
-  it('never makes a repository anew in the place of one that went away', async () => {
+  it('does not recreate a repository that has disappeared', async () => {
     renameSync(to, `${to}.away`);
     await load(1);
     expect(await archived(dir, (status) => status.error?.code === 'no-such-backup')).toMatchObject({
@@ -153,7 +153,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     whole(await segments());
   });
 
-  it('says which WAL nobody has any more, goes on behind it, and is well again with a newer backup', async () => {
+  it('reports and skips lost WAL, and is healthy again after a newer backup', async () => {
     const pid = pidIn(dir);
     sendSignal(pid, 'SIGKILL');
     while (pidIn(dir) === pid) await sleep(5);
@@ -187,7 +187,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
   });
 
   it.skipIf(process.getuid?.() !== 0)(
-    'waits for room on a full file system, says so, and then goes on (needs root for tmpfs)',
+    'reports a full file system, and resumes when there is space (needs root for tmpfs)',
     async () => {
       const folder = join(scratch(cleanup), 'small');
       mkdirSync(folder);
@@ -213,7 +213,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     },
   );
 
-  it('ends when its configuration is gone', async () => {
+  it('exits when its configuration file is removed', async () => {
     const running = adoptArchiver(dir)!;
     rmSync(configFile(dir));
     await running.exited;

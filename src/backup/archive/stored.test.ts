@@ -29,7 +29,7 @@ function open(
   opened.begin({ timeline: 1, lsn: BigInt(SIZE) });
   return opened;
 }
-/** Bytes that are what they are by where they stand. */
+/** Bytes whose values depend on their position. */
 const wal = (from: number, count: number): Buffer =>
   Buffer.from(Array.from({ length: count }, (_, at) => ((from + at) * 31) & 255));
 function write(to: StoredArchive, from: number, count: number): void {
@@ -44,7 +44,7 @@ async function flushedTo(one: StoredArchive, end: number): Promise<void> {
 const stored = (name: string): Promise<Buffer | null> => system.store.get(system.key('wal', name));
 
 describe('StoredArchive', () => {
-  it('puts whole segments with their checksums, and says so when they are there', async () => {
+  it('uploads complete segments with checksums, and then reports them as flushed', async () => {
     write(archive, 0, SIZE + 100);
     expect(archive.flushed).toBe(BigInt(SIZE));
     await flushedTo(archive, SIZE);
@@ -54,7 +54,7 @@ describe('StoredArchive', () => {
     );
   });
 
-  it('puts what there is of the newest one at once when somebody waits, and takes it away when it is whole', async () => {
+  it('uploads a partial segment on request, and removes it once the segment is complete', async () => {
     write(archive, 0, 1000);
     await flushedTo(archive, 1000);
     write(archive, 1000, 500);
@@ -70,7 +70,7 @@ describe('StoredArchive', () => {
     ]);
   });
 
-  it('does the same again without harm, and goes on behind what there is', async () => {
+  it('finds the end of the archive, and accepts the same segment again', async () => {
     write(archive, 0, SIZE);
     await flushedTo(archive, SIZE);
     const again = open([FIRST]);
@@ -96,7 +96,7 @@ describe('StoredArchive', () => {
     },
   );
 
-  it('says nothing is durable of what could not be put, and fails the next call', async () => {
+  it('does not report a failed upload as flushed, and fails the next call', async () => {
     s3.fault = ({ method }) =>
       method === 'PUT' ? { kind: 'status', status: 403, code: 'AccessDenied' } : null;
     write(archive, 0, SIZE);
@@ -105,7 +105,7 @@ describe('StoredArchive', () => {
     expect(archive.flushed).toBe(BigInt(SIZE));
   });
 
-  it('puts none before those that it follows', async () => {
+  it('uploads segments in order', async () => {
     s3.fault = ({ method, key }) =>
       method === 'PUT' && key.endsWith(`wal/${FIRST}`)
         ? { kind: 'status', status: 403, code: 'AccessDenied' }
@@ -125,7 +125,7 @@ describe('StoredArchive', () => {
     expect(s3.keys()).toEqual([]);
   });
 
-  it('is full when too much waits, and not when it has been put', async () => {
+  it('applies back-pressure until waiting segments are uploaded', async () => {
     for (let at = 0; at < 64; at++) {
       expect(archive.full).toBe(false);
       archive.write(BigInt(SIZE * (at + 1)), Buffer.alloc(SIZE));
@@ -135,7 +135,7 @@ describe('StoredArchive', () => {
     expect(archive.full).toBe(false);
   });
 
-  it('keeps the history of a timeline, and counts nothing of the old timeline for the new one', async () => {
+  it('stores history files, and resets the flushed position on a new timeline', async () => {
     archive.saveHistory(2, '1\t0/180000\tno recovery target specified\n');
     write(archive, 0, SIZE);
     archive.begin({ timeline: 2, lsn: BigInt(SIZE) });
@@ -147,7 +147,7 @@ describe('StoredArchive', () => {
     expect((await stored('000000020000000000000001.partial'))!.length).toBe(10);
   });
 
-  it('refuses WAL that does not follow', () => {
+  it('refuses WAL that is not contiguous', () => {
     expect(() => write(archive, 5, 10)).toThrow(expect.objectContaining({ code: 'wal-invalid' }));
   });
 });
@@ -162,7 +162,7 @@ describe('filledUp', () => {
     return bytes;
   }
 
-  it('fills a part up with zeros to the size that its first page tells', () => {
+  it('pads a partial segment with zeros to the size in its first page header', () => {
     const whole = filledUp(header(SIZE));
     expect([
       whole.length,
@@ -176,7 +176,7 @@ describe('filledUp', () => {
     ['too short', Buffer.alloc(10)],
     ['no page', Buffer.alloc(100)],
     ['no segment size', header(12345)],
-  ])('leaves alone what is %s', (_what, bytes) => {
+  ])('does not change a file that is %s', (_what, bytes) => {
     expect(filledUp(bytes)).toBe(bytes);
   });
 });

@@ -15,7 +15,7 @@ const open = (): FolderArchive => new FolderArchive(join(dir, 'wal'), join(dir, 
 const bytes = (length: number, value: number): Buffer => Buffer.alloc(length, value);
 
 describe('archiveEnd', () => {
-  it('is behind the last whole segment of the newest timeline', () => {
+  it('is the end of the last complete segment of the newest timeline', () => {
     expect(archiveEnd([], MB)).toBe(null);
     expect(
       archiveEnd(
@@ -28,7 +28,7 @@ describe('archiveEnd', () => {
     ).toEqual({ timeline: 2, lsn: 0x400000n });
   });
 
-  it('leaves out timelines that are not on the way to the present one', () => {
+  it('ignores timelines that are not ancestors of the current one', () => {
     const names = ['000000010000000000000003', '000000020000000000000004.partial'];
     expect(
       archiveEnd(names, MB, {
@@ -44,7 +44,7 @@ describe('archiveEnd', () => {
 });
 
 describe('FolderArchive', () => {
-  it('names a segment when it is whole, and its checksum is there by then', () => {
+  it('gives a complete segment its final name after writing its checksum', () => {
     const writer = open();
     writer.begin({ timeline: 1, lsn: 0x312345n });
     writer.write(0x300000n, bytes(MB - 10, 1));
@@ -66,7 +66,7 @@ describe('FolderArchive', () => {
     expect(open().end()).toEqual({ timeline: 1, lsn: 0x400000n });
   });
 
-  it('writes a part again from its start, and leaves what lies behind', () => {
+  it('rewrites a partial segment from its start without truncating it', () => {
     const first = open();
     first.begin({ timeline: 1, lsn: 0x300000n });
     first.write(0x300000n, bytes(100, 1));
@@ -82,7 +82,7 @@ describe('FolderArchive', () => {
     );
   });
 
-  it('takes WAL in order only', () => {
+  it('accepts only contiguous WAL', () => {
     const writer = open();
     writer.begin({ timeline: 1, lsn: 0x300000n });
     expect(() => writer.write(0x300008n, bytes(8, 1))).toThrow(

@@ -52,7 +52,7 @@ const SETTINGS = {
 
 const cleanup = cleanUpIn(afterEach);
 
-/** What relations can go through between two backups. */
+/** The changes to relations between two backups. */
 const ROUNDS: string[][] = [
   [
     'create extension amcheck',
@@ -108,14 +108,11 @@ const ROUNDS: string[][] = [
   ],
 ];
 
-/** Sums of all rows of all tables and of what others give, as one line a relation. */
+/** A checksum of the contents of each relation. */
 const CONTENTS = `select c.relname, (xpath('/row/s/text()', query_to_xml(format('select count(*) || '' '' || coalesce(sum(hashtextextended(r::text, 0)), 0) as s from (select * from %I.%I) r', n.nspname, c.relname), false, true, '')))[1]::text
   from pg_class c join pg_namespace n on n.oid = c.relnamespace where c.relkind in ('r', 'S') and n.nspname = 'public' and c.relpersistence = 'p' order by 1`;
 
-/**
- * Every page of every relation is read by base backups, checksums and all; indexes and visibility
- * maps are checked against their tables.
- */
+/** Checks indexes and visibility maps against their tables. */
 async function checkServer(port: number): Promise<void> {
   expect(await query(port, 'show data_checksums')).toEqual([['on']]);
   await query(
@@ -139,10 +136,7 @@ async function checkServer(port: number): Promise<void> {
   ]);
 }
 
-/**
- * Files of a data directory that a backup of it and another one a moment later have alike, with
- * what is in them.
- */
+/** The contents of the files that must be equal in two backups of an idle server. */
 function filesOf(dir: string, folder = ''): Map<string, Buffer> {
   const found = new Map<string, Buffer>();
   for (const entry of readdirSync(join(dir, folder), { withFileTypes: true })) {
@@ -182,7 +176,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
   let options: TakeOptions;
   let engine: Engine;
   let system: SystemFolder;
-  /** Of each round: the backup, a full one of the same moment, and what was in the tables. */
+  /** For each round: the backup, a full backup of the same moment, and the tables' contents. */
   const rounds: { info: BackupInfo; twin: BackupInfo; contents: unknown[][] }[] = [];
   let beyond = '';
 
@@ -235,7 +229,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     await archiving.archived(server);
   });
 
-  it('are smaller, and know on what they build', async () => {
+  it('are smaller than full backups, and record their parent', async () => {
     const [full, ...others] = rounds.map(({ info }) => info);
     expect(full).toMatchObject({ kind: 'full' });
     expect(full!.parent).toBe(undefined);
@@ -254,7 +248,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     );
   });
 
-  it('combined, they are byte for byte what a full backup of that moment is, and start', async () => {
+  it('combine into the same files as a full backup, on which a server starts', async () => {
     for (const { info, twin, contents } of rounds.slice(1)) {
       const data = await combined(info.label);
       expect(await verifyBackup(data)).toEqual([]);
@@ -265,8 +259,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
           .filter(([path, content]) => tableOf(path) === null && !content.equals(full.get(path)!))
           .map(([path]) => path),
       ).toEqual([]);
-      // Of a visibility map WAL does not tell all: what is in doubt is cleared, and nothing is set
-      // that the server has not.
+      // WAL omits some changes of visibility maps: bits may be cleared, but never added.
       for (const [path, content] of made)
         if (tableOf(path) !== null) expect(setBeyond(content, full.get(path)!), path).toEqual([]);
       if (info === rounds[2]!.info)
@@ -275,7 +268,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
         ).toBe(true);
       expect(made.size).toBeGreaterThan(900);
 
-      // The first and the last: one is combined of two, one of all.
+      // Start only the shortest and the longest chain.
       if (info !== rounds[1]!.info && info !== rounds.at(-1)!.info) continue;
       const { port } = await startCopy(18, data, cleanup);
       expect(await query(port, CONTENTS)).toEqual(contents);
@@ -286,7 +279,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     }
   });
 
-  it('knows the checksums of pages', () => {
+  it('use the same page checksums as PostgreSQL', () => {
     const data = system.dataDir(rounds[0]!.info.label);
     let seen = 0;
     for (const name of readdirSync(join(data, 'base', '5'))) {
@@ -302,7 +295,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     expect(seen).toBeGreaterThan(300);
   });
 
-  longTest('are restored to where each ends, and from there to any moment', async () => {
+  longTest('can be restored to the end of each backup, and to later targets', async () => {
     const restored = async (info: BackupInfo, target: string): Promise<unknown[][]> => {
       const folder = makeDir();
       cleanup.push(() => rmSync(folder, { recursive: true, force: true }));
@@ -321,49 +314,65 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     );
   });
 
-  longTest('a flipped bit in any of them is found, and refused by name', async () => {
-    const [full, second, newest] = rounds.map(({ info }) => info) as [
-      BackupInfo,
-      BackupInfo,
-      BackupInfo,
-    ];
-    const part = ({ label }: BackupInfo): string => {
-      const found = readdirSync(system.dataDir(label), {
-        recursive: true,
-        encoding: 'utf8',
-      }).filter((name) => /^base\/.*\/INCREMENTAL\./.test(name));
-      return found.toSorted(
-        (a, b) =>
-          statSync(join(system.dataDir(label), b)).size -
-          statSync(join(system.dataDir(label), a)).size,
-      )[0]!;
-    };
-    const wal = (info: BackupInfo): string =>
-      `pg_wal/${info.wal.find(({ name }) => name.length === 24)!.name}`;
-    const cases: [info: BackupInfo, name: string, at: (size: number) => number][] = [
-      [full, 'backup_manifest', (size) => size >> 1],
-      [full, 'base/1/1259', () => 8000],
-      [full, 'backup_label', () => 25],
-      [second, 'global/pg_control', () => 3],
-      [second, part(second), () => 0],
-      [second, part(second), () => 9],
-      [second, part(second), (size) => size - 1],
-      [second, wal(second), () => 5000],
-      [newest, part(newest), () => 5],
-      [newest, part(newest), () => 13],
-      [newest, 'backup_manifest', () => 100],
-    ];
-    for (const [{ label }, name, at] of cases) {
-      const file = join(system.dataDir(label), name);
-      const place = at(statSync(file).size);
-      flip(file, place);
-      const { problems } = await verifyStored(system, newest.label);
-      expect(problems.map(({ message }) => message).join('\n'), `${file} at ${place}`).toContain(
-        name,
-      );
-      expect(problems[0]!.message).toContain(label);
-      // A restore asks the same question.
-      if (place === 9 || place === 8000)
+  longTest(
+    'are refused if any of them has a flipped bit, and the error names the file',
+    async () => {
+      const [full, second, newest] = rounds.map(({ info }) => info) as [
+        BackupInfo,
+        BackupInfo,
+        BackupInfo,
+      ];
+      const part = ({ label }: BackupInfo): string => {
+        const found = readdirSync(system.dataDir(label), {
+          recursive: true,
+          encoding: 'utf8',
+        }).filter((name) => /^base\/.*\/INCREMENTAL\./.test(name));
+        return found.toSorted(
+          (a, b) =>
+            statSync(join(system.dataDir(label), b)).size -
+            statSync(join(system.dataDir(label), a)).size,
+        )[0]!;
+      };
+      const wal = (info: BackupInfo): string =>
+        `pg_wal/${info.wal.find(({ name }) => name.length === 24)!.name}`;
+      const cases: [info: BackupInfo, name: string, at: (size: number) => number][] = [
+        [full, 'backup_manifest', (size) => size >> 1],
+        [full, 'base/1/1259', () => 8000],
+        [full, 'backup_label', () => 25],
+        [second, 'global/pg_control', () => 3],
+        [second, part(second), () => 0],
+        [second, part(second), () => 9],
+        [second, part(second), (size) => size - 1],
+        [second, wal(second), () => 5000],
+        [newest, part(newest), () => 5],
+        [newest, part(newest), () => 13],
+        [newest, 'backup_manifest', () => 100],
+      ];
+      for (const [{ label }, name, at] of cases) {
+        const file = join(system.dataDir(label), name);
+        const place = at(statSync(file).size);
+        flip(file, place);
+        const { problems } = await verifyStored(system, newest.label);
+        expect(problems.map(({ message }) => message).join('\n'), `${file} at ${place}`).toContain(
+          name,
+        );
+        expect(problems[0]!.message).toContain(label);
+        // A restore makes the same check.
+        if (place === 9 || place === 8000)
+          expect(
+            await errorOf(
+              checkRestorable(system, newest, parseTarget('latest'), {
+                signal: NEVER,
+                onProgress: () => {},
+              }),
+            ),
+          ).toMatchObject({ code: 'backup-damaged', message: expect.stringContaining(name) });
+        flip(file, place);
+      }
+      for (const { label } of [full, second]) {
+        const file = system.path('backups', label, INFO_FILE);
+        const at = readFileSync(file, 'utf8').indexOf('"source"') + 12;
+        flip(file, at);
         expect(
           await errorOf(
             checkRestorable(system, newest, parseTarget('latest'), {
@@ -371,27 +380,14 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
               onProgress: () => {},
             }),
           ),
-        ).toMatchObject({ code: 'backup-damaged', message: expect.stringContaining(name) });
-      flip(file, place);
-    }
-    for (const { label } of [full, second]) {
-      const file = system.path('backups', label, INFO_FILE);
-      const at = readFileSync(file, 'utf8').indexOf('"source"') + 12;
-      flip(file, at);
-      expect(
-        await errorOf(
-          checkRestorable(system, newest, parseTarget('latest'), {
-            signal: NEVER,
-            onProgress: () => {},
-          }),
-        ),
-      ).toMatchObject({ code: 'backup-damaged', message: expect.stringContaining(file) });
-      flip(file, at);
-    }
-    expect((await verifyStored(system, newest.label)).problems).toEqual([]);
-  });
+        ).toMatchObject({ code: 'backup-damaged', message: expect.stringContaining(file) });
+        flip(file, at);
+      }
+      expect((await verifyStored(system, newest.label)).problems).toEqual([]);
+    },
+  );
 
-  longTest('backups that do not fit together are refused, by name', async () => {
+  longTest('are refused if they do not belong together, and the error names them', async () => {
     const [full, second, third] = rounds.map(({ info }) => info) as [
       BackupInfo,
       BackupInfo,
@@ -420,7 +416,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
       'which is not in its past',
     );
 
-    // Another database system, behind the same names.
+    // Another database system with the same names.
     const other = await TestPostgres.create(18, { segmentMegabytes: 1, settings: SETTINGS });
     cleanup.push(() => other.destroy());
     const strange = await takeBackup(await takeOptions(other, cleanup));
@@ -458,7 +454,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     writeFileSync(file, whole);
   });
 
-  it('build on the newest backup that is whole', async () => {
+  it('build on the newest intact backup', async () => {
     const newest = rounds.at(-1)!.twin.label;
     const file = join(system.dataDir(newest), 'backup_manifest');
     flip(file, 100);
@@ -480,7 +476,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     await system.remove(label);
   });
 
-  it('a server without summaries refuses, and it is said what to do', async () => {
+  it('are refused with a hint if the server has no WAL summaries', async () => {
     const other = await TestPostgres.create(18, {
       segmentMegabytes: 1,
       settings: { ...SETTINGS, summarize_wal: 'off' },
@@ -519,7 +515,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     });
   });
 
-  longTest('follow a promotion, and never build on what it left behind', async () => {
+  longTest('follow a promotion, and never build on an abandoned timeline', async () => {
     const primary = await TestPostgres.create(18, { segmentMegabytes: 1, settings: SETTINGS });
     cleanup.push(() => primary.destroy());
     await primary.value('create table t (n int)');
@@ -542,7 +538,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     const lost = await takeBackup({ ...own, ...incremental() });
     await primary.kill();
     await query(standby.port, 'select pg_promote(true)');
-    // Beyond where the other ended: the server does not notice by itself that it is another past.
+    // Write past the end of the old timeline, so that the server cannot notice the fork.
     while (
       parseLsn(
         (
@@ -590,7 +586,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
 });
 
 describe.skipIf(!(15 in VERSIONS))('PostgreSQL 15', () => {
-  it('makes none, and it is said why', async () => {
+  it('refuses an incremental backup, and gives the reason', async () => {
     const server = await TestPostgres.create(15, { segmentMegabytes: 1 });
     cleanup.push(() => server.destroy());
     const options = await takeOptions(server, cleanup, { incremental: { from: null } });

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { BackupInfo } from '../info.ts';
 import { checkLineage, generationAt } from './lineage.ts';
 
-it('names a missing file as the store does, also where that is no folder', async () => {
+it('names a missing file by its location in the store, which need not be a folder', async () => {
   const store = { path: (key: string) => `s3://bucket/${key}`, get: async () => null };
   const error = await checkLineage([generationAt(store, 'one/data', {} as BackupInfo)]).catch(
     (thrown: unknown) => thrown,

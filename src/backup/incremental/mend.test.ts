@@ -16,9 +16,7 @@ beforeEach(() => {
 
 type Backup = Parameters<typeof mendMap>[0][number];
 
-/**
- * A backup with whole files of so many blocks, and incremental ones with the blocks that are named.
- */
+/** A backup with full files of the given lengths, and incremental files with the given blocks. */
 function backup(
   name: string,
   whole: Record<string, number>,
@@ -50,7 +48,7 @@ function backup(
   };
 }
 
-/** Blocks of the table of which a map of `pages` pages, all set, says nothing any more. */
+/** The blocks whose bits get cleared in a map of `pages` pages that had all bits set. */
 async function cleared(all: Backup[], layer: number, pages: number): Promise<number[]> {
   const map = Buffer.alloc(pages * BLOCK_BYTES, 0xff);
   await mendMap(all, 'base/5/9')(map, 0, layer);
@@ -66,12 +64,12 @@ async function cleared(all: Backup[], layer: number, pages: number): Promise<num
   return found;
 }
 
-/** All blocks that a map of `pages` pages speaks of, from `first` on. */
+/** All blocks that a map of `pages` pages covers, from `first` on. */
 const from = (first: number, pages: number): number[] =>
   Array.from({ length: pages * TABLE_BLOCKS - first }, (_, n) => first + n);
 const END = SEGMENT_BLOCKS + 20_000;
 
-it('clears what changed since the map, over the segments of a table, and what lies behind its end', async () => {
+it('clears the bits of changed blocks in all segments, and of blocks past the end', async () => {
   const full = backup('full', { '9': SEGMENT_BLOCKS, '9.1': 20_000 }, {});
   const first = backup(
     'first',
@@ -101,13 +99,13 @@ it('clears what changed since the map, over the segments of a table, and what li
   expect(await cleared(all, 0, 5)).toEqual(from(END, 5));
 });
 
-it('takes a table that a later backup has as a whole for changed, and blocks of zeroes too', async () => {
+it('treats fully copied tables and zero-filled blocks as changed', async () => {
   const full = backup('full', { '9': 10 }, {});
   expect(await cleared([full, backup('whole', { '9': 10 }, {})], 1, 1)).toEqual(from(0, 1));
   expect(
     await cleared([full, backup('grown', {}, { '9': { truncation: 12, blocks: [] } })], 1, 1),
   ).toEqual(from(10, 1));
-  // Cut to two blocks and grown again: what the map says of the others is of before.
+  // The table was truncated to two blocks and grew again, so the other bits are stale.
   expect(
     await cleared(
       [

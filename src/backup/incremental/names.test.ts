@@ -30,7 +30,7 @@ describe('backup_label', () => {
     });
   });
 
-  it('is that of a whole without the last two lines', () => {
+  it('becomes the label of a full backup without its last two lines', () => {
     expect(wholeLabel(begin + from)).toBe(begin);
     expect(wholeLabel(begin)).toBe(begin);
   });

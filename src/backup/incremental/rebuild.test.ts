@@ -13,7 +13,7 @@ beforeEach(() => {
   dir = temporaryFolder();
 });
 
-/** A file of a relation as what is in each of its blocks: a number, 0 where nothing is. */
+/** A relation file, with one number for the contents of each block; 0 is an empty block. */
 type File = readonly number[];
 type Incremental = { truncation: number; blocks: [number, number][] };
 
@@ -69,9 +69,7 @@ async function expectFile(parts: readonly Buffer[], expected: File): Promise<Reb
   return result;
 }
 
-/**
- * What a file becomes by one incremental backup of it, as the documentation of the format says it.
- */
+/** Applies one incremental backup to a file, as the format's documentation describes. */
 function applied(file: File, { truncation, blocks }: Incremental): File {
   const has = new Map(blocks);
   const length = Math.max(truncation, ...blocks.map(([number]) => number + 1));
@@ -82,7 +80,7 @@ function applied(file: File, { truncation, blocks }: Incremental): File {
 }
 
 describe('rebuildFile', () => {
-  it('is one incremental backup applied after the other', async () => {
+  it('gives the same result as applying the incremental backups in order', async () => {
     const block = fc.integer({ min: 0, max: 11 });
     const incremental = fc.record({
       truncation: fc.integer({ min: 0, max: 12 }),
@@ -103,7 +101,7 @@ describe('rebuildFile', () => {
     );
   });
 
-  it('is what the server has, whatever it does between backups and however much of it WAL tells', async () => {
+  it('reproduces the file after random writes, truncations and extensions', async () => {
     const step = fc.oneof(
       {
         weight: 4,
@@ -120,7 +118,7 @@ describe('rebuildFile', () => {
           to: fc.integer({ min: 1, max: 15 }),
         }),
       },
-      // A relation grows by blocks of zeroes that no WAL speaks of.
+      // A relation is extended with zero-filled blocks, which are not in the WAL.
       {
         weight: 1,
         arbitrary: fc.record({
@@ -153,8 +151,7 @@ describe('rebuildFile', () => {
           for (const one of steps) {
             if (one.kind === 'backup') backup();
             else if (one.kind === 'extend') {
-              // What was cut off and grows again before the next backup the server itself cannot
-              // tell from what was not touched.
+              // After a truncation, even the server cannot tell new blocks from unchanged ones.
               if (limit === Infinity) for (let n = 0; n < one.by; n++) file.push(0);
             } else if (one.kind === 'truncate') {
               if (one.to >= file.length) continue;
@@ -175,7 +172,7 @@ describe('rebuildFile', () => {
     );
   });
 
-  it('does not bring back what was before a truncation that a backup between has seen', async () => {
+  it('does not restore blocks that were truncated before an intermediate backup', async () => {
     const parts = [
       bytesOf([1, 2, 3, 4]),
       encode({ truncation: 1, blocks: [] }),
@@ -184,7 +181,7 @@ describe('rebuildFile', () => {
     await expectFile(parts, [1, 0, 9, 0]);
   });
 
-  it('takes a file that is the same as it is, and no other', async () => {
+  it('reuses the original file only if it is unchanged', async () => {
     const same = [
       bytesOf([1, 2]),
       encode({ truncation: 2, blocks: [] }),
@@ -199,7 +196,7 @@ describe('rebuildFile', () => {
     ).toMatchObject({ size: 2 * BLOCK_BYTES });
   });
 
-  it('goes over more than it reads at once', async () => {
+  it('handles files that are larger than its buffer', async () => {
     const full = Array.from({ length: 700 }, (_, block) => block + 1);
     const blocks = Array.from({ length: 300 }, (_, n): [number, number] => [
       n < 150 ? n : 400 + n,
@@ -211,7 +208,7 @@ describe('rebuildFile', () => {
     );
   });
 
-  it('an empty file is one', async () => {
+  it('handles empty files', async () => {
     await expectFile([bytesOf([1, 2]), encode({ truncation: 0, blocks: [] })], []);
     await expectFile([bytesOf([]), encode({ truncation: 1, blocks: [[0, 5]] })], [5]);
   });
@@ -248,7 +245,7 @@ describe('rebuildFile', () => {
       encode({ truncation: 2, blocks: [[131_072, 7]] }),
       'its block numbers are invalid',
     ],
-  ])('refuses %s, by name', async (_, part, what) => {
+  ])('refuses %s, and names the file', async (_, part, what) => {
     await expect(rebuilt([bytesOf([1, 2]), part])).rejects.toMatchObject({
       code: 'backup-damaged',
       message: expect.stringContaining(`part 1 is not a valid incremental file: ${what}`),

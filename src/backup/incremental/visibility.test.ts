@@ -13,7 +13,7 @@ describe('clearStale', () => {
     expect(page.filter((byte) => byte !== 0xff)).toHaveLength(1);
   });
 
-  it('speaks of 32672 blocks a page, and leaves the header alone', () => {
+  it('maps 32672 blocks per page, and does not change the header', () => {
     const page = full();
     const asked: number[] = [];
     clearStale(page, 1, (block) => {
@@ -44,7 +44,7 @@ it.each([
 });
 
 describe('pageChecksum', () => {
-  it('depends on every word and on the block, not on the checksum that is there', () => {
+  it('depends on every word and the block number, but not on the stored checksum', () => {
     const page = full();
     const sum = pageChecksum(page, 7);
     expect(sum).toBeGreaterThan(0);
@@ -59,7 +59,7 @@ describe('pageChecksum', () => {
     expect(pageChecksum(page, 7)).toBe(sum);
   });
 
-  it('a page of zeroes is new', () => {
+  it('treats a page of zeros as new', () => {
     expect([isNewPage(Buffer.alloc(BLOCK_BYTES)), isNewPage(full())]).toEqual([true, false]);
   });
 });

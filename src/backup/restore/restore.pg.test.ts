@@ -45,7 +45,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   let liveWal: string[] = [];
   let primaryPort = 0;
 
-  /** Restores to `target` in a folder of its own, and looks at it before it is stopped. */
+  /** Restores to `target` in a new folder, and inspects the server before stopping it. */
   async function restored(
     target: string,
   ): Promise<{ rows: number; timeline: number; left: string[] }> {
@@ -61,8 +61,8 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
           return found;
         },
       );
-      // Switch points that went backwards would be refused.
-      // The 15 rows are the last of timeline 1: what stops behind them lies on either.
+      // readHistory refuses switch points that go backwards. Timeline 1 ends with 15 rows, so a
+      // target just after them may be on either timeline.
       const parent = (await readHistory(join(folder, 'data', 'pg_wal'), timeline)).parents.at(
         -1,
       )?.timeline;
@@ -161,7 +161,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   });
   const undo = cleanUpIn(afterEach);
 
-  it('archives segments byte for byte, the newest as far as it is written, and history', async () => {
+  it('archives exact copies of segments, the partial segment, and history files', async () => {
     expect(liveWal.length).toBeGreaterThan(1);
     const names = readdirSync(system.path('wal'));
     expect(names).toContain('00000002.history');
@@ -174,7 +174,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     expect((await verifyStored(system, info.label)).problems).toEqual([]);
   });
 
-  it('lands exactly on times, positions, names and the end, across the promotion, and after the last commit', async () => {
+  it('restores exactly to each kind of target, before and after a promotion', async () => {
     expect(moments.map(({ rows }) => rows)).toEqual([5, 5, 10, 15, 15, 20, 20, 25, 25]);
     // Each restore starts a server: one for each kind of target is enough most of the time.
     for (const { target, rows } of EVERYTHING ? moments : [0, 2, 6, 7].map((i) => moments[i]!))
@@ -202,7 +202,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       });
   });
 
-  it('refuses a damaged or missing segment, by name, and still goes to before it', async () => {
+  it('names a damaged or missing segment, and can still restore to an earlier target', async () => {
     const verdict = await verifyStored(system, info.label);
     const later = verdict.chain!.segments.filter(
       ({ name, archived, partial }) =>
@@ -234,14 +234,14 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       code: 'backup-damaged',
       message: expect.stringContaining(broken),
     });
-    // Only replay can tell that this time lies behind it.
+    // Only replay can find out that this time is after the damage.
     expect(await errorOf(restored(moments.at(-4)!.target))).toMatchObject({
       code: 'target-unreachable',
       message: expect.stringContaining(broken),
     });
   });
 
-  it('refuses a damaged data file before anything is made', async () => {
+  it('refuses a damaged data file before anything is created', async () => {
     const file = join(system.dataDir(info.label), 'PG_VERSION');
     const text = readFileSync(file);
     undo.push(() => writeFileSync(file, text));
@@ -252,7 +252,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     });
   });
 
-  it('an archive goes on where it ended, and says when the server no longer has what it lacks', async () => {
+  it('archiving resumes at its last position, and reports WAL that the server has removed', async () => {
     const server = await TestPostgres.create(version, {
       segmentMegabytes: 1,
       settings: { max_wal_size: '2MB', min_wal_size: '2MB', wal_keep_size: 0 },
@@ -313,7 +313,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     await reach();
   });
 
-  it('an archive leaves no slot where its WAL came from once', async () => {
+  it('the archiver drops its slot on a former source', async () => {
     const [server, before] = [
       await TestPostgres.create(version),
       await TestPostgres.create(version),
@@ -348,7 +348,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   });
 
   it.skipIf(process.getuid?.() !== 0)(
-    'an archive on a full file system waits for room, and then goes on (needs root for tmpfs)',
+    'archiving waits for space on a full file system (needs root for tmpfs)',
     async () => {
       const server = await TestPostgres.create(version, { segmentMegabytes: 1 });
       cleanup.push(() => server.destroy());

@@ -13,7 +13,7 @@ const written = (at: string): string =>
   `1\t0/8000000\tone\n\n2\t0/9000000\ttwo\n\n3\t${at}\tbefore 2026-11-21 12:02:22+00\n`;
 
 describe('straightened', () => {
-  it('leaves a history alone that is right', () => {
+  it('does not change a correct history', () => {
     expect(formatHistory(straightened(4, written('0/9500000'), followed))).toBe(
       written('0/9500000'),
     );
@@ -24,13 +24,13 @@ describe('straightened', () => {
     ['0/8000000', [1]],
     ['0/7002050', [1]],
     ['0/9000000', [1, 2]],
-  ])('knows where %s lies', (at, timelines) => {
+  ])('keeps only the ancestors of a switch point at %s', (at, timelines) => {
     const { parents } = straightened(4, written(at), followed);
     expect(parents.map(({ timeline }) => timeline)).toEqual(timelines);
     expect(parents.at(-1)).toMatchObject({ reason: 'before 2026-11-21 12:02:22+00' });
   });
 
-  it('needs a line', () => {
+  it('refuses an empty history file', () => {
     expect(() => straightened(4, '\n', followed)).toThrow(
       expect.objectContaining({ code: 'wal-invalid' }),
     );

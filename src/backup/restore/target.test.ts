@@ -35,7 +35,7 @@ describe('parseTarget', () => {
     expect(parseTarget(text)).toMatchObject({ kind: 'time', text: utc });
   });
 
-  it('takes a time without a zone for one of this machine', () => {
+  it('interprets a time without a zone as local time', () => {
     expect(parseTarget('2026-11-21 11:30:00')).toMatchObject({
       kind: 'time',
       ms: new Date(2026, 10, 21, 11, 30).getTime(),

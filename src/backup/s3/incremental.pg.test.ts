@@ -1,7 +1,4 @@
-/**
- * An incremental backup of a PostgreSQL server to S3, and a server made of it and all that it
- * builds on.
- */
+/** Incremental backups to S3, and their restore. */
 import { postgresAccount } from '../../system/account.ts';
 import {
   chmodSync,
@@ -36,7 +33,7 @@ const engineHome = mkdtempSync(join(tmpdir(), 'pgorbit-test-engines-'));
 chmodSync(engineHome, 0o755);
 afterAll(() => rmSync(engineHome, { recursive: true, force: true }));
 
-/** Rows and a sum over all of what is in them. */
+/** The number of rows, and a checksum of their contents. */
 const CONTENTS =
   "select count(*)::int || ' ' || coalesce(sum(hashtextextended(t::text, 0)), 0) as contents from public.t";
 const ROUNDS = [
@@ -67,10 +64,10 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
   let options: TakeOptions;
   let system: SystemFolder;
   const rounds: { info: BackupInfo; contents: string }[] = [];
-  /** After the last backup, in archived WAL only. */
+  /** The contents after the last backup, which only archived WAL has. */
   let end = '';
 
-  /** What a server has that was restored to `target`; nothing is left of it. */
+  /** Restores to `target`, and returns the contents of the server. */
   async function restored(
     info: BackupInfo,
     target: string,
@@ -150,7 +147,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
     await archiving;
   });
 
-  it('have the rows of the moment at which each ended, and those of the archive behind it, fetched object by object once', async () => {
+  it('restore to their own end and to the end of the archive, fetching each object once', async () => {
     const [, second, third] = rounds;
     expect(rounds.map(({ info }) => info.parent?.label)).toEqual([
       undefined,
@@ -165,7 +162,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
     s3.asked.length = 0;
     expect(await restored(third!.info, 'latest')).toEqual({ contents: end, left: ['data', 'log'] });
     const asked = s3.asked.filter(({ method }) => method === 'GET').map(({ key }) => key);
-    // WAL comes when it is replayed, and not before.
+    // WAL is fetched only when it is replayed.
     const copied = asked.findLastIndex((key) =>
       /\/backups\/[^/]*\/data\/(?!pg_wal\/.*history)/.test(key),
     );
@@ -180,55 +177,52 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
     ).toBeGreaterThan(1);
   });
 
-  longTest(
-    'are found damaged, and refused, by the name of the object, wherever on the way it lies',
-    async () => {
-      const [full, second, newest] = rounds.map(({ info }) => info) as [
-        BackupInfo,
-        BackupInfo,
-        BackupInfo,
-      ];
-      const within = `here/${system.dataKey(second.label)}/`;
-      const part = s3
-        .keys()
-        .find((key) => key.startsWith(`${within}base/`) && key.includes('/INCREMENTAL.'))!
-        .slice(within.length);
-      const wal = `pg_wal/${second.wal.find(({ name }) => name.length === 24)!.name}`;
-      const damaged: { label: string; path: string; shown: string; mend: () => void }[] = [];
-      for (const [{ label }, path, spoil] of [
-        [full, 'base/1/1259', flipped],
-        [second, part, rmSync],
-        [second, wal, flipped],
-        [newest, 'PG_VERSION', rmSync],
-      ] as const) {
-        const key = system.key('backups', label, 'data', path);
-        const file = s3.file(`here/${key}`);
-        const whole = readFileSync(file);
-        const mend = (): void => writeFileSync(file, whole);
-        undo.push(mend);
-        spoil(file);
-        damaged.push({ label, path, shown: system.store.path(key), mend });
-      }
-      const { problems } = await verifyStored(system, newest.label);
-      expect(problems.map(({ path, kind }) => [path, kind])).toEqual(
-        damaged.map(({ shown }) => [shown, 'backup']),
-      );
-      for (const [i, { path }] of damaged.entries()) expect(problems[i]!.message).toContain(path);
-      // What is refused first is what is fetched first.
-      for (const { label, path, mend } of damaged) {
-        const error = await errorOf(restored(newest, 'latest'));
-        expect(error).toMatchObject({
-          code: 'backup-damaged',
-          message: expect.stringContaining(`backup ${newest.label} can't be restored: `) as string,
-        });
-        for (const said of [`s3://backups/here/${system.dataKey(label)}`, path])
-          expect((error as Error).message).toContain(said);
-        mend();
-      }
-    },
-  );
+  longTest('are refused if an object in the chain is damaged, and the error names it', async () => {
+    const [full, second, newest] = rounds.map(({ info }) => info) as [
+      BackupInfo,
+      BackupInfo,
+      BackupInfo,
+    ];
+    const within = `here/${system.dataKey(second.label)}/`;
+    const part = s3
+      .keys()
+      .find((key) => key.startsWith(`${within}base/`) && key.includes('/INCREMENTAL.'))!
+      .slice(within.length);
+    const wal = `pg_wal/${second.wal.find(({ name }) => name.length === 24)!.name}`;
+    const damaged: { label: string; path: string; shown: string; mend: () => void }[] = [];
+    for (const [{ label }, path, spoil] of [
+      [full, 'base/1/1259', flipped],
+      [second, part, rmSync],
+      [second, wal, flipped],
+      [newest, 'PG_VERSION', rmSync],
+    ] as const) {
+      const key = system.key('backups', label, 'data', path);
+      const file = s3.file(`here/${key}`);
+      const whole = readFileSync(file);
+      const mend = (): void => writeFileSync(file, whole);
+      undo.push(mend);
+      spoil(file);
+      damaged.push({ label, path, shown: system.store.path(key), mend });
+    }
+    const { problems } = await verifyStored(system, newest.label);
+    expect(problems.map(({ path, kind }) => [path, kind])).toEqual(
+      damaged.map(({ shown }) => [shown, 'backup']),
+    );
+    for (const [i, { path }] of damaged.entries()) expect(problems[i]!.message).toContain(path);
+    // The damaged object that is fetched first is reported first.
+    for (const { label, path, mend } of damaged) {
+      const error = await errorOf(restored(newest, 'latest'));
+      expect(error).toMatchObject({
+        code: 'backup-damaged',
+        message: expect.stringContaining(`backup ${newest.label} can't be restored: `) as string,
+      });
+      for (const said of [`s3://backups/here/${system.dataKey(label)}`, path])
+        expect((error as Error).message).toContain(said);
+      mend();
+    }
+  });
 
-  longTest('are refused without one that they build on', async () => {
+  longTest('are refused if an ancestor is missing', async () => {
     const [, second, newest] = rounds.map(({ info }) => info) as [
       BackupInfo,
       BackupInfo,

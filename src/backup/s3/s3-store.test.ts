@@ -1,7 +1,4 @@
-/**
- * S3 when things go wrong: broken connections, errors, silence, bytes that change, keys that are
- * refused, claims that run out.
- */
+/** Faults of S3: lost connections, errors, timeouts, corruption, wrong keys, expired locks. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { utimesSync } from 'node:fs';
 import { afterEach, describe, expect, it } from 'vitest';
@@ -14,7 +11,7 @@ import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
 const NEVER = new AbortController().signal;
 const cleanup = cleanUpIn(afterEach);
 
-/** The first `times` requests that `which` picks are spoilt. */
+/** Injects a fault into the first `times` requests that `which` selects. */
 function spoil(
   s3: TestS3,
   fault: Fault,
@@ -47,7 +44,7 @@ async function upload(
   return failures;
 }
 
-describe('what passes by', () => {
+describe('transient failures', () => {
   it.each<[string, Fault]>([
     ['500', { kind: 'status', status: 500, code: 'InternalError' }],
     ['503', { kind: 'status', status: 503, code: 'SlowDown' }],
@@ -77,7 +74,7 @@ describe('what passes by', () => {
     expect((await store.get('b'))?.toString()).toBe('two');
   });
 
-  it('a value that arrived otherwise than it was sent is sent again', async () => {
+  it('an object that was corrupted in transit is sent again', async () => {
     const s3 = await TestS3.start(cleanup);
     spoil(s3, { kind: 'flip' }, 1);
     await s3.store().put('a', Buffer.from('one'));
@@ -85,7 +82,7 @@ describe('what passes by', () => {
     expect(s3.asked.filter(({ method }) => method === 'PUT')).toHaveLength(2);
   });
 
-  it('a read goes on where the connection broke', async () => {
+  it('a download resumes where the connection broke', async () => {
     const s3 = await TestS3.start(cleanup);
     const store = s3.store();
     const bytes = Buffer.from(Array.from({ length: 300_000 }, (_, at) => at % 251));
@@ -101,7 +98,7 @@ describe('what passes by', () => {
     ]);
   });
 
-  it('a read does not go on in another value', async () => {
+  it('a download does not resume if the object has changed', async () => {
     const s3 = await TestS3.start(cleanup);
     const store = s3.store();
     await store.put('a', Buffer.alloc(300_000, 'a'));
@@ -121,7 +118,7 @@ describe('what passes by', () => {
     });
   });
 
-  it('what does not pass is given up, and said', async () => {
+  it('a persistent failure is reported after the last attempt', async () => {
     const s3 = await TestS3.start(cleanup);
     s3.fault = () => ({ kind: 'status', status: 503, code: 'SlowDown' });
     expect(await errorOf(s3.store().put('a', Buffer.from('x')))).toMatchObject({
@@ -131,7 +128,7 @@ describe('what passes by', () => {
     expect(s3.asked).toHaveLength(5);
   });
 
-  it('a wait ends when the signal aborts, and clean-up still gets through', async () => {
+  it('an abort ends the wait, but still allows clean-up requests', async () => {
     const s3 = await TestS3.start(cleanup);
     const stop = new AbortController();
     const store = s3.store({
@@ -150,11 +147,11 @@ describe('what passes by', () => {
   });
 });
 
-describe('large values', () => {
+describe('large objects', () => {
   const limits = { part: 50_000 };
   const large = Buffer.alloc(170_000, 'large');
 
-  it('go in parts, of which lost ones are sent again', async () => {
+  it('are uploaded in parts, and lost parts are sent again', async () => {
     const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     const count = new Map<string, number>();
@@ -183,7 +180,7 @@ describe('large values', () => {
     expect(s3.uploads()).toEqual([]);
   });
 
-  it('are whole when the answer to the last call was lost', async () => {
+  it('are complete even if the answer to the last request was lost', async () => {
     const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     spoil(
@@ -196,7 +193,7 @@ describe('large values', () => {
     expect((await store.get('f/one/data/large'))?.equals(large)).toBe(true);
   });
 
-  it('are not taken for whole on an answer of 200 that holds an error', async () => {
+  it('do not count as complete if an answer with status 200 contains an error', async () => {
     const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     s3.fault = ({ method, query }) =>
@@ -209,7 +206,7 @@ describe('large values', () => {
     expect([await store.get('f/one/data/large'), s3.uploads()]).toEqual([null, []]);
   });
 
-  it('leave no parts behind when they fail, also for good', async () => {
+  it('leave no parts after a permanent failure', async () => {
     const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     s3.fault = ({ query }) =>
@@ -218,7 +215,7 @@ describe('large values', () => {
     expect(s3.uploads()).toEqual([]);
   });
 
-  it('that a killed process left in parts are cleared with what they belong to, and no others', async () => {
+  it('whose upload was killed are cleared only together with their folder', async () => {
     const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     await store.begin('f/one');
@@ -233,7 +230,7 @@ describe('large values', () => {
     expect([s3.uploads(), await store.folders('f')]).toEqual([[], []]);
   });
 
-  it('take no more memory than the limits say', async () => {
+  it('stay within the memory limits', async () => {
     const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     const target = store.target('f/one/data', NEVER);
@@ -251,7 +248,7 @@ describe('large values', () => {
   });
 });
 
-describe('what a person reads', () => {
+describe('error messages', () => {
   it.each([
     [
       403,
@@ -305,7 +302,7 @@ describe('what a person reads', () => {
     expect(s3.asked).toHaveLength(1);
   });
 
-  it('a bucket that is not there, as the server says it', async () => {
+  it('for a missing bucket', async () => {
     const s3 = await TestS3.start(cleanup);
     expect(
       await errorOf(openRepository(s3.store({ settings: { bucket: 'nothing' } }))),
@@ -321,7 +318,7 @@ describe('what a person reads', () => {
     ).toMatchObject({ code: 'permission' });
   });
 
-  it('nobody there', async () => {
+  it('for an unreachable server', async () => {
     const s3 = await TestS3.start(cleanup);
     const settings = { endpoint: `http://127.0.0.1:${await freePort()}` };
     expect(await errorOf(s3.store({ settings }).get('a'))).toMatchObject({
@@ -337,7 +334,7 @@ describe('what a person reads', () => {
     });
   });
 
-  it('a prefix that holds other things', async () => {
+  it('for a prefix with foreign objects', async () => {
     const s3 = await TestS3.start(cleanup);
     await s3.store().put('thesis.txt', Buffer.from('x'));
     expect(await errorOf(openRepository(s3.store(), { make: true }))).toMatchObject({
@@ -349,7 +346,7 @@ describe('what a person reads', () => {
     expect(s3.keys()).toEqual(['elsewhere/pgorbit-backups.json', 'here/thesis.txt']);
   });
 
-  it('temporary keys go with their token, which is signed', async () => {
+  it('requests with temporary keys contain the signed session token', async () => {
     const s3 = await TestS3.start(cleanup);
     await s3.store({ settings: { sessionToken: 'token' } }).list('.');
     expect(s3.asked[0]!.headers).toMatchObject({
@@ -359,10 +356,10 @@ describe('what a person reads', () => {
   });
 });
 
-describe('the claim', () => {
+describe('a lock', () => {
   const claimTimes = { expiry: 60_000, held: 40_000, renew: 10, wait: 5 };
 
-  it('is renewed, and another machine waits for its end', async () => {
+  it('is renewed, and excludes another machine until it is released', async () => {
     const s3 = await TestS3.start(cleanup);
     const held = await s3.store({ claimTimes }).lock('s/lock', 'a backup');
     const puts = (): number => s3.asked.filter(({ method }) => method === 'PUT').length;
@@ -372,7 +369,7 @@ describe('the claim', () => {
     expect(s3.keys()).toEqual([]);
   });
 
-  it('of a machine that is gone is taken over when it has run out, by the clock of the server', async () => {
+  it('is taken over when it has expired by the clock of the server', async () => {
     const s3 = await TestS3.start(cleanup);
     const claim = { host: 'elsewhere', machine: null, what: 'a backup of shop', since: 'then' };
     await s3.store().put('s/lock/abc', Buffer.from(JSON.stringify(claim)));
@@ -390,7 +387,7 @@ describe('the claim', () => {
     expect(s3.keys()).toEqual([]);
   });
 
-  it('is lost, to its holder too, when it cannot be renewed', async () => {
+  it('is lost if it cannot be renewed, and its holder notices this', async () => {
     const s3 = await TestS3.start(cleanup);
     const held = await s3
       .store({ claimTimes: { expiry: 60_000, held: 300, renew: 50 } })
@@ -402,7 +399,7 @@ describe('the claim', () => {
     await held.release();
   });
 
-  it('does not stand in the way of the process that could not give it up', async () => {
+  it('does not block the process that failed to release it', async () => {
     const s3 = await TestS3.start(cleanup);
     const first = await s3.store({ claimTimes }).lock('s/lock', 'a backup');
     s3.fault = ({ method }) =>
@@ -419,7 +416,7 @@ describe('the claim', () => {
     expect(s3.keys()).toEqual([]);
   });
 
-  it('of a damaged claim is still one', async () => {
+  it('is still respected if its object is damaged', async () => {
     const s3 = await TestS3.start(cleanup);
     await s3.store().put('s/lock/abc', Buffer.from('{'));
     expect(await errorOf(s3.store({ claimTimes }).lock('s/lock', 'mine'))).toMatchObject({

@@ -1,7 +1,4 @@
-/**
- * A PostgreSQL server to S3 and back: backup, archive, verify, restore, removal, and what goes
- * wrong between.
- */
+/** Backup, archiving, verification, restore and removal with S3, including faults. */
 import { chmodSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -88,7 +85,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     s3.fault = () => null;
   });
 
-  it('keeps a backup and its WAL as they are, large files in parts', async () => {
+  it('stores a backup and its WAL unchanged, and uploads large files in parts', async () => {
     expect(s3.asked.some(({ query }) => query['partNumber'] !== undefined)).toBe(true);
     expect(s3.uploads()).toEqual([]);
     expect(await system.labels()).toEqual([info.label]);
@@ -98,7 +95,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(
       verdict.chain!.segments.filter(({ archived, partial }) => archived && !partial).length,
     ).toBeGreaterThan(3);
-    // As the server has them.
+    // The segments must equal those of the server.
     const names = (await system.store.list(system.key('wal')))
       .map(({ key }) => key.slice(key.lastIndexOf('/') + 1))
       .filter((name) => name.length === 24 && readdirSync(server.walDir).includes(name));
@@ -158,7 +155,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     }
   });
 
-  it('takes no file for damaged when the store cannot be reached', async () => {
+  it('does not report files as damaged if the store is unreachable', async () => {
     s3.fault = ({ key }) =>
       key.endsWith('PG_VERSION') ? { kind: 'status', status: 503, code: 'SlowDown' } : null;
     expect(await errorOf(verifyStored(system, info.label))).toMatchObject({
@@ -166,65 +163,62 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     });
   });
 
-  longTest(
-    'an upload that fails or is ended leaves nothing behind, and the next one succeeds',
-    async () => {
-      const before = s3.keys();
-      const same = (): void =>
-        expect(s3.keys().filter((key) => !key.endsWith('.gone'))).toEqual(before);
-      s3.fault = ({ query, method }) =>
-        method === 'PUT' && query['partNumber'] === '3'
-          ? { kind: 'status', status: 403, code: 'AccessDenied' }
-          : null;
-      expect(await errorOf(takeBackup(options))).toMatchObject({
-        code: 'permission',
-        hint: expect.stringContaining('s3:PutObject'),
-      });
-      same();
-      s3.fault = ({ key, method }) =>
-        method === 'PUT' && key.endsWith('backup.json') ? { kind: 'drop', done: true } : null;
-      await sleep(1_000);
-      expect(await errorOf(takeBackup(options))).toMatchObject({ code: 'host-unreachable' });
-      same();
-      s3.fault = () => null;
-      const stop = new AbortController();
-      await sleep(1_000);
-      const store = await openRepository(s3.store({ signal: stop.signal }));
-      expect(
-        await errorOf(
-          takeBackup({
-            ...options,
-            store,
-            signal: stop.signal,
-            onProgress: ({ step, done }) =>
-              void (step === 'copy' && done > 0 && stop.abort(new Error('ended'))),
-          }),
-        ),
-      ).toMatchObject({ code: 'operation-failed' });
-      same();
-      expect([await system.labels(), s3.uploads()]).toEqual([[info.label], []]);
+  longTest('a failed or cancelled upload leaves nothing, and the next one succeeds', async () => {
+    const before = s3.keys();
+    const same = (): void =>
+      expect(s3.keys().filter((key) => !key.endsWith('.gone'))).toEqual(before);
+    s3.fault = ({ query, method }) =>
+      method === 'PUT' && query['partNumber'] === '3'
+        ? { kind: 'status', status: 403, code: 'AccessDenied' }
+        : null;
+    expect(await errorOf(takeBackup(options))).toMatchObject({
+      code: 'permission',
+      hint: expect.stringContaining('s3:PutObject'),
+    });
+    same();
+    s3.fault = ({ key, method }) =>
+      method === 'PUT' && key.endsWith('backup.json') ? { kind: 'drop', done: true } : null;
+    await sleep(1_000);
+    expect(await errorOf(takeBackup(options))).toMatchObject({ code: 'host-unreachable' });
+    same();
+    s3.fault = () => null;
+    const stop = new AbortController();
+    await sleep(1_000);
+    const store = await openRepository(s3.store({ signal: stop.signal }));
+    expect(
+      await errorOf(
+        takeBackup({
+          ...options,
+          store,
+          signal: stop.signal,
+          onProgress: ({ step, done }) =>
+            void (step === 'copy' && done > 0 && stop.abort(new Error('ended'))),
+        }),
+      ),
+    ).toMatchObject({ code: 'operation-failed' });
+    same();
+    expect([await system.labels(), s3.uploads()]).toEqual([[info.label], []]);
 
-      await sleep(1_000);
-      let asked = 0;
-      s3.fault = ({ method }) =>
-        method === 'PUT' && ++asked % 50 === 0
-          ? asked % 100 === 0
-            ? { kind: 'drop', done: true }
-            : { kind: 'flip' }
-          : null;
-      const second = await takeBackup(options);
-      expect(asked).toBeGreaterThan(100);
-      s3.fault = () => null;
-      expect((await verifyStored(system, second.info.label)).problems).toEqual([]);
-      expect(await pruneBackups(system, 1)).toMatchObject({ backups: [info.label] });
-      expect(await system.labels()).toEqual([second.info.label]);
-      expect(s3.keys().some((key) => key.includes(`/${info.label}/`))).toBe(false);
-      expect((await verifyStored(system, second.info.label)).problems).toEqual([]);
-      info = second.info;
-    },
-  );
+    await sleep(1_000);
+    let asked = 0;
+    s3.fault = ({ method }) =>
+      method === 'PUT' && ++asked % 50 === 0
+        ? asked % 100 === 0
+          ? { kind: 'drop', done: true }
+          : { kind: 'flip' }
+        : null;
+    const second = await takeBackup(options);
+    expect(asked).toBeGreaterThan(100);
+    s3.fault = () => null;
+    expect((await verifyStored(system, second.info.label)).problems).toEqual([]);
+    expect(await pruneBackups(system, 1)).toMatchObject({ backups: [info.label] });
+    expect(await system.labels()).toEqual([second.info.label]);
+    expect(s3.keys().some((key) => key.includes(`/${info.label}/`))).toBe(false);
+    expect((await verifyStored(system, second.info.label)).problems).toEqual([]);
+    info = second.info;
+  });
 
-  it('one that lost its claim publishes nothing', async () => {
+  it('a backup that has lost its lock is not published', async () => {
     const store = await openRepository(
       s3.store({ claimTimes: { expiry: 60_000, held: 500, renew: 50 } }),
     );
@@ -243,7 +237,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(await system.labels()).toEqual([info.label]);
   });
 
-  it('an archive goes on over a bad connection, where it ended, without a gap', async () => {
+  it('archiving resumes without a gap over a bad connection', async () => {
     let asked = 0;
     const events = await archive(() => {
       s3.fault = ({ method }) =>
@@ -259,7 +253,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect([problems, chain!.missing]).toEqual([[], []]);
   });
 
-  it('an archive waits for a store that is away, and takes the lock again that it lost meanwhile', async () => {
+  it('the archiver waits for an unreachable store, and takes its lost lock again', async () => {
     const store = await openRepository(
       s3.store({ claimTimes: { expiry: 60_000, held: 400, renew: 50 } }),
     );
@@ -281,14 +275,14 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(s3.keys().filter((key) => key.includes('/archive.lock/'))).toEqual([]);
   });
 
-  it('an archive never replaces a segment by another, and tells', async () => {
+  it('the archiver reports a conflicting segment instead of replacing it', async () => {
     const end = await server.value('select pg_walfile_name(pg_current_wal_lsn())');
     const key = system.key('wal', end);
     const other = Buffer.alloc(1 << 20, 'other');
     await system.store.put(key, other);
     await system.store.put(system.key('sums', end), Buffer.from('00000000\n'));
     const stop = new AbortController();
-    // As if it had not been seen yet.
+    // Hide the object, so that the archiver does not see it at first.
     const hidden = s3.file(`here/${key}`);
     s3.fault = ({ method, query }) =>
       method === 'GET' && query['list-type'] === '2' && query['prefix']?.endsWith('/wal/') === true

@@ -19,7 +19,7 @@ function document(text: string, mode = 0o600): string {
 }
 
 describe('s3Settings', () => {
-  it('is AWS in us-east-1 without more', async () => {
+  it('defaults to AWS in us-east-1', async () => {
     expect(await s3Settings('s3://bucket/a/b/', {}, KEYS)).toEqual({
       bucket: 'bucket',
       prefix: 'a/b',
@@ -43,7 +43,7 @@ describe('s3Settings', () => {
     });
   });
 
-  it('takes an option before PGORBIT_S3_, that before the document, and AWS_ last', async () => {
+  it('prefers options, then PGORBIT_S3_*, then the configuration file, then AWS_*', async () => {
     const config = document(
       'endpoint: https://document.example\nregion: document\nstyle: host\naccessKeyId: their key\nsecretAccessKey: their secret\n',
     );
@@ -107,12 +107,12 @@ describe('s3Settings', () => {
     's3://bucket/a//b',
     's3://bucket/../b',
     's3://bucket/a?x=hush',
-  ])('%s is no store', async (where) => {
+  ])('refuses the location %s', async (where) => {
     expect(await errorOf(s3Settings(where, {}, KEYS))).toMatchObject({ code: 'usage' });
   });
 
   it.each(['https://key:hush@minio', 'https://minio/bucket', 'not an address', 'https://minio?x'])(
-    '%s is no endpoint, and is not repeated',
+    'refuses the endpoint %s without printing it',
     async (endpoint) => {
       const error = await errorOf(s3Settings('s3://bucket', { endpoint }, KEYS));
       expect(error).toMatchObject({ code: 'usage' });
@@ -133,7 +133,7 @@ describe('s3Settings', () => {
     ).toMatchObject({ code: 'usage', message: expect.stringContaining('no secret key') });
   });
 
-  it('refuses a document that others may read, that is not there, or that is none', async () => {
+  it('refuses a configuration file that is readable by others, missing or invalid', async () => {
     expect(
       await errorOf(s3Settings('s3://bucket', { config: document('region: x\n', 0o640) }, KEYS)),
     ).toMatchObject({ code: 'permission', hint: expect.stringContaining('chmod 600') });

@@ -15,7 +15,7 @@ import { scratch } from './server.ts';
 
 export const SLOT = 'pgorbit__archive';
 
-/** The first archiver of `server`, which gets the slot for it, to a repository that it makes. */
+/** Creates the archive's slot on `server`, and returns the configuration of a first archiver. */
 export async function archiverOf(server: TestPostgres, to: string): Promise<ArchiverFile> {
   await server.value(`select pg_create_physical_replication_slot('${SLOT}', true)`);
   return {
@@ -31,7 +31,7 @@ export async function archiverOf(server: TestPostgres, to: string): Promise<Arch
   };
 }
 
-/** Starts it in a folder of its own. */
+/** Starts an archiver in a new folder. */
 export async function startedIn(
   config: ArchiverFile,
   cleanup: (() => unknown)[],

@@ -25,7 +25,7 @@ export class TestArchiving {
     }).catch((error: unknown) => (this.#error = error));
   }
 
-  /** Returns with the first event that is `wanted`. Throws what ended the archiver before. */
+  /** Waits for the first `wanted` event. Throws if the archiver has failed. */
   async until(wanted: (event: ArchiveEvent) => boolean): Promise<ArchiveEvent> {
     for (;;) {
       const found = this.events.find(wanted);
@@ -39,13 +39,13 @@ export class TestArchiving {
     await this.until((event) => event.kind === 'streaming');
   }
 
-  /** Returns when all is archived that `server` has flushed by now. */
+  /** Waits until all WAL that `server` has flushed so far is archived. */
   async archived(server: Pick<TestPostgres, 'value'>): Promise<void> {
     const end = parseLsn(await server.value('select pg_current_wal_flush_lsn()'));
     await this.until((event) => event.kind === 'archived' && parseLsn(event.lsn) >= end);
   }
 
-  /** Throws what ended the archiver before. */
+  /** Throws if the archiver has failed. */
   async stop(): Promise<void> {
     this.#stop.abort();
     await this.#ended;

@@ -1,4 +1,4 @@
-/** For tests: a restore, and a look at the server that comes of it. */
+/** For tests: restores a backup, and inspects the resulting server. */
 import { postgresAccount } from '../../system/account.ts';
 import { join } from 'node:path';
 import type { Engine } from '../../engine/find.ts';

@@ -1,7 +1,6 @@
 /**
- * For tests: s3rver on loopback, in this process, with what it lacks of S3 (whole or no puts, the
- * check of Content-MD5, If-None-Match, continued lists, the list and the end of multipart uploads),
- * and faults on demand.
+ * For tests: s3rver on loopback, with fault injection and the features of S3 that it lacks: atomic
+ * puts, Content-MD5, If-None-Match, paged lists, and listing and aborting multipart uploads.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import {
@@ -38,14 +37,11 @@ export interface Asked {
 
 export type Fault =
   | { kind: 'status'; status: number; code: string; body?: string }
-  /**
-   * The connection breaks: before anything is done, or when all is done and only the answer is
-   * missing.
-   */
+  /** The connection breaks before the request is executed, or after it (`done`). */
   | { kind: 'drop'; done: boolean }
   /** The answer breaks off after so many bytes. */
   | { kind: 'cut'; bytes: number }
-  /** A byte of the body is another one when it arrives. */
+  /** One byte of the body is corrupted in transit. */
   | { kind: 'flip' }
   /** No answer. */
   | { kind: 'silence' };
@@ -53,7 +49,7 @@ export type Fault =
 export interface TestS3Options {
   /** Does the server know If-None-Match? Default true. */
   conditional?: boolean;
-  /** Values in a page of a list. */
+  /** The number of objects in one page of a list. */
   page?: number;
 }
 
@@ -112,7 +108,7 @@ export const BUCKET = 'backups';
 export class TestS3 {
   readonly dir: string;
   readonly asked: Asked[] = [];
-  /** Looks at each request, and may spoil it. */
+  /** Called for each request; returns the fault to inject. */
   fault: (asked: Asked) => Fault | null = () => null;
   readonly #server: S3rver;
   readonly #options: TestS3Options;
@@ -162,7 +158,7 @@ export class TestS3 {
     };
   }
 
-  /** Patient for milliseconds only. */
+  /** A store whose retries wait only for milliseconds. */
   store(
     more: {
       settings?: Partial<S3Settings>;
@@ -314,10 +310,7 @@ export class TestS3 {
   }
 }
 
-/**
- * s3rver says that a value is there before it is written, and removes folders that others are about
- * to write to.
- */
+/** Fixes two races in s3rver: it shows unfinished objects, and removes folders still in use. */
 function mend(files: Files): void {
   const write = (path: string, bytes: Buffer): { size: number; md5: string } => {
     mkdirSync(dirname(path), { recursive: true });

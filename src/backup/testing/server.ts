@@ -92,7 +92,7 @@ export function flip(file: string, at: number): void {
   closeSync(fd);
 }
 
-/** Rows of a server on this machine that trusts us. */
+/** Queries a local server that uses trust authentication. */
 export async function query(port: number, sql: string): Promise<unknown[][]> {
   const client = new Client({ host: '127.0.0.1', port, user: 'postgres', database: 'postgres' });
   await client.connect();

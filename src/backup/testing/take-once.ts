@@ -1,7 +1,4 @@
-/**
- * For tests: takes a backup as standard input says, so that it can be killed. Prints a line when
- * data flow.
- */
+/** For tests: a backup that can be killed. Reads options from stdin, and prints its progress. */
 import { text } from 'node:stream/consumers';
 import { openRepository } from '../repository.ts';
 import { takeBackup, type TakeOptions } from '../take.ts';

@@ -21,7 +21,7 @@ describe('parseAssignments', () => {
 });
 
 describe('sinceTime', () => {
-  it('reads a span before now, or a time', () => {
+  it('parses a duration before now, or a timestamp', () => {
     expect(sinceTime('10min', Date.parse('2026-01-31T12:00:00Z'))).toBe('2026-01-31T11:50:00.000Z');
     expect(sinceTime('2026-01-31T12:00:00Z', 0)).toBe('2026-01-31T12:00:00.000Z');
     expect(() => sinceTime('2026-99-99', 0)).toThrow('not a time');

@@ -16,7 +16,7 @@ describe('renderBackups', () => {
       ...(parent === undefined ? {} : { parent: { label: parent, manifestSha256: '' } }),
     }) as BackupInfo;
   const [full, next] = [info('a', 40 << 20), info('b', 2 << 20, 'a')];
-  it('says on what a backup builds, its size, and that of all together', () => {
+  it('shows the parent of a backup, its size, and the total size', () => {
     const table = renderBackups([
       { info: full, chain: null, lineage: [full] },
       { info: next, chain: null, lineage: [full, next] },

@@ -34,7 +34,7 @@ describe('styleFor', () => {
 });
 
 describe('renderTable', () => {
-  it('aligns by what the terminal shows, and leaves out a column that says nothing', () => {
+  it('aligns by display width, and omits empty columns', () => {
     const table = renderTable(
       [
         { title: 'name', value: (row: { n: string; v: string }) => row.n },
@@ -80,7 +80,7 @@ describe('renderRows', () => {
 });
 
 describe('renderServerError', () => {
-  it('shows the line and a caret under the place', () => {
+  it('shows the line, with a caret at the position of the error', () => {
     const text = renderServerError(
       {
         severity: 'ERROR',
@@ -97,7 +97,7 @@ describe('renderServerError', () => {
     );
   });
 
-  it('leaves the place out where there is none', () => {
+  it('omits the position if the error has none', () => {
     expect(renderServerError({ severity: 'NOTICE', code: '00000', message: 'hello' }, '')).toBe(
       'NOTICE:  00000:  hello\n',
     );
@@ -105,7 +105,7 @@ describe('renderServerError', () => {
 });
 
 describe('renderStatus', () => {
-  it('shows of two sites which one this is, how the other is, and what is missing', () => {
+  it('shows the role of this site, the state of the other, and the lag', () => {
     const peer = {
       cluster: 'shop-b',
       role: 'standby' as const,
@@ -262,7 +262,7 @@ describe('renderStatus', () => {
     ).not.toContain('VOTES');
   });
 
-  it('shows how far WAL is archived, and what keeps it from it', () => {
+  it('shows how far WAL is archived, and why archiving is stuck', () => {
     const archive: ArchiveStatus = {
       to: '/srv/wal',
       host: 'h3',
@@ -334,7 +334,7 @@ describe('renderStatus', () => {
 });
 
 describe('renderWelcome', () => {
-  it('says how the password is had where it is not shown', () => {
+  it('says how to get the password if it is not shown', () => {
     const status = statusDocument([
       groupStatus('main', [
         memberStatus('n1', { role: 'primary' }),
@@ -361,7 +361,7 @@ describe('renderWelcome', () => {
     expect(text).toContain('pgorbit add replica --group dn1');
   });
 
-  it('says of a standby site whom it follows, and where writes go', () => {
+  it('names the upstream of a standby site, and where to send writes', () => {
     const peer = {
       cluster: 'shop-a',
       role: 'primary' as const,
@@ -408,7 +408,7 @@ describe('renderWelcome', () => {
 });
 
 describe('renderEvent and renderFindings', () => {
-  it('marks what is bad', () => {
+  it('marks warnings and errors', () => {
     const event = {
       time: 'x',
       sequence: 1,

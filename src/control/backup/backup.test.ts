@@ -38,7 +38,7 @@ describe('chooseSource', () => {
     expect(codeOf(() => chooseSource(all, wanted))).toBe(chosen);
   });
 
-  it('knows when there is nobody', () => {
+  it('reports that no member is available', () => {
     expect(
       codeOf(() => chooseSource(group([member('n1', 'primary', { pid: null })]), 'replica')),
     ).toBe('no-such-member');
@@ -62,7 +62,7 @@ describe('chooseWalSource', () => {
 });
 
 describe('describeCopy', () => {
-  it('says how far, how fast, and how long it takes', () => {
+  it('shows progress, speed and remaining time', () => {
     expect(describeCopy({ step: 'copy', done: 50 << 20, total: 200 << 20 }, 1000)).toBe(
       '25 % of 200 MB, 50.0 MB/s, 3.0 s left',
     );
@@ -74,7 +74,7 @@ describe('describeCopy', () => {
 });
 
 describe('restoredManifest', () => {
-  it('is a manifest, with the settings that the group had, whatever is in them', () => {
+  it('is a valid manifest with the settings of the group, whatever their values', () => {
     const settings = { work_mem: '8MB', search_path: "\"$user\", 'it''s # here'" };
     const info = {
       label: 'x',

@@ -29,7 +29,7 @@ describe('archivedTo', () => {
     ['the only one that is archived', { a: null, b: 's3://x/y' }, undefined, 's3://x/y', ['b']],
     ['the one place of several', { a: '/b', b: '/b' }, undefined, '/b', ['a', 'b']],
     ['the named group', { a: '/b', b: '/c' }, 'b', '/c', ['b']],
-  ])('is that of %s', (_what, archives, wanted, where, groups) => {
+  ])('finds the repository of %s', (_what, archives, wanted, where, groups) => {
     expect(archivedTo(specOf(archives), wanted, '--to')).toEqual({ where, groups });
   });
 
@@ -85,7 +85,7 @@ describe('placeOf', () => {
       signal: new AbortController().signal,
     }) as unknown as Control;
 
-  it('is what the option says, else the environment, else the manifest, and what was not said is told', async () => {
+  it('prefers the option, then the environment, then the manifest, and reports a default', async () => {
     const at = (env: NodeJS.ProcessEnv, named?: string): Promise<unknown> =>
       placeOf(control(env), {
         option: '--from',
@@ -103,7 +103,7 @@ describe('placeOf', () => {
     ]);
   });
 
-  it('is known without an agent, and refused where nothing says it', async () => {
+  it('works without an agent, and fails if no repository is configured', async () => {
     expect(await errorOf(placeOfBackups(control(), undefined, undefined))).toMatchObject({
       code: 'usage',
       message: expect.stringContaining('no repository was named, and there is no cluster'),

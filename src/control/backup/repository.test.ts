@@ -18,7 +18,7 @@ const control = (env: NodeJS.ProcessEnv): Control =>
   ({ env, cwd, home: join(cwd, 'home'), signal: new AbortController().signal }) as Control;
 
 describe('repositoryOf', () => {
-  it('is a folder, from where the command stands', async () => {
+  it('resolves a folder relative to the working directory', async () => {
     expect((await repositoryOf(control({}), '--to', 'here', {}, true)).where).toBe(
       join(cwd, 'here'),
     );
@@ -27,7 +27,7 @@ describe('repositoryOf', () => {
     ).toBe(join(cwd, 'here'));
   });
 
-  it('is a prefix of a bucket, with keys from the environment or a document beside the command', async () => {
+  it('opens a bucket with keys from the environment or a configuration file', async () => {
     const s3 = await TestS3.start(cleanup);
     const keys = { AWS_ACCESS_KEY_ID: 'S3RVER', AWS_SECRET_ACCESS_KEY: 'S3RVER' };
     expect(

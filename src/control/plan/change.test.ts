@@ -55,7 +55,7 @@ describe('planChange', () => {
     expect(idle).toBe(false);
   });
 
-  it('is idle where the cluster is what the manifest asks for', () => {
+  it('plans nothing if the cluster already matches the manifest', () => {
     expect(plan(inForce)).toMatchObject({ changes: [], idle: true, remote: [] });
     expect(plan(inForce, { ...running('n1'), running: ['h1'] }).idle).toBe(false);
   });

@@ -19,11 +19,11 @@ const spec = clusterSpec(
   [groupSpec('main', { n1: ['h1', 'primary'], n2: ['h2', 'replica'] })],
 );
 
-describe('where hosts are', () => {
+describe('hosts', () => {
   const remote = (patch: Partial<Parameters<typeof remoteHosts>[1]>): string[] =>
     remoteHosts(spec, { file: null, invited: [], own: () => true, ...patch });
 
-  it("are this machine's by address, unless they were invited or joined from elsewhere", () => {
+  it('are local if their address is, unless they were invited or joined from elsewhere', () => {
     expect(remote({})).toEqual([]);
     expect(remote({ own: (address) => address !== '127.0.0.1' })).toEqual(['h1', 'h2', 'h3']);
     expect(
@@ -31,13 +31,13 @@ describe('where hosts are', () => {
     ).toEqual(['h2', 'h3']);
   });
 
-  it("stay this machine's, whatever is said of them later", () => {
+  it('stay local once their agent is on this machine', () => {
     expect(
       remote({ own: () => false, invited: ['h1'], file: { agents: [agent('h1')], remote: [] } }),
     ).toEqual(['h2', 'h3']);
   });
 
-  it('leave the agents of other machines, and their volumes, to those', () => {
+  it('on other machines get no agent and no volume on this one', () => {
     expect(planAgents(null, null, spec, ['h2', 'h3'])).toEqual({
       agents: [{ host: 'h1', address: '127.0.0.1', port: null }],
       founders: ['h1'],
@@ -70,11 +70,11 @@ describe('pgorbit host', () => {
       ['h2', 'not joined', 'expired'],
       ['h3', 'not joined', 'waits'],
     ]);
-    // One that is being removed still lives there.
+    // A member that is being removed still counts.
     expect(rows[2]?.members).toEqual(['n9']);
   });
 
-  it('remove names the members that are in the way', () => {
+  it('remove names the members that prevent it', () => {
     expect(() => refuseInhabited(spec, status, 'h2')).toThrow(
       expect.objectContaining({
         code: 'unsafe',

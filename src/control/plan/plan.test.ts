@@ -18,7 +18,7 @@ describe('keepMajor', () => {
     engine: { kind: 'postgres', version, bin },
   });
 
-  it('keeps a version that was settled, where the manifest leaves it open', () => {
+  it('keeps the running version if the manifest specifies none', () => {
     expect(keepMajor(of(15), of(null), null).engine.version).toBe(15);
     expect(keepMajor(of(15), of(18), 15).engine.version).toBe(18);
     expect(keepMajor(of(null), of(null), 15).engine.version).toBe(15);
@@ -57,7 +57,7 @@ describe('planAgents', () => {
     expect(planAgents(file, null, after).agents).toHaveLength(2);
   });
 
-  it('lets any host go, and begins with whom the manifest names until one was applied', () => {
+  it('keeps the founders once a manifest was applied, and takes them from it before', () => {
     expect(planAgents(file, base, clusterSpec(['h2'], [])).founders).toEqual(['h1', 'h2']);
     expect(planAgents(file, null, clusterSpec(['h2'], [])).founders).toEqual(['h2']);
   });
@@ -76,7 +76,7 @@ describe('memory', () => {
     facts: { memory: number; devShm: number | null },
   ) => judgeMemory([{ group: groupSpec('main', {}, settings), count: 3 }], facts)?.code ?? null;
 
-  it('refuses what the machine does not have', () => {
+  it('refuses more memory than the machine has', () => {
     expect(judge({}, { memory: GB, devShm: 64 * MB })).toBeNull();
     expect(judge({ shared_buffers: '400MB' }, { memory: GB, devShm: 64 * MB })).toBe(
       'shared-memory',
@@ -101,14 +101,14 @@ describe('image volumes', () => {
     kernelXfs: true,
   };
 
-  it('take btrfs, and XFS where the driver or the machine wants it', () => {
+  it('use btrfs, or XFS if the driver or the machine requires it', () => {
     expect(chooseImageFs('auto', all)).toBe('btrfs');
     expect(chooseImageFs('reflink', all)).toBe('xfs');
     expect(chooseImageFs('auto', { ...all, kernelBtrfs: false })).toBe('xfs');
     expect(chooseImageFs('btrfs', { ...all, kernelBtrfs: false })).toBe('btrfs');
   });
 
-  it('say what is lacking, and how to get it', () => {
+  it('report missing tools, and how to install them', () => {
     expect(imageObstacle('btrfs', all)).toBeNull();
     expect(imageObstacle('btrfs', { ...all, root: false })?.code).toBe('permission');
     expect(imageObstacle('btrfs', { ...all, loop: false })?.message).toContain('loop');

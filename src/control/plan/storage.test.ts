@@ -8,7 +8,7 @@ const spec = clusterSpec(['h1'], [group]);
 spec.volumes['far'] = { name: 'far', path: '/far', driver: 'auto', size: null };
 const member = (patch: Partial<MemberSpec>): MemberSpec => ({ ...group.members['n1']!, ...patch });
 
-describe('where a member lives', () => {
+describe('the location of a member', () => {
   it.each<[string, Partial<MemberSpec>, object]>([
     ["on the group's volume", {}, { volume: '/v', own: null }],
     ['in its own folder', { role: 'standby', path: '/srv/n1' }, { volume: null, own: '/srv/n1' }],
@@ -23,7 +23,7 @@ describe('where a member lives', () => {
     expect(storageOf(spec, { ...group, members: { n1: one } }, one)).toEqual(storage);
   });
 
-  it('is the home on local storage', () => {
+  it('is in PGORBIT_HOME with local storage', () => {
     expect(storageOf(spec, { ...group, storage: 'local', volume: null }, member({}))).toEqual({
       volume: null,
       own: null,

@@ -19,7 +19,7 @@ const base = clusterSpec(
 describe('roles after a failover', () => {
   const shrunk = clusterSpec(['h1', 'h2'], [groupSpec('main', { n2: ['h2', 'primary', 5434] })]);
 
-  it('count as they are where the new manifest agrees with them', () => {
+  it('are taken from the cluster if the new manifest agrees with them', () => {
     expect(alignRoles(base, shrunk, { main: 'n2' }).groups['main']!.members['n1']!.role).toBe(
       'replica',
     );
@@ -27,12 +27,12 @@ describe('roles after a failover', () => {
     expect(alignRoles(base, base, { main: 'n2' })).toEqual(base);
   });
 
-  it('never let the member go that accepts writes now', () => {
+  it('prevent the removal of the current primary', () => {
     expect(() => refuseRemovedPrimary(shrunk, { main: 'n1' })).toThrow(PgorbitError);
     expect(() => refuseRemovedPrimary(shrunk, { main: 'n2' })).not.toThrow();
   });
 
-  it('move to the present primary when the old one is taken out of the text', () => {
+  it('are updated in the manifest when the old primary is removed', () => {
     const text =
       'cluster: shop\nhosts: { h1: 127.0.0.1, h2: 127.0.0.1 }\nvolumes: { main: /v }\ngroups:\n  main:\n    volume: main\n    members:\n      n1: { host: h1, role: primary } # first\n      n2: { host: h2, role: replica }\n';
     expect(withoutMembers(text, 'main', ['n1'], 'n2')).toMatch(
@@ -69,7 +69,7 @@ groups:
   ]);
   const current = { text, spec: document.spec, status };
 
-  it('adds a member with the next name, on the host with the fewest, and keeps all else', () => {
+  it('adds a member with the next name on the emptiest host, and changes nothing else', () => {
     const edited = editCluster({ kind: 'add', role: 'replica' }, current);
     expect(edited).toMatchObject({ added: ['n3'], removed: [], restarts: [] });
     const { volumes, groups } = settledSpec(document, edited.text);

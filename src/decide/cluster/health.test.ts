@@ -16,11 +16,11 @@ const base = clusterSpec(
 describe('missing', () => {
   const up = [memberStatus('n1', { role: 'primary', state: 'running' }), memberStatus('n2')];
 
-  it('is nothing when everyone does their work', () => {
+  it('is empty if all members are healthy', () => {
     expect(missing(statusDocument([groupStatus('main', up)]), base)).toEqual([]);
   });
 
-  it('names what is not there, not ready, or not gone yet', () => {
+  it('names members that are absent, not ready, or not yet removed', () => {
     expect(missing(statusDocument([]), base)).toEqual(['group main is not known yet']);
     expect(missing(statusDocument([groupStatus('main', up.slice(0, 1))]), base)).toEqual([
       'n2 is not made yet',
@@ -44,7 +44,7 @@ describe('missing', () => {
     ).toEqual(['group main is down: why']);
   });
 
-  it('does not take a primary that streams for one that runs', () => {
+  it('does not count a primary that is still streaming as ready', () => {
     expect(
       missing(
         statusDocument([
@@ -58,7 +58,7 @@ describe('missing', () => {
     ).toHaveLength(1);
   });
 
-  it('knows who waits for a restart', () => {
+  it('names members that wait for a restart', () => {
     expect(
       pendingRestarts(
         groupStatus('main', [up[0]!, memberStatus('n2', { pendingRestart: ['shared_buffers'] })]),

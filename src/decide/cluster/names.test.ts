@@ -28,7 +28,7 @@ describe('names', () => {
   });
 
   it('takes the host with the fewest members, of the group first', () => {
-    // One member of main each; h1 has one of the other group too.
+    // Each host has one member of main; h1 also has one of the other group.
     expect(nextHost(spec, main)).toBe('h2');
     expect(nextHost(spec, main, ['h2'])).toBe('h3');
     expect(nextHost(spec, main, ['h2', 'h3'])).toBe('h1');
@@ -49,14 +49,14 @@ describe('planScale', () => {
     });
   });
 
-  it('changes nothing when there are as many', () => {
+  it('changes nothing if the number of replicas is right', () => {
     expect(planScale(spec, main, 2, now)).toEqual({ add: [], remove: [] });
   });
 
-  it('removes the latest first, and whoever is not the primary now', () => {
+  it('removes the newest members first, but never the current primary', () => {
     expect(planScale(spec, main, 1, now).remove).toEqual(['n4']);
     expect(planScale(spec, main, 0, now).remove).toEqual(['n4', 'n2']);
-    // After a failover to n4 the manifest's primary n1 is a replica like another.
+    // After a failover to n4, the manifest's primary n1 is an ordinary replica.
     expect(planScale(spec, main, 0, { primary: 'n4', unhealthy: [] }).remove).toEqual(['n2', 'n1']);
   });
 
@@ -72,13 +72,13 @@ describe('planScale', () => {
   });
 });
 
-describe('choosing', () => {
+describe('choosing a member or group', () => {
   const groups = [
     { name: 'a', members: [{ name: 'n1' }, { name: 'n2' }] },
     { name: 'b', members: [{ name: 'n1' }] },
   ];
 
-  it('finds a member by its name, or by its group too where two have one', () => {
+  it('finds a member by name, and needs the group if the name is ambiguous', () => {
     expect(chooseMember(groups, 'n2').group.name).toBe('a');
     expect(chooseMember(groups, 'b/n1').group.name).toBe('b');
     expect(codeOf(() => chooseMember(groups, 'n1'))).toBe('usage');

@@ -19,7 +19,7 @@ describe('ports', () => {
     ],
   );
 
-  it('stay what they were, for the same member on the same host', () => {
+  it('are kept for the same member on the same host', () => {
     const kept = keepPorts(base, wish, [{ host: 'h1', address: '127.0.0.1', port: 7400 }]);
     expect(Object.values(kept.groups['main']!.members).map((member) => member.port)).toEqual([
       5433,

@@ -7,7 +7,7 @@ import { isFromRecordedHost, isNews } from './report-filter.ts';
 const report = (patch: Partial<MemberReport>): MemberReport =>
   ({ group: 'main', member: 'n2', state: 'streaming', heardMs: 100, ...patch }) as MemberReport;
 
-it('a longer silence of the upstream is news only once the silence is long', () => {
+it('a growing silence of the upstream counts as a change only once it is long', () => {
   const differ = (one: Partial<MemberReport>, other: Partial<MemberReport>): boolean =>
     isNews(report(one), report(other));
   expect(differ({ heardMs: 1_900 }, { heardMs: null })).toBe(false);

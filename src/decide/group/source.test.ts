@@ -173,7 +173,7 @@ describe("a standby's source", () => {
     expect(all.record!.operation).toMatchObject({ left: ['n2'] });
   });
 
-  it('is where it has to stream from: it is not reinitialized because the primary does not see it', () => {
+  it('need not be the primary, so a standby that the primary does not see is not reinitialized', () => {
     const scene = withStandby('n2', false);
     scene.decide();
     scene.cascades['s1'] = 'n2';

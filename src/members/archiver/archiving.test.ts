@@ -33,8 +33,8 @@ function file(patch: Partial<ArchiverFile> = {}): ArchiverFile {
   };
 }
 
-describe('what an archiver is to do', () => {
-  it('is in its file: where to, from whom, with a slot on those that are PostgreSQL', () => {
+describe('the configuration of an archiver', () => {
+  it('names the repository and the sources, with a slot on each PostgreSQL server', () => {
     expect(file()).toMatchObject({
       cluster: 'shop',
       clusterId: 'id',
@@ -52,7 +52,7 @@ describe('what an archiver is to do', () => {
     });
   });
 
-  it('is nothing on another host, or for a group that is gone', () => {
+  it('is absent on other hosts, and for a removed group', () => {
     const scene = new Scene();
     scene.spec.archive = { to: '/srv/wal', source: null, flushMs: 2_000, hosts: null };
     expect(
@@ -79,7 +79,7 @@ describe('what an archiver is to do', () => {
     ).toBe(null);
   });
 
-  it('takes another process for another repository or number, and none for the rest', () => {
+  it('needs a restart only for another repository or epoch', () => {
     expect(archiverStep(file(), null, false)).toBe('start');
     expect(archiverStep(file(), file(), true)).toBe(null);
     expect(archiverStep(file({ flushMs: 1, make: false }), file(), true)).toBe('write');
@@ -92,7 +92,7 @@ describe('what an archiver is to do', () => {
 });
 
 describe('the environment of an archiver', () => {
-  it('has what leads to an S3 store, and nothing else', () => {
+  it('contains only the variables for S3', () => {
     expect(
       s3Environment(
         { PATH: '/bin', AWS_REGION: 'x', PGORBIT_S3_ENDPOINT: 'y', PGORBIT_HOME: '/h' },
@@ -132,8 +132,8 @@ const report = (patch: Partial<ReportInput> = {}): ArchiveReport =>
     ...patch,
   });
 
-describe('what is said of an archiver', () => {
-  it('is how far it is, and how old what it lacks', () => {
+describe('the report of an archiver', () => {
+  it('shows its position and its lag', () => {
     expect(report()).toMatchObject({
       state: 'streaming',
       epoch: 1,
@@ -148,12 +148,12 @@ describe('what is said of an archiver', () => {
     expect(report({ status: status({ currentAt: null }) })).toMatchObject({ behindMs: null });
   });
 
-  it('is that it does not run, with how far it was', () => {
+  it('shows that it is not running, and its last position', () => {
     expect(
       report({ pid: null, now: 20_000, error: { code: 'permission', message: 'no' } }),
     ).toMatchObject({ state: 'stopped', lsn: '0/100', behindMs: 11_000, error: { message: 'no' } });
     expect(report({ pid: 8 })).toMatchObject({ state: 'starting' });
-    // What was archived elsewhere before says nothing of this repository.
+    // The position from an earlier epoch does not apply to this repository.
     expect(report({ epoch: 2, pid: 8 })).toMatchObject({
       state: 'starting',
       epoch: 2,
@@ -162,7 +162,7 @@ describe('what is said of an archiver', () => {
     });
   });
 
-  it('is that it hangs', () => {
+  it('shows that it hangs', () => {
     expect(report({ now: 30_000 })).toMatchObject({
       state: 'waiting',
       error: { message: 'the archiver (process 7) has said nothing for 20 s' },
@@ -170,10 +170,10 @@ describe('what is said of an archiver', () => {
   });
 });
 
-describe('the story of an archiver', () => {
+describe('the events of an archiver', () => {
   const error = { code: 'volume-full', message: 'no room' } as const;
 
-  it('tells each stream once, trouble when it lasts, and its end', () => {
+  it('report each stream once, lasting errors, and the recovery from them', () => {
     const story = new Story();
     const kinds = (one: ArchiveReport, now: number): string[] =>
       story.next(one, '/srv/wal', now).map(({ kind }) => kind);
@@ -191,7 +191,7 @@ describe('the story of an archiver', () => {
     ]);
   });
 
-  it('tells of a gap once', () => {
+  it('report a gap once', () => {
     const story = new Story();
     const gap = { timeline: 1, from: '0/100', to: '0/300' };
     const events = story.next(report({ status: status({ gap }) }), '/srv/wal', 0);

@@ -57,7 +57,7 @@ async function primary(): Promise<TestPostgres> {
   cleanups.push(() => server.destroy());
   await server.value(`create role replicator login replication password '${PASSWORD}'`);
   await server.value(`select pg_create_physical_replication_slot('pgorbit_l1', true)`);
-  // A logger with a password follows nobody who does not ask for it.
+  // A logger with a password refuses an upstream that does not ask for it.
   const hba = join(server.data, 'pg_hba.conf');
   const before = readFileSync(hba, 'utf8');
   writeFileSync(hba, `host replication replicator 127.0.0.1/32 scram-sha-256\n${before}`);
@@ -65,7 +65,7 @@ async function primary(): Promise<TestPostgres> {
   return server;
 }
 
-/** A member l1 of its own, and runners for it: several, one after the other. */
+/** The logger l1, with a new runner for each simulated start of its agent. */
 class Scene {
   readonly place: Place;
   readonly events: string[] = [];
@@ -105,7 +105,7 @@ class Scene {
     return scene;
   }
 
-  /** What an agent does that has just started. */
+  /** Simulates the start of an agent. */
   async begin(): Promise<void> {
     const volume = await openVolume(this.place.homeDir, 'copy', await postgresAccount());
     this.runner = new LoggerRunner(
@@ -126,7 +126,7 @@ class Scene {
     this.runner.start(this.#life);
   }
 
-  /** What an agent does that goes, and leaves its members running. */
+  /** Simulates the exit of an agent, which leaves its members running. */
   async leave(): Promise<void> {
     await this.#life?.stop();
   }
@@ -188,7 +188,7 @@ const missing = async (server: TestPostgres, numbers: number[]): Promise<number>
   );
 
 describe('a logger that an agent runs', () => {
-  it('votes, dies, comes back, outlives its agent, promises, and follows the next primary', async () => {
+  it('votes, survives a crash and the exit of its agent, promises, and follows a new primary', async () => {
     const server = await primary();
     await server.stop();
     const next = await server.copyAsStandby({ synchronous_standby_names: '' });
@@ -221,7 +221,7 @@ describe('a logger that an agent runs', () => {
     const load = await startLoad(server, 4);
     await until('commits are acknowledged', () => load.acknowledged() > 50);
 
-    // It dies under the load.
+    // The logger is killed under load.
     const { pid } = scene.runner.report();
     process.kill(pid!, 'SIGKILL');
     await scene.until(
@@ -232,7 +232,7 @@ describe('a logger that an agent runs', () => {
     await until('commits go on', () => load.acknowledged() > so + 50);
     expect(scene.events.some((event) => event.startsWith('logger-ended'))).toBe(true);
 
-    // The agent goes, and another comes.
+    // The agent restarts.
     const before = scene.runner.report().pid;
     await scene.leave();
     const then = load.acknowledged();
@@ -241,7 +241,7 @@ describe('a logger that an agent runs', () => {
     await scene.streams(server);
     expect(scene.runner.report()).toMatchObject({ pid: before, restarts: 1 });
 
-    // The term changes under the load: nothing is acknowledged any more, and all that was is here.
+    // After its promise the logger acknowledges nothing, and has every acknowledged commit.
     scene.obey({ goal: { kind: 'promise' }, term: 2 });
     await scene.until(
       'it has promised',
@@ -254,8 +254,7 @@ describe('a logger that an agent runs', () => {
     const acknowledged = await load.ended;
     expect(promised).toMatchObject({ term: 2, timeline: 1 });
 
-    // A promise outlives the process. (Its position may change by what lay behind the last whole
-    // record or the last fsync.)
+    // A promise survives a crash, although incomplete or unflushed WAL may move its position.
     process.kill(scene.runner.report().pid!, 'SIGKILL');
     await scene.until(
       'it promises again',
@@ -265,7 +264,7 @@ describe('a logger that an agent runs', () => {
     const control = new LoggerClient(join(scene.place.socketDir, 'logger'));
     await expect(control.promise(1)).rejects.toThrow(/promised to term 2/);
 
-    // The candidate gets from it what it lacks, as a stock standby with a slot.
+    // The candidate fetches missing WAL from the logger, as an ordinary standby with a slot.
     const conninfo = `host=127.0.0.1 port=${scene.orders.record.port} user=replicator password=${PASSWORD} application_name=n2@2`;
     await next.value(`alter system set primary_slot_name = 'pgorbit_n2'`);
     await next.value(`alter system set primary_conninfo = '${conninfo}'`);
@@ -286,7 +285,7 @@ describe('a logger that an agent runs', () => {
       async () => (await next.value('select count(*) from pg_stat_wal_receiver')) === '0',
     );
 
-    // It follows the candidate while that is in recovery, and over to its timeline.
+    // The logger follows the candidate during recovery, and then onto its new timeline.
     scene.follow(next, 2);
     await scene.streams(next);
     expect(scene.runner.report().timeline).toBe(1);
@@ -303,7 +302,7 @@ describe('a logger that an agent runs', () => {
     await second.ended;
   });
 
-  it('takes new settings while it runs, holds what is needed, begins anew, and goes', async () => {
+  it('reloads settings, retains needed WAL, is reinitialized, and is removed', async () => {
     const server = await primary();
     const scene = await Scene.create();
     scene.follow(server, 1);
@@ -344,14 +343,14 @@ describe('a logger that an agent runs', () => {
     await until('the rest goes', async () => parseLsn((await control.status()).oldest!) > middle);
     expect(scene.runner.report().pid).toBe(pid);
 
-    // A wanted restart.
+    // A requested restart.
     scene.obey({ record: { ...scene.orders.record, restarts: 2 } });
     await scene.until(
       'it restarts',
       (report) => report.restarts === 2 && report.pid !== pid && report.streamingFrom !== null,
     );
 
-    // A new incarnation: WAL from now on, and the old is kept until it streams.
+    // A reinitialized logger starts at the current WAL, and keeps the old until it streams.
     scene.obey({ record: { ...scene.orders.record, incarnation: 2 } });
     await scene.until(
       'it starts again',
@@ -371,7 +370,7 @@ describe('a logger that an agent runs', () => {
       (report) => report.pid === null && report.reached === 'stop' && report.state === 'stopped',
     );
 
-    // A voter that has lost its WAL makes no promise, and begins anew under a primary.
+    // A voter that has lost its WAL makes no promise, and is reinitialized from a primary.
     rmSync(scene.place.dataDir, { recursive: true });
     scene.obey({
       goal: { kind: 'promise' },
@@ -398,7 +397,7 @@ describe('a logger that an agent runs', () => {
     expect(existsSync(scene.place.homeDir)).toBe(false);
   });
 
-  it('says what keeps it from starting, and starts when that is over', async () => {
+  it('reports why it cannot start, and starts when the cause is gone', async () => {
     const server = await primary();
     const scene = await Scene.create();
     scene.obey({ record: { ...scene.orders.record, port: server.port } });

@@ -53,7 +53,7 @@ const reached = { do: 'nothing', reached: true };
 const waiting = { do: 'nothing', reached: false };
 const down = { process: 'none', following: null, promisedTerm: 0, answeredTerm: 0 } as const;
 
-/** What each step brings about when it succeeds. */
+/** The facts after a step has succeeded. */
 function after(before: Facts, step: Step): Facts {
   switch (step.do) {
     case 'nothing':
@@ -79,7 +79,7 @@ function after(before: Facts, step: Step): Facts {
 
 describe('the next step of a logger', () => {
   it.each<[Goal['kind'], Partial<Facts>, object]>([
-    // Begun anew, one thing after the other.
+    // The steps of a reinitialization.
     ['follow', { ...down, data: null }, { do: 'make-folder' }],
     ['follow', { ...down, data: null, debris: true }, { do: 'set-aside' }],
     ['follow', { ...down, data: { incarnation: 1, empty: false } }, { do: 'set-aside' }],
@@ -91,20 +91,20 @@ describe('the next step of a logger', () => {
     ['follow', { startedFor: 2 }, { do: 'stop' }],
     ['follow', { settings: 'restart' }, { do: 'stop' }],
     ['follow', { settings: 'tune' }, { do: 'tune' }],
-    // The upstream, exactly.
+    // The upstream must match exactly.
     ['follow', {}, reached],
     ['follow', { following: null }, { do: 'follow' }],
     ['follow', { following: { ...following, term: 4 } }, { do: 'follow' }],
     ['follow', { following: { ...following, port: 1 } }, { do: 'follow' }],
     ['follow', { following: { ...following, name: 'l1@4' } }, { do: 'follow' }],
     ['follow', { following: { ...following, slot: null } }, { do: 'follow' }],
-    // A promise: nothing is begun anew, nothing restarted for the sake of settings.
+    // During a promise, the logger is neither reinitialized nor restarted for new settings.
     ['promise', down, { do: 'start' }],
     ['promise', { answeredTerm: 4, promisedTerm: 4 }, { do: 'promise' }],
     ['promise', { answeredTerm: 0, promisedTerm: TERM }, { do: 'promise' }],
     ['promise', { settings: 'restart', startedFor: 1 }, reached],
     ['promise', { data: { incarnation: 1, empty: false } }, { do: 'stop' }],
-    // The rest.
+    // Other goals.
     ['checkpoint', {}, reached],
     ['checkpoint', down, reached],
     ['drain', {}, { do: 'stop' }],
@@ -124,7 +124,7 @@ describe('the next step of a logger', () => {
     expect(next(kind)).toMatchObject({ do: 'nothing', reached: false, error: { code: 'unsafe' } });
   });
 
-  it('refuses to go back behind a promise', () => {
+  it('refuses a term lower than the one that it has promised', () => {
     for (const kind of ['follow', 'promise'] as const) {
       expect(next(kind, { promisedTerm: 6, answeredTerm: 6, following: null })).toMatchObject({
         reached: false,
@@ -133,7 +133,7 @@ describe('the next step of a logger', () => {
     }
   });
 
-  it('lets no voter that lost its WAL promise, and keeps one that is no voter quiet', () => {
+  it('makes no promise without its WAL, which is an error only for a voter', () => {
     for (const lost of [
       { data: null },
       { data: { incarnation: 1, empty: false } },
@@ -147,7 +147,7 @@ describe('the next step of a logger', () => {
     }
   });
 
-  it('reaches every goal that a logger can have from wherever it is', () => {
+  it('reaches every goal of a logger from any state', () => {
     const folders: Facts['data'][] = [
       null,
       { incarnation: 1, empty: false },

@@ -93,7 +93,7 @@ const at = (state: NonNullable<LoggerStatus['upstream']>['state']): Partial<Repo
 });
 
 describe('the report of a logger', () => {
-  it('tells what it has, whom it follows and who follows it', () => {
+  it('contains its WAL position, its upstream and its followers', () => {
     expect(reportOf(input())).toMatchObject({
       member: 'l1',
       incarnation: 2,
@@ -120,7 +120,7 @@ describe('the report of a logger', () => {
     });
   });
 
-  it('names the term of its WAL when nobody is followed, and the promised one where there is none', () => {
+  it('without an upstream has the term of its WAL, or else the promised term', () => {
     expect(reportOf(input({ status: { ...status, upstream: null } }))).toMatchObject({
       term: 2,
       streamingFrom: null,
@@ -131,7 +131,7 @@ describe('the report of a logger', () => {
     ).toMatchObject({ term: 3, timeline: null, lsn: null });
   });
 
-  it('claims a goal only when nothing is left to do', () => {
+  it('shows a goal as reached only when no step is left', () => {
     expect(reportOf(input({ step: { do: 'follow' } })).reached).toBeNull();
     expect(reportOf(input({ step: { do: 'nothing', reached: false } })).reached).toBeNull();
     expect(
@@ -159,7 +159,7 @@ describe('the report of a logger', () => {
       'removed',
       { ...gone, goal: { kind: 'remove' }, facts: { ...facts, data: null, process: 'none' } },
     ],
-  ])('calls it %s', (state, patch) => {
+  ])('has the state %s', (state, patch) => {
     expect(reportOf(input(patch)).state).toBe(state);
   });
 });

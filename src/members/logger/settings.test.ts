@@ -9,7 +9,7 @@ const paths = { dir: '/d', control: '/c' };
 const file = loggerFile(paths, memberRecord('l1', { port: 6000 }), GROUP.logger, users, undefined);
 
 describe("a logger's configuration", () => {
-  it('takes over what the manifest says', () => {
+  it('contains the settings of the manifest', () => {
     expect(file).toMatchObject({
       dir: '/d',
       control: '/c',

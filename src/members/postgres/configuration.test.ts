@@ -41,7 +41,7 @@ const input = (patch: Partial<ConfigurationInput> = {}): ConfigurationInput => (
   ...patch,
 });
 
-/** A setting's value as the file has it, the last one counts; null where it has none. */
+/** The last value of a setting in the file; null if it has none. */
 function setting(text: string, name: string): string | null {
   return (
     text
@@ -52,7 +52,7 @@ function setting(text: string, name: string): string | null {
 }
 
 describe('configurationOf', () => {
-  it('points a follower at its upstream by its slot', () => {
+  it('gives a follower its upstream and its slot', () => {
     const text = configurationOf(input());
     expect(setting(text, 'primary_conninfo')).toMatch(
       /host=''10.0.0.1'' port=''5432''.*application_name=''n2@7''/,
@@ -72,7 +72,7 @@ describe('configurationOf', () => {
     ).not.toContain('require_auth');
   });
 
-  it('encrypts what leaves the machine, as far as the user has not turned that off', () => {
+  it('uses TLS between machines, unless the user has turned it off', () => {
     const tls = { serves: true };
     const sslmode = (patch: Partial<ConfigurationInput>): string | undefined =>
       /sslmode=''([a-z-]+)''/.exec(
@@ -92,7 +92,7 @@ describe('configurationOf', () => {
     expect(setting(configurationOf(input({ tls, settings: { ssl: 'off' } })), 'ssl')).toBe("'off'");
   });
 
-  it('lets a member of a quorum group that is not to accept writes acknowledge none', () => {
+  it('lets only the primary of a quorum group acknowledge commits', () => {
     for (const goal of [follow, { kind: 'promise' } as const])
       expect(
         setting(configurationOf(input({ quorum: true, goal })), 'synchronous_standby_names'),
@@ -110,7 +110,7 @@ describe('configurationOf', () => {
     expect(setting(configurationOf(input()), 'synchronous_standby_names')).toBe("''");
   });
 
-  it('is that of a primary already when the member promises a term and will probably be elected', () => {
+  it('already has the settings of a primary for the likely winner of an election', () => {
     const names = { synchronousNames: 'ANY 1 ("n1@2")', slots: ['pgorbit_n1'] };
     const text = (goal: Goal): string =>
       configurationOf(input({ quorum: true, settings: { wal_level: 'logical' }, goal }));
@@ -127,7 +127,7 @@ describe('configurationOf', () => {
     );
   });
 
-  it('has logical slots copied to standbys where there can be some', () => {
+  it('synchronizes logical slots to standbys if such slots are possible', () => {
     const logical = { settings: { wal_level: 'logical' } };
     expect(setting(configurationOf(input()), 'sync_replication_slots')).toBeNull();
     expect(
@@ -151,7 +151,7 @@ describe('configurationOf', () => {
     expect(setting(text, 'primary_conninfo')).toBeNull();
   });
 
-  it('has a restore command whatever the goal, because a change of it at a promotion comes too late', () => {
+  it('always sets restore_command, because setting it at a promotion is too late', () => {
     for (const goal of [follow, promote, primary])
       expect(setting(configurationOf(input({ goal })), 'restore_command')).toBe(
         "'/home/restore.sh'",

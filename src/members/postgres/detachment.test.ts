@@ -36,21 +36,21 @@ describe('detachmentFrom', () => {
     dir: join(homeDir, 'storage'),
   });
 
-  it('is nothing where nothing left, or an attempt came to nothing', async () => {
+  it('is null without a record, and unfinished while the data have the old marker', async () => {
     await marked('old');
     expect(await detachmentFrom(place())).toBe(null);
     await writeDetachment(homeDir, DETACHED);
     expect(await detachmentFrom(place())).toEqual(DETACHED);
   });
 
-  it('makes up for the note that a kill kept from being written behind the mark', async () => {
+  it('completes the record if the agent was killed after writing the new marker', async () => {
     await marked('new');
     await writeDetachment(homeDir, DETACHED);
     expect(await detachmentFrom(place())).toEqual({ ...DETACHED, done: true });
     expect(await readDetachment(homeDir)).toEqual({ ...DETACHED, done: true });
   });
 
-  it('needs no data any more once it is done', async () => {
+  it('does not need the data once the detachment is done', async () => {
     await writeDetachment(homeDir, { ...DETACHED, done: true });
     rmSync(join(homeDir, 'storage'), { recursive: true });
     expect(await detachmentFrom(place())).toMatchObject({ done: true });

@@ -55,7 +55,7 @@ const environment = {
   progressed: () => undefined,
 } as unknown as MemberEnvironment;
 
-/** Whole data in the member's place on the shared volume, whoever has made them. */
+/** Creates complete data in the member's folder on the shared volume. */
 async function made(): Promise<void> {
   await mkdir(place.dataDir, { recursive: true });
   await writeMarker(place.dir, {
@@ -71,7 +71,7 @@ async function made(): Promise<void> {
   });
 }
 
-it('leaves no process of a server that ends while it is asked', async () => {
+it('leaves no process of a server that exits during a query', async () => {
   await made();
   let end = (): void => undefined;
   const exited = new Promise<void>((resolve) => (end = resolve));
@@ -92,20 +92,20 @@ it('leaves no process of a server that ends while it is asked', async () => {
   expect(member.pid, 'the member counts as running until its processes have ended').toBeNull();
 });
 
-describe('a member that is to go', () => {
-  it("has gone when it has nothing: what comes in its place later is a namesake's, of which this host has not heard", async () => {
+describe('a member that is being removed', () => {
+  it('ignores data that a new member of the same name creates after the removal', async () => {
     const member = new Member(place, environment, orders({ kind: 'remove' }));
     expect(await member.facts()).toMatchObject({ data: null, debris: false, aside: false });
     await made();
     expect(await member.facts()).toMatchObject({ data: null, debris: false, aside: false });
     member.orders = orders(FOLLOW);
     expect(await member.facts()).toMatchObject({ data: { incarnation: 1 } });
-    // Now it has heard: these are the files that are to go.
+    // The host now knows of the new member, so a removal concerns these files.
     member.orders = orders({ kind: 'remove' });
     expect(await member.facts()).toMatchObject({ data: { incarnation: 1 } });
   });
 
-  it('has what was set aside still to lose', async () => {
+  it('still reports data that were set aside', async () => {
     await mkdir(`${place.dir}.aside-1`, { recursive: true });
     const member = new Member(place, environment, orders({ kind: 'remove' }));
     expect(await member.facts()).toMatchObject({ data: null, aside: true });

@@ -60,7 +60,7 @@ const next = (kind: Goal['kind'], patch: Partial<Facts> = {}): Step =>
   nextStep({ goal: goalOf(kind), member, term: TERM, facts: facts(patch) });
 const standby = { incarnation: 2, term: TERM, standbySignal: true, cleanStop: null };
 
-/** What each step brings about when it succeeds. */
+/** The facts after a step has succeeded. */
 function after(before: Facts, step: Step): Facts {
   const running = { process: 'ready' as const, startedFor: member.restarts };
   const stopped = { process: 'none' as const, inRecovery: null, sessions: null };
@@ -123,7 +123,7 @@ function after(before: Facts, step: Step): Facts {
   }
 }
 
-/** Every combination of what an agent may find; only what cannot be is left out. */
+/** Every possible combination of facts. */
 function* everything(): Generator<Facts> {
   const datas: Facts['data'][] = [null];
   for (const incarnation of [1, 2])
@@ -138,8 +138,7 @@ function* everything(): Generator<Facts> {
           for (const process of data === null
             ? (['none'] as const)
             : (['none', 'starting', 'ready', 'stopping'] as const)) {
-            // Only a server that answers says whether it is in recovery, and how it is set up; the
-            // directory agrees with it.
+            // Only a server that answers reports its recovery state and its configuration.
             const answers = process === 'ready';
             for (const startedFor of [2, 3])
               for (const configured of answers ? flags : [false])
@@ -173,11 +172,11 @@ function* everything(): Generator<Facts> {
           }
 }
 
-/** Where a goal may rest without being reached, and why. */
+/** The facts with which each goal may be refused. */
 const REFUSALS: Partial<Record<Goal['kind'], (facts: Facts, error: string) => boolean>> = {
-  // A standby's data make no new system.
+  // A new database system is never created from a standby's data.
   create: ({ data }, error) => error === 'unsafe' && data?.standbySignal === true,
-  // A primary's data are never made anew, never a standby's, and not used under a fence.
+  // A primary refuses data that are missing, belong to a standby, or are fenced.
   primary: ({ data, fencedTerm }, error) =>
     (error === 'fenced' && fencedTerm === TERM) ||
     (error === 'unsafe' &&
@@ -188,7 +187,7 @@ const REFUSALS: Partial<Record<Goal['kind'], (facts: Facts, error: string) => bo
     (error === 'unsafe' && (data === null || data.incarnation !== 2)),
 };
 
-/** Where a goal may wait for somebody else: an event outside, or the decider's next word. */
+/** Whether a goal may wait for an external event or for the decider's next orders. */
 function mayWait(
   { kind }: Goal,
   { process, sessions, startedFor, leased, astray }: Facts,
@@ -200,7 +199,7 @@ function mayWait(
   return kind === 'drain' && (process === 'stopping' || sessions !== 0);
 }
 
-/** Takes steps until there is none. @returns where that ends, and by which way. */
+/** Takes steps until none is left. Returns the final state and the steps taken. */
 function settle(
   goal: Goal,
   start: Facts,
@@ -225,7 +224,7 @@ function wellFormed(goal: Goal, start: Facts): boolean {
     : REFUSALS[goal.kind]?.(now, last.error.code) === true;
 }
 
-/** May this step be taken, whatever else is the case? */
+/** Whether the step is safe with these facts. */
 function allowed(goal: Goal, { data, process, fencedTerm }: Facts, step: Step): boolean {
   const accepts = goal.kind === 'primary' || goal.kind === 'promote';
   if (accepts && fencedTerm === TERM) return step.do === 'nothing' || step.do === 'stop';
@@ -249,9 +248,9 @@ function allowed(goal: Goal, { data, process, fencedTerm }: Facts, step: Step): 
   }
 }
 
-describe('from wherever a member is', () => {
+describe('from any state of a member', () => {
   it.each(GOALS.map((goal) => [goal.kind, goal] as const))(
-    'the goal %s is reached, refused for a known reason, or waits for something that comes',
+    'the goal %s is reached, refused for a known reason, or waits for an expected event',
     (_, goal) => {
       const all = [...everything()];
       expect(all.length).toBeGreaterThan(500);
@@ -275,8 +274,8 @@ describe('from wherever a member is', () => {
   );
 });
 
-describe('a step', () => {
-  it('stops a primary whose lease is over at once, and starts none', () => {
+describe('the next step', () => {
+  it('stops a primary as soon as its lease expires, and starts none without a lease', () => {
     expect(next('primary', { leased: false, mayGoOn: false })).toEqual({
       do: 'stop',
       mode: 'immediate',
@@ -298,14 +297,14 @@ describe('a step', () => {
     ).toEqual({ do: 'nothing', reached: false });
   });
 
-  it('obeys no orders from before a promise', () => {
+  it('ignores orders from a term before the promised one', () => {
     for (const goal of GOALS)
       expect(
         nextStep({ goal, member, term: TERM, facts: facts({ promisedTerm: TERM + 1 }) }),
       ).toEqual({ do: 'nothing', reached: false });
   });
 
-  it('obeys nothing before its agent knows the newest orders', () => {
+  it('waits until the agent has the latest orders', () => {
     for (const goal of GOALS)
       expect(nextStep({ goal, member, term: TERM, facts: facts({ current: false }) })).toEqual({
         do: 'nothing',
@@ -341,7 +340,7 @@ describe('a step', () => {
     ).toEqual({ do: 'nothing', reached: true });
   });
 
-  it('puts older data right where that is wished and possible, and copies them anew otherwise', () => {
+  it('rewinds outdated data if requested and possible, and copies them again otherwise', () => {
     const old = {
       data: { ...standby, incarnation: 1 },
       process: 'none' as const,
@@ -361,7 +360,7 @@ describe('a step', () => {
     expect(renewed('copy')).toEqual({ do: 'set-aside' });
   });
 
-  it('starts a primary whose data somebody has made those of a standby', () => {
+  it('starts a primary whose data a user has turned into a standby', () => {
     const stopped = { data: standby, process: 'none' as const, inRecovery: null, startedFor: 2 };
     expect(next('primary', stopped)).toEqual({ do: 'start', as: 'primary' });
     expect(next('primary', { data: standby, inRecovery: true })).toEqual({
@@ -372,7 +371,7 @@ describe('a step', () => {
     expect(next('primary', earlier)).toMatchObject({ error: { code: 'unsafe' } });
   });
 
-  it('starts a primary once for each number of restarts', () => {
+  it('starts a primary once for each requested restart', () => {
     expect(next('primary', { process: 'none', startedFor: 2 })).toEqual({
       do: 'start',
       as: 'primary',
@@ -384,7 +383,7 @@ describe('a step', () => {
     expect(next('primary', { startedFor: 2 })).toEqual({ do: 'stop', mode: 'fast' });
   });
 
-  it('takes over with what was a primary only after it has become a standby', () => {
+  it('turns a former primary into a standby before it takes over', () => {
     const old = { incarnation: 2, term: TERM - 1, standbySignal: false, cleanStop: false };
     expect(next('promote', { process: 'none', data: old })).toEqual({ do: 'start', as: 'standby' });
     expect(next('promote', { data: old })).toEqual({ do: 'stop', mode: 'fast' });
@@ -410,14 +409,14 @@ describe('a step', () => {
     });
   });
 
-  it('brings a patient stop to its end when the member is wanted again', () => {
+  it('speeds up a shutdown in progress if the member is needed again', () => {
     expect(next('follow', { data: standby, process: 'stopping' })).toEqual({
       do: 'stop',
       mode: 'fast',
     });
   });
 
-  it('needs nothing that was set aside once it streams, or is the primary: one promoted before it ever streamed as well', () => {
+  it('discards data that were set aside once the member streams or is the primary', () => {
     expect(GOALS.filter((goal) => dataProven(goal, 'h2:5433')).map(({ kind }) => kind)).toEqual([
       'primary',
       'follow',
@@ -427,7 +426,7 @@ describe('a step', () => {
     ]);
   });
 
-  it('removes what was set aside with the member', () => {
+  it('removes data that were set aside together with the member', () => {
     expect(next('remove', { data: null, process: 'none', aside: true })).toEqual({ do: 'remove' });
     expect(next('remove', { data: null, process: 'none' })).toEqual({
       do: 'nothing',

@@ -17,7 +17,7 @@ const input = (patch: Partial<PlaceInput> = {}): PlaceInput => ({
 });
 
 describe('placeOf', () => {
-  it('puts data on the volume and the rest at home', () => {
+  it('puts data on the volume and other files in PGORBIT_HOME', () => {
     const place = placeOf(input());
     expect(place.dataDir).toBe('/v/shop/main/n1/data');
     expect(place.dirOf?.('n2')).toBe('/v/shop/main/n2');
@@ -25,13 +25,13 @@ describe('placeOf', () => {
     expect(place.cgroupOf('n2')).toBe('shop-01234567-main-n2');
   });
 
-  it('keeps local data at home', () => {
+  it('puts local data in PGORBIT_HOME', () => {
     const place = placeOf(input({ volume: null }));
     expect(place.dirOf).toBeNull();
     expect(place.dataDir.startsWith(place.homeDir)).toBe(true);
   });
 
-  it('finds a short folder for the socket where the home is long, a different one for each member', () => {
+  it('gives each member a short socket folder if the path of the home is long', () => {
     const home = `/${'x'.repeat(100)}`;
     const places = ['n1', 'n2'].map((member) => placeOf(input({ home, member })).socketDir);
     for (const dir of places) expect(`${dir}/.s.PGSQL.65535.lock`.length).toBeLessThan(108);
@@ -64,13 +64,13 @@ describe('holdingOf', () => {
     return (await holdingOf(place)).kind;
   }
 
-  it('tells nothing, its own data, and a clone that was not finished', async () => {
+  it('distinguishes an empty folder, its own data, and an unfinished clone', async () => {
     expect((await holdingOf(placeOf(input({ volume })))).kind).toBe('nothing');
     expect(await holding(marker())).toBe('data');
     expect(await holding(marker({ member: 'n2' }))).toBe('debris');
   });
 
-  it("refuses what is another cluster's or nobody's", async () => {
+  it("refuses another cluster's data, and data without a marker", async () => {
     await expect(holding(marker({ clusterId: 'ffffffffffff' }))).rejects.toMatchObject({
       code: 'not-ours',
     });

@@ -41,8 +41,8 @@ const inFile = (name: string, value: string, file = '/d/postgresql.auto.conf') =
   line: 3,
 });
 
-describe('what a person has to know of a running member', () => {
-  it('is that a replica does not have a complete copy of a logical slot', () => {
+describe('the problems of a running member', () => {
+  it('include an incomplete copy of a logical slot on a replica', () => {
     const logicalSlots = [
       { name: 'old', lasts: true },
       { name: 'new', lasts: false },
@@ -53,7 +53,7 @@ describe('what a person has to know of a running member', () => {
     expect(found({ observation: { ...primary, logicalSlots } })).toEqual([]);
   });
 
-  it('is that the disk does not write, or is full, and that replicas are refused', () => {
+  it('include a stalled or full disk, and refused replicas', () => {
     expect(found({ stalled: true })).toMatchObject([{ code: 'disk-stalled' }]);
     expect(found({ free: 0 })).toMatchObject([{ code: 'disk-full' }]);
     expect(found({ free: 1e9 })).toEqual([]);
@@ -61,7 +61,7 @@ describe('what a person has to know of a running member', () => {
     expect(found({ observation })).toMatchObject([{ code: 'replicas-refused' }]);
   });
 
-  it('is that PostgreSQL refuses a rule of pg_hba.conf, or that a rule never applies', () => {
+  it('include rules of pg_hba.conf that are invalid or never apply', () => {
     const rule = (error: string) =>
       found({
         inForce: {
@@ -81,24 +81,24 @@ describe('what a person has to know of a running member', () => {
     ]);
   });
 
-  it('is nothing while nobody changed anything that matters', () => {
+  it('are empty if nothing relevant has changed', () => {
     expect(found({})).toEqual([]);
     expect(found({ inForce: { ...calm, foreign: [inFile('work_mem', '8MB')] } })).toEqual([]);
   });
 
-  it('is that new clients are refused, although the agent gets in', () => {
+  it('include that new clients are refused, although the agent can connect', () => {
     const refusal = { message: 'all connections are in use', hint: 'end some' };
     expect(found({ refusal })).toMatchObject([{ code: 'clients-refused', level: 'warning' }]);
   });
 
-  it('is that the server runs with former settings', () => {
+  it('include that the server runs with its former settings', () => {
     const refused = { settings: { max_connections: '100' }, why: 'it needs more' };
     expect(found({ refused })).toMatchObject([
       { code: 'former-settings', message: expect.stringContaining('max_connections = 100') },
     ]);
   });
 
-  it('is that replay is paused, and what makes it go on', () => {
+  it('include paused replay, and how to resume it', () => {
     const observation = { ...primary, inRecovery: true, replayPaused: true };
     expect(found({ observation })).toMatchObject([
       { code: 'replay-paused', level: 'warning', hint: expect.stringContaining('resume') },
@@ -117,7 +117,7 @@ describe('what a person has to know of a running member', () => {
     ]);
   });
 
-  it('is a harmful setting that a reload does not put right, not one that is being put back', () => {
+  it('include a harmful setting only if a reload does not correct it', () => {
     const fsync = inFile('fsync', 'off');
     expect(found({ inForce: { ...calm, foreign: [fsync] } })).toEqual([]);
     const hot = inFile('hot_standby', 'off');
@@ -130,7 +130,7 @@ describe('what a person has to know of a running member', () => {
     ]);
   });
 
-  it('is a setting that wins over the one of the manifest', () => {
+  it('include a setting that overrides the manifest', () => {
     const foreign = [inFile('max_slot_wal_keep_size', '-1')];
     const waiting = { ...calm, foreign, pendingRestart: ['max_slot_wal_keep_size'] };
     expect(found({ inForce: waiting })).toEqual([]);
@@ -139,7 +139,7 @@ describe('what a person has to know of a running member', () => {
     ]);
   });
 
-  it('is an error in the files, and that nobody can write', () => {
+  it('include errors in configuration files, and that nobody can write', () => {
     const errors = [{ file: '/d/postgresql.conf', line: 9, error: 'syntax error' }];
     expect(found({ inForce: { ...calm, errors, readOnly: true } })).toMatchObject([
       { code: 'settings-unreadable', level: 'warning' },
@@ -147,7 +147,7 @@ describe('what a person has to know of a running member', () => {
     ]);
   });
 
-  it('is a role or database whose commits do not wait for a majority, with the statement that ends it', () => {
+  it('include roles and databases that bypass the quorum, with the SQL to correct them', () => {
     const sessionSettings = [
       { role: 'app', database: null, settings: ['synchronous_commit=off', 'work_mem=8MB'] },
       { role: null, database: 'Shop', settings: ['default_transaction_read_only=on'] },

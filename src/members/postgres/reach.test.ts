@@ -1,4 +1,4 @@
-/** An upstream that nobody listens at, one that answers, and the way from the one to the other. */
+/** An upstream that is unreachable at first, and answers later. */
 import { createServer, type Server } from 'node:net';
 import { afterEach, expect, test } from 'vitest';
 import { knock } from '../../system/knock.ts';
@@ -21,7 +21,7 @@ const listen = (port: number): Promise<number> =>
       .listen(port, '127.0.0.1', () => resolve((server!.address() as { port: number }).port));
   });
 
-test('says nothing of an upstream that answers, and names one that does not until it does', async () => {
+test('reports an upstream only while it is unreachable', async () => {
   const port = await listen(0);
   const upstream = { member: 'n1', address: '127.0.0.1', port };
   let now = 0;
@@ -39,7 +39,7 @@ test('says nothing of an upstream that answers, and names one that does not unti
   await expect.poll(look).toBe(null);
 });
 
-test('knocks once a second, and forgets one upstream with the next', async () => {
+test('probes once a second, and starts over when the upstream changes', async () => {
   const port = await listen(0);
   let knocks = 0;
   server!.on('connection', () => (knocks += 1));

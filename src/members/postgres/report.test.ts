@@ -88,7 +88,7 @@ function input(patch: Partial<ReportInput> & { goal?: Goal } = {}): ReportInput 
 const gone = { pid: null, observation: null, facts: { ...facts, process: 'none' as const } };
 
 describe('reportOf', () => {
-  it('tells what is on disk, what runs and which orders it is about', () => {
+  it('describes the data, the process, and the orders that it refers to', () => {
     expect(reportOf(input())).toMatchObject({
       member: 'n2',
       incarnation: 2,
@@ -109,12 +109,12 @@ describe('reportOf', () => {
     });
   });
 
-  it('claims a goal only when nothing is left to do', () => {
+  it('shows a goal as reached only when no step is left', () => {
     expect(reportOf(input({ step: { do: 'configure' } })).reached).toBeNull();
     expect(reportOf(input({ step: { do: 'nothing', reached: false } })).reached).toBeNull();
   });
 
-  it('says how it was stopped only from a look at what the dead left', () => {
+  it('reports a clean shutdown only from facts gathered after the exit', () => {
     expect(reportOf(input(gone)).cleanStop).toBe(true);
     expect(reportOf(input({ ...gone, facts })).cleanStop, 'facts of its lifetime').toBeNull();
     expect(reportOf(input()).cleanStop).toBeNull();
@@ -153,7 +153,7 @@ describe('reportOf', () => {
       { ...gone, facts: { ...gone.facts, data: null, aside: true }, goal: { kind: 'remove' } },
     ],
     ['removed', { ...gone, facts: { ...gone.facts, data: null }, goal: { kind: 'remove' } }],
-  ])('is %s', (state, patch) => {
+  ])('has the state %s', (state, patch) => {
     expect(reportOf(input(patch)).state).toBe(state);
   });
 });

@@ -17,7 +17,7 @@ describe('the restore script', () => {
   let wal = '';
   beforeEach(async () => {
     dir = temporaryFolder();
-    // A shell's nightmare, and PostgreSQL's: % introduces a placeholder.
+    // The name needs quoting for the shell, and for PostgreSQL, where % begins a placeholder.
     home = join(dir, "it's 100% home");
     wal = join(dir, 'pg wal');
     await mkdir(wal);
@@ -34,7 +34,7 @@ describe('the restore script', () => {
     return spawnSync('/bin/sh', ['-c', command]).status;
   }
 
-  it('finds nothing until it is opened, and nothing after it is closed', async () => {
+  it('provides files only while it is enabled', async () => {
     expect(restore('000000010000000000000001')).toBe(1);
     await openRestore(home, wal);
     expect(restore('000000010000000000000001')).toBe(0);
@@ -55,7 +55,7 @@ describe('the restore script', () => {
     expect(await readFile(join(dir, 'restored'))).toEqual(Buffer.from('\0ecord\xfe', 'latin1'));
   });
 
-  it('says 1, "not there", for a file that does not exist: anything above 125 would end recovery', async () => {
+  it('exits with 1 for a missing file, because a status above 125 would abort recovery', async () => {
     await openRestore(home, wal);
     expect(restore('00000002.history')).toBe(1);
   });

@@ -13,7 +13,7 @@ test.each<[string, ControlState | null, { clean: boolean | null; warnings: strin
     { clean: true, warnings: ['the end of the WAL cannot be read'] },
   ],
 ])(
-  '%s: its end is not known, and that is no reason to know nothing',
+  '%s: reports how the server stopped, although the end of its WAL is unknown',
   async (_, state, { clean, warnings }) => {
     const said: string[] = [];
     const log: Log = {

@@ -32,7 +32,7 @@ async function pair(
   return { server, one };
 }
 
-/** Each row says where the WAL was before its own record: its commit ends behind that. */
+/** Each row stores the WAL position before its own record, so its commit ends after that. */
 const small = (n: number): string =>
   `insert into load values (${n}, pg_current_wal_insert_lsn()::text)`;
 
@@ -45,8 +45,7 @@ describe.each(suiteVersions(15))('under PostgreSQL %i', (version) => {
       await until('commits are acknowledged', () => load.acknowledged() > 100);
       const promised = await one.client.promise(term);
       await new Promise((resolve) => setTimeout(resolve, 300));
-      // What was on its way to a client when the promise was made may still have come; nothing from
-      // beyond the end.
+      // Acknowledgements in transit may still arrive, but none for WAL past the promised end.
       const numbers = load.numbers();
       const newest = await server.value(
         `select max(note::pg_lsn) from load where number = any('{${numbers.join(',')}}')`,
@@ -113,9 +112,9 @@ async function copyOf(primary: TestPostgres, port: number, name: string): Promis
 
 const newestVersion = Math.max(...Object.keys(VERSIONS).map(Number));
 
-describe('with little room', () => {
+describe('with little disk space', () => {
   it.skipIf(process.getuid?.() !== 0)(
-    'a full disk stops acknowledgements, and space brings them back (needs root: mounts a tmpfs)',
+    'acknowledgements stop while the disk is full (needs root: mounts a tmpfs)',
     async () => {
       const mount = mkdtempSync(join(tmpdir(), 'pgorbit-full-'));
       execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=12m', 'tmpfs', mount]);
@@ -136,7 +135,7 @@ describe('with little room', () => {
         async () => (await one.client.status()).upstream?.state === 'disk-full',
       );
       expect((await one.client.status()).upstream?.error?.code).toBe('volume-full');
-      // The next tries may still fill what is left.
+      // The next attempts may still fill the remaining space.
       let before = -1;
       let position = 0n;
       await until('nothing fits any more', async () => {
@@ -160,7 +159,7 @@ describe('with little room', () => {
     },
   );
 
-  it('purges what nobody needs, uses it again, and stays small', async () => {
+  it('purges and recycles segments that are no longer needed', async () => {
     const { server, one } = await pair(
       newestVersion,
       {},
@@ -183,8 +182,8 @@ describe('with little room', () => {
   });
 });
 
-describe.skipIf(VERSIONS[15] === undefined)('who may read', () => {
-  it('has to know the password where one is set', async () => {
+describe.skipIf(VERSIONS[15] === undefined)('authentication', () => {
+  it('a client of the logger needs the password if one is set', async () => {
     const { one } = await pair(
       15,
       {},
@@ -213,7 +212,7 @@ describe.skipIf(VERSIONS[15] === undefined)('who may read', () => {
     await expect(receive('replicator', 's3cret')).resolves.toBe('');
   });
 
-  it('and the logger proves itself to its upstream the same way', async () => {
+  it('the logger authenticates to its upstream with a password', async () => {
     const { server, one } = await pair(15);
     await server.value(`create role logger_user login replication password 's3cret'`);
     writeFileSync(

@@ -63,7 +63,7 @@ const stored = (from: Lsn, to: Lsn): Buffer =>
     Number(to - START),
   );
 
-it('a failed fsync is not tried again: what it was for is zeroed and written anew first', () => {
+it('after a failed fsync, the affected WAL is zeroed and rewritten before the next fsync', () => {
   store.state.save({ systemIdentifier: '7', segmentSize: MB });
   store.begin({ timeline: 1, parents: [] }, START);
   store.write(START, Buffer.alloc(1000, 1));
@@ -80,7 +80,7 @@ it('a failed fsync is not tried again: what it was for is zeroed and written ane
   expect(store.flush()).toBe(START + 1500n);
 });
 
-it('an fsync that fails at the end of a segment, within one read, has nothing of that read acknowledged', async () => {
+it('if fsync fails at the end of a segment, no WAL from the same read is acknowledged', async () => {
   const primary = new FakePrimary();
   const port = await primary.listen();
   const receiver = new Receiver(
@@ -109,7 +109,7 @@ it('an fsync that fails at the end of a segment, within one read, has nothing of
   }
 });
 
-/** As much of a primary as a logger needs; its WAL is nothing but ones. */
+/** A minimal primary for a logger. Every byte of its WAL is 1. */
 class FakePrimary {
   readonly asked: string[] = [];
   acknowledged: Lsn = 0n;
@@ -126,7 +126,7 @@ class FakePrimary {
     await new Promise((resolve) => this.#server.close(resolve));
   }
 
-  /** All in one write. */
+  /** Sends all pieces in one write. */
   send(...pieces: [from: Lsn, to: Lsn][]): void {
     void this.#connection!.write(
       Buffer.concat(

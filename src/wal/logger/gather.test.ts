@@ -6,10 +6,7 @@ import { Gather } from './gather.ts';
 const wal = (start: bigint, text: string): Buffer =>
   message('d', walDataHeader(start, start, 0), Buffer.from(text));
 
-/**
- * What is written of messages that come in these reads, each in memory of its own or all of them in
- * one.
- */
+/** The writes that result from receiving messages in these reads. */
 function written(...reads: Buffer[]): [start: bigint, text: string][] {
   const calls: [bigint, string][] = [];
   const gathered = new Gather((start, data) => calls.push([start, data.toString()]));
@@ -26,7 +23,7 @@ function written(...reads: Buffer[]): [start: bigint, text: string][] {
   return calls;
 }
 
-it('writes what follows on in one call', () => {
+it('writes contiguous WAL in one call', () => {
   expect(
     written(
       Buffer.concat([
@@ -40,7 +37,7 @@ it('writes what follows on in one call', () => {
   expect(written()).toEqual([]);
 });
 
-it('puts nothing together that does not follow on, in its position or in memory', () => {
+it('does not join pieces that are not contiguous in the WAL or in memory', () => {
   expect(written(Buffer.concat([wal(10n, 'ab'), wal(13n, 'c')]))).toEqual([
     [10n, 'ab'],
     [13n, 'c'],
@@ -59,7 +56,7 @@ it('puts nothing together that does not follow on, in its position or in memory'
   expect(memory.subarray(32, 100).toString()).toBe('x'.repeat(68));
 });
 
-it('leaves alone what of the next message is there already', () => {
+it('does not overwrite the beginning of the next message', () => {
   const next = wal(14n, 'efgh');
   const read = Buffer.concat([wal(10n, 'ab'), wal(12n, 'cd'), next.subarray(0, 33)]);
   expect(written(read, next.subarray(33))).toEqual([

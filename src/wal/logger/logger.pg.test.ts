@@ -66,7 +66,7 @@ async function standbyOf(primary: TestPostgres, port: number): Promise<TestPostg
 }
 
 describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
-  it('acknowledges quorum commits, comes back from kill -9 to the same end, and lets nothing through meanwhile', async () => {
+  it('acknowledges quorum commits, blocks them while it is killed, and recovers its WAL', async () => {
     const server = await postgres(version, {}, 1);
     const one = await logger();
     await one.client.follow(upstream(server, 1));
@@ -158,7 +158,7 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
     expect(history.equals(readFileSync(join(standby.walDir, '00000002.history')))).toBe(true);
   });
 
-  it('begins at an upstream that lacks the history of an old timeline, as every server does that was copied later', async () => {
+  it('starts from an upstream that lacks the history file of an old timeline', async () => {
     const server = await postgres(version, {}, 1);
     for (let round = 0; round < 2; round++) {
       await server.stop();
@@ -173,7 +173,7 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
     expect(await one.client.status()).toMatchObject({ timeline: 3 });
   });
 
-  it('cuts off its own WAL past the switch point, and refuses a superseded primary and a stranger', async () => {
+  it('truncates its WAL at the fork, and refuses an outdated primary and another system', async () => {
     const server = await postgres(version, {}, 1);
     const one = await logger();
     await one.client.follow(upstream(server, 1));
@@ -235,7 +235,7 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
 });
 
 describe.skipIf(VERSIONS[15] === undefined)('the tools of PostgreSQL 15', () => {
-  it('receive byte-identical segments from the logger, slot and all', async () => {
+  it('receive identical segments from the logger through a slot', async () => {
     const server = await postgres(15);
     const one = await logger();
     await one.client.follow(upstream(server, 1));
@@ -268,7 +268,7 @@ describe.skipIf(VERSIONS[15] === undefined)('the tools of PostgreSQL 15', () => 
       readdirSync(dir)
         .filter((name) => parseSegmentName(name, 16 * MB) !== null)
         .sort();
-    // Without a position of its own the tool begins at the segment of what the logger has now.
+    // With an empty folder, pg_receivewal begins at the logger's current segment.
     await server.value(
       'create table more as select g, md5(g::text) from generate_series(1, 200000) g',
     );

@@ -26,7 +26,7 @@ it('ends the oldest of too many connections that have not logged in', async () =
 });
 
 describe("a logger's promise", () => {
-  it('is kept over a restart, and never taken back', async () => {
+  it('survives a restart, and is never withdrawn', async () => {
     const one = await start();
     expect(one.promise(7)).toMatchObject({ term: 7, flushed: null });
     await one.stop();
@@ -39,7 +39,7 @@ describe("a logger's promise", () => {
     await again.stop();
   });
 
-  it('tells no position while WAL is missing that one before it may have acknowledged, but is made', async () => {
+  it('is recorded, but gives no position while a reinitialized logger still lacks WAL', async () => {
     DurableState.open(join(dir, 'state')).save({ floor: '0/9000000' });
     const one = await start();
     expect(() => one.promise(4)).toThrow(/was reinitialized and does not have all WAL/);

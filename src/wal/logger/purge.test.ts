@@ -34,7 +34,7 @@ describe('purging', () => {
     );
   });
 
-  it('keeps what is young, up to the limit', () => {
+  it('keeps recent segments, up to the size limit', () => {
     const rules = { enabled: true, keepBytes: 5 * MB, keepMs: 12 * HOUR, maxBytes: 100 * MB };
     expect(decidePurge(input({ rules }))).toHaveLength(9);
     expect(decidePurge(input({ rules: { ...rules, maxBytes: 10 * MB } }))).toHaveLength(10);
@@ -50,12 +50,12 @@ describe('purging', () => {
     expect(decidePurge(input({ rules: { ...rules, enabled: false } }))).toEqual([]);
   });
 
-  it('never takes the last segment, even when the WAL ends at its edge', () => {
+  it('never removes the last segment, even if the WAL ends at its boundary', () => {
     const rules = { enabled: true, keepBytes: 0, keepMs: 0, maxBytes: 0 };
     expect(decidePurge(input({ rules, flushed: BigInt(20 * MB) }))).toHaveLength(19);
   });
 
-  it('takes only what comes before every hold, oldest first, without gaps', () => {
+  it('removes only segments that nobody needs, oldest first and without gaps', () => {
     fc.assert(
       fc.property(
         fc.array(fc.nat(25 * MB)),

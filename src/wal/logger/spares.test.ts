@@ -23,7 +23,7 @@ const fail = (error: unknown): never => {
   throw error;
 };
 
-it('makes one of full size ahead, all of it on disk, and the next when that is taken', async () => {
+it('preallocates a spare segment, and another one when that is used', async () => {
   const ending = new AbortController();
   const spares = new Spares(dir, 2);
   const work = spares.keepReady(() => SIZE, ending.signal, fail);
@@ -39,7 +39,7 @@ it('makes one of full size ahead, all of it on disk, and the next when that is t
   await work;
 });
 
-it('makes none where none is wanted, while the size is not known, or while an old one is left', async () => {
+it('creates no spare if none is wanted, the size is unknown, or a recycled one exists', async () => {
   writeFileSync(join(dir, 'spare.new'), 'of one that was interrupted');
   const ended = AbortSignal.timeout(300);
   await Promise.all([
@@ -58,7 +58,7 @@ it('makes none where none is wanted, while the size is not known, or while an ol
   expect(readFileSync(join(dir, 'new'), 'utf8')).toBe('old');
 });
 
-it('tells of a disk that refuses, leaves nothing half-made, and goes on', async () => {
+it('reports a disk error, leaves no incomplete file, and continues', async () => {
   const ending = new AbortController();
   const told: unknown[] = [];
   const spares = new Spares(join(dir, '.'), 1);

@@ -29,7 +29,7 @@ const openStore = (): Promise<WalStore> =>
   WalStore.open(join(dir, 'wal'), DurableState.open(join(dir, 'state')), { maxSpares: 2 });
 const file = (at: bigint, timeline = 1): string => join(dir, 'wal', segmentName(timeline, at, MB));
 
-/** WAL of `megabytes`, and a store that has just begun. */
+/** Builds `megabytes` of WAL, and opens a new store. */
 async function begun(
   megabytes: number,
 ): Promise<{ store: WalStore; wal: WalBuilder; bytes: Buffer }> {
@@ -50,7 +50,7 @@ function writeAll(store: WalStore, bytes: Buffer, upTo = bytes.length, step = 50
 }
 
 describe('the store', () => {
-  it('keeps standard segments, byte for byte, and comes back to the last whole record', async () => {
+  it('stores standard segments, and recovers to the last complete record', async () => {
     const { store, wal, bytes } = await begun(3);
     writeAll(store, bytes);
     expect(store.flush()).toBe(wal.at);
@@ -62,7 +62,7 @@ describe('the store', () => {
     expect((await openStore()).flushed).toBe(wal.at);
   });
 
-  it('counts nothing as flushed before it is, except whole segments', async () => {
+  it('counts WAL as flushed only after a flush or at the end of a segment', async () => {
     const { store, bytes } = await begun(2);
     writeAll(store, bytes, 500_000);
     expect(store.flushed).toBe(START);
@@ -87,7 +87,7 @@ describe('the store', () => {
     );
   });
 
-  it('cuts off what is not in the new history, and goes over to the new timeline with its first bytes', async () => {
+  it('truncates diverged WAL, and switches to the new timeline with its first bytes', async () => {
     const { store, wal, bytes } = await begun(3);
     writeAll(store, bytes);
     store.flush();
@@ -110,7 +110,7 @@ describe('the store', () => {
     expect(() => again.switchTimeline(history)).toThrow(/does not begin at/);
   });
 
-  it('uses purged segments again, whose old pages never pass for new WAL', async () => {
+  it('recycles purged segments without mistaking their old pages for new WAL', async () => {
     const { store, wal, bytes } = await begun(4);
     writeAll(store, bytes, 3 * MB);
     store.flush();
@@ -139,7 +139,7 @@ it('a logger whose WAL is gone does not start as if it had never had any', async
 });
 
 describe('the state', () => {
-  it('survives, and damage is never taken for a fresh start', () => {
+  it('survives a restart, and a damaged file is not mistaken for a new state', () => {
     const path = join(dir, 'state');
     DurableState.open(path).save({ promisedTerm: 7, slots: { a: { restartLsn: '0/1' } } });
     expect(DurableState.open(path).value).toMatchObject({
@@ -157,7 +157,7 @@ describe('the state', () => {
     expect(() => DurableState.open(path)).toThrow(/version 2/);
   });
 
-  it('is unchanged where saving failed', () => {
+  it('is unchanged if saving fails', () => {
     const state = DurableState.open(join(dir, 'state'));
     state.save({ promisedTerm: 1 });
     rmSync(dir, { recursive: true });

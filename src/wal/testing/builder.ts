@@ -38,10 +38,7 @@ export class WalBuilder {
     this.at = options.start;
   }
 
-  /**
-   * Adds a record with these data, or with so many bytes, behind its header; returns where it starts
-   * and ends.
-   */
+  /** Adds a record with these data, or this many bytes. Returns its start and end. */
   record(
     data: number | Buffer,
     fill = 0x5a,
@@ -85,9 +82,7 @@ export class WalBuilder {
     return this.at;
   }
 
-  /**
-   * What recovery does after a record was cut off: the next page starts anew with a marked header.
-   */
+  /** Marks the next page's header, as recovery does after an incomplete record. */
   overwriteFrom(page: Lsn, lastWhole: Lsn): void {
     for (const address of this.pages.keys()) if (address >= page) this.pages.delete(address);
     while (this.records.length > 0 && this.records.at(-1)!.start > lastWhole) this.records.pop();
@@ -110,7 +105,7 @@ export class WalBuilder {
     return this.pages.get(at - (at % BigInt(WAL_PAGE)))!;
   }
 
-  /** Begins a page when the position is at one's start. */
+  /** Writes a page header if the position is at the start of a page. */
   #header(flags: number, remaining: number): void {
     if (this.at % BigInt(WAL_PAGE) !== 0n) return;
     const page = Buffer.alloc(WAL_PAGE);

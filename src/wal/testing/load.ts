@@ -1,4 +1,4 @@
-/** Writers that keep a test server busy until it is killed under them. */
+/** Writers that keep a test server busy until it is killed. */
 import { sleep } from '../../system/lifecycle.ts';
 import type { TestPostgres } from './postgres.ts';
 
@@ -12,10 +12,7 @@ export interface Load {
   stop: () => void;
 }
 
-/**
- * Everything at which WAL looks different: short records, full-page images, records longer than a
- * segment.
- */
+/** Produces short records, full-page images, and records longer than a segment. */
 export const MIXED = [
   (n: number) => `insert into load values (${n}, repeat('x', ${(n * 37) % 2000}))`,
   (n: number) => `insert into load select ${n}, md5(g::text) from generate_series(1, 50) g`,
@@ -54,7 +51,7 @@ export async function startLoad(
       }
       await client.end();
     } catch {
-      // the server was killed: what was not acknowledged does not count
+      // The server was killed. Unacknowledged commits do not count.
     }
   });
   return {

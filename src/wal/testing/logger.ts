@@ -53,8 +53,8 @@ export class TestLogger {
     rmSync(this.config.control, { force: true });
     const file = join(this.dir, 'config.json');
     writeFileSync(file, JSON.stringify(this.config), { mode: 0o600 });
-    // In a session of its own, as an agent starts it: the kernel shares the processors out among
-    // sessions (sched(7), autogroup).
+    // Use a new session, as an agent does: the kernel divides CPU time among sessions (sched(7),
+    // autogroup).
     const child = spawn(process.execPath, [programFile('logger'), file], {
       stdio: ['ignore', 'ignore', 'pipe'],
       detached: true,
@@ -64,11 +64,11 @@ export class TestLogger {
     });
     child.once('exit', (code, signal) => {
       this.output += `ended with ${code ?? signal}\n`;
-      // it fell over by itself
+      // Show the log if the logger has failed.
       if (signal === null && code !== 0) process.stderr.write(this.output);
     });
     this.#child = child;
-    // The socket's file is there a moment before anybody listens on it: only an answer counts.
+    // The socket file exists before the logger listens, so wait for an answer.
     for (;;) {
       try {
         await this.client.status();

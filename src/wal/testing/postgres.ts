@@ -1,7 +1,4 @@
-/**
- * Throw-away PostgreSQL servers for tests of WAL: made, loaded, killed like by a power cut of the
- * process, copied.
- */
+/** Temporary PostgreSQL servers that tests can create, query, kill and copy. */
 import { execFile, execFileSync, spawn } from 'node:child_process';
 import {
   chmodSync,
@@ -37,10 +34,7 @@ export const VERSIONS: Record<number, string> = Object.fromEntries(
   ].filter(([, bin]) => existsSync(join(bin, 'postgres'))),
 );
 
-/**
- * The versions that a long suite is played on: one, where others play the other, so that all of
- * them together take minutes; all with PGORBIT_TESTS=all.
- */
+/** The versions for a long suite: one by default to save time, all with PGORBIT_TESTS=all. */
 export function suiteVersions(wish: 15 | 18): number[] {
   const here = Object.keys(VERSIONS).map(Number);
   return EVERYTHING || !here.includes(wish) ? here : [wish];
@@ -166,7 +160,7 @@ export class TestPostgres {
     }
   }
 
-  /** Nobody else knows of a new server yet who could clean up after it. */
+  /** Cleans up after a failed start, because the caller does not have the server yet. */
   async #startOrDestroy(): Promise<void> {
     try {
       await this.start();
@@ -224,7 +218,7 @@ export class TestPostgres {
     const all = [...childrenOf(pid), pid];
     for (const one of all) signal(one);
     while (all.some(alive)) await new Promise((resolve) => setTimeout(resolve, 2));
-    // Where process 1 is slow to reap, both would name a zombie, which PostgreSQL takes for alive.
+    // Both files may name a zombie, which PostgreSQL would consider alive.
     for (const lock of [
       join(this.data, 'postmaster.pid'),
       join(this.dir, `.s.PGSQL.${this.port}.lock`),
@@ -239,10 +233,7 @@ export class TestPostgres {
       await command(join(this.bin, 'pg_ctl'), ['-D', this.data, '-w', '-m', 'fast', 'stop']);
   }
 
-  /**
-   * A copy of the stopped server's files that starts as a standby without an upstream: it replays
-   * what is there.
-   */
+  /** Starts a copy of the stopped server as a standby that only replays its own WAL. */
   async copyAsStandby(settings: Record<string, string | number> = {}): Promise<TestPostgres> {
     const copy = new TestPostgres(this.version, makeDir());
     await command('cp', ['-a', this.data, copy.data]);
@@ -269,7 +260,7 @@ function childrenOf(pid: number): number[] {
       if (Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1]) === pid)
         found.push(Number(entry));
     } catch {
-      // gone meanwhile
+      // The process has exited.
     }
   }
   return found;
@@ -279,7 +270,7 @@ function signal(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL');
   } catch {
-    // gone meanwhile
+    // The process has exited.
   }
 }
 

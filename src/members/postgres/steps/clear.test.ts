@@ -27,7 +27,7 @@ const storage = {
   } as unknown as Volume,
 };
 
-/** n1 as host `host` knows it, with whole data on the shared volume. */
+/** The place of n1 on `host`, with complete data on the shared volume. */
 async function placed(host: string): Promise<Place> {
   const place = placeOf({
     home: join(root, 'home'),
@@ -54,7 +54,7 @@ async function placed(host: string): Promise<Place> {
 }
 
 describe('removeFolders', () => {
-  it('leaves alone what is in use from another host: it is a namesake of which this one has not heard', async () => {
+  it('keeps a folder that a member of the same name on another host has locked', async () => {
     const place = await placed('h1');
     const other = await lockOwner('h2', identify(process.pid)!, 2);
     await acquireLock(place.dir, other);
@@ -68,7 +68,7 @@ describe('removeFolders', () => {
     expect(existsSync(place.dir)).toBe(false);
   });
 
-  it("is not hindered by this host's own lock, nor by a dead one's", async () => {
+  it("ignores this host's own lock, and that of a dead process", async () => {
     const place = await placed('h1');
     await acquireLock(place.dir, await lockOwner('h1', identify(process.pid)!, 2));
     await removeFolders(place, storage);

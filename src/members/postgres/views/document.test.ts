@@ -71,7 +71,7 @@ const only = <T>(rows: T[]): T => {
 };
 
 describe('pgorbit.members', () => {
-  test('has every group of the cluster, and knows which member it is', () => {
+  test('lists every group of the cluster, and marks the local member', () => {
     const other = group([member('n1', { role: 'primary' })], { name: 'other', commit: 'async' });
     const { members } = statusFile(of([group(three()), other]), 'main', 'n1', []);
     expect(members.map((row) => [row.group, row.member, row.is_self])).toEqual([
@@ -82,7 +82,7 @@ describe('pgorbit.members', () => {
     ]);
   });
 
-  test('what the document does not say is null', () => {
+  test('shows unknown values as null', () => {
     const rows = statusFile(
       of([
         group([
@@ -123,7 +123,7 @@ describe('the polar views', () => {
     ]);
   });
 
-  test('where nobody votes, replicas are followers and standbys learners', () => {
+  test('show replicas as followers and standbys as learners in a group without voters', () => {
     const members = [
       member('n1', { voter: false }),
       member('n2', { voter: false }),
@@ -136,7 +136,7 @@ describe('the polar views', () => {
     ).toEqual([2, 0, 3]);
   });
 
-  test('a candidate is one, and without a primary nobody leads', () => {
+  test('show a candidate, and no leader while there is no primary', () => {
     const members = [
       member('n1', { state: 'unknown', lsn: null }),
       member('n2', { state: 'promoting' }),
@@ -159,7 +159,7 @@ describe('the polar views', () => {
     });
   });
 
-  test('committed is what a majority of the voters has', () => {
+  test('show the position of a majority of the voters as committed', () => {
     const consensus = (members: ViewMember[], patch: Partial<ViewGroup> = {}) =>
       only(statusFile(of([group(members, patch)]), 'main', 'n1', []).polar_consensus);
     expect(consensus(three())).toEqual({
@@ -172,7 +172,7 @@ describe('the polar views', () => {
       flushed_lsn: '0/300',
       flushed_tli: 2,
     });
-    // three of four
+    // A majority is three of four voters.
     expect(consensus([...three(), member('n4', { lsn: '0/290' })]).synced_lsn).toBe('0/280');
     expect(
       consensus([...three(), member('n4', { role: 'standby', voter: false, lsn: '0/290' })])
@@ -189,7 +189,7 @@ describe('the polar views', () => {
     ).toBe('9/FFFFFFFF'); // as numbers, not as text
   });
 
-  test('a member that the document does not know sees the others, not itself', () => {
+  test('show only the other members if the local member is unknown', () => {
     const file = statusFile(of([group(three())]), 'main', 'n9', []);
     expect(file.polar_cluster).toHaveLength(3);
     expect([file.polar_consensus, file.polar_member]).toEqual([[], []]);
@@ -202,7 +202,7 @@ describe('the polar views', () => {
   });
 });
 
-test('events: the newest, none of them endless', () => {
+test('only the newest events are kept, and long messages are truncated', () => {
   const { events } = statusFile(
     of([]),
     'main',
@@ -213,7 +213,7 @@ test('events: the newest, none of them endless', () => {
   expect(asciiJson({ events }).length).toBeLessThan(1024 * 1024);
 });
 
-test('asciiJson is ASCII without a pair of backslashes, and says the same', () => {
+test('asciiJson produces equivalent ASCII JSON without double backslashes', () => {
   const value = { a: '节点 é 😀 "quoted" \\ \\\\u1234 \n \u007f', b: [1, null, true] };
   const text = asciiJson(value);
   expect(JSON.parse(text)).toEqual(value);
@@ -225,7 +225,7 @@ test('asciiJson is ASCII without a pair of backslashes, and says the same', () =
 describe('installSql', () => {
   const empty = { plpgsql: true, objects: new Map() };
 
-  test('makes all of it, and grants before anything joins the extension', () => {
+  test('creates all objects, and grants privileges before adding them to the extension', () => {
     const sql = installSql(empty);
     expect(sql).toContain('create schema pgorbit');
     expect(sql.at(-1)).toBe(`comment on schema pgorbit is '${MARK}'`);
@@ -246,7 +246,7 @@ describe('installSql', () => {
     ).toEqual([]);
   });
 
-  test('leaves the extension out where it is not, and adds again what is there, with its new privileges', () => {
+  test('works without plpgsql, and adds existing objects again with their new privileges', () => {
     expect(
       installSql({ ...empty, plpgsql: false }).filter(
         (one) => one.includes('extension') || one.includes('pg_init_privs'),

@@ -21,7 +21,7 @@ const read = async (): Promise<{ cluster: string; as_of: string }> =>
     as_of: string;
   };
 
-test('nothing is written into a folder that initdb or a base backup wants empty, or that is not there', async () => {
+test('writes nothing into a folder that is missing, or must be empty for initdb or a copy', async () => {
   expect(await openAccount(null).run(writeStatusFile, { dataDir: dataDir, value: {} })).toBe(false);
   expect(await readdir(dataDir)).toEqual([]);
   expect(
@@ -29,7 +29,7 @@ test('nothing is written into a folder that initdb or a base backup wants empty,
   ).toBe(false);
 });
 
-test('the file is for its owner alone, whole, and what a crash left aside is no obstacle', async () => {
+test('writes a complete, private file, even if a crash left a temporary one', async () => {
   await initialised();
   const target = join(folder, 'elsewhere');
   await writeFile(target, 'untouched');
@@ -43,7 +43,7 @@ test('the file is for its owner alone, whole, and what a crash left aside is no 
   expect((await readdir(dataDir)).sort()).toEqual(['PG_VERSION', STATUS_FILE]);
 });
 
-test('an unchanged document is written again only when the file grows old; a changed one at once', async () => {
+test('writes a changed document at once, and an unchanged one only when the file is old', async () => {
   await initialised();
   const clock = { now: 1000 };
   const feed = new ViewsFeed({
@@ -68,7 +68,7 @@ test('an unchanged document is written again only when the file grows old; a cha
   expect(await read()).toMatchObject({ cluster: 'two', as_of: '1970-01-01T00:00:06.001Z' });
 });
 
-test('a folder that cannot be written to is told of once, until it can be again, and stops no other', async () => {
+test('reports an unwritable folder once, and continues with the other folders', async () => {
   await initialised();
   const broken = join(folder, 'broken');
   await mkdir(broken);

@@ -149,7 +149,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       await server?.destroy();
     });
 
-    test('every database that allows connections has the views, a new one from the start', async () => {
+    test('every database that allows connections has the views, including new ones', async () => {
       await ask('postgres', 'create database later');
       for (const database of ['postgres', 'template1', 'shop', 'theirs', 'later'])
         expect([database, await installed(database)]).toEqual([database, true]);
@@ -158,14 +158,14 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       );
     });
 
-    test('a database from template0 works, and has them after the next run', async () => {
+    test('a database created from template0 gets the views with the next run', async () => {
       await ask('postgres', 'create database bare template template0');
       expect(await installed('bare')).toBe(false);
       expect(await installViews((database) => connect(database))).toEqual([]);
       expect(await installed('bare')).toBe(true);
     });
 
-    test('where they are, another run executes nothing and writes no WAL', async () => {
+    test('a second run executes nothing and writes no WAL', async () => {
       const texts: string[] = [];
       const spying = (database: string): SqlSession => {
         const session = connect(database);
@@ -176,7 +176,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
         };
         return session;
       };
-      // A checkpoint or a snapshot for standbys may come between: they do not come every time.
+      // Repeat, because a checkpoint or a standby snapshot may write WAL in between.
       let written = 1;
       for (let tries = 0; written !== 0 && tries < 5; tries += 1) {
         const before = await server.value('select pg_current_wal_insert_lsn()');
@@ -190,7 +190,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       expect(texts.filter((text) => !text.trimStart().startsWith('select'))).toEqual([]);
     });
 
-    test('known databases are not even connected to, dropped ones are forgotten', async () => {
+    test('does not connect to known databases, and forgets dropped ones', async () => {
       await ask('postgres', 'create database passing');
       const known = new Set<number>();
       await installViews((database) => connect(database), known);
@@ -205,7 +205,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       expect([asked, known.size]).toEqual([['postgres'], size - 1]);
     });
 
-    test('they show what the file says', async () => {
+    test('the views show the contents of the status file', async () => {
       const rows = await ask(
         'shop',
         `select *, lag::text as lag, as_of = '2026-01-02 03:04:05.678+00' as exact from pgorbit.members order by member`,
@@ -278,7 +278,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       ]);
     });
 
-    test('the polar views have the columns of PolarDB, in its order, and as_of behind them', async () => {
+    test('the polar views have the columns of PolarDB in the same order, and then as_of', async () => {
       const columns = async (name: string): Promise<string> =>
         (
           await ask<{ list: string }>(
@@ -297,7 +297,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       );
     });
 
-    test('pg_monitor may read them, others may not, and nobody gets at the file by the function', async () => {
+    test('only pg_monitor may read the views, and the function does not expose the file', async () => {
       for (const view of ALL) {
         expect(
           await ask('shop', `select count(*)::int > 0 as any from ${view}`, 'watcher'),
@@ -331,7 +331,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       }
     });
 
-    test('a file that is missing or not whole means no rows, not an error', async () => {
+    test('a missing or incomplete file gives no rows instead of an error', async () => {
       const file = join(server.data, STATUS_FILE);
       const whole = await readFile(file);
       try {
@@ -353,7 +353,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       }
     });
 
-    test('databases of other encodings read the file, with "?" for what they may have no character for', async () => {
+    test('databases with other encodings show "?" for characters that they may lack', async () => {
       for (const encoding of ['SQL_ASCII', 'LATIN1', 'EUC_JP']) {
         await ask(
           'postgres',
@@ -409,7 +409,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       ).toEqual([{ ip_port: '10.0.0.1:5432' }]);
     });
 
-    test("somebody else's schema is left alone and reported; the other databases get theirs", async () => {
+    test('a schema of another owner is reported and kept, and other databases get the views', async () => {
       await ask('postgres', 'create database taken owner owner template template0');
       await ask(
         'taken',
@@ -430,7 +430,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       await ask('postgres', 'drop database closed');
     });
 
-    test('what a person dropped comes back, and views built on ours stay', async () => {
+    test('dropped views are restored, and dependent views of users are kept', async () => {
       await ask('postgres', 'create database mended template template0');
       await installViews((database) => connect(database));
       await ask('mended', 'create view public.mine as select member from pgorbit.members');
@@ -445,14 +445,14 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       await ask('postgres', 'drop database mended');
     });
 
-    test('a database without plpgsql has them as well', async () => {
+    test('a database without plpgsql gets the views too', async () => {
       await ask('postgres', 'create database plain template template0');
       await ask('plain', 'drop extension plpgsql');
       expect(await installViews((database) => connect(database))).toEqual([]);
       expect(await installed('plain')).toBe(true);
     });
 
-    test('they work on a standby, which is never installed into', async () => {
+    test('the views work on a standby without an installation there', async () => {
       await server.stop();
       const standby = await server.copyAsStandby().finally(() => server.start());
       try {
@@ -479,7 +479,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
     });
 
     test.skipIf(version !== 15 || !existsSync(join(VERSIONS[15]!, 'pg_dump')))(
-      "dumps hold none of it, pg_upgrade's neither, and restore into another database without an error",
+      "dumps, including pg_upgrade's, omit the views and restore without errors",
       async () => {
         const at = ['-h', '127.0.0.1', '-p', String(server.port), '-U', 'postgres'];
         const file = join(server.dir, 'dump.sql');
@@ -490,7 +490,7 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
           'source',
           'alter extension plpgsql drop view polar_dma_member_status; drop view polar_dma_member_status',
         );
-        // As an earlier version left it, which granted less.
+        // Simulate an earlier version, which granted fewer privileges.
         await ask(
           'source',
           `alter extension plpgsql drop schema pgorbit; revoke usage on schema pgorbit from pgorbit_monitor;

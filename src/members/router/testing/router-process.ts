@@ -1,4 +1,4 @@
-/** The router's program, started as an agent does it, before servers that belong to no cluster. */
+/** Starts the router's program as an agent does, in front of standalone servers. */
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
