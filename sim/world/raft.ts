@@ -1,6 +1,6 @@
 /**
  * A simplified model of the agents' consensus, with everything that affects the groups: terms,
- * durable votes, a leader whose lease ends before another one can be elected, writes that need a
+ * durable votes, a leader whose mandate ends before another one can be elected, writes that need a
  * majority and whose result may be unknown, and followers that learn late. Each log entry contains
  * the whole state, so that the newest entry replaces all earlier ones. The real implementation in
  * src/consensus/core has its own tests. This model gives the same guarantees with far fewer events.
@@ -12,8 +12,8 @@ import type { World } from './world.ts';
 
 const HEARTBEAT_MS = 200;
 const ELECTION_MS = 1_000;
-/** Two ticks less than an election timeout: see "The lease" in src/consensus/README.md. */
-const LEASE_MS = 800;
+/** Two ticks less than an election timeout: see "The mandate" in src/consensus/README.md. */
+const MANDATE_MS = 800;
 /** If no majority has confirmed a write within this time, its result is unknown. */
 const WRITE_MS = 2_000;
 
@@ -133,11 +133,11 @@ export class RaftNode {
   }
 
   /**
-   * Whether this agent is the leader and has a valid lease. This is true for at most one agent at
+   * Whether this agent is the leader and has a valid mandate. This is true for at most one agent at
    * any time.
    */
   self(): boolean {
-    return this.#leadsSince !== null && this.#world.clock.now < this.#leaseEnd();
+    return this.#leadsSince !== null && this.#world.clock.now < this.#mandateEnd();
   }
 
   /**
@@ -175,7 +175,7 @@ export class RaftNode {
   #tick(): void {
     const { now } = this.#world.clock;
     if (this.role === 'leader') {
-      if (now >= this.#leaseEnd() + ELECTION_MS - LEASE_MS) this.#follow(null);
+      if (now >= this.#mandateEnd() + ELECTION_MS - MANDATE_MS) this.#follow(null);
       else this.#spread();
     } else if (this.isVoter && now - this.#heardAt >= this.#patience) this.#campaign(true);
     this.#announce();
@@ -194,9 +194,9 @@ export class RaftNode {
     this.#tell.led();
   }
 
-  #leaseEnd(): number {
+  #mandateEnd(): number {
     if (this.role !== 'leader') return -Infinity;
-    return this.#world.voters.length === 1 ? Infinity : this.#majorityAt + LEASE_MS;
+    return this.#world.voters.length === 1 ? Infinity : this.#majorityAt + MANDATE_MS;
   }
 
   // ------------------------------------------------------------------ elections

@@ -48,7 +48,7 @@ it('starts an agent in its own session, and stops it', async () => {
   expect(await stopAgent(options.dir)).toBe(false);
 });
 
-it('passes only the environment variables with paths to the agent', async () => {
+it('passes only selected environment variables to the agent', async () => {
   process.env['PGHOST'] = 'elsewhere';
   onTestFinished(() => {
     delete process.env['PGHOST'];

@@ -78,7 +78,7 @@ describe('Output', () => {
     expect(plain.text()).toBe('for people');
   });
 
-  it('contains only the error if that came first', () => {
+  it('is the error if the command fails', () => {
     const { text, sink } = recorder(false);
     new Output(sink, true).failure({ code: 'locked', message: 'busy', hint: 'wait' });
     expect(JSON.parse(text())).toEqual({

@@ -5,7 +5,7 @@
  */
 import type { CasResult } from './store.ts';
 import type { Clock } from './clock.ts';
-import { leaseTicks } from './core/state.ts';
+import { mandateTicks } from './core/state.ts';
 import { Raft, type RaftBrief, type RaftStatus } from './core/raft.ts';
 import type { ConfChange, Message, Ready } from './core/types.ts';
 import type { RaftStorage } from './log/storage.ts';
@@ -34,7 +34,7 @@ export interface DriverOptions {
   send: (to: string, message: Message) => void;
   /** Called when documents have changed. */
   onChanges: (changes: Change[]) => void;
-  /** Called when role, leader, term, membership or lease may have changed. */
+  /** Called when role, leader, term, membership or mandate may have changed. */
   onProgress: () => void;
   /**
    * Called when the node has stopped for good, because its disk failed or an invariant is violated.
@@ -142,17 +142,17 @@ export class Driver {
   }
 
   /**
-   * When this node's lease as the leader ends, in ms of the monotonic clock; -Infinity if it has
+   * When this node's mandate as the leader ends, in ms of the monotonic clock; -Infinity if it has
    * none.
    */
-  leaseEnd(): number {
+  mandateEnd(): number {
     const { timing } = this.#options;
     const { role, term } = this.#raft.brief();
     // Until a leader has applied an entry of its own term, it may not know all decisions of its
     // predecessors.
     if (role !== 'leader' || this.#stopped || this.#appliedTerm !== term) return -Infinity;
-    const ticks = leaseTicks({ electionTicks: Math.round(timing.electionMs / timing.tickMs) });
-    return this.#tickTimes.leaseEnd(this.#raft.leaseStart(), ticks * timing.tickMs);
+    const ticks = mandateTicks({ electionTicks: Math.round(timing.electionMs / timing.tickMs) });
+    return this.#tickTimes.mandateEnd(this.#raft.mandateStart(), ticks * timing.tickMs);
   }
 
   receive(message: Message): void {
@@ -374,7 +374,7 @@ export class Driver {
 
 /**
  * Remembers when each tick was counted. A message that carries a tick was written after that time.
- * A lease that is counted from there ends early rather than late, even if the process was frozen in
+ * A mandate that is counted from there ends early rather than late, even if the process was frozen in
  * between.
  */
 export class TickTimes {
@@ -391,8 +391,8 @@ export class TickTimes {
     this.#times.delete(tick - this.#keep);
   }
 
-  /** When a lease of `ms` that starts at `tick` ends; -Infinity if the tick is unknown. */
-  leaseEnd(tick: number | null, ms: number): number {
+  /** When a mandate of `ms` that starts at `tick` ends; -Infinity if the tick is unknown. */
+  mandateEnd(tick: number | null, ms: number): number {
     const from = tick === null ? undefined : this.#times.get(tick);
     return from === undefined ? -Infinity : from + ms;
   }

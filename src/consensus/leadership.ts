@@ -1,6 +1,6 @@
 /**
- * Tracks whether this agent is the leader. `self` is true only while the lease lasts, and the clock
- * is checked on every call. A process that was frozen for longer than its lease therefore never
+ * Tracks whether this agent is the leader. `self` is true only while the mandate lasts, and the clock
+ * is checked on every call. A process that was frozen for longer than its mandate therefore never
  * takes itself for the leader, even before its first timer or message after waking up.
  */
 import type { Leadership } from './store.ts';
@@ -9,7 +9,7 @@ import type { RaftStatus } from './core/raft.ts';
 
 export interface LeadershipSource {
   status(): Pick<RaftStatus, 'id' | 'role' | 'term' | 'leader'>;
-  leaseEnd(): number;
+  mandateEnd(): number;
 }
 
 export class LeadershipWatch {
@@ -46,10 +46,10 @@ export class LeadershipWatch {
    */
   refresh(): void {
     const status = this.#source.status();
-    const leaseEnd = this.#source.leaseEnd();
-    const self = !this.#stopped && this.#clock.now() < leaseEnd;
+    const mandateEnd = this.#source.mandateEnd();
+    const self = !this.#stopped && this.#clock.now() < mandateEnd;
     const leader = self ? status.id : status.role === 'leader' ? null : status.leader;
-    if (self) this.#wakeAt(leaseEnd);
+    if (self) this.#wakeAt(mandateEnd);
     const next: Leadership = { leader, self, term: status.term };
     const { leader: before, self: was, term } = this.#told;
     if (leader === before && self === was && status.term === term) return;
@@ -76,16 +76,16 @@ export class LeadershipWatch {
   }
 
   /**
-   * Informs the listeners exactly when the lease ends. If the lease is renewed in time, the timer
+   * Informs the listeners exactly when the mandate ends. If the mandate is renewed in time, the timer
    * is replaced and never fires.
    */
-  #wakeAt(leaseEnd: number): void {
-    if (this.#timer?.at === leaseEnd || this.#stopped) return;
+  #wakeAt(mandateEnd: number): void {
+    if (this.#timer?.at === mandateEnd || this.#stopped) return;
     this.#timer?.cancel();
-    const cancel = this.#clock.after(Math.max(1, leaseEnd - this.#clock.now()), () => {
+    const cancel = this.#clock.after(Math.max(1, mandateEnd - this.#clock.now()), () => {
       this.#timer = null;
       this.refresh();
     });
-    this.#timer = { at: leaseEnd, cancel };
+    this.#timer = { at: mandateEnd, cancel };
   }
 }

@@ -126,7 +126,7 @@ describe('RaftStore', () => {
     expect(cluster.story.filter(({ self }) => self).length).toBeGreaterThan(6);
   });
 
-  it('never takes itself for the leader after it was frozen for longer than its lease, not even when it has just woken up', async () => {
+  it('never takes itself for the leader after it was frozen for longer than its mandate, not even when it has just woken up', async () => {
     cluster = await TestCluster.of(THREE);
     const frozen = await cluster.leader();
     await cluster.advance(3000);
@@ -135,7 +135,7 @@ describe('RaftStore', () => {
     cluster.store(frozen).onLeadership(({ self }) => lost.push(self));
     cluster.freeze(frozen);
     // Its listeners can't know yet, because the process does not run. But a query compares the
-    // lease with the clock.
+    // mandate with the clock.
     await cluster.clock.advance(5000);
     expect(cluster.hosts.get(frozen)!.told.self).toBe(true);
     expect(lost).toEqual([]);

@@ -93,7 +93,7 @@ export class RaftStore implements StateStore {
       {
         status: () =>
           this.#driver?.brief() ?? { id: options.self, role: 'follower', term: 0, leader: null },
-        leaseEnd: () => this.#driver?.leaseEnd() ?? -Infinity,
+        mandateEnd: () => this.#driver?.mandateEnd() ?? -Infinity,
       },
       this.#options.clock,
       options.onError,

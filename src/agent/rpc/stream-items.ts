@@ -14,7 +14,7 @@ export type Item =
    */
   | { kind: 'report'; id: number; request: ReportRequest }
   /**
-   * The answer to a report. `known`: the receiver was the leading agent, with a valid lease, when
+   * The answer to a report. `known`: the receiver was the leading agent, with a valid mandate, when
    * it accepted the report.
    */
   | { kind: 'report-ack'; id: number; known: boolean }

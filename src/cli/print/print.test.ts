@@ -408,7 +408,7 @@ describe('renderWelcome', () => {
 });
 
 describe('renderEvent and renderFindings', () => {
-  it('marks warnings and errors', () => {
+  it('marks an error', () => {
     const event = {
       time: 'x',
       sequence: 1,

@@ -54,7 +54,7 @@ describe('the random schedules detect', () => {
 
   it('votes that break the promise to the leader', () => {
     expect(firstViolation({ disabledRules: ['vote-promise'], lockstep: true }, 3000, 6)).toMatch(
-      /lease/,
+      /mandate/,
     );
   }, 60_000);
 

@@ -8,7 +8,7 @@
  * - log.ts: the log in memory
  * - progress.ts: flow control for each follower
  * - membership.ts: members and majorities
- * - state.ts: a node's state, its changes of role, the lease
+ * - state.ts: a node's state, its changes of role, the mandate
  * - election.ts: pre-vote, vote, and the promise to the leader
  * - replication.ts: appends, commits, snapshots, transfer of leadership, membership changes
  * - reads.ts: linearizable reads
@@ -34,7 +34,7 @@ import {
   broadcastHeartbeat,
   becomeFollower,
   committedInTerm,
-  leaseStart,
+  mandateStart,
   majorityHeardAt,
   newState,
   send,
@@ -66,10 +66,10 @@ export interface RaftStatus {
    * latest state.
    */
   committedInTerm: boolean;
-  /** Ticks since the start; `leaseStart` is one of them. */
+  /** Ticks since the start; `mandateStart` is one of them. */
   ticks: number;
-  /** The tick from which the leader's lease of leaseTicks() counts; null if it has none. */
-  leaseStart: number | null;
+  /** The tick from which the leader's mandate of mandateTicks() counts; null if it has none. */
+  mandateStart: number | null;
   /** The leader's view of the members; empty on other nodes. `ackedAt` is a tick. */
   progress: {
     id: string;
@@ -327,9 +327,9 @@ export class Raft {
     return { id, role, term, leader, ticks, applied: log.applied };
   }
 
-  /** The tick from which the leader's lease counts; null if it has none. */
-  leaseStart(): number | null {
-    return leaseStart(this.#state);
+  /** The tick from which the leader's mandate counts; null if it has none. */
+  mandateStart(): number | null {
+    return mandateStart(this.#state);
   }
 
   status(): RaftStatus {
@@ -345,7 +345,7 @@ export class Raft {
       lastIndex: state.log.lastIndex,
       committedInTerm: committedInTerm(state),
       ticks: state.ticks,
-      leaseStart: leaseStart(state),
+      mandateStart: mandateStart(state),
       progress: [...state.progress].map(([id, { match, next, state: how, ackedAt }]) => ({
         id,
         match,
@@ -373,7 +373,7 @@ function tickLeader(state: RaftState): void {
     state.transfer.elapsed += 1;
     if (state.transfer.elapsed >= electionTicks) {
       // The other node has been told to take over, and may win an election despite all promises. So
-      // this leader can't hold a lease in this term any more.
+      // this leader can't hold a mandate in this term any more.
       if (state.transfer.sent) return becomeFollower(state, state.term, null);
       state.transfer = null;
     }

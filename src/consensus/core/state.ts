@@ -44,7 +44,7 @@ export interface RaftState {
   electionDeadline: number;
   /**
    * Ticks since a leader was last heard. While this is below electionTicks the node votes for
-   * nobody. The leader's lease rests on this promise. The count starts at 0 after a restart,
+   * nobody. The leader's mandate rests on this promise. The count starts at 0 after a restart,
    * because the promise may have been given before.
    */
   leaderContact: number;
@@ -54,7 +54,7 @@ export interface RaftState {
   progress: Map<string, Progress>;
   leaderSince: number;
   /**
-   * `sent`: the other node was told to take over, so this leader can't hold a lease in this term
+   * `sent`: the other node was told to take over, so this leader can't hold a mandate in this term
    * any more.
    */
   transfer: { to: string; elapsed: number; sent: boolean } | null;
@@ -180,20 +180,20 @@ export function majorityHeardAt(state: RaftState): number {
 }
 
 /**
- * The tick from which the leader's lease counts; null if it has none.
+ * The tick from which the leader's mandate counts; null if it has none.
  *
  * After a majority has received the message of that tick, it refuses to vote for others for
  * electionTicks. The nodes' ticks differ from ours in two ways: their first tick may follow
  * immediately, which makes the time shorter by up to one tick, and their clocks may run faster, for
- * which another tick is allowed. The lease therefore lasts electionTicks - 2.
+ * which another tick is allowed. The mandate therefore lasts electionTicks - 2.
  */
-export function leaseStart(state: RaftState): number | null {
+export function mandateStart(state: RaftState): number | null {
   if (state.role !== 'leader' || state.transfer?.sent) return null;
   const heard = majorityHeardAt(state);
   return Number.isFinite(heard) ? heard : null;
 }
 
-export const leaseTicks = (options: Pick<RaftOptions, 'electionTicks'>): number =>
+export const mandateTicks = (options: Pick<RaftOptions, 'electionTicks'>): number =>
   options.electionTicks - 2;
 
 export function broadcastHeartbeat(state: RaftState): void {

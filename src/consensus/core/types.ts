@@ -64,7 +64,7 @@ export type MessageBody =
   | { type: 'vote'; lastIndex: number; lastTerm: number; force: boolean }
   | { type: 'vote-reply'; granted: boolean }
   /**
-   * `at`: the leader's tick when it wrote the message. The reply contains it too, and the lease is
+   * `at`: the leader's tick when it wrote the message. The reply contains it too, and the mandate is
    * computed from it.
    */
   | {

@@ -40,7 +40,7 @@ export function primarySilent(context: Context): boolean {
     return false;
   const primary = context.member(record.primary);
   // A new leader was elected only after the old one had been silent for a while, so it need not
-  // wait for the full election timeout: it is enough that the old leader's leases have expired.
+  // wait for the full election timeout: it is enough that the primary's last lease has expired.
   const patience =
     context.input.seen[primary.name] === undefined ? leaseOverMs(spec) : spec.electionTimeoutMs;
   if (context.silence(primary.name) < patience + spec.electionDelayMs) return false;

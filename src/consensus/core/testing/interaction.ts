@@ -273,11 +273,11 @@ const COMMANDS: Record<string, Command> = {
       const status = run.node(id).raft?.status();
       if (status === undefined) run.print(`${id} down`);
       else {
-        const { role, term, leader, committed, applied, lastIndex, leaseStart, ticks } = status;
-        const lease = leaseStart === null ? 'none' : `from tick ${leaseStart} of ${ticks}`;
+        const { role, term, leader, committed, applied, lastIndex, mandateStart, ticks } = status;
+        const mandate = mandateStart === null ? 'none' : `from tick ${mandateStart} of ${ticks}`;
         run.print(
           `${id} ${role} term=${term} leader=${leader ?? '-'} committed=${committed} applied=${applied} last=${lastIndex}` +
-            (role === 'leader' ? ` lease=${lease}` : ''),
+            (role === 'leader' ? ` mandate=${mandate}` : ''),
         );
         for (const { id: peer, match, next, state } of status.progress)
           run.print(`  ${peer} ${state} match=${match} next=${next}`);

@@ -2,7 +2,7 @@
  * Checks Raft's safety properties (Raft paper, figure 3) over a whole run. Each method throws at
  * the first violation.
  */
-import { leaseTicks } from '../state.ts';
+import { mandateTicks } from '../state.ts';
 import type { Entry, Ready } from '../types.ts';
 import type { SimNode } from './node.ts';
 
@@ -84,14 +84,14 @@ export class Invariants {
   }
 
   /**
-   * Checks that there is at most one lease at a time, and none beside a newer leader. Only valid if
+   * Checks that there is at most one mandate at a time, and none beside a newer leader. Only valid if
    * all nodes tick together.
    */
-  static oneLease(nodes: SimNode[]): void {
+  static oneMandate(nodes: SimNode[]): void {
     const statuses = nodes.flatMap((node) => (node.raft === null ? [] : [node.raft.status()]));
     const holders = statuses.filter(
-      ({ leaseStart, ticks }) =>
-        leaseStart !== null && ticks - leaseStart < leaseTicks(nodes[0]!.options),
+      ({ mandateStart, ticks }) =>
+        mandateStart !== null && ticks - mandateStart < mandateTicks(nodes[0]!.options),
     );
     for (const holder of holders) {
       const newer = statuses.find(
@@ -99,7 +99,7 @@ export class Invariants {
       );
       if (newer !== undefined)
         throw new Error(
-          `lease: ${holder.id} of term ${holder.term} holds one while ${newer.id} leads term ${newer.term}`,
+          `mandate: ${holder.id} of term ${holder.term} holds one while ${newer.id} leads term ${newer.term}`,
         );
     }
   }

@@ -19,7 +19,7 @@ export interface NetworkOptions {
    * durable.
    */
   sendBeforePersist?: boolean;
-  /** All nodes tick together, so that their leases can be compared. */
+  /** All nodes tick together, so that their mandates can be compared. */
   lockstep?: boolean;
   /** Fewer quiet periods, and more elections whose result does not reach all nodes. */
   storm?: boolean;
@@ -173,7 +173,7 @@ export class Network {
         this.#arrive(message!);
       }
     }
-    if (this.#options.lockstep === true) Invariants.oneLease(this.nodes);
+    if (this.#options.lockstep === true) Invariants.oneMandate(this.nodes);
   }
 
   /**
@@ -230,7 +230,7 @@ export class Network {
       node.raft.tick();
       this.#process(node);
     }
-    if (this.#options.lockstep === true) Invariants.oneLease(this.nodes);
+    if (this.#options.lockstep === true) Invariants.oneMandate(this.nodes);
   }
 
   #deliverSome(draw: (limit: number) => number, count: number): void {
