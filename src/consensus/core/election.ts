@@ -70,8 +70,20 @@ function proceed(state: RaftState): boolean {
   return true;
 }
 
-const isUpToDate = (state: RaftState, { lastIndex, lastTerm }: Of<'pre-vote' | 'vote'>): boolean =>
-  isDisabled(state, 'vote-log-check') || state.log.isUpToDate(lastIndex, lastTerm);
+/**
+ * Whether `id` is the only voter. It then has every committed entry that this node has, because each
+ * majority of this membership, of the previous one and of the next one includes it.
+ *
+ * It asks for votes if it has not learned that the removal of the second voter is committed. The
+ * removed node can't become the leader any more, so it must grant its vote even with a longer log.
+ */
+const isOnlyVoter = (state: RaftState, id: string): boolean =>
+  state.conf.voters.length === 1 && state.conf.voters[0] === id && !confChangeWaits(state);
+
+const isUpToDate = (state: RaftState, message: Of<'pre-vote' | 'vote'>): boolean =>
+  isDisabled(state, 'vote-log-check') ||
+  state.log.isUpToDate(message.lastIndex, message.lastTerm) ||
+  isOnlyVoter(state, message.from);
 
 export function onPreVote(state: RaftState, message: Of<'pre-vote'>): void {
   const granted =

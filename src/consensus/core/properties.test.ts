@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { Network, type NetworkOptions } from './testing/network.ts';
 
 const schedule = array(nat(2 ** 31), { minLength: 40, maxLength: 220, size: 'max' });
-const shape = record({
+const shape = record<NetworkOptions>({
   voters: constantFrom(1, 2, 3, 3, 4, 5),
   spares: constantFrom(0, 0, 1, 2),
   seed: nat(1000),
@@ -16,6 +16,19 @@ function play(options: NetworkOptions, choices: number[]): Network {
   for (const choice of choices) network.act(choice);
   return network;
 }
+
+/**
+ * The leader of two voters commits its own removal and steps down with the longer log. The other
+ * voter does not learn of the commit.
+ */
+const REMOVED_LEADER: [NetworkOptions, number[]] = [
+  { voters: 2, spares: 0, seed: 308, storm: false },
+  [
+    0, 705755930, 0, 636765240, 694367296, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1624749860, 0,
+    0, 0, 1000165167, 16, 0, 1360072491, 0, 0, 0, 0, 0, 0, 801252530, 526347265, 20, 12, 20,
+    2146435040,
+  ],
+];
 
 describe('Raft under random schedules', () => {
   it('keeps election safety, log matching, leader completeness, state machine safety and linearizable reads', () => {
@@ -64,7 +77,7 @@ describe('Raft under random schedules', () => {
           expect(node.machine).toEqual(leaders[0]!.machine);
         }
       }),
-      { numRuns: 150 },
+      { numRuns: 150, examples: [REMOVED_LEADER] },
     );
   }, 60_000);
 });
