@@ -1,5 +1,14 @@
+import { randomInt } from 'node:crypto';
 import { defineConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
+
+// Randomized tests have a fixed seed unless a fresh one is requested, so that a commit has one result.
+const { env } = process;
+env['SEED'] ??= env['PGORBIT_TESTS'] === 'all' ? 'random' : '1';
+if (env['SEED'] === 'random') {
+  env['SEED'] = String(randomInt(1, 2 ** 30));
+  process.stdout.write(`Randomized tests use SEED=${env['SEED']}\n`);
+}
 
 const everywhere = '{src,test,sim,chaos,bench}';
 
@@ -42,6 +51,7 @@ export default defineConfig({
           name: 'unit',
           include: [`${everywhere}/**/*.test.ts`],
           exclude: ['**/*.pg.test.ts', 'sim/*.test.ts', '**/node_modules/**'],
+          setupFiles: 'test/support/property-seed.ts',
           pool: 'threads',
           isolate: false,
           maxWorkers: 3,

@@ -5,6 +5,7 @@
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { SEED, seeded } from '../src/system/testing/random.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
@@ -17,13 +18,14 @@ import { Writer } from './support/writer.ts';
 const scene = SCENES.btrfs;
 const reason = await whyNotHere(scene);
 const HOSTS = ['h1', 'h2', 'h3'];
+const random = seeded(SEED);
 
 /** Random moments within a command that takes about `ms`: one in each of `count` equal parts. */
 const moments = (count: number, ms: number): number[] =>
-  Array.from({ length: count }, (_, i) => Math.round(((i + Math.random()) * ms) / count));
+  Array.from({ length: count }, (_, i) => Math.round((i * ms + random(ms)) / count));
 /** Alternates between both signals, starting with a random one. */
 const rounds = (count: number, ms: number): { signal: 'SIGKILL' | 'SIGINT'; at: number }[] => {
-  const first = Math.round(Math.random());
+  const first = random(2);
   return moments(count, ms).map((at, i) => ({
     signal: (i + first) % 2 === 0 ? 'SIGKILL' : 'SIGINT',
     at,

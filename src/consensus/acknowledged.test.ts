@@ -4,7 +4,7 @@
  * mark exactly once, and no refused mark.
  */
 import { afterEach, describe, expect, it } from 'vitest';
-import { seeded } from './core/testing/node.ts';
+import { seeded } from '../system/testing/random.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { TestCluster } from './testing/cluster.ts';
 

@@ -1,13 +1,15 @@
 /** nodeOf() and placeExpression() find the same datanode for a value. */
-import { randomBytes, randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { Client } from 'pg';
+import { SEED, seeded } from '../system/testing/random.ts';
 import { suiteVersions, TestPostgres } from '../wal/testing/postgres.ts';
 import { nodeOf, placeExpression, type Distribution, type KeyFamily } from './distribution.ts';
 
 const NODES = ['dn1', 'dn2', 'dn3', 'dn4', 'dn5', 'dn6', 'dn7'];
 const EACH = 2_000;
-const random = (below: number): number => Math.floor(Math.random() * below);
+const random = seeded(SEED);
+const randomBytes = (length: number): Buffer =>
+  Buffer.from(Array.from({ length }, () => random(256)));
 
 const VALUES: Record<KeyFamily, { type: string; make: () => string; edges: string[] }> = {
   integer: {
@@ -20,7 +22,7 @@ const VALUES: Record<KeyFamily, { type: string; make: () => string; edges: strin
     make: () => randomBytes(random(40)).toString('base64').slice(random(4)),
     edges: ['', 'ä', '汉字汉字汉字', 'eleven char', 'twelve chars'],
   },
-  uuid: { type: 'uuid', make: () => randomUUID(), edges: [] },
+  uuid: { type: 'uuid', make: () => randomBytes(16).toString('hex'), edges: [] },
 };
 
 let server: TestPostgres;

@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { Client, DatabaseError } from 'pg';
+import { SEED, seeded } from '../../src/system/testing/random.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
 import { isAway } from '../../src/engine/sql.ts';
 
@@ -144,4 +145,4 @@ export class Transfers {
 }
 
 let lastId = 0;
-const random = (below: number): number => Math.floor(Math.random() * below);
+const random = seeded(SEED);

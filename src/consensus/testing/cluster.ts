@@ -2,7 +2,7 @@
  * Several RaftStores in one process, with a fake clock and a network that loses, delays and blocks
  * messages.
  */
-import { seeded } from '../core/testing/node.ts';
+import { seeded } from '../../system/testing/random.ts';
 import { RaftStore, type RaftStoreOptions, type RaftTransport } from '../raft-store.ts';
 import type { Leadership } from '../store.ts';
 import { WIRE_VERSION } from '../wire.ts';

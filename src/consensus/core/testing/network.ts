@@ -4,9 +4,10 @@
  * Each action is determined by one integer, so that a failing schedule is a list of integers that
  * can be shrunk.
  */
+import { seeded } from '../../../system/testing/random.ts';
 import type { ConfChange, Message, Rule } from '../types.ts';
 import { Invariants } from './invariants.ts';
-import { copyOf, CRASH_POINTS, SimNode, seeded, type CrashPoint } from './node.ts';
+import { copyOf, CRASH_POINTS, SimNode, type CrashPoint } from './node.ts';
 
 export interface NetworkOptions {
   voters: number;
