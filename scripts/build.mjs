@@ -13,6 +13,7 @@ const PROGRAMS = {
   tasks: 'src/members/task-process.ts',
   logger: 'src/wal/logger/main.ts',
   archiver: 'src/backup/archive/main.ts',
+  backup: 'src/control/backup/main.ts',
   router: 'src/router/main.ts',
   'router-worker': 'src/router/worker.ts',
   sharding: 'src/sharding/main.ts',

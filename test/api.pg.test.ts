@@ -1,8 +1,11 @@
 /** Changes a cluster only through the agents' API, as a script or a web console would. */
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCluster } from './support/cluster.ts';
 import { sharedManifest } from './support/manifest.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
+import { errorOf } from '../src/system/testing/fixtures.ts';
 
 let cluster: TestCluster;
 beforeAll(async () => {
@@ -60,4 +63,34 @@ test('refuses changes while a command on another machine holds the lock', async 
   await cluster.must('set', 'work_mem=9MB');
   // The command has released its own lock.
   await cluster.call('POST /v1/edit', edit);
+});
+
+test('takes and lists backups, and removes a backup whose caller disconnects', async () => {
+  const { agents } = await cluster.status();
+  const { host } = agents.find(({ state }) => state === 'follower')!;
+  const repository = join(cluster.folder, 'backups');
+  for (const wrong of [{}, { repository: 'relative' }])
+    await expect(cluster.call('POST /v1/backup', wrong, host)).rejects.toMatchObject({
+      code: 'usage',
+    });
+
+  const files = () => readdirSync(repository, { recursive: true }).join('\n');
+  const caller = new AbortController();
+  const slow = errorOf(
+    cluster.call('POST /v1/backup', { repository, rate: 100_000 }, host, caller.signal),
+  );
+  await expect.poll(files, { timeout: 25_000 }).toContain('backup_label');
+  caller.abort();
+  await slow;
+  await expect.poll(files, { timeout: 25_000 }).not.toMatch(/backup_label|lock$/m);
+
+  const { backups } = await cluster.call('POST /v1/backup', { repository }, host);
+  expect(backups).toMatchObject([{ kind: 'full', source: (await cluster.primary()).name }]);
+  expect(await cluster.call('GET /v1/backups', { repository })).toMatchObject({
+    backups,
+    damaged: [],
+  });
+  expect(await cluster.must('backup', 'verify', '--from', repository)).toMatchObject({
+    sound: true,
+  });
 });

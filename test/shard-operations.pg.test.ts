@@ -113,7 +113,7 @@ test('a backup under load is restored to one moment', async () => {
   let before: number[] = [];
   await underLoad((load) => {
     before = [...load.acknowledged];
-    return cluster.must('backup', '--to', repository);
+    return cluster.call('POST /v1/backup', { repository });
   });
   const copy = await TestCluster.open();
   onTestFinished(() => copy.destroy());

@@ -27,6 +27,7 @@ import { SECRETS_KEY, SITE_KEY, SPEC_KEY } from '../consensus/store.ts';
 import { version } from '../system/version.ts';
 import { announceDatanodes, recallDatanodes } from './distributed.ts';
 import { datanodeChanges } from '../decide/cluster/shards.ts';
+import { backupHandler } from './backups.ts';
 
 export function handlersOf(agent: Agent): Handlers {
   return {
@@ -82,6 +83,8 @@ function ownHandlers(agent: Agent): Handlers {
       const { group, member, checks, database } = checkRequest('POST /v1/drill', request);
       return agent.members.drill(group, member, checks, database, signal);
     },
+    'POST /v1/backup': backupHandler(agent, 'POST /v1/backup'),
+    'GET /v1/backups': backupHandler(agent, 'GET /v1/backups'),
     'POST /v1/shutdown': async ({ stopMembers, leave }) => {
       agent.shutDown({ stopMembers, leave: leave === true });
       return {};

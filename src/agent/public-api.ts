@@ -159,6 +159,22 @@ interface Described<K extends CallName> {
 
 const recoveryPoint = z.object({ timeline: z.int(), lsn: z.string(), time: text });
 
+const repository = z
+  .string()
+  .regex(/^(\/|s3:\/\/)/)
+  .exactOptional()
+  .describe("a folder on the asked agent's host, or s3://BUCKET/PREFIX; default: `archive.to`");
+
+const backup = z.looseObject({
+  label: name,
+  group: name,
+  kind: z.enum(['full', 'incremental']),
+  source: name.describe('the member that was copied'),
+  stopLsn: z.string(),
+  stoppedAt: z.string().describe('the earliest time to which it can be restored, ISO 8601'),
+  bytes: z.int(),
+});
+
 const PUBLIC = {
   'GET /v1/status': {
     summary: 'The status of the cluster, as `pgorbit status --json` prints it',
@@ -229,6 +245,27 @@ const PUBLIC = {
       checks: z.array(z.object({ name: z.string(), ok: z.boolean(), message: z.string() })),
     }),
   },
+  'POST /v1/backup': {
+    summary: "Takes a backup on the asked agent's host, and returns when it is complete",
+    request: z.strictObject({
+      group,
+      repository,
+      source: name.exactOptional().describe("primary (the default), replica, or a member's name"),
+      incremental: z.boolean().exactOptional(),
+      checkpoint: z.enum(['fast', 'spread']).exactOptional().describe('default: fast'),
+      rate: z.int().min(1).exactOptional().describe('the maximum rate, in bytes per second'),
+    }),
+    answer: z.object({ repository: z.string(), backups: z.array(backup) }),
+  },
+  'GET /v1/backups': {
+    summary: "The cluster's backups in a repository, as `pgorbit backup ls --json` prints them",
+    request: z.strictObject({ group: group.describe('default: all groups'), repository }),
+    answer: z.object({
+      repository: z.string(),
+      backups: z.array(backup),
+      damaged: z.array(z.object({ path: z.string(), message: z.string() })),
+    }),
+  },
   'POST /v1/site/switchover': {
     summary: 'Begins to make another site the primary site; the status shows the progress',
     request: z.object({ to: text.describe('null: the standby site') }),
@@ -271,9 +308,13 @@ export function openApi(): string {
   });
   const paths = Object.entries(PUBLIC).map(([call, { summary, request, answer }]) => {
     const [method = '', path = ''] = call.split(' ');
-    const query = Object.entries((json(request)['properties'] ?? {}) as Record<string, object>).map(
-      ([parameter, schema]) => ({ name: parameter, in: 'query', required: true, schema }),
-    );
+    const { properties = {}, required = [] } = json(request) as z.core.JSONSchema.ObjectSchema;
+    const query = Object.entries(properties).map(([parameter, schema]) => ({
+      name: parameter,
+      in: 'query',
+      required: required.includes(parameter),
+      schema,
+    }));
     const operationOf = {
       summary,
       ...(method === 'GET'

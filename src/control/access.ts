@@ -6,7 +6,7 @@ import type { Account } from '../model/spec.ts';
 import { adminDir, memberDir } from '../system/home.ts';
 import { socketFolder } from '../system/socket-folder.ts';
 import { isLocal, type RemoteTls } from '../wire/remote-tls.ts';
-import type { Cluster } from './cluster.ts';
+import type { ClusterState } from './cluster.ts';
 import type { Control } from './control.ts';
 import { isFolder } from './files.ts';
 
@@ -24,7 +24,7 @@ export type Logins = Record<'superuser' | 'agent' | 'replication' | 'monitor', L
  * Returns the accounts of the cluster. Throws `operation-failed` while the cluster has no accounts
  * yet.
  */
-export async function fetchLogins(control: Control, cluster: Cluster): Promise<Logins> {
+export async function fetchLogins(control: Control, cluster: ClusterState): Promise<Logins> {
   const { superuser, agent, replication, monitor } = await cluster.secrets();
   const { spec } = await cluster.document();
   const kinds = new Set(Object.values(spec.groups).map((one) => serverTls(one.settings)));

@@ -185,6 +185,12 @@ export class Cluster {
   }
 }
 
+/** The part of a Cluster that an operation needs if it only reads the agents' state. */
+export type ClusterState = Pick<
+  Cluster,
+  'name' | 'authorities' | 'status' | 'document' | 'secrets'
+>;
+
 export const notSetUp = (cluster: string): PgorbitError =>
   new PgorbitError('operation-failed', `cluster ${cluster} is not set up yet`, {
     hint: 'run `pgorbit up` to finish it',

@@ -331,6 +331,22 @@ export interface Calls {
     request: { group: string; member: string; checks: DrillCheck[]; database: string };
     answer: DrillResult;
   };
+  /** Takes a backup on this agent's host. A sharded cluster gets one backup for each group. */
+  'POST /v1/backup': {
+    request: {
+      group?: string;
+      repository?: string;
+      source?: string;
+      incremental?: boolean;
+      checkpoint?: 'fast' | 'spread';
+      rate?: number;
+    };
+    answer: { repository: string; backups: { label: string; group: string }[] };
+  };
+  'GET /v1/backups': {
+    request: { group?: string; repository?: string };
+    answer: Calls['POST /v1/backup']['answer'] & { damaged: { path: string; message: string }[] };
+  };
   'POST /v1/volume/reclaim': {
     request: { volume: string };
     answer: { freed: number; segments: number };

@@ -6,6 +6,7 @@ export type Program =
   | 'tasks'
   | 'logger'
   | 'archiver'
+  | 'backup'
   | 'router'
   | 'router-worker'
   | 'sharding';

@@ -301,6 +301,7 @@ export class TestCluster {
     name: N,
     request: Calls[N]['request'],
     host?: string,
+    signal?: AbortSignal,
   ): Promise<Calls[N]['answer']> {
     const admin = adminDir(this.home, this.#name);
     const identity = await readIdentity(admin);
@@ -311,7 +312,7 @@ export class TestCluster {
     for (const agent of agents.filter((one) => host === undefined || one.host === host)) {
       const client = new RpcClient(agent, identity);
       try {
-        return await client.call(name, request, { timeoutMs: 30_000 });
+        return await client.call(name, request, { timeoutMs: 30_000, ...(signal && { signal }) });
       } catch (error) {
         last = error;
       } finally {

@@ -54,6 +54,8 @@ const MAY_CALL: Readonly<Record<CallName, readonly CallerKind[]>> = {
   'GET /v1/events': administrator,
   'POST /v1/port': administrator,
   'GET /v1/logs': administrator,
+  'POST /v1/backup': administrator,
+  'GET /v1/backups': administrator,
   'POST /v1/drill': administrator,
   'POST /v1/volume/reclaim': administrator,
   'POST /v1/volume/usage': administrator,

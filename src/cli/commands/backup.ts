@@ -2,21 +2,18 @@ import type { Command } from 'commander';
 import { pruneBackups, removeBackup } from '../../backup/remove.ts';
 import { verifyStored } from '../../backup/verify.ts';
 import { archiveOf, forgetArchive } from '../../control/backup/archive.ts';
-import { placeOf, type RepositoryOptions, repositoryOf } from '../../control/backup/repository.ts';
-import { listStored, type StoredOptions } from '../../control/backup/stored.ts';
-import { takeOf, type TakeRequest } from '../../control/backup/take.ts';
+import { type RepositoryOptions, repositoryOf } from '../../control/backup/repository.ts';
+import { listStored, type StoredOptions, plainBackup } from '../../control/backup/stored.ts';
 import { withCluster } from '../../control/cluster.ts';
 import { formatBytes } from '../../control/units.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { formatLsn } from '../../system/lsn.ts';
 import { repositoryOptions, storedOptions } from '../backup-options.ts';
 import { type Declare, type Define, sub } from '../command.ts';
-import { plainBackup, renderBackups } from '../print/backups.ts';
+import { renderBackups } from '../print/backups.ts';
 import { parseCount, parseSize } from '../quantities.ts';
-import { takeSharded } from '../../control/shards/backup.ts';
-import { chooseGtm } from '../../decide/cluster/shards.ts';
-import { chooseClientGroup } from '../../decide/cluster/names.ts';
 import { findBackup, removeWithParts } from '../../control/shards/stored.ts';
+import { backUp } from '../../control/backup/back-up.ts';
 
 interface TakeOptions extends RepositoryOptions {
   to?: string;
@@ -64,32 +61,23 @@ export const define: Define = (command, declare) => {
       const incremental = options.incremental === true ? { from: options.from ?? null } : null;
       const rate = options.rate === undefined ? null : parseSize(options.rate, '--rate');
       await withCluster(context, async (cluster) => {
-        const { where } = await placeOf(context, {
-          option: '--to',
-          named: options.to,
+        const source = options.source ?? 'primary';
+        const taken = await backUp(context, cluster, options, {
           group,
-          spec: async () => (await cluster.document()).spec,
-        });
-        const store = await repositoryOf(context, '--to', where, options, true);
-        const request: TakeRequest = {
-          store,
-          group,
-          source: options.source ?? 'primary',
+          source,
           checkpoint,
           incremental,
           rate,
-        };
-        const { spec } = await cluster.document();
-        const meant = chooseClientGroup(Object.values(spec.groups), group);
-        if (meant.sharding !== undefined) {
-          const taken = await takeSharded(context, cluster, chooseGtm(spec, meant.name), request);
+        });
+        const { system, info } = taken[0]!;
+        const { store } = system;
+        if (info.sharded !== undefined) {
           const parts = taken.map((part) => part.info);
           context.out.text(
             `${parts[0]!.label}: ${formatBytes(parts.reduce((sum, { bytes }) => sum + bytes, 0))} of ${parts.map((part) => part.group).join(', ')}, consistent at one moment.\n`,
           );
           return context.out.document({ repository: store.where, backup: parts[0], parts });
         }
-        const { system, info } = await takeOf(context, cluster, request);
         context.out.text(
           `${info.label}: ${formatBytes(info.bytes)}${info.parent === undefined ? '' : ` that changed since ${info.parent.label},`} of ${info.source} (PostgreSQL ${info.version}), consistent at ${info.stopLsn} on timeline ${info.timeline}.\n`,
         );

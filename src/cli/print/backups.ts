@@ -1,5 +1,4 @@
-import type { BackupInfo } from '../../backup/info.ts';
-import type { Listed } from '../../control/backup/stored.ts';
+import { type Listed, bytesOf } from '../../control/backup/stored.ts';
 import { formatLsn } from '../../system/lsn.ts';
 import { renderTable } from './table.ts';
 import { formatBytes } from '../../control/units.ts';
@@ -37,15 +36,3 @@ export function renderBackups(listed: readonly Listed[]): string {
     listed,
   );
 }
-
-const bytesOf = (lineage: readonly BackupInfo[]): number =>
-  lineage.reduce((sum, { bytes }) => sum + bytes, 0);
-
-export const plainBackup = ({ info, chain, lineage }: Listed): object => ({
-  ...info,
-  lineage: lineage?.map(({ label }) => label) ?? null,
-  bytesInAll: lineage === null ? null : bytesOf(lineage),
-  walTo: chain === null ? null : formatLsn(chain.end),
-  walTimeline: chain?.history.timeline ?? null,
-  walMissing: chain?.missing ?? [],
-});

@@ -5,7 +5,7 @@ import type { Store } from '../../backup/store.ts';
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { fetchLogins, type Logins } from '../access.ts';
-import { withCluster, type Cluster } from '../cluster.ts';
+import { withCluster, type Cluster, type ClusterState } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { chooseGroup } from '../../decide/cluster/names.ts';
 
@@ -83,7 +83,10 @@ export async function forgetArchive(
   return had;
 }
 
-export async function groupOf(cluster: Cluster, wanted: string | undefined): Promise<GroupStatus> {
+export async function groupOf(
+  cluster: ClusterState,
+  wanted: string | undefined,
+): Promise<GroupStatus> {
   const { groups } = await cluster.status();
   const name = chooseGroup(
     groups.map((group) => group.name),

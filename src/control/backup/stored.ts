@@ -8,6 +8,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import type { Control } from '../control.ts';
 import { placeOfBackups, repositoryOf, type RepositoryOptions } from './repository.ts';
 import type { Store } from '../../backup/store.ts';
+import { formatLsn } from '../../system/lsn.ts';
 
 export interface StoredOptions extends RepositoryOptions {
   /** The repository; default: the result of placeOfBackups(). */
@@ -86,3 +87,16 @@ export async function labelOf(system: SystemFolder, wanted: string): Promise<str
     { hint: labels.length === 0 ? undefined : `there are: ${labels.join(', ')}` },
   );
 }
+
+export const bytesOf = (lineage: readonly BackupInfo[]): number =>
+  lineage.reduce((sum, { bytes }) => sum + bytes, 0);
+
+/** A listed backup as `--json` and the API show it. */
+export const plainBackup = ({ info, chain, lineage }: Listed): object => ({
+  ...info,
+  lineage: lineage?.map(({ label }) => label) ?? null,
+  bytesInAll: lineage === null ? null : bytesOf(lineage),
+  walTo: chain === null ? null : formatLsn(chain.end),
+  walTimeline: chain?.history.timeline ?? null,
+  walMissing: chain?.missing ?? [],
+});

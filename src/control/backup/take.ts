@@ -7,7 +7,7 @@ import { takeBackup, type TakeOptions } from '../../backup/take.ts';
 import { SqlSession } from '../../engine/sql.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { fetchLogins } from '../access.ts';
-import type { Cluster } from '../cluster.ts';
+import type { ClusterState } from '../cluster.ts';
 import { Interrupted, type Control } from '../control.ts';
 import type { BaseBackupProgress } from '../../engine/basebackup/basebackup.ts';
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
@@ -27,7 +27,7 @@ export interface TakeRequest extends Pick<TakeOptions, 'extend'> {
 
 export async function takeOf(
   control: Control,
-  cluster: Cluster,
+  cluster: ClusterState,
   request: TakeRequest,
 ): Promise<{ system: SystemFolder; info: BackupInfo }> {
   const { spec } = await cluster.document();

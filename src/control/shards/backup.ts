@@ -13,7 +13,7 @@ import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { parseLsn, segmentName, segmentStart } from '../../system/lsn.ts';
 import type { StoredBackup } from '../backup/stored.ts';
 import { takeOf, type TakeRequest } from '../backup/take.ts';
-import type { Cluster } from '../cluster.ts';
+import type { ClusterState } from '../cluster.ts';
 import { Interrupted, type Control, type Progress } from '../control.ts';
 import { reachShards, type ShardServers } from './servers.ts';
 
@@ -24,7 +24,7 @@ const PIECE_BYTES = 1024 * 1024;
 /** Returns the backups of the gtm and of the datanodes, in this order. */
 export async function takeSharded(
   control: Control,
-  cluster: Cluster,
+  cluster: ClusterState,
   gtm: Gtm,
   request: TakeRequest,
 ): Promise<StoredBackup[]> {

@@ -4,7 +4,7 @@ import type { GroupStatus } from '../../model/api.ts';
 import type { Connect } from '../../sharding/servers.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { fetchLogins } from '../access.ts';
-import type { Cluster } from '../cluster.ts';
+import type { ClusterState } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { coordinatorOf, type Place } from '../uri.ts';
 
@@ -18,7 +18,7 @@ export interface ShardServers {
 
 export async function reachShards(
   control: Control,
-  cluster: Cluster,
+  cluster: ClusterState,
   connectTimeoutMs = CONNECT_MS,
 ): Promise<ShardServers> {
   const { groups } = await cluster.status();
