@@ -94,11 +94,15 @@ export class Supervisor {
       }
       let leaving: Worker[] = [];
       try {
-        for (const endpoint of config.endpoints) await this.#listen(endpoint);
+        // The first clients wait for the workers. Later, no port is closed before they have started.
+        if (this.#config === null) await this.#listenOn(config.endpoints);
         for (const share of sharesOf(config)) leaving.push(await this.#start(config, share));
+        await this.#listenOn(config.endpoints);
         [this.#config, this.#serving, leaving] = [config, leaving, this.#serving];
+      } catch (error) {
+        await this.#listenOn(this.#config?.endpoints ?? []);
+        throw error;
       } finally {
-        this.#closePortsBut(this.#config?.endpoints ?? []);
         for (const worker of leaving)
           this.#life.run('stopping a worker', () => end(worker, DRAIN_MS));
       }
@@ -108,7 +112,7 @@ export class Supervisor {
   /** Closes the ports, and ends all sessions at once. */
   async stop(): Promise<void> {
     const stopped = this.#life.stop();
-    this.#closePortsBut([]);
+    this.#closePorts(() => true);
     await Promise.all([...this.#workers].map((worker) => end(worker, 0)));
     await stopped;
   }
@@ -117,6 +121,19 @@ export class Supervisor {
     const changed = this.#changing.then(change);
     this.#changing = Promise.allSettled([changed]);
     return changed;
+  }
+
+  /** Opens these ports, and closes all others. */
+  async #listenOn(wanted: RouterConfig['endpoints']): Promise<void> {
+    const isUnwanted = (address: string): boolean =>
+      !wanted.some((one) => addressOf(one) === address);
+    for (const at of wanted) {
+      this.#life.signal.throwIfAborted();
+      // A port can't be open for all addresses and for a single one at the same time.
+      this.#closePorts((address) => isUnwanted(address) && address.endsWith(`:${at.port}`));
+      await this.#listen(at);
+    }
+    this.#closePorts(isUnwanted);
   }
 
   async #listen(at: { host: string; port: number }): Promise<void> {
@@ -138,9 +155,9 @@ export class Supervisor {
     this.#ports.set(address, server);
   }
 
-  #closePortsBut(wanted: RouterConfig['endpoints']): void {
+  #closePorts(isUnwanted: (address: string) => boolean): void {
     for (const [address, server] of this.#ports) {
-      if (wanted.some((one) => addressOf(one) === address)) continue;
+      if (!isUnwanted(address)) continue;
       server.close();
       this.#ports.delete(address);
     }

@@ -102,8 +102,18 @@ test('new clients wait while workers that were killed start again', async () => 
 });
 
 test('a port that is in use changes nothing', async () => {
-  const endpoints = [{ endpoint: 'write' as const, host: '127.0.0.1', port: server.port }];
+  const endpoints = [
+    { endpoint: 'write' as const, host: '127.0.0.2', port: router.port },
+    { endpoint: 'read' as const, host: '127.0.0.1', port: server.port },
+  ];
   expect(await failure(router.change({ endpoints }))).toBe('port-in-use');
+  expect(await value(await connect(), 'select 1')).toBe(1);
+});
+
+test('a port can move to an address that overlaps with its present one', async () => {
+  // This is 127.0.0.1, too. Unlike 0.0.0.0, it can't be reached from other machines.
+  const host = '::ffff:127.0.0.1';
+  await router.change({ endpoints: [{ endpoint: 'write', host, port: router.port }] });
   expect(await value(await connect(), 'select 1')).toBe(1);
 });
 
