@@ -1,6 +1,7 @@
 /** A group's router in a real cluster: its clients stay connected, whatever happens to the servers. */
 import { Client } from 'pg';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { failure } from '../src/router/testing/test-router.ts';
 import { isAlive, identify } from '../src/system/proc.ts';
 import { ReplicationClient } from '../src/wire/replication-client.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
@@ -58,6 +59,7 @@ test('a switchover and a crash lose no session or acknowledged commit, and repea
   const writers = await Promise.all(Array.from({ length: 8 }, () => connect('rw')));
   await writers[0]!.query('create table written (writer int, n int)');
   await writers[0]!.query("set application_name = 'kept'");
+  const slow = await connect('rw');
   const acknowledged: string[] = [];
   const failures: string[] = [];
   let going = true;
@@ -71,7 +73,12 @@ test('a switchover and a crash lose no session or acknowledged commit, and repea
       }
   };
   const writing = Promise.all(writers.map(write));
-  await cluster.must('switchover');
+  // One of these statements is running when the switchover begins, and another one at the stop.
+  const switched = new AbortController();
+  const dawdle = async (): Promise<void> => {
+    while (!switched.signal.aborted) await slow.query('select pg_sleep(1.5)');
+  };
+  await Promise.all([dawdle(), cluster.must('switchover').finally(() => switched.abort())]);
   await cluster.waitHealthy({ members: 3 });
   expect(failures).toEqual([]);
   const { pid } = await cluster.primary();
@@ -130,6 +137,23 @@ test('workers with new settings take the place of the old one between two transa
   expect(rows).toEqual([{ a: 1 }]);
   manifest = changed;
 });
+
+longTest(
+  'a switchover holds nobody up for a long statement, and ends it after `drain`',
+  async () => {
+    const [endless, other] = [await connect('rw'), await connect('rw')];
+    const ended = failure(endless.query('select pg_sleep(600)'));
+    const switched = cluster.must('switchover');
+    const stillRuns = `select from pg_stat_activity
+    where wait_event = 'PgSleep' and query_start < now() - interval '7 s'`;
+    await expect
+      .poll(async () => (await other.query(stillRuns)).rowCount, { timeout: 30_000 })
+      .toBe(1);
+    await switched;
+    expect(await ended).toBe('08007');
+    await cluster.waitHealthy({ members: 3 });
+  },
+);
 
 for (const consistency of ['session', 'global'])
   longTest(

@@ -49,6 +49,7 @@ export const ROUTER: Required<RouterSettings> = {
   clients: 10_000,
   waitMs: 120_000,
   maxLagMs: 10_000,
+  drainMs: 10_000,
 };
 
 /**

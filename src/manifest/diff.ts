@@ -417,6 +417,7 @@ const routerFields = (
         ['clients', String(router.clients)],
         ['wait', formatDuration(router.waitMs)],
         ['max_lag', formatDuration(router.maxLagMs)],
+        ['drain', formatDuration(router.drainMs)],
       ];
 
 function settingChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[] {

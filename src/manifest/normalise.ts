@@ -170,6 +170,7 @@ function router(value: unknown): RouterSettings | null {
     clients: number(full['clients']) ?? ROUTER.clients,
     waitMs: duration(full['wait']) ?? ROUTER.waitMs,
     maxLagMs: duration(full['max_lag']) ?? ROUTER.maxLagMs,
+    drainMs: duration(full['drain']) ?? ROUTER.drainMs,
   };
 }
 

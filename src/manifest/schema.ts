@@ -380,6 +380,13 @@ const Router = z.union(
         ROUTER.maxLagMs,
         'A replica that is further behind gets no reads.',
       ),
+      // Each step of a switchover has a minute, in which it also needs a checkpoint.
+      drain: duration(
+        0,
+        30_000,
+        ROUTER.drainMs,
+        'A switchover lets statements finish that need less than this.',
+      ),
     }),
   ],
   { error: '`true`, or a mapping such as `{ rw: 6432 }`' },

@@ -113,6 +113,8 @@ export interface RouterSettings {
   waitMs: number;
   /** A replica that is further behind gets no reads, ms. */
   maxLagMs: number;
+  /** A switchover lets statements finish that need less than this, ms. */
+  drainMs: number;
 }
 
 /** Read-write, read-only, and reads divided among the replicas. */

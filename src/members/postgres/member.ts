@@ -26,6 +26,7 @@ import type { Machine } from '../machine.ts';
 import type { PostgresClient } from './client.ts';
 import { ownCredentials, type MemberTls } from './credentials.ts';
 import { mayGoOn, mayWrite, mustStop, refuseUnleased } from './may-write.ts';
+import { awaitClients, LEAVE_MS } from './steps/drain.ts';
 import type { Facts } from './next-step.ts';
 import type { Observation } from './observe.ts';
 import { holdingOf, type Holding, type Place } from './place.ts';
@@ -105,9 +106,7 @@ export interface Orders {
 
 /** SQLSTATE invalid_password ("PostgreSQL Error Codes"). */
 const WRONG_PASSWORD = '28P01';
-/** How long a server that stops in an orderly way waits for the clients of routers, ms. */
-const LEAVE_MS = 200;
-/** How long it waits for logical consumers, ms. Their slots remember where they were. */
+/** How long a stop waits for logical consumers, ms. Their slots remember where they were. */
 const CONSUMERS_MS = 3_000;
 /**
  * If a fast shutdown takes longer than this, an immediate shutdown follows. The next start then
@@ -747,14 +746,17 @@ export class Member {
     if (mode === 'fast' && this.settings.value !== null)
       await this.settings.read(this.sql(), this.environment.secrets.superuser);
     this.stopping = true;
-    await this.#closeSql();
     const within = (ms: number, how = mode): Promise<boolean> =>
       this.#machine.stopPostgres(postmaster, how, ms, signal);
+    // The clients of routers leave by themselves as soon as their statements have ended.
+    const { goal, spec } = this.orders;
+    const hasRouter = mode === 'fast' && goal.kind === 'stop' && spec.router != null;
+    const switchesOver = hasRouter && this.checkpointedFor === this.checkpointKey();
+    if (switchesOver && !(await within(0, 'smart'))) await awaitClients(this, signal);
+    await this.#closeSql();
     if (mode === 'immediate') return within(FAST_STOP_MS);
     if (mode === 'smart') return within(500);
-    // The clients of routers leave by themselves as soon as their statements have ended.
-    const hasRouter = this.orders.goal.kind === 'stop' && this.orders.spec.router != null;
-    if (hasRouter && (await within(LEAVE_MS, 'smart'))) return true;
+    if (hasRouter && !switchesOver && (await within(LEAVE_MS, 'smart'))) return true;
     // PostgreSQL waits until logical consumers have confirmed everything, which some never do.
     const consumers = this.observation?.consumers ?? [];
     if (consumers.length > 0 && !(await within(CONSUMERS_MS))) await this.data.terminate(consumers);

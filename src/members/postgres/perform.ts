@@ -4,12 +4,14 @@
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { withSettings } from '../../engine/accounts.ts';
+import { mayGoOn } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Step } from './next-step.ts';
 import { attach, type AttachTimes } from './steps/attach.ts';
 import { attachByCopy } from './steps/attach-copy.ts';
 import { removeFolders, setAside } from './steps/clear.ts';
 import { createSystem } from './steps/create.ts';
+import { awaitStatements } from './steps/drain.ts';
 import { rewindMember } from './steps/rewind.ts';
 import { start } from './steps/start.ts';
 import { takeOverElected } from './steps/take-over-elected.ts';
@@ -100,6 +102,11 @@ export async function perform(
       await member.markTerm(orders.term);
       return null;
     case 'checkpoint':
+      if (orders.spec.router != null && member.observation?.inRecovery === false) {
+        member.nowDoing('waiting for running statements');
+        await awaitStatements(member, signal);
+        if (signal.aborted || !mayGoOn(member)) return null;
+      }
       member.nowDoing('checkpoint');
       await member.sql().checkpoint();
       member.checkpointedFor = member.checkpointKey();

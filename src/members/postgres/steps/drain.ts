@@ -1,0 +1,67 @@
+/**
+ * Lets running statements finish before a switchover stops the primary of a group with routers. The
+ * primary waits twice. At first all clients continue, so that a long statement holds nobody up. Then
+ * the routers hold new statements back, and the primary waits for those that have begun meanwhile.
+ */
+import { sleep } from '../../../system/lifecycle.ts';
+import { mayGoOn } from '../may-write.ts';
+import type { Member } from '../member.ts';
+
+/** How long routers need to learn of a stop, and to close a connection that has become idle, ms. */
+export const LEAVE_MS = 200;
+const POLL_MS = 5;
+/** The member must notice soon if it loses its lease. */
+const ANSWER_MS = 500;
+
+/** Waits for the statements that are running now. */
+export async function awaitStatements(member: Member, signal: AbortSignal): Promise<void> {
+  await watch(member, 0, signal, ({ running }) => running === 0);
+}
+
+/** Waits until the clients have left a server that accepts no new ones, or their time is up. */
+export async function awaitClients(member: Member, signal?: AbortSignal): Promise<void> {
+  let ranAt = member.now();
+  await watch(member, LEAVE_MS, signal, ({ sessions, running }) => {
+    if (running > 0) ranAt = member.now();
+    return sessions === 0 || member.now() - ranAt > LEAVE_MS;
+  });
+}
+
+interface Clients {
+  sessions: number;
+  /** The number of statements that are waited for. */
+  running: number;
+}
+
+/** A statement is waited for if it is younger than $1 ms, and its transaction older than $2 ms. */
+const CLIENTS = `select pg_catalog.count(*)::int as sessions, pg_catalog.count(*) filter (
+    where state in ('active', 'fastpath function call')
+      and query_start > pg_catalog.now() - $1 * interval '1 ms'
+      and coalesce(xact_start, query_start) < pg_catalog.now() - $2 * interval '1 ms')::int as running
+  from pg_catalog.pg_stat_activity where backend_type = 'client backend' and application_name <> 'pgorbit'`;
+
+/** @param lateMs transactions that begin later than this from now are not waited for */
+async function watch(
+  member: Member,
+  lateMs: number,
+  signal: AbortSignal | undefined,
+  isOver: (clients: Clients) => boolean,
+): Promise<void> {
+  const { term, spec } = member.orders;
+  const drainMs = spec.router?.drainMs ?? 0;
+  const began = member.now();
+  for (let waited = 0; waited < drainMs + lateMs; waited = member.now() - began) {
+    // A failover does not wait for clients.
+    if (signal?.aborted === true || member.orders.term !== term || !mayGoOn(member)) return;
+    try {
+      const [clients] = await member
+        .sql()
+        .query<Clients>(CLIENTS, [drainMs, waited - lateMs], { timeoutMs: ANSWER_MS });
+      if (isOver(clients!)) return;
+    } catch (error) {
+      member.environment.log.warn({ err: error }, 'the running statements are not known');
+      return;
+    }
+    await sleep(POLL_MS + waited / 100, signal);
+  }
+}
