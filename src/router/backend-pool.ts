@@ -216,6 +216,7 @@ export class BackendPool {
       (backend) => {
         this.#opening.delete(waiting);
         backend.retired = signal.aborted;
+        for (const [other, key] of this.#keys) if (key === kind.key) backend.code = other.code;
         this.#keys.set(backend, kind.key);
         backend.onClosed(() => {
           this.#keys.delete(backend);
@@ -256,5 +257,5 @@ async function reset(backend: Backend): Promise<void> {
   backend.statements.clear();
   await backend.run('discard all');
   backend.state = NO_STATE;
-  backend.sequences = null;
+  backend.traces = null;
 }

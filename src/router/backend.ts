@@ -14,6 +14,7 @@ import { UpstreamError, type ClientConnection } from '../wire/client.ts';
 import { readFrom, writerOf } from '../wire/direct-io.ts';
 import { query } from '../wire/frontend.ts';
 import { NO_STATE, type SessionState } from './session-state.ts';
+import { StoredCode } from './stored-code.ts';
 
 /** As in ReadyForQuery: outside a transaction, in one, or in one that has failed. */
 export type TransactionStatus = 'I' | 'T' | 'E';
@@ -104,8 +105,13 @@ export class Backend {
   readonly isReplica: boolean;
   /** Whether sessions have to leave it: its server is no longer the right one for them. */
   retired = false;
-  /** Stands for the session whose values currval() may return here; null if there are none. */
-  sequences: symbol | null = null;
+  /**
+   * Stands for the session that may have left more here than `state` tells, such as the values that
+   * currval() returns; null if none has.
+   */
+  traces: symbol | null = null;
+  /** The connections of one kind share this. */
+  code = new StoredCode();
   /** The reported settings of the server process, such as `TimeZone`. */
   readonly parameters: Map<string, string>;
   /** The named statements of the server process, by name: the Parse message of each. */

@@ -4,9 +4,7 @@
  */
 import { quoteLiteral } from '../engine/quote.ts';
 import { traitsOf, type Traits } from './statement.ts';
-
-/** Runs a query and returns its rows as text, like Backend.run(). */
-type Run = (sql: string) => Promise<(string | null)[][]>;
+import type { Run } from './stored-code.ts';
 
 /** A changed view or function is noticed after this time at the latest, ms. */
 const KEPT_MS = 10_000;

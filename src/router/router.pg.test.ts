@@ -9,7 +9,8 @@ import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
 import { formatVerifier, makeVerifier } from '../wire/scram.ts';
 import { command, suiteVersions, TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
-import { loadParser } from './statement.ts';
+import { loadParser, traitsOf } from './statement.ts';
+import { StoredCode, type Run } from './stored-code.ts';
 import {
   cancel,
   failure,
@@ -124,6 +125,126 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     await one.query(set);
     expect(await value(two, `select ${shown}`)).not.toBe(found);
     expect(await value(one, `select ${shown}`)).toBe(found);
+  });
+
+  const SETS = "set_config('app.d', 'x', false)";
+  const INSERT = 'insert into t default values';
+  const SHOWN = "select current_setting('app.d', true)";
+  const trigger = (body: string, table = 't'): string => `
+    create function fires() returns trigger language plpgsql as $$ begin ${body}; return null; end $$;
+    create trigger fires after insert or delete on ${table} for each row execute function fires()`;
+  /** Connects two sessions to a new schema with the table t. */
+  const twoSessions = async (connections: number): Promise<[Client, Client]> => {
+    await restart({ connections });
+    const root = { user: 'root', password: 'root', options: '-c search_path=code' };
+    const one = await connect(root);
+    await one.query(`drop schema if exists code cascade; create schema code;
+      create table t (a text unique); insert into t values ('a')`);
+    return [one, await connect(root)];
+  };
+
+  it.each([
+    ['a trigger', trigger("set app.d = 'x'"), INSERT],
+    ['a default', `alter table t alter a set default ${SETS}`, INSERT],
+    ['a constraint', `alter table t add check (${SETS} = 'x') not valid`, INSERT],
+    ['a rule', `create rule r as on insert to t do also select ${SETS}`, INSERT],
+    [
+      'a view of a view',
+      `create view "V 1" as select ${SETS}; create view v as table "V 1"`,
+      'table v',
+    ],
+    [
+      'a policy',
+      `create policy p on t using (${SETS} = 'x'); alter table t enable row level security;
+      grant select on t to ann; create view v as table t; alter view v owner to ann`,
+      'table v',
+    ],
+    [
+      'a foreign key',
+      `create table u (a text references t (a) on delete cascade); insert into u table t;
+      ${trigger(`perform ${SETS}`, 'u')}`,
+      'delete from t',
+    ],
+    [
+      'a partition',
+      `create table p (a text) partition by list (a); alter table p attach partition t default;
+      ${trigger(`perform ${SETS}`)}`,
+      'insert into p default values',
+    ],
+    [
+      'a function that writes',
+      `${trigger(`perform ${SETS}`)}; create function f() returns void language sql as '${INSERT}'`,
+      'select f()',
+    ],
+    [
+      'a function with a built-in name',
+      `create function lower(int) returns text return ${SETS}`,
+      'select lower(1)',
+    ],
+    ['a domain', `create domain d as int check (${SETS} = 'x')`, 'select 1::d'],
+    [
+      'an operator',
+      `create function f(int) returns text return ${SETS}; create operator ! (function = f, rightarg = int)`,
+      'select ! 1',
+    ],
+  ])('moves a setting with its session that is made through %s', async (_, define, use) => {
+    const [one, two] = await twoSessions(1);
+    await two.query(define);
+    const other = await connect({ user: 'root', password: 'root', options: '-c search_path=code' });
+    await one.query(use);
+    expect(await value(other, SHOWN)).toBeFalsy();
+    expect(await value(one, SHOWN)).toBe('x');
+  });
+
+  const LEFT = [
+    ['perform pg_advisory_lock(8)', 'select pg_advisory_unlock(8)'],
+    ['create temp table mine ()', "select to_regclass('mine') is not null"],
+    ['listen mine', 'select exists (select from pg_listening_channels())'],
+  ];
+
+  it.each(LEFT)('keeps the connection of a session whose trigger ran %s', async (body, has) => {
+    const [one, two] = await twoSessions(2);
+    await two.query(trigger(body));
+    await two.end();
+    await Promise.all([connect(), connect()]);
+    await one.query(INSERT);
+    const others = await Promise.all([connect(), connect(), connect()]);
+    await Promise.all(others.map((other) => other.query('select 1')));
+    expect(await value(one, has)).toBe(true);
+  });
+
+  it.each([
+    ...LEFT,
+    ["set app.d = 'x'", `${SHOWN} = 'x'`],
+    ['set role ann', "select current_user = 'ann'"],
+  ])('passes nothing on when a trigger that it does not know yet ran %s', async (body, has) => {
+    const [one, two] = await twoSessions(1);
+    await two.query(INSERT);
+    await one.query(INSERT);
+    const direct = await server.connect();
+    await direct.query(`set search_path = code; ${trigger(body)}`);
+    await direct.end();
+    await one.query(INSERT);
+    expect(await value(two, has)).toBe(false);
+  });
+
+  it('does not read the state of a session whose triggers are harmless', async () => {
+    const [one] = await twoSessions(1);
+    await one.query(trigger('update t\nset a = a'));
+    const run: Run = async (text) =>
+      [
+        await one.query<string[]>({
+          text,
+          rowMode: 'array',
+          types: { getTypeParser: () => String },
+        }),
+      ]
+        .flat()
+        .at(-1)!.rows;
+    expect(await new StoredCode().lookUp([INSERT, 'table t'].map(traitsOf), run)).toMatchObject([
+      { runsCode: true, leavesState: false },
+      { runsCode: false, leavesState: false },
+    ]);
   });
 
   it('shows SQL no prepared statement and no sequence value of another session', async () => {

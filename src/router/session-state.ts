@@ -51,11 +51,27 @@ export async function readState(
       end`,
   );
   const { role, ...others } = JSON.parse(settings ?? '{}') as Record<string, string>;
+  const hasRole = role !== undefined && role !== 'none';
+  if (!hasRole && tie === null && Object.keys(others).length === 0) return NO_STATE;
   return {
     // The role comes last: the other settings may need the rights of the user who has logged in.
-    settings: role === undefined || role === 'none' ? others : { ...others, role },
+    settings: hasRole ? { ...others, role } : others,
     tie: tie ?? null,
   };
+}
+
+/**
+ * Does what DISCARD ALL does, but keeps prepared statements and their plans. The next request can
+ * follow without waiting for the answer.
+ */
+export function removeTraces(backend: Backend): void {
+  backend.traces = null;
+  backend.state = NO_STATE;
+  backend
+    .run(
+      'reset all; reset session authorization; reset role; close all; unlisten *; select pg_catalog.pg_advisory_unlock_all(); discard temp; discard sequences',
+    )
+    .catch(() => backend.cut());
 }
 
 /** Gives a server process the state of the session that goes on with it. */

@@ -18,11 +18,18 @@ import { ClientError } from '../wire/server.ts';
 import type { Backend, BackendUser, Loss, TransactionStatus } from './backend.ts';
 import { ClusterStatements } from './cluster-statement.ts';
 import { outcomeOf } from './lost-backend.ts';
-import { NO_STATE, readState, restoreState, type SessionState } from './session-state.ts';
+import {
+  NO_STATE,
+  readState,
+  removeTraces,
+  restoreState,
+  type SessionState,
+} from './session-state.ts';
 import { preparedBy, PreparedStatements, together } from './prepared-statements.ts';
 import { FUNCTION_CALL, traitsOf, type Traits } from './statement.ts';
 import type { ReadOnlyStatements } from './read-only.ts';
 import { endOfName, neededOf, NOTHING, part, statementsIn, textIn } from './requests.ts';
+import { forgetStoredCode, type Effects } from './stored-code.ts';
 import type { Wish } from './servers.ts';
 import type { Lsn } from '../system/lsn.ts';
 
@@ -66,6 +73,8 @@ const HEAD = 5;
 const MAX_MESSAGE = 0x3fff_ffff;
 /** How much a client may send while its request waits, before it is no longer read. Bytes. */
 const HELD_BYTES = 64 * 1024;
+/** With more statements than this, the session's state is read instead of their code. */
+const MOST_UNCHECKED = 1_000;
 const SYNC = 'S'.charCodeAt(0);
 const STATEMENT = 'S'.charCodeAt(0);
 const UNREAD = 'settings that could not be read';
@@ -113,7 +122,7 @@ export class Session implements BackendUser {
   /** What is known of the requests that have not been answered. */
   #pending = { commits: false, begins: true, rollsBack: false };
   #state: SessionState = NO_STATE;
-  /** Whether `#state` is outdated: for certain, or only if a function has changed it. */
+  /** Whether `#state` is outdated: for certain, or only if stored code has changed it. */
   #stale: 'no' | 'perhaps' | 'yes' = 'no';
   /** The reading of `#state` that is under way. It never fails. */
   #refreshing: Promise<void> | null = null;
@@ -121,8 +130,12 @@ export class Session implements BackendUser {
   #wasStale = false;
   /** A reason for `#state.tie` that the server can't tell. */
   #tie: string | null = null;
-  /** Backend.sequences of the connection on which the session may last have called nextval(). */
-  #sequences: symbol | null = null;
+  /** The session's latest value of Backend.traces. */
+  #traces: symbol | null = null;
+  /** The statements whose code has to be looked up before the session gives up its connection. */
+  readonly #unchecked = new Set<Traits>();
+  /** Whether the present transaction may have changed code. */
+  #defines = false;
   /** Whether the session has written since it last asked for the end of the WAL. */
   #unseen = false;
   /** What the session's reads must see. */
@@ -150,7 +163,7 @@ export class Session implements BackendUser {
     this.#reported = backend.reported;
     this.#held = client.received.length > 0 ? client.received : null;
     if (!backend.closed) {
-      this.#discardSequences(backend);
+      if (backend.traces !== null) removeTraces(backend);
       this.#take(backend);
       backends.rests(backend);
     }
@@ -219,9 +232,12 @@ export class Session implements BackendUser {
     const backend = this.#backend;
     if (backend === null) return;
     this.#status = backend.status;
+    if (this.#reported !== backend.reported) this.#doubtState();
     this.#reported = backend.reported;
     if (this.#queued) return this.#goOn();
     if (!this.#rests()) return;
+    if (this.#defines) forgetStoredCode();
+    this.#defines = false;
     if (this.#farewell !== null) return this.end(this.#farewell);
     this.#pending = { commits: false, begins: true, rollsBack: false };
     if (this.#refreshing !== null || this.#cancels > 0) return;
@@ -253,7 +269,7 @@ export class Session implements BackendUser {
     this.#refreshing = readState(backend, this.#customSettings, this.#functions).then(
       (state) => {
         this.#refreshing = null;
-        this.#state = { ...state, tie: this.#tie ?? state.tie };
+        this.#state = this.#tie === null ? state : { ...state, tie: this.#tie };
       },
       () => {
         this.#refreshing = null;
@@ -263,21 +279,55 @@ export class Session implements BackendUser {
     return this.#refreshing;
   }
 
+  #doubtState(): void {
+    if (this.#stale === 'no') this.#stale = 'perhaps';
+  }
+
+  #noteEffects({ leavesState, customSettings }: Effects): void {
+    if (leavesState) this.#doubtState();
+    for (const name of customSettings) this.#customSettings.add(name);
+  }
+
+  /** Finds out whether the statements in `#unchecked` may have changed the session's state. */
+  #checkCode(backend: Backend): Promise<void> {
+    const statements = [...this.#unchecked];
+    backend.resume();
+    // If the client goes on meanwhile, no query may get into its transaction.
+    const lookedUp = backend.code.lookUp(statements, (sql) =>
+      this.#restsOn(backend) ? backend.run(sql) : Promise.reject(CANCELED),
+    );
+    const done = (): void => statements.forEach((traits) => this.#unchecked.delete(traits));
+    this.#wasStale = false;
+    this.#refreshing = lookedUp.then(
+      (found) => {
+        this.#refreshing = null;
+        for (const effects of found) this.#noteEffects(effects);
+        done();
+      },
+      (error: unknown) => {
+        this.#refreshing = null;
+        if (error === CANCELED) return;
+        this.#doubtState();
+        done();
+      },
+    );
+    return this.#refreshing;
+  }
+
+  #restsOn(backend: Backend): boolean {
+    return this.#backend === backend && this.#rests();
+  }
+
   async yieldBackend(): Promise<boolean> {
     const backend = this.#backend;
-    if (backend === null || !this.#rests()) return false;
-    if (this.#refreshing !== null) await this.#refreshing;
-    if (this.#stale !== 'no' && this.#backend === backend && this.#rests())
-      await this.#refreshState();
-    if (
-      this.#backend !== backend ||
-      !this.#rests() ||
-      this.#state.tie !== null ||
-      this.#stale !== 'no' ||
-      this.#refreshing !== null ||
-      this.#cancels > 0
-    )
-      return false;
+    for (;;) {
+      if (backend === null || !this.#restsOn(backend)) return false;
+      if (this.#refreshing !== null) await this.#refreshing;
+      else if (this.#unchecked.size > 0) await this.#checkCode(backend);
+      else if (this.#stale !== 'no') await this.#refreshState();
+      else break;
+    }
+    if (this.#state.tie !== null || this.#cancels > 0) return false;
     this.#backend = null;
     backend.user = null;
     backend.state = this.#state;
@@ -401,9 +451,10 @@ export class Session implements BackendUser {
   async #moveTo(backend: Backend): Promise<void> {
     if (this.#ended) return this.#backends.release(backend, true);
     try {
+      // Not even the session's own traces may stay if they are outdated: currval() would return them.
+      if (backend.traces !== null && backend.traces !== this.#traces) removeTraces(backend);
       if (backend.state !== this.#state) await restoreState(backend, this.#state);
       backend.state = this.#state;
-      this.#discardSequences(backend);
       // The transaction that was lost has failed for the client, too, until it ends it.
       if (this.#status === 'E')
         await backend.run('begin; rollback to pgorbit').catch(() => undefined);
@@ -419,16 +470,9 @@ export class Session implements BackendUser {
     this.#take(backend);
   }
 
-  /** currval() must return neither the value of another session, nor an outdated one of this one. */
-  #discardSequences(backend: Backend): void {
-    if (backend.sequences === null || backend.sequences === this.#sequences) return;
-    backend.sequences = null;
-    // The client's request follows without waiting for the answer.
-    backend.run('discard sequences').catch(() => backend.cut());
-  }
-
   #take(backend: Backend): void {
     this.#backend = backend;
+    this.#reported = backend.reported;
     if (backend.isReplica) this.#reader = backend.member;
     backend.user = this;
   }
@@ -444,8 +488,7 @@ export class Session implements BackendUser {
     if (backend === null) return;
     backend.user = null;
     const isKnown = this.#refreshing === null && this.#stale !== 'yes' && this.#cancels === 0;
-    // A trigger may have left something, too.
-    backend.state = this.#stale === 'no' && backend.sequences === null ? this.#state : null;
+    backend.state = this.#stale === 'no' && backend.traces === null ? this.#state : null;
     // DISCARD ALL leaves traces of what ties a session, such as the schema of temporary tables.
     this.#backends.release(backend, rests && isKnown && this.#state.tie === null);
   }
@@ -682,15 +725,35 @@ export class Session implements BackendUser {
     this.#pending.begins &&= traits.begins;
     for (const name of traits.customSettings) this.#customSettings.add(name);
     if (traits.leavesState) this.#stale = 'yes';
-    let usesSequences = !traits.reads;
-    for (const name of traits.functions) {
-      const isUserDefined = this.#backends.isUserDefined(name);
-      usesSequences ||= isUserDefined || name === 'nextval' || name === 'setval';
-      if (isUserDefined) this.#functions.add(name);
-      if (isUserDefined && this.#stale === 'no') this.#stale = 'perhaps';
+    if (this.#noteCode(traits, backend)) {
+      // A replica has no values of sequences, so those on the primary remain the latest ones.
+      if (backend.isReplica) backend.traces = this.#traces ??= Symbol();
+      else this.#traces = backend.traces ??= Symbol();
     }
-    if (usesSequences && !backend.isReplica) this.#sequences = backend.sequences ??= Symbol();
     return traits.seesPrepared ? this.#prepared.showToSql(traits, backend) : null;
+  }
+
+  /**
+   * Remembers what the code may do that a statement runs.
+   * @returns false if it only reads tables, and so leaves no traces. For all other statements, nothing
+   * that may be outdated is trusted to keep sessions apart.
+   */
+  #noteCode(traits: Traits, backend: Backend): boolean {
+    const effects = backend.code.effectsOf(traits);
+    if (effects !== undefined) this.#noteEffects(effects);
+    else if (this.#unchecked.size < MOST_UNCHECKED) this.#unchecked.add(traits);
+    else this.#doubtState();
+    this.#defines ||= traits.defines;
+    if (traits.defines) this.#doubtState();
+    let isPlain = traits.reads && effects?.runsCode === false;
+    for (const name of traits.functions) {
+      if (name === 'nextval' || name === 'setval') isPlain = false;
+      if (name === 'setseed') this.#tieBy('used setseed()');
+      if (!this.#backends.isUserDefined(name)) continue;
+      this.#functions.add(name);
+      this.#doubtState();
+    }
+    return !isPlain || this.#stale !== 'no';
   }
 
   #tieBy(reason: string): void {

@@ -19,6 +19,8 @@ export interface Traits {
   setsUnknown: boolean;
   /** It leaves something in the session, such as a setting or a temporary table. */
   leavesState: boolean;
+  /** It may create or change code, or run code that stored-code.ts does not find. */
+  defines: boolean;
   /** It only reads, unless something that it names writes (read-only.ts). */
   reads: boolean;
   /** It begins a transaction that can't write. */
@@ -44,6 +46,7 @@ const ANYTHING: Traits = {
   seesPrepared: true,
   setsUnknown: false,
   leavesState: true,
+  defines: true,
   reads: false,
   beginsReadOnly: false,
   needsSequence: false,
@@ -59,6 +62,7 @@ export const FUNCTION_CALL: Traits = {
   commits: false,
   seesPrepared: false,
   leavesState: false,
+  defines: false,
 };
 
 /** Longer texts are not parsed. */
@@ -214,6 +218,7 @@ function traitsIn(statements: [string, Node][]): Traits {
     seesPrepared: seesPrepared || relations.has('pg_prepared_statements'),
     setsUnknown,
     leavesState: leavesState || [...functions].some((name) => LEAVE_STATE.test(name)),
+    defines: statements.some(([kind]) => !ORDINARY.test(kind)),
     reads: !writes && statements.length > 0 && statements.every(([kind]) => kind === 'SelectStmt'),
     beginsReadOnly:
       isTransaction('TRANS_STMT_BEGIN', 'TRANS_STMT_START') && isReadOnly(statements[0]![1]),
@@ -225,6 +230,8 @@ function traitsIn(statements: [string, Node][]): Traits {
   };
 }
 
+const ORDINARY =
+  /^(?:Select|Insert|Update|Delete|Merge|Copy|Call|Explain|Transaction|Lock|Variable\w+|ConstraintsSet|DeclareCursor|Fetch|ClosePortal|Prepare|Execute|Deallocate|Discard|Listen|Unlisten|Notify)Stmt$/;
 const COMMITS = new Set(['TRANS_STMT_COMMIT', 'TRANS_STMT_PREPARE']);
 /** Functions of PostgreSQL that leave something in the session. */
 const LEAVE_STATE = /^(?:pg_(?:try_)?advisory_(?:lock|unlock)(?:_shared|_all)?|setseed)$/;

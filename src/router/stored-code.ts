@@ -1,0 +1,189 @@
+/**
+ * Finds out whether a statement can leave something in its session through code that it does not
+ * name: triggers, views, rules, policies, defaults and constraints, and all that these use in turn.
+ * Code is judged by its words, each of which may be the name of further code.
+ */
+import { SETS_CUSTOM, type Traits } from './statement.ts';
+
+/** Runs statements and returns their rows as text, like Backend.run(). */
+export type Run = (sql: string) => Promise<(string | null)[][]>;
+
+export interface Effects {
+  /** Whether any code belongs to what the statement names. */
+  runsCode: boolean;
+  leavesState: boolean;
+  /** The settings of the form `app.tenant` that the code changes. */
+  customSettings: readonly string[];
+}
+
+interface Code extends Omit<Effects, 'runsCode'> {
+  /** Whether it runs only if its relation is written to. */
+  onWrite: boolean;
+  writes: boolean;
+  names: readonly string[];
+}
+
+/** A definition that does not pass through this process is noticed after this time, ms. */
+const KEPT_MS = 10_000;
+/** Stands for casts, operators and domains, which any statement may use without naming them. */
+const IMPLICIT = '';
+/** The names of a session with another encoding than UTF-8 can't be compared. */
+const GARBLED = '\ufffd';
+
+let definitionsChangedAt = 0;
+
+/** To be called after a transaction that may have created or changed code. */
+export function forgetStoredCode(): void {
+  definitionsChangedAt = performance.now();
+}
+
+/** What is known about one database on one server. */
+export class StoredCode {
+  readonly #byName = new Map<string, Code[]>();
+  #effects = new WeakMap<Traits, Effects>();
+  #since = 0;
+  #lookingUp: Promise<void> | null = null;
+
+  /** Undefined if the statement has not been looked up recently. */
+  effectsOf(traits: Traits): Effects | undefined {
+    const effects = this.#effects.get(traits);
+    return effects === undefined || this.#isOutdated() ? undefined : effects;
+  }
+
+  /**
+   * Reads what is not known yet from the catalogs. Only one session does so at a time.
+   * @throws the errors of `run`
+   */
+  async lookUp(statements: readonly Traits[], run: Run): Promise<Effects[]> {
+    while (this.#lookingUp !== null) await Promise.allSettled([this.#lookingUp]);
+    this.#lookingUp = this.#complete(statements, run);
+    try {
+      await this.#lookingUp;
+      return statements.map((traits) => this.#effects.get(traits)!);
+    } finally {
+      this.#lookingUp = null;
+    }
+  }
+
+  #isOutdated(): boolean {
+    return this.#since <= definitionsChangedAt || performance.now() - this.#since > KEPT_MS;
+  }
+
+  async #complete(statements: readonly Traits[], run: Run): Promise<void> {
+    if (this.#isOutdated()) {
+      this.#byName.clear();
+      this.#effects = new WeakMap();
+      this.#since = performance.now();
+    }
+    for (;;) {
+      const missing = new Set<string>();
+      const implicit = this.#reach([IMPLICIT], false, missing);
+      for (const traits of statements) {
+        if (this.#effects.has(traits)) continue;
+        const names = [...traits.relations, ...traits.functions];
+        const named = this.#reach(names, !traits.reads, missing);
+        if (missing.size > 0) continue;
+        const all = [...named, ...implicit];
+        this.#effects.set(traits, {
+          runsCode: named.length > 0,
+          leavesState: all.some(({ leavesState }) => leavesState) || names.some(isOpaque),
+          customSettings: all.flatMap(({ customSettings }) => customSettings),
+        });
+      }
+      if (missing.size === 0) return;
+      const names = [...missing];
+      const rows = await run(codeQuery(names));
+      for (const name of names) this.#byName.set(name, []);
+      for (const [number, onWrite, text] of rows)
+        this.#byName.get(names[Number(number) - 1]!)!.push(codeOf(text ?? '', onWrite === 't'));
+    }
+  }
+
+  /** Returns the code that can run, and adds the names to `missing` that have to be looked up. */
+  #reach(first: readonly string[], writes: boolean, missing: Set<string>): Code[] {
+    const reached: Code[] = [];
+    const names = new Set(first);
+    for (const name of names) {
+      if (!this.#byName.has(name)) missing.add(name);
+      for (const code of this.#byName.get(name) ?? []) {
+        if (code.onWrite && !writes) continue;
+        if (code.writes && !writes) return this.#reach(first, true, missing);
+        reached.push(code);
+        for (const further of code.names) names.add(further);
+      }
+    }
+    return reached;
+  }
+}
+
+/** Functions of PostgreSQL that run a query which they get as an argument. */
+const RUNS_SQL = /^(?:\w+_to_xml\w*|ts_stat|ts_rewrite)$/;
+const isOpaque = (name: string): boolean => RUNS_SQL.test(name) || name.includes(GARBLED);
+
+const LEAVES_STATE =
+  /\b(?:set_config|pg_(?:try_)?advisory_lock\w*|temp|temporary|pg_temp|listen|prepare|hold|reset|execute)\b/i;
+/** SET at the beginning of a statement, which leaves out that of UPDATE. */
+const SETS =
+  /(?:^|;|\*\/|--.{0,500}\n|\b(?:begin|then|else|loop))\s*set\s+(?!\s|local\s|constraints\s)/i;
+/** NAMEDATALEN - 1 of PostgreSQL. */
+const NAME_LENGTH = 63;
+
+function codeOf(text: string, onWrite: boolean): Code {
+  const folded = text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+  const words = folded.match(/[a-z_\u0080-\uffff][\w$\u0080-\uffff]*/g) ?? [];
+  // A quote in a comment would confuse what is inside and outside, so both count.
+  const quoted = text.split('"').slice(1, -1);
+  return {
+    onWrite,
+    writes: /\b(?:insert|update|delete|merge|truncate|copy)\b/i.test(text),
+    leavesState: LEAVES_STATE.test(text) || SETS.test(text) || words.some(isOpaque),
+    customSettings: [...text.matchAll(new RegExp(SETS_CUSTOM, 'gi'))].map(([, name]) => name!),
+    names: [
+      ...new Set([...words, ...quoted.filter(({ length }) => length > 0 && length <= NAME_LENGTH)]),
+    ],
+  };
+}
+
+/** FirstNormalObjectId of PostgreSQL: objects with lower OIDs come from initdb. */
+const USER_OID = 16384;
+
+/**
+ * Each row has the number of a name, Code.onWrite, and the text of code that belongs to the name.
+ * The query runs with a client's settings, so the names are sent in a form that is safe in every
+ * encoding. Printing a definition locks its relation, for which the client must not have to wait.
+ */
+const codeQuery = (names: readonly string[]): string => `
+  set local search_path = pg_catalog, pg_temp; set local lock_timeout = 20; set local jit = off;
+  select distinct number, on_write, code
+  from json_array_elements_text(convert_from(decode('${Buffer.from(JSON.stringify(names)).toString('hex')}', 'hex'), 'UTF8')::json)
+    with ordinality as names(word, number),
+  lateral (
+    select on_write, code from pg_class c, lateral (
+      select ev_type <> '1', pg_get_ruledef(oid) from pg_rewrite
+        where ev_class = c.oid and c.relkind <> 'm' and (oid >= ${USER_OID} or ev_type <> '1')
+      union all select false, concat_ws(' ', pg_get_expr(polqual, c.oid), pg_get_expr(polwithcheck, c.oid))
+        from pg_policy where polrelid = c.oid
+      -- t.f can mean f(t).
+      union all select false, objid::regproc::text from pg_depend
+        where refclassid = 'pg_type'::regclass and refobjid = c.reltype and classid = 'pg_proc'::regclass
+          and c.reltype = (select proargtypes[0] from pg_proc where oid = objid)
+      union all select true, case when not tgisinternal then replace(pg_get_triggerdef(oid), ' EXECUTE FUNCTION ', ' ')
+          when tgfoid::regproc::text ~ '_(cascade|set)' then tgconstrrelid::regclass::text end
+        from pg_trigger where tgrelid = c.oid
+      union all select true, pg_get_expr(adbin, c.oid) from pg_attrdef where adrelid = c.oid
+      union all select true, pg_get_expr(conbin, c.oid) from pg_constraint where conrelid = c.oid
+      union all select true, inhrelid::regclass::text from pg_inherits where inhparent = c.oid
+    ) as attached(on_write, code) where relname = word::name
+    union all select false, concat_ws(' ',
+        case when lanname in ('sql', 'plpgsql') then prosrc when lanname not in ('c', 'internal') then 'execute' end,
+        pg_get_function_sqlbody(p.oid), pg_get_expr(proargdefaults, 0),
+        (select concat_ws(' ', aggtransfn, aggfinalfn) from pg_aggregate where aggfnoid = p.oid))
+      from pg_proc p join pg_language l on l.oid = prolang
+      where proname = word::name and p.oid >= ${USER_OID} and (lanname <> 'c' or provolatile = 'v')
+    union all select false, code from (
+      select castfunc::regproc::text from pg_cast where oid >= ${USER_OID}
+      union all select oprcode::text from pg_operator where oid >= ${USER_OID}
+      union all select pg_get_expr(conbin, 0) from pg_constraint where contypid >= ${USER_OID}
+      union all select typdefault from pg_type where oid >= ${USER_OID} and typtype = 'd'
+    ) as implicit(code) where word = '${IMPLICIT}'
+  ) as found where code is not null`;
