@@ -18,18 +18,12 @@ import { ClientError } from '../wire/server.ts';
 import type { Backend, BackendUser, Loss, TransactionStatus } from './backend.ts';
 import { ClusterStatements } from './cluster-statement.ts';
 import { outcomeOf } from './lost-backend.ts';
-import {
-  NO_STATE,
-  readState,
-  removeTraces,
-  restoreState,
-  type SessionState,
-} from './session-state.ts';
+import { restoreState } from './session-state.ts';
 import { preparedBy, PreparedStatements, together } from './prepared-statements.ts';
 import { FUNCTION_CALL, traitsOf, type Traits } from './statement.ts';
 import type { ReadOnlyStatements } from './read-only.ts';
 import { endOfName, neededOf, NOTHING, part, statementsIn, textIn } from './requests.ts';
-import { forgetStoredCode, type Effects } from './stored-code.ts';
+import { StateTracker } from './state-tracker.ts';
 import type { Wish } from './servers.ts';
 import type { Lsn } from '../system/lsn.ts';
 
@@ -73,11 +67,8 @@ const HEAD = 5;
 const MAX_MESSAGE = 0x3fff_ffff;
 /** How much a client may send while its request waits, before it is no longer read. Bytes. */
 const HELD_BYTES = 64 * 1024;
-/** With more statements than this, the session's state is read instead of their code. */
-const MOST_UNCHECKED = 1_000;
 const SYNC = 'S'.charCodeAt(0);
 const STATEMENT = 'S'.charCodeAt(0);
-const UNREAD = 'settings that could not be read';
 const CANCELED = new ClientError('57014', 'canceling statement due to user request');
 /** The SQLSTATEs by which a server refuses a login: the password, the role or the database is gone. */
 const LOGIN_REFUSED = new Set(['28000', '28P01', '3D000']);
@@ -121,21 +112,7 @@ export class Session implements BackendUser {
   readonly #prepared = new PreparedStatements();
   /** What is known of the requests that have not been answered. */
   #pending = { commits: false, begins: true, rollsBack: false };
-  #state: SessionState = NO_STATE;
-  /** Whether `#state` is outdated: for certain, or only if stored code has changed it. */
-  #stale: 'no' | 'perhaps' | 'yes' = 'no';
-  /** The reading of `#state` that is under way. It never fails. */
-  #refreshing: Promise<void> | null = null;
-  /** Whether `#state` was certainly outdated when that reading began. */
-  #wasStale = false;
-  /** A reason for `#state.tie` that the server can't tell. */
-  #tie: string | null = null;
-  /** The session's latest value of Backend.traces. */
-  #traces: symbol | null = null;
-  /** The statements whose code has to be looked up before the session gives up its connection. */
-  readonly #unchecked = new Set<Traits>();
-  /** Whether the present transaction may have changed code. */
-  #defines = false;
+  readonly #tracker = new StateTracker();
   /** Whether the session has written since it last asked for the end of the WAL. */
   #unseen = false;
   /** What the session's reads must see. */
@@ -149,9 +126,6 @@ export class Session implements BackendUser {
   /** The statement for the cluster that has to be carried out before the next message. */
   #order: string | null = null;
   #carriedOut = false;
-  readonly #customSettings = new Set<string>();
-  /** The user-defined functions that the session has called. */
-  readonly #functions = new Set<string>();
   /** Backend.reported, as the client knows it. */
   #reported: string;
 
@@ -163,7 +137,7 @@ export class Session implements BackendUser {
     this.#reported = backend.reported;
     this.#held = client.received.length > 0 ? client.received : null;
     if (!backend.closed) {
-      if (backend.traces !== null) removeTraces(backend);
+      this.#tracker.clean(backend);
       this.#take(backend);
       backends.rests(backend);
     }
@@ -232,16 +206,15 @@ export class Session implements BackendUser {
     const backend = this.#backend;
     if (backend === null) return;
     this.#status = backend.status;
-    if (this.#reported !== backend.reported) this.#doubtState();
+    if (this.#reported !== backend.reported) this.#tracker.doubt();
     this.#reported = backend.reported;
     if (this.#queued) return this.#goOn();
     if (!this.#rests()) return;
-    if (this.#defines) forgetStoredCode();
-    this.#defines = false;
+    this.#tracker.transactionEnded();
     if (this.#farewell !== null) return this.end(this.#farewell);
     this.#pending = { commits: false, begins: true, rollsBack: false };
-    if (this.#refreshing !== null || this.#cancels > 0) return;
-    if (this.#stale === 'yes') void this.#refreshState().then(() => this.answered());
+    if (this.#tracker.reading !== null || this.#cancels > 0) return;
+    if (this.#tracker.stale === 'yes') void this.#tracker.read(backend).then(() => this.answered());
     else this.#backends.rests(backend);
   }
 
@@ -257,80 +230,20 @@ export class Session implements BackendUser {
     );
   }
 
-  /**
-   * If the server stops meanwhile, the state stays outdated. If it refuses the query, such as after a
-   * very short statement_timeout, the session keeps its connection.
-   */
-  #refreshState(): Promise<void> {
-    const backend = this.#backend!;
-    this.#wasStale = this.#stale === 'yes';
-    this.#stale = 'no';
-    backend.resume();
-    this.#refreshing = readState(backend, this.#customSettings, this.#functions).then(
-      (state) => {
-        this.#refreshing = null;
-        this.#state = this.#tie === null ? state : { ...state, tie: this.#tie };
-      },
-      () => {
-        this.#refreshing = null;
-        if (!backend.closed) this.#state = { ...this.#state, tie: UNREAD };
-      },
-    );
-    return this.#refreshing;
-  }
-
-  #doubtState(): void {
-    if (this.#stale === 'no') this.#stale = 'perhaps';
-  }
-
-  #noteEffects({ leavesState, customSettings }: Effects): void {
-    if (leavesState) this.#doubtState();
-    for (const name of customSettings) this.#customSettings.add(name);
-  }
-
-  /** Finds out whether the statements in `#unchecked` may have changed the session's state. */
-  #checkCode(backend: Backend): Promise<void> {
-    const statements = [...this.#unchecked];
-    backend.resume();
-    // If the client goes on meanwhile, no query may get into its transaction.
-    const lookedUp = backend.code.lookUp(statements, (sql) =>
-      this.#restsOn(backend) ? backend.run(sql) : Promise.reject(CANCELED),
-    );
-    const done = (): void => statements.forEach((traits) => this.#unchecked.delete(traits));
-    this.#wasStale = false;
-    this.#refreshing = lookedUp.then(
-      (found) => {
-        this.#refreshing = null;
-        for (const effects of found) this.#noteEffects(effects);
-        done();
-      },
-      (error: unknown) => {
-        this.#refreshing = null;
-        if (error === CANCELED) return;
-        this.#doubtState();
-        done();
-      },
-    );
-    return this.#refreshing;
-  }
-
   #restsOn(backend: Backend): boolean {
     return this.#backend === backend && this.#rests();
   }
 
   async yieldBackend(): Promise<boolean> {
     const backend = this.#backend;
-    for (;;) {
-      if (backend === null || !this.#restsOn(backend)) return false;
-      if (this.#refreshing !== null) await this.#refreshing;
-      else if (this.#unchecked.size > 0) await this.#checkCode(backend);
-      else if (this.#stale !== 'no') await this.#refreshState();
-      else break;
-    }
-    if (this.#state.tie !== null || this.#cancels > 0) return false;
+    if (backend === null) return false;
+    while (!this.#tracker.isCurrent && this.#restsOn(backend))
+      await this.#tracker.update(backend, () => this.#restsOn(backend));
+    if (!this.#restsOn(backend) || this.#tracker.state.tie !== null || this.#cancels > 0)
+      return false;
     this.#backend = null;
     backend.user = null;
-    backend.state = this.#state;
+    backend.state = this.#tracker.state;
     this.#backends.release(backend, true);
     return true;
   }
@@ -347,19 +260,20 @@ export class Session implements BackendUser {
     if (backend !== null) this.#backends.release(backend, false);
     if (this.#ended) return;
     this.drained();
-    const { tie } = this.#state;
+    const tie = this.#tracker.unrestorable;
     const waits = unanswered > 0 || this.#unsynced;
     if (partly) {
       // An error in the middle of a message would be read as a part of it.
       this.#client.destroy();
       return this.#leave();
     }
-    const isUnread = this.#stale === 'yes' || (this.#refreshing !== null && this.#wasStale);
-    if (tie !== null || isUnread || error?.code === '25P03')
+    if (tie !== null || error?.code === '25P03')
       return this.end({
         code: error?.code ?? '57P01',
         message: error?.message ?? 'the server has stopped',
-        detail: `The session can't continue with another server, because it has ${tie ?? UNREAD}.`,
+        ...(tie === null
+          ? {}
+          : { detail: `The session can't continue with another server, because it has ${tie}.` }),
       });
     if (!waits && this.#status === 'I') return;
     const outcome = outcomeOf({ status: this.#status, ...this.#pending, cause: error });
@@ -442,7 +356,7 @@ export class Session implements BackendUser {
   #acquire(): Promise<Backend> {
     return this.#backends.acquire({
       need: this.#need,
-      state: this.#state,
+      state: this.#tracker.state,
       after: this.#after,
       member: this.#reader,
     });
@@ -451,10 +365,9 @@ export class Session implements BackendUser {
   async #moveTo(backend: Backend): Promise<void> {
     if (this.#ended) return this.#backends.release(backend, true);
     try {
-      // Not even the session's own traces may stay if they are outdated: currval() would return them.
-      if (backend.traces !== null && backend.traces !== this.#traces) removeTraces(backend);
-      if (backend.state !== this.#state) await restoreState(backend, this.#state);
-      backend.state = this.#state;
+      this.#tracker.clean(backend);
+      if (backend.state !== this.#tracker.state) await restoreState(backend, this.#tracker.state);
+      backend.state = this.#tracker.state;
       // The transaction that was lost has failed for the client, too, until it ends it.
       if (this.#status === 'E')
         await backend.run('begin; rollback to pgorbit').catch(() => undefined);
@@ -487,10 +400,11 @@ export class Session implements BackendUser {
     this.#backend = null;
     if (backend === null) return;
     backend.user = null;
-    const isKnown = this.#refreshing === null && this.#stale !== 'yes' && this.#cancels === 0;
-    backend.state = this.#stale === 'no' && backend.traces === null ? this.#state : null;
+    const { state, stale, reading } = this.#tracker;
+    const isKnown = reading === null && stale !== 'yes' && this.#cancels === 0;
+    backend.state = stale === 'no' && backend.traces === null ? state : null;
     // DISCARD ALL leaves traces of what ties a session, such as the schema of temporary tables.
-    this.#backends.release(backend, rests && isKnown && this.#state.tie === null);
+    this.#backends.release(backend, rests && isKnown && state.tie === null);
   }
 
   // ------------------------------------------------------------------ the client
@@ -680,7 +594,8 @@ export class Session implements BackendUser {
   #needOf(bytes: Buffer, at: number): Wish['need'] {
     const { endpoint, readOnly } = this.#backends;
     if (endpoint !== 'split') return endpoint;
-    const isFree = this.#status === 'I' && this.#stale !== 'yes' && this.#state.tie === null;
+    const isFree =
+      this.#status === 'I' && this.#tracker.stale !== 'yes' && this.#tracker.state.tie === null;
     const statements = isFree ? this.#statementsAt(bytes, at) : null;
     if (statements === null) return 'write';
     for (const traits of statements) if (readOnly.isDue(traits)) void this.#backends.check(traits);
@@ -696,7 +611,7 @@ export class Session implements BackendUser {
     const body = at + HEAD;
     const first = endOfName(bytes, body, end);
     if (type === 'P') {
-      if (end > bytes.length) this.#tieBy('a very long prepared statement');
+      if (end > bytes.length) this.#tracker.tieBy('a very long prepared statement');
       return this.#prepared.parse(...preparedBy(bytes, at, end), backend);
     }
     if (type === 'B') {
@@ -716,49 +631,13 @@ export class Session implements BackendUser {
 
   /** Remembers what a statement that is about to run can change. Returns what is sent before it. */
   #note(traits: Traits, backend: Backend): Buffer | null {
-    if (traits.needsSequence) this.#tieBy('used currval() or lastval()');
-    if (traits.setsUnknown) this.#tieBy('a setting whose name was computed');
+    this.#tracker.note(traits, backend, this.#backends);
     if (!backend.isReplica) this.#unseen ||= !this.#backends.readOnly.mayRunOnReplica(traits);
     // What follows ROLLBACK in a pipeline is committed by itself.
     this.#pending.commits ||= traits.commits || this.#pending.rollsBack;
     this.#pending.rollsBack ||= traits.rollsBack;
     this.#pending.begins &&= traits.begins;
-    for (const name of traits.customSettings) this.#customSettings.add(name);
-    if (traits.leavesState) this.#stale = 'yes';
-    if (this.#noteCode(traits, backend)) {
-      // A replica has no values of sequences, so those on the primary remain the latest ones.
-      if (backend.isReplica) backend.traces = this.#traces ??= Symbol();
-      else this.#traces = backend.traces ??= Symbol();
-    }
     return traits.seesPrepared ? this.#prepared.showToSql(traits, backend) : null;
-  }
-
-  /**
-   * Remembers what the code may do that a statement runs.
-   * @returns false if it only reads tables, and so leaves no traces. For all other statements, nothing
-   * that may be outdated is trusted to keep sessions apart.
-   */
-  #noteCode(traits: Traits, backend: Backend): boolean {
-    const effects = backend.code.effectsOf(traits);
-    if (effects !== undefined) this.#noteEffects(effects);
-    else if (this.#unchecked.size < MOST_UNCHECKED) this.#unchecked.add(traits);
-    else this.#doubtState();
-    this.#defines ||= traits.defines;
-    if (traits.defines) this.#doubtState();
-    let isPlain = traits.reads && effects?.runsCode === false;
-    for (const name of traits.functions) {
-      if (name === 'nextval' || name === 'setval') isPlain = false;
-      if (name === 'setseed') this.#tieBy('used setseed()');
-      if (!this.#backends.isUserDefined(name)) continue;
-      this.#functions.add(name);
-      this.#doubtState();
-    }
-    return !isPlain || this.#stale !== 'no';
-  }
-
-  #tieBy(reason: string): void {
-    this.#tie = reason;
-    this.#state = { ...this.#state, tie: reason };
   }
 
   /** Answers a request with an error instead of forwarding it. */

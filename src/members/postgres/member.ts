@@ -26,7 +26,7 @@ import type { Machine } from '../machine.ts';
 import type { PostgresClient } from './client.ts';
 import { ownCredentials, type MemberTls } from './credentials.ts';
 import { mayGoOn, mayWrite, mustStop, refuseUnleased } from './may-write.ts';
-import { awaitClients, LEAVE_MS } from './steps/drain.ts';
+import { awaitClients } from './steps/drain.ts';
 import type { Facts } from './next-step.ts';
 import type { Observation } from './observe.ts';
 import { holdingOf, type Holding, type Place } from './place.ts';
@@ -748,15 +748,10 @@ export class Member {
     this.stopping = true;
     const within = (ms: number, how = mode): Promise<boolean> =>
       this.#machine.stopPostgres(postmaster, how, ms, signal);
-    // The clients of routers leave by themselves as soon as their statements have ended.
-    const { goal, spec } = this.orders;
-    const hasRouter = mode === 'fast' && goal.kind === 'stop' && spec.router != null;
-    const switchesOver = hasRouter && this.checkpointedFor === this.checkpointKey();
-    if (switchesOver && !(await within(0, 'smart'))) await awaitClients(this, signal);
+    if (mode === 'fast') await awaitClients(this, () => within(0, 'smart'), signal);
     await this.#closeSql();
     if (mode === 'immediate') return within(FAST_STOP_MS);
     if (mode === 'smart') return within(500);
-    if (hasRouter && !switchesOver && (await within(LEAVE_MS, 'smart'))) return true;
     // PostgreSQL waits until logical consumers have confirmed everything, which some never do.
     const consumers = this.observation?.consumers ?? [];
     if (consumers.length > 0 && !(await within(CONSUMERS_MS))) await this.data.terminate(consumers);

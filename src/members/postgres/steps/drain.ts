@@ -8,20 +8,38 @@ import { mayGoOn } from '../may-write.ts';
 import type { Member } from '../member.ts';
 
 /** How long routers need to learn of a stop, and to close a connection that has become idle, ms. */
-export const LEAVE_MS = 200;
+const LEAVE_MS = 200;
 const POLL_MS = 5;
 /** The member must notice soon if it loses its lease. */
 const ANSWER_MS = 500;
 
 /** Waits for the statements that are running now. */
 export async function awaitStatements(member: Member, signal: AbortSignal): Promise<void> {
-  await watch(member, 0, signal, ({ running }) => running === 0);
+  await watch(
+    member,
+    member.orders.spec.router?.drainMs ?? 0,
+    0,
+    signal,
+    ({ running }) => running === 0,
+  );
 }
 
-/** Waits until the clients have left a server that accepts no new ones, or their time is up. */
-export async function awaitClients(member: Member, signal?: AbortSignal): Promise<void> {
+/**
+ * Waits until the clients of routers have left, which they do as soon as their statements have ended.
+ * Outside a switchover, they get only LEAVE_MS.
+ * @param refuseClients begins a smart shutdown
+ */
+export async function awaitClients(
+  member: Member,
+  refuseClients: () => Promise<unknown>,
+  signal?: AbortSignal,
+): Promise<void> {
+  const { goal, spec } = member.orders;
+  if (goal.kind !== 'stop' || spec.router == null) return;
+  const drainMs = member.checkpointedFor === member.checkpointKey() ? spec.router.drainMs : 0;
+  await refuseClients();
   let ranAt = member.now();
-  await watch(member, LEAVE_MS, signal, ({ sessions, running }) => {
+  await watch(member, drainMs, LEAVE_MS, signal, ({ sessions, running }) => {
     if (running > 0) ranAt = member.now();
     return sessions === 0 || member.now() - ranAt > LEAVE_MS;
   });
@@ -43,12 +61,12 @@ const CLIENTS = `select pg_catalog.count(*)::int as sessions, pg_catalog.count(*
 /** @param lateMs transactions that begin later than this from now are not waited for */
 async function watch(
   member: Member,
+  drainMs: number,
   lateMs: number,
   signal: AbortSignal | undefined,
   isOver: (clients: Clients) => boolean,
 ): Promise<void> {
-  const { term, spec } = member.orders;
-  const drainMs = spec.router?.drainMs ?? 0;
+  const { term } = member.orders;
   const began = member.now();
   for (let waited = 0; waited < drainMs + lateMs; waited = member.now() - began) {
     // A failover does not wait for clients.

@@ -1,0 +1,149 @@
+/**
+ * What the router knows of a session's state. Reading the state takes a millisecond or more, so it is
+ * read only after statements that may have changed it.
+ */
+import type { Backend } from './backend.ts';
+import { NO_STATE, readState, removeTraces, type SessionState } from './session-state.ts';
+import type { Traits } from './statement.ts';
+import { forgetStoredCode, type Effects } from './stored-code.ts';
+
+const UNREAD = 'settings that could not be read';
+/** With more statements than this, the session's state is read instead of their code. */
+const MOST_UNCHECKED = 1_000;
+const INTERRUPTED = new Error('the client has sent another request');
+
+export class StateTracker {
+  state: SessionState = NO_STATE;
+  /** Whether `state` is outdated: for certain, or only if stored code has changed it. */
+  stale: 'no' | 'perhaps' | 'yes' = 'no';
+  /** The queries that are under way. It never fails. */
+  reading: Promise<void> | null = null;
+  /** Whether `state` was certainly outdated when these queries began. */
+  #wasStale = false;
+  /** A reason for `state.tie` that the server can't tell. */
+  #tie: string | null = null;
+  /** The session's latest value of Backend.traces. */
+  #traces: symbol | null = null;
+  /** The statements whose code has to be looked up before the session gives up its connection. */
+  readonly #unchecked = new Set<Traits>();
+  /** Whether the present transaction may have changed code. */
+  #defines = false;
+  readonly #customSettings = new Set<string>();
+  /** The user-defined functions that the session has called. */
+  readonly #functions = new Set<string>();
+
+  /** Whether there is nothing left for update() to do. */
+  get isCurrent(): boolean {
+    return this.reading === null && this.stale === 'no' && this.#unchecked.size === 0;
+  }
+
+  /** Why the session has to end if its server stops now; null if it can go on. */
+  get unrestorable(): string | null {
+    const isUnread = this.stale === 'yes' || (this.reading !== null && this.#wasStale);
+    return this.state.tie ?? (isUnread ? UNREAD : null);
+  }
+
+  /** Remembers what a statement that is about to run can change. */
+  note(
+    traits: Traits,
+    backend: Backend,
+    functions: { isUserDefined(name: string): boolean },
+  ): void {
+    if (traits.needsSequence) this.tieBy('used currval() or lastval()');
+    if (traits.setsUnknown) this.tieBy('a setting whose name was computed');
+    for (const name of traits.customSettings) this.#customSettings.add(name);
+    if (traits.leavesState) this.stale = 'yes';
+    this.#defines ||= traits.defines;
+    if (traits.defines) this.doubt();
+    const effects = backend.code.effectsOf(traits);
+    if (effects !== undefined) this.#noteEffects(effects);
+    else if (this.#unchecked.size < MOST_UNCHECKED) this.#unchecked.add(traits);
+    else this.doubt();
+    let readsTables = traits.reads && effects?.runsCode === false;
+    for (const name of traits.functions) {
+      if (name === 'nextval' || name === 'setval') readsTables = false;
+      if (name === 'setseed') this.tieBy('used setseed()');
+      if (!functions.isUserDefined(name)) continue;
+      this.#functions.add(name);
+      this.doubt();
+    }
+    // Code that seems harmless may have changed since it was looked up, so it counts as leaving traces.
+    if (readsTables && this.stale === 'no') return;
+    // A replica has no values of sequences, so those on the primary remain the latest ones.
+    if (backend.isReplica) backend.traces = this.#traces ??= Symbol();
+    else this.#traces = backend.traces ??= Symbol();
+  }
+
+  doubt(): void {
+    if (this.stale === 'no') this.stale = 'perhaps';
+  }
+
+  tieBy(reason: string): void {
+    this.#tie = reason;
+    this.state = { ...this.state, tie: reason };
+  }
+
+  transactionEnded(): void {
+    if (this.#defines) forgetStoredCode();
+    this.#defines = false;
+  }
+
+  /** Removes the traces of other sessions, and outdated ones of this one, which currval() would show. */
+  clean(backend: Backend): void {
+    if (backend.traces !== null && backend.traces !== this.#traces) removeTraces(backend);
+  }
+
+  /**
+   * Takes the next step towards `isCurrent`.
+   * @param rests whether the client has sent nothing since: no query may get into its transaction
+   */
+  update(backend: Backend, rests: () => boolean): Promise<void> {
+    if (this.reading !== null) return this.reading;
+    if (this.#unchecked.size === 0) return this.read(backend);
+    return (this.reading = this.#checkCode(backend, rests));
+  }
+
+  /**
+   * If the server stops meanwhile, the state stays outdated. If it refuses the query, such as after a
+   * very short statement_timeout, the session keeps its connection.
+   */
+  read(backend: Backend): Promise<void> {
+    this.#wasStale = this.stale === 'yes';
+    this.stale = 'no';
+    backend.resume();
+    this.reading = readState(backend, this.#customSettings, this.#functions).then(
+      (state) => {
+        this.reading = null;
+        this.state = this.#tie === null ? state : { ...state, tie: this.#tie };
+      },
+      () => {
+        this.reading = null;
+        if (!backend.closed) this.state = { ...this.state, tie: UNREAD };
+      },
+    );
+    return this.reading;
+  }
+
+  async #checkCode(backend: Backend, rests: () => boolean): Promise<void> {
+    const statements = [...this.#unchecked];
+    this.#wasStale = false;
+    backend.resume();
+    try {
+      const found = await backend.code.lookUp(statements, (sql) =>
+        rests() ? backend.run(sql) : Promise.reject(INTERRUPTED),
+      );
+      for (const effects of found) this.#noteEffects(effects);
+    } catch (error) {
+      if (error === INTERRUPTED) return;
+      this.doubt();
+    } finally {
+      this.reading = null;
+    }
+    for (const traits of statements) this.#unchecked.delete(traits);
+  }
+
+  #noteEffects({ leavesState, customSettings }: Effects): void {
+    if (leavesState) this.doubt();
+    for (const name of customSettings) this.#customSettings.add(name);
+  }
+}
