@@ -83,6 +83,8 @@ export type Goal =
       timeline: number | null;
       catchUp: CatchUp | null;
       atLeast: WalPosition | null;
+      /** See `Promotion.acceptAstray`. */
+      acceptAstray?: true;
       slots: string[];
     }
   /**
@@ -121,6 +123,8 @@ export interface PromisedPosition extends WalPosition {
    * begins a timeline.
    */
   forks?: TimelineFork[];
+  /** Present if the member has accepted writes without being promoted by pgorbit. */
+  astray?: true;
 }
 
 /**
@@ -217,6 +221,11 @@ export interface Promotion {
    * Their latest WAL is not the group's.
    */
   strays?: string[];
+  /**
+   * Present if the candidate was elected although somebody had promoted it by hand. It had all of
+   * the group's WAL by then, and what it has written since becomes part of that WAL.
+   */
+  acceptAstray?: true;
   /** The id of the operation that requested the promotion; null for a failover. */
   operation: string | null;
 }

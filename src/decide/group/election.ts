@@ -3,8 +3,10 @@
  * promise the new term and report their WAL positions. The member with the most WAL is promoted; if
  * it can't be the primary, the chosen candidate first streams from it what it lacks.
  */
+import { same } from '../../system/same.ts';
 import {
   comparePositions,
+  covers,
   isStray,
   leaseOverMs,
   lsnNumber,
@@ -39,7 +41,7 @@ const ATTEMPT_LIMIT_MS = 10_000;
 
 interface PromisedMember {
   member: MemberRecord;
-  position: WalPosition;
+  position: PromisedPosition;
   /**
    * How much of the group's WAL the member has. Differs from `position` if somebody has promoted
    * the member by hand.
@@ -48,12 +50,12 @@ interface PromisedMember {
 }
 
 /**
- * The members whose promise counts: their data are complete, belong to the present incarnation and
- * are not being deleted.
+ * The promises of the members whose data are complete, belong to the present incarnation and are not
+ * being deleted.
  */
-function promisedMembers(context: Context): PromisedMember[] {
+function promises(context: Context): { member: MemberRecord; position: PromisedPosition }[] {
   const { record } = context;
-  const promised = Object.values(record.members).flatMap((member) => {
+  return Object.values(record.members).flatMap((member) => {
     const report = context.report(member.name);
     if (
       report?.promised?.term !== record.term ||
@@ -65,6 +67,12 @@ function promisedMembers(context: Context): PromisedMember[] {
       return [];
     return [{ member, position: report.promised }];
   });
+}
+
+/** The members whose promise counts in a regular election. */
+function promisedMembers(context: Context): PromisedMember[] {
+  const { record } = context;
+  const promised = promises(context).filter(({ position }) => !position.astray);
   const strays = straysAmong(context, promised);
   return promised.map(({ member, position }) => ({
     member,
@@ -93,6 +101,37 @@ function straysAmong(
     unknown.some(({ position }) => position.forks === undefined)
     ? []
     : unknown.map(({ member }) => member.name);
+}
+
+/**
+ * The electors if the election can't do without a member that has accepted writes on its own, or
+ * null. If somebody promoted that member, it has the group's WAL up to its last fork. But if somebody
+ * removed standby.signal, that fork may be one of a failed candidate, with acknowledged commits after
+ * it. Another voter has those too, so all voters must have promised.
+ */
+function electorsWithAstray(
+  context: Context,
+  promotion: Promotion,
+  promised: PromisedMember[],
+): PromisedMember[] | null {
+  const { term, timelines, voters, voterChange } = context.record;
+  const [astray, another] = promises(context).filter(({ position }) => position.astray);
+  const [fork, parent] = astray?.position.forks?.toReversed() ?? [];
+  if (astray === undefined || another !== undefined || fork === undefined) return null;
+  // Without a timeline of its own, nothing shows where the member's own WAL begins.
+  if (timelines.some((known) => same(known, fork))) return null;
+  const set = [
+    ...promised,
+    { ...astray, has: { timeline: parent?.timeline ?? 1, lsn: fork.begin } },
+  ];
+  const hidesNothing = (name: string): boolean => {
+    if (set.some(({ member }) => member.name === name)) return true;
+    const position = context.report(name)?.promised;
+    return position?.term === term && position.timeline !== fork.timeline;
+  };
+  const writers = promotion.predecessors.map(({ member }) => member);
+  const complete = [...voters, ...(voterChange?.to ?? []), ...writers].every(hidesNothing);
+  return complete && electors(context, promotion, set) !== null ? set : null;
 }
 
 const isStrayed = ({ position, has }: PromisedMember): boolean => position !== has;
@@ -128,7 +167,8 @@ export function elect(context: Context): boolean {
     promotion.attempts === 0 ? 0 : Math.min(ATTEMPT_LIMIT_MS, ATTEMPT_MS * 2 ** promotion.attempts);
   if (context.heldFor(`pause:${context.record.term}`, true) < pause) return false;
   const promised = promisedMembers(context);
-  const set = electors(context, promotion, promised);
+  const set =
+    electors(context, promotion, promised) ?? electorsWithAstray(context, promotion, promised);
   if (set === null || !promotion.predecessors.every((writer) => cannotAcknowledge(context, writer)))
     return false;
   const best = set.toSorted(byWal)[0];
@@ -138,19 +178,27 @@ export function elect(context: Context): boolean {
   // A member that is down can't serve its WAL to another candidate. So it becomes the primary
   // itself, even if the manifest no longer names it, or the election waits until it runs.
   const serves = context.report(best.member.name)?.ready === true;
+  // After its own writes, a member can't stream what it lacks.
+  const able = set.filter(({ position, has }) => !position.astray || covers(has, best.has));
   const candidate =
-    serves || best.member.role !== 'replica' ? choose(context, promotion, set) : best;
+    serves || best.member.role !== 'replica' ? choose(context, promotion, able) : best;
   if (candidate === undefined) return false;
   const behind = comparePositions(candidate.has, best.has) < 0;
   if (behind && !serves) return false;
   proveByPromise(context, promised, best.position);
-  const strays = promised.filter(isStrayed).map(({ member }) => member.name);
+  // All WAL of the candidate, and of the member that it streams from, is the group's from now on.
+  const source = (behind ? best : candidate).member.name;
+  const { strays: known, acceptAstray: _earlier, ...lasting } = promotion;
+  const strays = (known ?? promised.filter(isStrayed).map(({ member }) => member.name)).filter(
+    (name) => name !== source,
+  );
   context.change({
     promotion: {
-      ...promotion,
+      ...lasting,
+      ...(candidate.position.astray && { acceptAstray: true }),
       ...(strays.length === 0 ? {} : { strays }),
       timeline:
-        strays.length > 0 || isTimelineTaken(context, promotion)
+        promised.some(isStrayed) || isTimelineTaken(context, promotion)
           ? nextTimeline(context)
           : promotion.timeline,
       phase: 'promote',
@@ -164,6 +212,7 @@ export function elect(context: Context): boolean {
         : null,
     },
   });
+  const names = [...new Set([...promised, ...set])].map(({ member }) => member.name);
   const how = behind
     ? `; it first streams WAL up to ${best.position.lsn} from ${best.member.name}`
     : '';
@@ -171,7 +220,7 @@ export function elect(context: Context): boolean {
     level: 'info',
     kind: 'elected',
     member: candidate.member.name,
-    message: `elected ${candidate.member.name} as the primary of term ${context.record.term}, which ${promised.map(({ member }) => member.name).join(', ')} promised${how}`,
+    message: `elected ${candidate.member.name} as the primary of term ${context.record.term}, which ${names.join(', ')} promised${how}`,
   });
   return true;
 }
@@ -181,6 +230,7 @@ function isTimelineTaken({ input }: Context, { timeline, predecessors }: Promoti
   return Object.values(input.seen).some(
     ({ report }) =>
       report.timeline === timeline ||
+      report.promised?.timeline === timeline ||
       (report.inRecovery === false && predecessors.every(({ member }) => member !== report.member)),
   );
 }

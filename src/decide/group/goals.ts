@@ -73,6 +73,7 @@ function goalOf(context: Context, member: MemberRecord): Goal {
         timeline,
         catchUp,
         atLeast,
+        ...(record.promotion.acceptAstray && { acceptAstray: true }),
         slots: slots(context, candidate, candidate),
       };
     }

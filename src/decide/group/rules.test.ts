@@ -814,6 +814,52 @@ describe('an election on local storage', () => {
     });
   });
 
+  describe('after the old primary was a candidate and has accepted writes on its own', () => {
+    const forks = [{ timeline: 2, begin: '0/200' }];
+    /** n3 is being reinitialized, so the election needs n1. */
+    function astray(): Quorum {
+      const scene = new Quorum().lose();
+      scene.record!.members['n3'] = { ...scene.member('n3'), joined: false };
+      return scene.report('n1', {
+        inRecovery: false,
+        promised: { term: 2, timeline: 2, lsn: '0/400', forks, astray: true },
+      });
+    }
+
+    function afterWaiting(scene: Quorum): GroupRecord {
+      scene.decide();
+      return scene.decide(2_000);
+    }
+
+    it('elects another member that has the WAL up to the fork', () => {
+      const { promotion } = afterWaiting(astray().promise('n2', '0/200').promise('n3', '0/0'));
+      expect(promotion).toMatchObject({ phase: 'promote', candidate: 'n2', timeline: 3 });
+      expect(promotion?.acceptAstray).toBeUndefined();
+    });
+
+    it('elects it if no other member has that WAL', () => {
+      const { members } = afterWaiting(astray().promise('n2', '0/150').promise('n3', '0/0'));
+      expect(members['n1']?.goal).toMatchObject({
+        kind: 'promote',
+        acceptAstray: true,
+        timeline: 3,
+      });
+    });
+
+    it('waits while another voter may have commits from after the fork', () => {
+      const scene = astray().promise('n2', '0/200');
+      expect(afterWaiting(scene).promotion?.phase).toBe('promise');
+      scene.report('n3', { promised: { term: 2, timeline: 2, lsn: '0/300' } });
+      expect(afterWaiting(scene).promotion?.phase).toBe('promise');
+    });
+
+    it('waits if it has not begun a timeline', () => {
+      const scene = astray().promise('n2', '0/200').promise('n3', '0/0');
+      scene.record!.timelines = forks;
+      expect(afterWaiting(scene).promotion?.phase).toBe('promise');
+    });
+  });
+
   it('never chooses a member whose data are being deleted', () => {
     const scene = withLeaver();
     scene.report('n3', down(false));

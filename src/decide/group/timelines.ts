@@ -57,7 +57,9 @@ export const forkBefore = (
 
 /** The highest timeline that was assigned or reported in this group. */
 export function newestTimeline(record: GroupRecord, seen: Readonly<Record<string, Seen>>): number {
-  const reported = Object.values(seen).map(({ report }) => report.timeline ?? 1);
+  const reported = Object.values(seen).map(({ report }) =>
+    Math.max(report.timeline ?? 1, report.promised?.timeline ?? 1),
+  );
   return Math.max(
     1,
     record.promotion?.timeline ?? 1,

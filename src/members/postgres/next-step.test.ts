@@ -399,6 +399,7 @@ describe('the next step', () => {
     expect(next('promote', stopped), 'nor is it promoted').toMatchObject({
       error: { code: 'unsafe' },
     });
+    expect(next('promise', stopped), 'an election may need it').toEqual({ do: 'promise' });
     const old = { ...stopped, data: { ...standby, incarnation: 1 } };
     expect(next('follow', old), 'the leading agent wants new data').toEqual({ do: 'set-aside' });
   });

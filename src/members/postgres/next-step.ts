@@ -161,7 +161,7 @@ export function nextStep(input: StepInput): Step {
     case 'promise':
       return promise(input);
     case 'promote':
-      return promote(input);
+      return promote(input, goal.acceptAstray === true);
     case 'checkpoint':
       if (facts.process !== 'ready') return waiting;
       return facts.checkpointed ? reached : { do: 'checkpoint' };
@@ -285,8 +285,8 @@ function promise({ facts, term }: StepInput): Step {
   if (facts.process === 'stopping') return finishStop;
   if (facts.process === 'ready' && (facts.inRecovery === false || facts.promotionAsked))
     return { do: 'stop', mode: 'immediate' };
-  // Its WAL would seem to be the group's.
-  if (facts.astray) return waiting;
+  // Only the promise of a stopped server says that the end of its WAL is not the group's.
+  if (facts.astray && facts.process !== 'none') return { do: 'stop', mode: 'immediate' };
   // A standby that is still starting may yet connect to its old upstream.
   if (facts.process === 'starting')
     return facts.data?.standbySignal ? waiting : { do: 'stop', mode: 'immediate' };
@@ -298,7 +298,7 @@ function promise({ facts, term }: StepInput): Step {
  * standby.signal have therefore been promoted already. Any other data that accept or have accepted
  * writes first become a standby's, to take over from the later primaries.
  */
-function promote({ facts, member, term }: StepInput): Step {
+function promote({ facts, member, term }: StepInput, acceptAstray: boolean): Step {
   const { data } = facts;
   if (data === null || data.incarnation !== member.incarnation)
     return refused('unsafe', `${member.name} has no data of its own to promote`);
@@ -309,7 +309,7 @@ function promote({ facts, member, term }: StepInput): Step {
     );
   }
   // A start as a standby would hide that its WAL is not the group's.
-  if (facts.astray)
+  if (facts.astray && !acceptAstray)
     return refused(
       'unsafe',
       `${member.name} has accepted writes without being promoted by pgorbit`,

@@ -89,7 +89,8 @@ export async function perform(
     case 'stop':
       member.nowDoing(step.mode === 'smart' ? 'waiting for its sessions to end' : 'stopping');
       if (step.astray) await noteAstray(member);
-      await member.stop(step.mode, signal);
+      // The end of an adopted server is noticed a little later. Until then, the step would repeat.
+      if (await member.stop(step.mode, signal)) await member.postmaster?.exited;
       return null;
     case 'configure':
       await holdAtLogger(member);

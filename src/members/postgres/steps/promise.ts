@@ -9,6 +9,7 @@ import { allEnded } from '../../../system/all-ended.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import type { Goal, PromisedPosition } from '../../../model/record.ts';
 import type { Member } from '../member.ts';
+import { isAstray } from '../runtime.ts';
 import { positionOfStandby } from './replay.ts';
 
 const POLL_MS = 5;
@@ -48,13 +49,16 @@ export async function promise(
     await saved;
     await member.sleep(SPARE_MS, signal);
     signal.throwIfAborted();
-    const { control } = await member.lookAtData();
+    const data = await member.lookAtData();
+    const { control } = data;
     // The settings of a standby must not be lower than the limits in its pg_control. This does not
     // apply to the data of a primary.
     const primary =
       'state' in control && (control.state === 'shut down' || control.state === 'in production');
     await member.writeConfiguration(!primary);
     position = await member.data.walEnd(null, signal);
+    const runtime = await member.environment.machine.readRuntime(homeDir);
+    if (isAstray(runtime, member.orders.record, data)) position.astray = true;
   } else {
     await cutUpstream(member, member.orders.goal, signal, saved);
     [position] = await allEnded([positionOfStandby(member, signal), member.observe()]);
