@@ -8,7 +8,7 @@ import type { PromisedPosition, TimelineFork } from '../model/record.ts';
 import { task, type Account } from '../system/account.ts';
 import { allEnded } from '../system/all-ended.ts';
 import { exists, KeptReads, readText } from '../system/durable.ts';
-import { replaceFile, replaceIfDifferent } from '../system/files.ts';
+import { replaceFile } from '../system/files.ts';
 import { toReport } from '../system/errors.ts';
 import { sendSignal } from '../system/proc.ts';
 import { reach } from '../system/reach.ts';
@@ -121,6 +121,7 @@ interface Place {
 }
 
 const kept = new KeptReads();
+const keptText = (file: string): Promise<string | null> => kept.of(file, () => readText(file));
 
 /**
  * Files that cannot be read count as missing: pgorbit must still be able to show a damaged member,
@@ -134,13 +135,11 @@ const look = task(
     const [standbySignal, pidFile, text, control, changes] = await Promise.all([
       exists(join(dataDir, 'standby.signal')),
       pidFileOf(dataDir),
-      kept.of(config, () => readText(config)).catch(() => null),
+      keptText(config).catch(() => null),
       kept
         .of(file, () => readControlFile(dataDir))
         .catch((error: unknown) => ({ unreadable: toReport(error).message })),
-      changedFiles(dataDir, written, quorum, (name) => kept.of(name, () => readText(name))).catch(
-        () => [],
-      ),
+      changedFiles(dataDir, written, quorum, keptText).catch(() => []),
     ]);
     return { standbySignal, pidFile, config: text, control, changes };
   },
@@ -204,10 +203,14 @@ const configure = task(
     const file = join(dataDir, 'standby.signal');
     if (signal === true) await replaceFile(file, '');
     else if (signal === false) await rm(file, { force: true });
-    const changes = await changedFiles(dataDir, written, quorum);
+    const changes = await changedFiles(dataDir, written, quorum, keptText);
+    // An election waits for this task, so files that need no repair are not read again.
+    const intact = written !== null && changes.length === 0;
     await allEnded([
-      writeConfig(dataDir, settings),
-      stripAutoConf(dataDir, quorum),
+      intact && settings !== written
+        ? replaceFile(join(dataDir, CONFIG_FILE), settings)
+        : writeConfig(dataDir, settings),
+      intact ? null : stripAutoConf(dataDir, quorum),
       replaceAccessFile(join(dataDir, 'pg_hba.conf'), hba),
       replaceAccessFile(join(dataDir, 'pg_ident.conf'), ident),
     ]);
@@ -217,9 +220,10 @@ const configure = task(
 
 /** Keeps a copy if a person has edited the file. */
 async function replaceAccessFile(file: string, text: string): Promise<void> {
-  const before = await readText(file);
+  const before = await keptText(file);
+  if (before === text) return;
   if (before !== null && isEdited(before)) await replaceFile(`${file}${EDITED}`, before);
-  await replaceIfDifferent(file, text);
+  await replaceFile(file, text);
 }
 
 const becomeStandby = task('become-standby', ({ dataDir }: Place) =>

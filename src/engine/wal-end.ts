@@ -40,6 +40,7 @@ export async function historiesIn(walDir: string): Promise<{ timeline: number; b
 
 /** Where a timeline starts according to its history file, or 0 for the first timeline. */
 export async function beginOf(walDir: string, timeline: number): Promise<Lsn> {
+  if (timeline === 1) return 0n;
   const spans = timelineSpans(await readHistory(walDir, timeline));
   return spans.find((span) => span.timeline === timeline)?.begin ?? 0n;
 }
@@ -74,6 +75,7 @@ export async function positionOnDisk(
       walDir,
       timeline,
       signal,
+      skipLaterSegments: true,
       from: from > begin ? from : begin,
       segmentSize: control.walSegmentSize,
       systemIdentifier: BigInt(control.systemIdentifier),

@@ -3,8 +3,8 @@
  * its processes at once, and tells when none is left. See Documentation/admin-guide/cgroup-v2.rst
  * of the kernel.
  */
-import { access, mkdir, readFile, rmdir, writeFile } from 'node:fs/promises';
-import { constants } from 'node:fs';
+import { access, mkdir, rmdir, writeFile } from 'node:fs/promises';
+import { constants, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { PgorbitError, errnoOf } from './errors.ts';
 import { sleep } from './lifecycle.ts';
@@ -63,13 +63,13 @@ export function ownCgroup(selfCgroup: string): string {
   return /^0::(.*)$/m.exec(selfCgroup)?.[1] ?? '/';
 }
 
-async function topFolder(): Promise<string | null> {
-  const mount = unifiedMount(await readFile('/proc/mounts', 'utf8').catch(() => ''));
+function topFolder(): string | null {
+  const mount = unifiedMount(readOrGone('/proc/mounts') ?? '');
   if (mount === null) return null;
   // Root's cgroups are beside the services, not below the agent's own one, because stopping the
   // agent's systemd unit must not stop PostgreSQL.
   if (process.getuid?.() === 0) return join(mount, TOP);
-  return join(mount, ownCgroup(await readFile('/proc/self/cgroup', 'utf8')), TOP);
+  return join(mount, ownCgroup(readFileSync('/proc/self/cgroup', 'utf8')), TOP);
 }
 
 function checkName(name: string): void {
@@ -84,7 +84,7 @@ function checkName(name: string): void {
  */
 export async function openCgroup(name: string): Promise<Cgroup | null> {
   checkName(name);
-  const top = await topFolder();
+  const top = topFolder();
   if (top === null) return null;
   const path = join(top, name);
   try {
@@ -115,16 +115,19 @@ async function makeFolders(path: string): Promise<void> {
 /** Finds the cgroup `pgorbit/<name>`, or returns null. */
 export async function findCgroup(name: string): Promise<Cgroup | null> {
   checkName(name);
-  const top = await topFolder();
+  const top = topFolder();
   if (top === null) return null;
   const path = join(top, name);
-  return (await readOrGone(join(path, 'cgroup.procs'))) === null ? null : cgroupAt(top, path);
+  return readOrGone(join(path, 'cgroup.procs')) === null ? null : cgroupAt(top, path);
 }
 
-/** The text of the file, or null if the cgroup has been removed. */
-async function readOrGone(file: string): Promise<string | null> {
+/**
+ * The text of a file of the kernel, or null if it has been removed. No disk is involved, so the
+ * thread pool would only delay a failover.
+ */
+function readOrGone(file: string): string | null {
   try {
-    return await readFile(file, 'latin1');
+    return readFileSync(file, 'utf8');
   } catch (error) {
     if (errnoOf(error) === 'ENOENT' || errnoOf(error) === 'ENODEV') return null;
     throw error;
@@ -134,12 +137,12 @@ async function readOrGone(file: string): Promise<string | null> {
 function cgroupAt(top: string, path: string): Cgroup {
   const procsFile = join(path, 'cgroup.procs');
   const pids = async (): Promise<number[]> =>
-    ((await readOrGone(procsFile)) ?? '')
+    (readOrGone(procsFile) ?? '')
       .split('\n')
       .filter((line) => line !== '')
       .map(Number);
   const populated = async (): Promise<boolean> =>
-    /^populated 1$/m.test((await readOrGone(join(path, 'cgroup.events'))) ?? '');
+    /^populated 1$/m.test(readOrGone(join(path, 'cgroup.events')) ?? '');
 
   async function kill(): Promise<void> {
     const end = performance.now() + KILL_WITHIN_MS;

@@ -41,6 +41,8 @@ export interface FindWalEndOptions {
    * database system as the first segment.
    */
   systemIdentifier?: bigint | undefined;
+  /** Leaves `laterSegment` null, which saves opening every recycled segment. */
+  skipLaterSegments?: boolean;
   signal?: AbortSignal | undefined;
 }
 
@@ -110,8 +112,9 @@ async function scan(options: FindWalEndOptions, ways: Starts[]): Promise<WalEnd 
     for (const starts of ways) {
       for await (const start of starts(reader, options)) {
         const found = await walk(reader, options, start);
-        if (found !== null)
-          return { ...found, laterSegment: await laterSegment(reader, found.end, start) };
+        if (found === null) continue;
+        if (options.skipLaterSegments) return { ...found, laterSegment: null };
+        return { ...found, laterSegment: await laterSegment(reader, found.end, start) };
       }
     }
     return null;
@@ -271,7 +274,10 @@ async function walk(
       options.signal?.throwIfAborted();
       if (walker.skipping) walker.skipToSegment();
       const at = walker.nextPage;
-      const wanted = chunkLength(at, reader.segmentSize);
+      const wanted = Math.min(
+        chunkLength(at, reader.segmentSize),
+        walker.records === 0 ? SEARCH_CHUNK : CHUNK,
+      );
       const into = buffers[0].subarray(0, wanted);
       const got: number | null =
         ahead?.at === at ? await ahead.got : await settle(ahead, () => reader.read(at, into));

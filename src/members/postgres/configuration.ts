@@ -102,6 +102,9 @@ export function configurationOf(input: ConfigurationInput): string {
     // The new primary must not wait for queries on this member before it has replayed its WAL.
     for (const name of ['max_standby_archive_delay', 'max_standby_streaming_delay'])
       user[name] = '0';
+    // If the last segment is three quarters full, a promotion creates the next one before it lets
+    // clients write (PreallocXlogFiles() in xlog.c). They should not wait for 16 MB of zeros.
+    own['wal_init_zero'] = 'off';
   }
   for (const [name, key, standard] of LIMITS) {
     const wanted = user[name] ?? own[name] ?? standard;

@@ -15,7 +15,7 @@ import type { Postmaster } from '../../engine/postmaster.ts';
 import { superuserSettings, whyUnanswered } from '../../engine/sql.ts';
 import { errnoOf, ifMissing, PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { LastResult } from '../../system/same.ts';
+import { LastResult, same } from '../../system/same.ts';
 import type { EventDraft } from '../../system/event.ts';
 import type { Log } from '../../system/log.ts';
 import { refuseFenced } from '../../volume/fencemark.ts';
@@ -159,6 +159,8 @@ export class Member {
    * the configuration is written.
    */
   #reached: string | null = null;
+  /** The credentials that this agent has written last. */
+  #credentials: object | null = null;
   /**
    * The value of `MemberRecord.reloads` at the last reload or start by this agent; -1 if there was
    * none.
@@ -588,12 +590,16 @@ export class Member {
     const { user } = this.environment.account;
     // An election waits for this configuration, and the running server was looked at a moment ago.
     const hurried = goal.kind === 'promise' && this.postmaster !== null;
+    const credentials = ownCredentials(this);
     const [data, reached] = await allEnded([
       (hurried ? this.#lastLook : null) ?? this.lookAtData(),
       (hurried ? this.#reached : null) ?? this.#machine.reach(homeDir, user),
-      this.#machine.writeCredentials(homeDir, ownCredentials(this), user),
+      hurried && same(credentials, this.#credentials)
+        ? null
+        : this.#machine.writeCredentials(homeDir, credentials, user),
     ]);
     this.#reached = reached;
+    this.#credentials = credentials;
     const { files, text } = await this.#configuration(standby, goal, data);
     // The data of a new standby may be a copy of another member's, including that member's
     // configuration.

@@ -13,7 +13,7 @@ import { reportOf } from './report.ts';
 import type { Place } from './place.ts';
 import { IDLE_MS, restAsFollower, restAsPrimary } from './rest.ts';
 import { dropAside } from './steps/clear.ts';
-import { prepareSlots, promise } from './steps/promise.ts';
+import { promise } from './steps/promise.ts';
 
 type Looked = Facts & { systemIdentifier: string | null };
 type Doing = Exclude<Step, { do: 'nothing' }>;
@@ -82,18 +82,19 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
 
   /**
    * Clients wait during an election. A running standby therefore goes from following to its promise,
-   * and from there to its promotion, without a look in between. The promise itself asks the server
-   * whether it is still a standby, and the promotion checks the lease.
+   * and from there to its promotion, without a look in between; in a switchover it goes from
+   * following to its promotion. Both steps ask the server whether it is still a standby, and the
+   * promotion checks the lease.
    */
   protected override knownFacts({ goal, term }: Orders): Looked | null {
     const { facts, member } = this;
     if (facts?.inRecovery !== true || !facts.current || member.observation?.inRecovery !== true)
       return null;
-    const before = this.seenUnder?.goal.kind;
-    const promises = goal.kind === 'promise' && before === 'follow' && this.step?.do === 'nothing';
+    const followed = this.seenUnder?.goal.kind === 'follow' && this.step?.do === 'nothing';
+    const switchover = goal.kind === 'promote' && goal.atLeast !== null;
     const elected =
       goal.kind === 'promote' && this.step?.do === 'promise' && facts.promised?.term === term;
-    return promises || elected ? facts : null;
+    return elected || (followed && (goal.kind === 'promise' || switchover)) ? facts : null;
   }
 
   protected decide(orders: Orders, facts: Looked): Step {
@@ -111,13 +112,13 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
 
   /** Takes the promise into the facts, so that it is reported before the next look at the member. */
   async #promise(signal: AbortSignal): Promise<void> {
-    const { term, goal } = this.member.orders;
+    const { term } = this.member.orders;
     this.member.step = 'promising';
-    const position = await promise(this.member, term, signal);
-    if (this.facts === null || position === null) return;
-    this.facts = { ...this.facts, promisedTerm: term, promised: { term, ...position } };
-    this.tell();
-    await prepareSlots(this.member, goal);
+    await promise(this.member, term, signal, (position) => {
+      if (this.facts === null) return;
+      this.facts = { ...this.facts, promisedTerm: term, promised: { term, ...position } };
+      this.tell();
+    });
   }
 
   protected async rest(step: Rest): Promise<number> {

@@ -28,23 +28,28 @@ const QUIET_MS = 1_000;
  */
 const SPARE_MS = 500;
 
-/** @returns the promised position, or null if the server has turned out not to run as a standby */
+/**
+ * @param report is called as soon as the promise is durable, unless the server has turned out not to
+ * run as a standby
+ */
 export async function promise(
   member: Member,
   term: number,
   signal: AbortSignal,
-): Promise<PromisedPosition | null> {
+  report: (position: PromisedPosition) => void,
+): Promise<void> {
   const { homeDir } = member.place;
   const { savePromise } = member.environment.machine;
+  const { goal } = member.orders;
+  const complete = async (position: PromisedPosition): Promise<void> => {
+    await savePromise(homeDir, { term, position });
+    report(position);
+  };
   const holding = await member.holding();
   // A member without complete data can't have acknowledged anything, and has no WAL position.
-  if (holding.kind !== 'data' || holding.marker.incarnation === 0) {
-    const none = { timeline: 0, lsn: '0/0' };
-    await savePromise(homeDir, { term, position: none });
-    return none;
-  }
+  if (holding.kind !== 'data' || holding.marker.incarnation === 0)
+    return complete({ timeline: 0, lsn: '0/0' });
   const saved = savePromise(homeDir, { term, position: null });
-  let position: PromisedPosition;
   if (member.postmaster === null) {
     await saved;
     await member.sleep(SPARE_MS, signal);
@@ -56,23 +61,26 @@ export async function promise(
     const primary =
       'state' in control && (control.state === 'shut down' || control.state === 'in production');
     await member.writeConfiguration(!primary);
-    position = await member.data.walEnd(null, signal);
+    const position = await member.data.walEnd(null, signal);
     const runtime = await member.environment.machine.readRuntime(homeDir);
     if (isAstray(runtime, member.orders.record, data)) position.astray = true;
-  } else {
-    await cutUpstream(member, member.orders.goal, signal, saved);
-    [position] = await allEnded([positionOfStandby(member, signal), member.observe()]);
-    if (member.observation?.inRecovery !== true) return null;
+    return complete(position);
   }
-  await savePromise(homeDir, { term, position });
-  return position;
+  await cutUpstream(member, goal, signal, saved);
+  const end = positionOfStandby(member, signal);
+  const observed = member.observe();
+  const isStandby = (): boolean => member.observation?.inRecovery === true;
+  await allEnded([
+    allEnded([end, observed]).then(([position]) => (isStandby() ? complete(position) : null)),
+    observed.then(() => (isStandby() ? prepareSlots(member, goal) : null)),
+  ]);
 }
 
 /**
  * Creates the slots that the likely candidate needs as the primary, while the election is decided.
  * The promotion creates those that are still missing.
  */
-export async function prepareSlots(member: Member, goal: Goal): Promise<void> {
+async function prepareSlots(member: Member, goal: Goal): Promise<void> {
   const present = member.observation?.slots;
   if (goal.kind !== 'promise' || goal.slots === undefined || present === undefined) return;
   try {
