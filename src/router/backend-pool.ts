@@ -106,11 +106,15 @@ export class BackendPool {
 
   /** The session that uses the connection may have to give it up from now on. */
   rests(backend: Backend): void {
+    const isScarce = this.#count >= this.#limit;
     // The order matters only when connections are scarce.
-    if (this.#count >= this.#limit) this.#resting.delete(backend);
-    this.#resting.add(backend);
-    if (backend.retired) void backend.user?.yieldBackend();
-    else this.#serve();
+    if (isScarce) this.#resting.delete(backend);
+    if (backend.retired || (isScarce && this.#waiting.length > 0))
+      void backend.user?.yieldBackend();
+    else {
+      this.#resting.add(backend);
+      this.#serve();
+    }
   }
 
   /**
@@ -123,14 +127,22 @@ export class BackendPool {
     this.#resting.delete(backend);
     // The last client may have been slow to read.
     backend.resume();
-    const free = (): void => {
-      if (backend.retired) backend.close();
-      else if (!backend.closed) this.#free.push({ backend, key, since: null });
-      this.#serve();
-    };
     if (!usable) backend.close();
-    else if (backend.state === null) reset(backend).then(free, () => backend.close());
-    else free();
+    else if (backend.state !== null) this.#offer(backend, key);
+    else
+      reset(backend).then(
+        () => this.#offer(backend, key),
+        () => backend.close(),
+      );
+  }
+
+  /** Gives the connection to the first waiting session if it fits as it is, or else keeps it. */
+  #offer(backend: Backend, key: string): void {
+    if (backend.retired || backend.closed) return backend.close();
+    if (this.#waiting[0]?.kind.key === key && backend.state === NO_STATE)
+      this.#waiting.shift()!.resolve(backend);
+    else this.#free.push({ backend, key, since: null });
+    this.#serve();
   }
 
   /**

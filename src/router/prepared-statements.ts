@@ -5,8 +5,9 @@
  */
 import { cstring, int16, message } from '../wire/buffer.ts';
 import type { Backend } from './backend.ts';
-import { endOfName, NOTHING, textIn } from './requests.ts';
-import { traitsOf, type Traits } from './statement.ts';
+import { traitsAt } from './outline.ts';
+import { endOfName, nameAt, NOTHING } from './requests.ts';
+import type { Traits } from './statement.ts';
 
 const HEAD = 5;
 
@@ -18,11 +19,11 @@ interface Prepared {
 /** Reads the Parse message from `at` to `end`. `parse` is empty if its end has not arrived. */
 export function preparedBy(bytes: Buffer, at: number, end: number): [name: string, Prepared] {
   const first = endOfName(bytes, at + HEAD, end);
-  const name = bytes.toString('utf8', at + HEAD, first);
+  const name = nameAt(bytes, at + HEAD, end);
   let parse = end <= bytes.length ? bytes.subarray(at, end) : NOTHING;
   // A statement that is kept for long must not keep the memory of other messages.
   if (name !== '') parse = Buffer.from(new Uint8Array(parse).buffer);
-  return [name, { parse, traits: traitsOf(textIn(bytes, first + 1, bytes.indexOf(0, first + 1))) }];
+  return [name, { parse, traits: traitsAt(bytes, first + 1, bytes.indexOf(0, first + 1)) }];
 }
 
 export class PreparedStatements {

@@ -1,5 +1,7 @@
 /** Finds the statements in the messages that a client sends together. */
-import { PARSED_BYTES, traitsOf, type Traits } from './statement.ts';
+import { traitsAt } from './outline.ts';
+import { recentText } from './recent-texts.ts';
+import { PARSED_BYTES, type Traits } from './statement.ts';
 
 const HEAD = 5;
 const STATEMENT = 'S'.charCodeAt(0);
@@ -17,26 +19,26 @@ export function statementsIn(
   prepared: (name: string) => Traits | undefined,
 ): Traits[] | null {
   const found: Traits[] = [];
-  const parsed = new Map<string, Traits>();
+  let parsed: Map<string, Traits> | undefined;
   /** Statements that are prepared or described: best where they will run. */
   const mentioned: Traits[] = [];
   for (let at = 0; bytes.length - at >= HEAD && found.length <= MOST;) {
     const end = at + 1 + bytes.readInt32BE(at + 1);
     if (end <= at + 4 || end > bytes.length) return null;
-    const body = bytes.subarray(at + HEAD, end);
-    const first = body.indexOf(0);
+    const body = at + HEAD;
     switch (String.fromCharCode(bytes[at]!)) {
       case 'Q':
-        return at === 0 ? [traitsOf(textIn(body, 0, body.length - 1))] : null;
+        return at === 0 ? [traitsAt(bytes, body, end - 1)] : null;
       case 'P': {
-        const traits = traitsOf(textIn(body, first + 1, body.indexOf(0, first + 1)));
-        parsed.set(body.toString('utf8', 0, first), traits);
+        const first = endOfName(bytes, body, end);
+        const traits = traitsAt(bytes, first + 1, bytes.indexOf(0, first + 1));
+        (parsed ??= new Map()).set(recentText(bytes, body, first), traits);
         mentioned.push(traits);
         break;
       }
       case 'B': {
-        const name = body.toString('utf8', first + 1, body.indexOf(0, first + 1));
-        const traits = parsed.get(name) ?? prepared(name);
+        const name = nameAt(bytes, endOfName(bytes, body, end) + 1, end);
+        const traits = parsed?.get(name) ?? prepared(name);
         if (traits === undefined) return null;
         found.push(traits);
         break;
@@ -45,7 +47,7 @@ export function statementsIn(
         return found.length > 0 ? found : mentioned;
       case 'D': {
         const traits =
-          body[0] === STATEMENT ? prepared(body.toString('utf8', 1, first)) : undefined;
+          bytes[body] === STATEMENT ? prepared(nameAt(bytes, body + 1, end)) : undefined;
         if (traits !== undefined) mentioned.push(traits);
         break;
       }
@@ -86,8 +88,6 @@ export function endOfName(bytes: Buffer, from: number, end: number): number {
   return from;
 }
 
-/** The text of a statement; null if it is too long to be parsed, or has not arrived completely. */
-export const textIn = (bytes: Buffer, from: number, end: number): string | null =>
-  end < from || end >= bytes.length || end - from > PARSED_BYTES
-    ? null
-    : bytes.toString('utf8', from, end);
+/** The name that begins at `from`, in a message that ends at `end`. */
+export const nameAt = (bytes: Buffer, from: number, end: number): string =>
+  recentText(bytes, from, endOfName(bytes, from, end));

@@ -195,16 +195,14 @@ export class Servers {
         const { pool, address } = server;
         const kind: Kind = {
           key: login.key,
-          open: async (aborted) =>
-            new Backend(
-              await login.connect(address, aborted),
-              login.user,
-              address.member,
-              reader !== null,
-            ),
+          open: async (aborted) => {
+            const connection = await login.connect(address, aborted);
+            const opened = new Backend(connection, login.user, address.member, reader !== null);
+            this.#serverOf.set(opened, server);
+            return opened;
+          },
         };
         const backend = await pool.acquire(kind, wish.state, until);
-        this.#serverOf.set(backend, server);
         if (!backend.retired && !backend.closed) return backend;
         backend.close();
       } catch (error) {

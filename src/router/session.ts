@@ -20,9 +20,10 @@ import { ClusterStatements } from './cluster-statement.ts';
 import { outcomeOf } from './lost-backend.ts';
 import { restoreState } from './session-state.ts';
 import { preparedBy, PreparedStatements, together } from './prepared-statements.ts';
-import { FUNCTION_CALL, traitsOf, type Traits } from './statement.ts';
+import { FUNCTION_CALL, type Traits } from './statement.ts';
 import type { ReadOnlyStatements } from './read-only.ts';
-import { endOfName, neededOf, NOTHING, part, statementsIn, textIn } from './requests.ts';
+import { traitsAt } from './outline.ts';
+import { endOfName, nameAt, neededOf, NOTHING, part, statementsIn } from './requests.ts';
 import { StateTracker } from './state-tracker.ts';
 import type { Wish } from './servers.ts';
 import type { Lsn } from '../system/lsn.ts';
@@ -341,9 +342,8 @@ export class Session implements BackendUser {
 
   /** Finds out what the next read must see. */
   async #catchUp(): Promise<void> {
-    const { consistency, endpoint } = this.#backends;
-    const hasWritten = this.#unseen && endpoint === 'split';
-    if (consistency === 'global' || (consistency === 'session' && hasWritten)) {
+    const { consistency } = this.#backends;
+    if (consistency === 'global' || (consistency === 'session' && this.#unseen)) {
       const waiter = this.#giveUp;
       const position = await this.#backends.position();
       // After a cancel request, the session may have written again meanwhile.
@@ -531,7 +531,7 @@ export class Session implements BackendUser {
     }
     let traits = FUNCTION_CALL;
     if (type === 'Q') {
-      traits = traitsOf(textIn(bytes, at + HEAD, end - 1));
+      traits = traitsAt(bytes, at + HEAD, end - 1);
       // A simple query ends the unnamed statement.
       this.#prepared.forget('');
       backend.statements.delete('');
@@ -609,13 +609,12 @@ export class Session implements BackendUser {
   #extended(type: string, bytes: Buffer, at: number, end: number, backend: Backend): Buffer | null {
     if (type === 'E') return null;
     const body = at + HEAD;
-    const first = endOfName(bytes, body, end);
     if (type === 'P') {
       if (end > bytes.length) this.#tracker.tieBy('a very long prepared statement');
       return this.#prepared.parse(...preparedBy(bytes, at, end), backend);
     }
     if (type === 'B') {
-      const name = bytes.toString('utf8', first + 1, endOfName(bytes, first + 1, end));
+      const name = nameAt(bytes, endOfName(bytes, body, end) + 1, end);
       const traits = this.#prepared.traitsOf(name);
       const prepares = this.#prepared.use(name, backend);
       const hides = traits === undefined ? null : this.#note(traits, backend);
@@ -625,14 +624,15 @@ export class Session implements BackendUser {
       if (type === 'C') backend.expect('close');
       return null;
     }
-    const name = bytes.toString('utf8', body + 1, first);
+    const name = nameAt(bytes, body + 1, end);
     return type === 'D' ? this.#prepared.use(name, backend) : this.#prepared.close(name, backend);
   }
 
   /** Remembers what a statement that is about to run can change. Returns what is sent before it. */
   #note(traits: Traits, backend: Backend): Buffer | null {
     this.#tracker.note(traits, backend, this.#backends);
-    if (!backend.isReplica) this.#unseen ||= !this.#backends.readOnly.mayRunOnReplica(traits);
+    if (!backend.isReplica && this.#backends.endpoint === 'split')
+      this.#unseen ||= !this.#backends.readOnly.mayRunOnReplica(traits);
     // What follows ROLLBACK in a pipeline is committed by itself.
     this.#pending.commits ||= traits.commits || this.#pending.rollsBack;
     this.#pending.rollsBack ||= traits.rollsBack;

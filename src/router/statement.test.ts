@@ -1,4 +1,5 @@
 import { beforeAll, describe, expect, it } from 'vitest';
+import { traitsAt } from './outline.ts';
 import { loadParser, traitsOf } from './statement.ts';
 
 beforeAll(loadParser);
@@ -76,6 +77,38 @@ describe('the traits of a statement', () => {
     expect(traitsOf(text).beginsReadOnly).toBe(readOnly);
   });
 
+  it('are the same when the statement is recognized by its outline', () => {
+    const parts = [
+      '1',
+      '2.5e3',
+      '$1',
+      'f1()',
+      'f2()',
+      '写1()',
+      '"f 1"()',
+      '"f 2"()',
+      `"'"`,
+      `'"'`,
+      "'a''b'",
+      "'f3()'",
+      String.raw`e'\''`,
+      "$$'$$",
+      "$é$'$é$",
+      "1 /* ' */",
+      "1 -- '\n",
+      "set_config('a.b', '', false)",
+      "set_config('a.c', '', false)",
+    ];
+    for (const first of parts)
+      for (const last of parts)
+        for (const middle of ['g()', 'h()']) {
+          const text = `select ${first}, ${middle}, ${last}`;
+          const bytes = Buffer.from(`Q${text}\0`);
+          // With a comment, the text is parsed as it is.
+          expect(traitsAt(bytes, 1, bytes.length - 1), text).toEqual(traitsOf(`/**/ ${text}`));
+        }
+  });
+
   it('names operators', () => {
     const { operators } = traitsOf(
       'select a <-> 1 from t where b = all(select 1) order by c using <',
@@ -102,6 +135,7 @@ describe('the traits of a statement', () => {
   it('is not deceived by what looks like a string', () => {
     expect(traitsOf("select 'a' -- it's\n; delete from t where b = 'x'").reads).toBe(false);
     expect(traitsOf("select $$'$$; delete from t where b = 'x'").reads).toBe(false);
+    expect(traitsOf("select $é$'$é$; delete from t where b = $é$'$é$").reads).toBe(false);
     expect(traitsOf(String.raw`select e'\''; delete from t where b = 'x'`).reads).toBe(false);
     expect(traitsOf(`select "'"; delete from t where b = 'x'`).reads).toBe(false);
   });

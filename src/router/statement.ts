@@ -97,7 +97,7 @@ export function traitsOf(text: string | null): Traits {
  * and set_config(), whose argument names a setting.
  */
 const LITERALS =
-  /'(?:[^'\\]|'')*'|("(?:[^"]|"")*")|(?<![$\u0080-\uffff])\b\d+(?:\.\d+)?\b|(--|\/\*|\$[a-z_\d]*\$|\\|\b(?:e|x|b|u&)'|set_config)/gi;
+  /'(?:[^'\\]|'')*'|("(?:[^"]|"")*")|(?<![$\u0080-\uffff])\b\d+(?:\.\d+)?\b|(--|\/\*|\$[\w\u0080-\uffff]*\$|\\|\b(?:e|x|b|u&)'|set_config)/gi;
 
 /**
  * Returns the statement without its literals, so that statements that differ only in these are
@@ -117,6 +117,10 @@ export function shapeOf(text: string): string {
   }
   return shape + text.slice(from);
 }
+
+/** Whether shapeOf() removes the literals of the statement. */
+export const hasPlainLiterals = (text: string): boolean =>
+  [...text.matchAll(LITERALS)].every((match) => match[2] === undefined);
 
 /** The strings and numbers that shapeOf() removes, as they are written, with their places. */
 export function literalsIn(text: string): { at: number; text: string }[] {
