@@ -13,7 +13,7 @@ import type { Bench, BenchResult, Row } from './lib/bench.ts';
 import { loggedRun } from './lib/pgbench-log.ts';
 import { initialise, VERSION } from './lib/pgbench.ts';
 import { cpuSeconds, familyOf, residentBytes } from './lib/proc.ts';
-import { pgbouncer, pgpool, router, type Contender } from './lib/proxies.ts';
+import { forwarder, pgbouncer, pgpool, router, type Contender } from './lib/proxies.ts';
 import { median, ratio, significant } from './lib/stats.ts';
 
 const SLICE_S = 1;
@@ -32,9 +32,10 @@ export const bench: Bench = {
     const direct = { name: 'direct', port: primary.port, pid: null };
     const session = await pgbouncer(primary, 'session', 50);
     const ours = await router('router', [primary]);
+    const bare = await forwarder(primary);
     /** The router is always the second contender. */
     const loads: [string, string[], Contender[]][] = [
-      ['prepared, 16 clients', PREPARED, [session, ours, direct]],
+      ['prepared, 16 clients', PREPARED, [session, ours, bare, direct]],
       ['simple, 16 clients', SIMPLE, [session, ours, await pgbouncer(primary, 'transaction', 50)]],
       ['prepared, 1 client', ['-S', '-M', 'prepared'], [session, ours, direct]],
       // With fewer connections than clients, each transaction has to wait for one. Debian's
@@ -50,7 +51,7 @@ export const bench: Bench = {
       [
         'split, simple, 16 clients',
         SIMPLE,
-        [await pgpool(all), await router('router', all, {}, 'split')],
+        [await pgpool(all), await router('router', all, {}, 'split'), bare, direct],
       ],
     ];
     const { rows, ratios }: BenchResult = { rows: [], ratios: {} };
@@ -99,7 +100,11 @@ async function takeTurns(contenders: Contender[], args: string[], rounds: number
   for (let round = 0; round <= rounds; round += 1)
     for (const [i, contender] of contenders.entries())
       slices[i]!.push(
-        await slice(contender, args, round === 0 && contender.name === 'router' ? WARM_S : SLICE_S),
+        await slice(
+          contender,
+          args,
+          round === 0 && /router|Node/.test(contender.name) ? WARM_S : SLICE_S,
+        ),
       );
   return slices.map(([first, ...counted], i) => ({
     server: contenders[i]!.name,

@@ -28,7 +28,8 @@ async function launch(
     throw new PgorbitError('engine-missing', `the benchmark needs ${file}`, {
       hint: 'apt-get install pgbouncer pgpool2',
     });
-  const user = await postgresOsUser();
+  // pgbouncer refuses to run as root, and PostgreSQL's account may have no access to Node.
+  const user = file === process.execPath ? null : await postgresOsUser();
   const child = spawn(file, args, {
     detached: true,
     stdio: ['ignore', 'ignore', 'inherit'],
@@ -91,6 +92,12 @@ export async function pgpool(servers: TestPostgres[]): Promise<Contender> {
   const hba = join(dir, 'pool_hba.conf');
   writeFileSync(hba, 'host all all 127.0.0.1/32 scram-sha-256\n');
   return launch('pgpool2', '/usr/sbin/pgpool', ['-n', '-f', file, '-a', hba], port);
+}
+
+export async function forwarder({ dir, port: to }: TestPostgres): Promise<Contender> {
+  const port = await freePort();
+  const args = [join(import.meta.dirname, 'forwarder.mjs'), String(port), `${dir}/.s.PGSQL.${to}`];
+  return launch('bare Node', process.execPath, args, port);
 }
 
 export async function router(
