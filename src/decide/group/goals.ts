@@ -3,7 +3,7 @@
  * goal themselves, so that goals and record can't disagree.
  */
 import { same } from '../../system/same.ts';
-import type { Context } from './context.ts';
+import { covers, positionOf, type Context } from './context.ts';
 import { followerName, startNewIncarnation } from './proof.ts';
 import { synchronousNames } from './quorum.ts';
 import { baseOf, upstreamOf } from './source.ts';
@@ -78,13 +78,17 @@ function goalOf(context: Context, member: MemberRecord): Goal {
       };
     }
     if (local && predecessors.some((one) => one.member === member.name)) return { kind: 'promise' };
-    // On local storage the members that promised follow the candidate as soon as it is being
-    // promoted, since its first commit needs their acknowledgements. If they followed earlier and
-    // somebody promoted it by hand, a logger would discard the WAL that the candidate lacks.
-    if (local && member.role !== 'standby')
-      return member.goal.kind === 'promise' && !isBeingPromoted(context, candidate)
-        ? { kind: 'promise' }
+    // On local storage the members follow the candidate as soon as it is being promoted, since its
+    // first commit needs their acknowledgements. If they followed while it lacks WAL and somebody
+    // promoted it by hand, a logger would discard that WAL.
+    if (local && member.role !== 'standby') {
+      if (isBeingPromoted(context, candidate)) return followOf(context, member, candidate);
+      if (member.goal.kind === 'promise') return { kind: 'promise' };
+      const mayLack = atLeast !== null && !covers(positionOf(context.report(candidate)), atLeast);
+      return mayLack && member.goal.kind === 'follow'
+        ? member.goal
         : followOf(context, member, candidate);
+    }
     // A member that may have accepted writes stays down until there is a new primary to follow.
     if (predecessors.some((one) => one.member === member.name)) return { kind: 'stop' };
     // The others keep their goal: until the promotion is done, it is not certain whom they will

@@ -727,10 +727,11 @@ describe('a switchover on local storage', () => {
       kind: 'promote',
       atLeast: { timeline: 1, lsn: '0/200' },
     });
-    expect(record.members['n2']?.goal).toMatchObject({
-      kind: 'follow',
-      upstream: { member: 'n3' },
+    expect(record.members['n2']?.goal, 'n3 may lack WAL').toMatchObject({
+      upstream: { member: 'n1' },
     });
+    scene.report('n3', { received: '0/200' });
+    expect(scene.decide().members['n2']?.goal).toMatchObject({ upstream: { member: 'n3' } });
     scene.report('n3', {
       failures: 2,
       goalTerm: 2,
@@ -812,6 +813,14 @@ describe('an election on local storage', () => {
       candidate: 'n3',
       catchUp: { upstream: { member: 'n2' }, timeline: 2, lsn: '0/400' },
     });
+  });
+
+  it('skips the timeline of a promotion by hand if a standby streams from a replica', () => {
+    const scene = new Quorum();
+    scene.spec.members['s1'] = memberSpec('s1', { role: 'standby', source: 'n2' });
+    scene.decide();
+    expect(scene.member('s1').goal).toMatchObject({ upstream: { member: 'n2' } });
+    expect(scene.lose().record?.promotion?.timeline).toBe(3);
   });
 
   describe('after the old primary was a candidate and has accepted writes on its own', () => {
