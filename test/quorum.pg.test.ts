@@ -115,6 +115,33 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
   );
 
   longTest(
+    'the last copy of the data is elected although somebody promoted it by hand',
+    async () => {
+      await fromN1();
+      await askMember(cluster, 'create table kept as select 1 as id');
+      await expect.poll(() => askMember(cluster, 'select id from kept', 'n2')).toBe('1');
+      const { pid } = await cluster.member('n1');
+      const storage = join(readlinkSync(`/proc/${pid}/cwd`), '..');
+      // The election waits for the logger's promise.
+      const logger = await cluster.member('n3');
+      signal([logger.pid!], 'SIGSTOP');
+      try {
+        renameSync(storage, `${storage}.lost`);
+        signal(withDescendants([pid!]), 'SIGKILL');
+        await expect.poll(() => askMember(cluster, 'show primary_conninfo', 'n2')).toBe('');
+        await askMember(cluster, 'select pg_promote(false)', 'n2');
+        await expect.poll(async () => (await cluster.member('n2')).pid).toBeNull();
+      } finally {
+        signal([logger.pid!], 'SIGCONT');
+      }
+      await cluster.waitHealthy({ members: 3 });
+      expect((await cluster.group()).primary).toBe('n2');
+      expect(await askMember(cluster, 'select id from kept', 'n1')).toBe('1');
+      rmSync(`${storage}.lost`, { recursive: true });
+    },
+  );
+
+  longTest(
     'kill -9 during a bulk load: the WAL of the logger is sufficient, even if it ends within a record',
     async () => {
       await fromN1();
