@@ -9,8 +9,8 @@ import type { World } from '../world/world.ts';
 
 /**
  * The kinds of requests: `edits` only adds and removes members, `loggers` only adds and removes a
- * logger and a standby of it, `switchovers` only switches over, and `hectic` does everything many
- * times per second.
+ * logger and a standby of it, `switchovers` only switches over, and `hectic` requests reloads
+ * in quick succession while there is no primary, so that they race with the decisions.
  */
 export type Wishes = 'all' | 'edits' | 'loggers' | 'switchovers' | 'hectic';
 
@@ -19,7 +19,7 @@ const PACES: Record<Wishes, readonly number[]> = {
   edits: [1_000, 3_000],
   loggers: [4_000],
   switchovers: [3_000],
-  hectic: [100],
+  hectic: [10],
 };
 
 export class Users {
@@ -36,7 +36,10 @@ export class Users {
         (wishes !== 'switchovers' && random.chance(0.3));
       const agent = world.leader();
       // Without a leader, no agent can accept a request.
-      if (agent !== undefined && edits)
+      if (wishes === 'hectic') {
+        if (!world.disks.servers.some(({ open }) => open))
+          agent?.operate({ kind: 'reload', group: world.group, members: null });
+      } else if (agent !== undefined && edits)
         agent.apply((spec) =>
           wishes === 'loggers'
             ? editLoggers(spec, random, world.hosts)
