@@ -841,9 +841,9 @@ describe('an election on local storage', () => {
     }
 
     it('elects another member that has the WAL up to the fork', () => {
-      const { promotion } = afterWaiting(astray().promise('n2', '0/200').promise('n3', '0/0'));
-      expect(promotion).toMatchObject({ phase: 'promote', candidate: 'n2', timeline: 3 });
-      expect(promotion?.acceptAstray).toBeUndefined();
+      const record = afterWaiting(astray().promise('n2', '0/200').promise('n3', '0/0'));
+      expect(record.promotion).toMatchObject({ phase: 'promote', candidate: 'n2', timeline: 3 });
+      expect(record.promotion?.acceptAstray).toBeUndefined();
     });
 
     it('elects it if no other member has that WAL', () => {
