@@ -35,6 +35,8 @@ export const TIMED_OUT = new Error('the time is up');
 const vacated = (): PgorbitError =>
   new PgorbitError('host-unreachable', 'the server is not used any more');
 
+/** How long the first connections to a server may hold the others up. */
+const HEAD_START_MS = 200;
 const FULL_MS = 1_000;
 /** How long a connection may still take to open when the session's time is up. */
 const OPEN_MS = 1_000;
@@ -61,6 +63,8 @@ export class BackendPool {
   #count = 0;
   /** The server accepts no more connections: sessions share those that there are until then. */
   #fullUntil = 0;
+  /** performance.now() when the first of the present connections was asked for. */
+  #firstAt = 0;
 
   /** @param limit the number of connections at most */
   constructor(limit: number) {
@@ -176,7 +180,9 @@ export class BackendPool {
     while (this.#changed) {
       this.#changed = false;
       for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
-        if (this.#reuse(next) || this.#open(next)) this.#waiting.shift();
+        if (this.#reuse(next)) this.#waiting.shift();
+ else if (this.#opensEnough()) break;
+ else if (this.#open(next)) this.#waiting.shift();
         else {
           const resting = this.#longestResting(next.kind.key);
           if (resting === undefined) break;
@@ -212,6 +218,14 @@ export class BackendPool {
     return true;
   }
 
+  /**
+   * After a failover, all sessions need a connection. If these were opened at once, the first one would
+   * be ready hardly sooner than the last one. So their number doubles step by step.
+   */
+  #opensEnough(): boolean {
+    return this.#opening.size > this.#keys.size && performance.now() - this.#firstAt < HEAD_START_MS;
+  }
+
   #open(waiting: Waiting): boolean {
     const { kind, resolve, reject } = waiting;
     if (this.#count >= this.#limit || (this.#count > 0 && performance.now() < this.#fullUntil)) {
@@ -220,6 +234,7 @@ export class BackendPool {
       if (other === undefined) return false;
       other.backend.close();
     }
+    if (this.#count === 0) this.#firstAt = performance.now();
     this.#count += 1;
     const opening = new AbortController();
     const { signal } = opening;
@@ -239,6 +254,7 @@ export class BackendPool {
           this.#serve();
         });
         resolve(backend);
+        this.#serve();
       },
       (error: unknown) => {
         this.#count -= 1;
