@@ -181,8 +181,8 @@ export class BackendPool {
       this.#changed = false;
       for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
         if (this.#reuse(next)) this.#waiting.shift();
- else if (this.#opensEnough()) break;
- else if (this.#open(next)) this.#waiting.shift();
+        else if (this.#opensEnough()) break;
+        else if (this.#open(next)) this.#waiting.shift();
         else {
           const resting = this.#longestResting(next.kind.key);
           if (resting === undefined) break;
@@ -223,7 +223,9 @@ export class BackendPool {
    * be ready hardly sooner than the last one. So their number doubles step by step.
    */
   #opensEnough(): boolean {
-    return this.#opening.size > this.#keys.size && performance.now() - this.#firstAt < HEAD_START_MS;
+    return (
+      this.#opening.size > this.#keys.size && performance.now() - this.#firstAt < HEAD_START_MS
+    );
   }
 
   #open(waiting: Waiting): boolean {

@@ -2,6 +2,7 @@
 import type { ChildProcess } from 'node:child_process';
 import type { Socket } from 'node:net';
 import { PgorbitError, toReport, type ErrorReport } from '../system/errors.ts';
+import type { OwnProcess } from '../wire/cancel.ts';
 import type { Table } from './admin.ts';
 import type { Endpoint } from './listener.ts';
 import type { RouterConfig } from './router.ts';
@@ -27,6 +28,7 @@ export type WorkerCalls = {
   useTls(tls: RouterConfig['tls']): void;
   /** @param key in base64 */
   cancel(key: string): Promise<void>;
+  cancelOwn(own: OwnProcess): Promise<boolean>;
   show(table: string): Table;
   /** See Servers.pause(). */
   pause(nothing: null): Promise<boolean>;
@@ -41,6 +43,7 @@ export type SupervisorCalls = {
   enter(endpoint: Endpoint): boolean;
   leave(endpoint: Endpoint): void;
   cancel(key: string): Promise<void>;
+  cancelOwn(own: OwnProcess): Promise<boolean>;
   show(table: string): Promise<Table>;
   pause(nothing: null): Promise<boolean>;
   resume(nothing: null): Promise<void>;

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
 import type { RemoteTls } from '../wire/remote-tls.ts';
-import type { CancelKeys } from '../wire/cancel.ts';
+import type { CancelKeys, OwnProcess } from '../wire/cancel.ts';
 import type { ScramKeys } from '../wire/scram.ts';
 import { forwardMessages } from '../wire/forward.ts';
 import { ClientError, ServerConnection } from '../wire/server.ts';
@@ -10,7 +10,8 @@ import { admission, type AccessRules } from './access.ts';
 import { ADMIN_DATABASE, administer, type Administered, type Table } from './admin.ts';
 import type { Users } from './users.ts';
 import { sleep } from '../system/lifecycle.ts';
-import { errorResponse } from '../wire/backend.ts';
+import { commandComplete, errorResponse } from '../wire/backend.ts';
+import { canceledBy, cancelResult } from './cluster-statement.ts';
 import { loginOf } from './login.ts';
 import type { Login, Servers } from './servers.ts';
 import { ReadOnlyStatements } from './read-only.ts';
@@ -36,7 +37,12 @@ export interface ListenerOptions {
   /** The keys of this worker's clients. */
   cancelKeys: CancelKeys;
   /** What concerns all workers: see SupervisorCalls. */
-  workers: { enter(): Promise<boolean>; leave(): void; cancel(key: Buffer): Promise<void> };
+  workers: {
+    enter(): Promise<boolean>;
+    leave(): void;
+    cancel(key: Buffer): Promise<void>;
+    cancelOwn(own: OwnProcess): Promise<boolean>;
+  };
   /** What the commands in the database `pgorbit` act on. */
   administered: Administered;
   /** Carries out a statement for the cluster, in the name of a user who has logged in. */
@@ -155,7 +161,7 @@ export class Listener {
       member: null,
     });
     let session: Session | null = null;
-    const key = cancelKeys.issue(client.minor, async () => session?.cancel());
+    const key = cancelKeys.issue(client.minor, async () => session?.cancel(), user);
     await client.welcome(Object.fromEntries(backend.parameters), key);
     if (client.closed) {
       cancelKeys.revoke(key);
@@ -191,7 +197,7 @@ export class Listener {
   }
 
   #backendsFor(login: Login, keys: ScramKeys | null): Backends {
-    const { servers, endpoint, consistency, carryOut } = this.#options;
+    const { servers, endpoint, consistency, carryOut, workers } = this.#options;
     let readOnly = this.#readOnly.get(login.key);
     if (readOnly === undefined) {
       if (this.#readOnly.size >= KEPT_LOGINS) this.#readOnly.clear();
@@ -213,10 +219,14 @@ export class Listener {
         }),
       position: () => servers.position(),
       isUserDefined: (name) => !servers.builtIn.has(name),
-      carryOut:
-        carryOut === undefined || keys === null
-          ? undefined
-          : (statement) => carryOut(statement, login.user, keys),
+      carryOut: async (statement) => {
+        const pid = canceledBy(statement);
+        if (pid !== null) return cancelResult(await workers.cancelOwn({ pid, user: login.user }));
+        if (carryOut === undefined || keys === null)
+          throw new ClientError('0A000', "this session can't change the cluster");
+        await carryOut(statement, login.user, keys);
+        return commandComplete('ALTER SYSTEM');
+      },
     };
   }
 

@@ -95,6 +95,7 @@ export class Router {
             enter: () => supervisor.call('enter', endpoint),
             leave: () =>
               this.#life.run('counting clients', () => supervisor.call('leave', endpoint)),
+            cancelOwn: (own) => supervisor.call('cancelOwn', own),
             cancel: async (key) => {
               if (key.length <= KEY_BYTES) await supervisor.call('cancel', key.toString('base64'));
             },

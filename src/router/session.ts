@@ -5,12 +5,7 @@
 import type { Socket } from 'node:net';
 import { UpstreamError } from '../wire/client.ts';
 import { toReport, type ErrorCode } from '../system/errors.ts';
-import {
-  commandComplete,
-  errorResponse,
-  parameterStatus,
-  type ServerError,
-} from '../wire/backend.ts';
+import { errorResponse, parameterStatus, type ServerError } from '../wire/backend.ts';
 import { message } from '../wire/buffer.ts';
 import { readFrom, writerOf } from '../wire/direct-io.ts';
 import type { DetachedSocket } from '../wire/forward.ts';
@@ -50,11 +45,10 @@ export interface Backends {
   /** Whether a function with this name may leave something in the session. */
   isUserDefined(functionName: string): boolean;
   /**
-   * Carries out a statement for the cluster (cluster-statement.ts). If it is missing, the server gets
-   * the statement, and refuses it.
+   * Carries out a statement for the cluster (cluster-statement.ts), and returns the answer.
    * @throws ClientError and PgorbitError
    */
-  carryOut?: ((statement: string) => Promise<void>) | undefined;
+  carryOut(statement: string): Promise<Buffer>;
 }
 
 /**
@@ -126,7 +120,8 @@ export class Session implements BackendUser {
   readonly #clusterStatements = new ClusterStatements();
   /** The statement for the cluster that has to be carried out before the next message. */
   #order: string | null = null;
-  #carriedOut = false;
+  /** The answer to that statement. */
+  #carriedOut: Buffer | null = null;
   /** Backend.reported, as the client knows it. */
   #reported: string;
 
@@ -299,12 +294,11 @@ export class Session implements BackendUser {
     const order = this.#order;
     this.#order = null;
     try {
-      if (order !== null) await this.#backends.carryOut!(order);
+      if (order !== null) this.#carriedOut = await this.#backends.carryOut(order);
       // A session that can't move stays until its server stops.
       else if (this.#backend !== null) await this.yieldBackend();
       while (order === null && this.#backend === null && !this.#ended)
         await this.#moveTo(await this.#waitForBackend());
-      this.#carriedOut = order !== null;
     } catch (error) {
       this.#refusal = serverErrorOf(error);
       const { severity: _, ...refusal } = this.#refusal;
@@ -563,8 +557,7 @@ export class Session implements BackendUser {
    */
   #forCluster(type: string, bytes: Buffer, at: number, end: number): Decision | null {
     if (!this.#clusterStatements.mayTake(type, bytes, at)) return null;
-    if (this.#backends.carryOut === undefined || this.#status !== 'I' || this.#unsynced)
-      return null;
+    if (this.#status !== 'I' || this.#unsynced) return null;
     if (this.#backend?.isBusy === true) return null;
     const answer = this.#clusterStatements.take(type, part(bytes, at, end));
     if (answer === null) return null;
@@ -572,12 +565,12 @@ export class Session implements BackendUser {
       this.#write(answer);
       return 'drop';
     }
-    if (!this.#carriedOut) {
+    if (this.#carriedOut === null) {
       this.#order = answer;
       return 'wait';
     }
-    this.#carriedOut = false;
-    this.#write(commandComplete('ALTER SYSTEM'));
+    this.#write(this.#carriedOut);
+    this.#carriedOut = null;
     if (type === 'Q') this.#write(readyForQuery(this.#status));
     return 'drop';
   }

@@ -230,6 +230,8 @@ export class Supervisor {
       cancel: async (key) => {
         await this.#askAll(({ channel }) => channel.call('cancel', key));
       },
+      cancelOwn: async (own) =>
+        (await this.#askAll(({ channel }) => channel.call('cancelOwn', own))).includes(true),
       show: async (table) =>
         (await this.#askAll(({ channel }) => channel.call('show', table))).flat(),
       pause: async () => {

@@ -16,6 +16,7 @@ const calls: WorkerCalls = {
   accept: (endpoint, socket) => router!.accept(endpoint, socket),
   useTls: (tls) => router!.useTls(tls),
   cancel: (key) => router!.cancelKeys.cancel(Buffer.from(key, 'base64')),
+  cancelOwn: (own) => router!.cancelKeys.cancelOwn(own),
   show: (table) => router!.show(table).map((row) => ({ ...row, worker: process.pid })),
   pause: () => router!.servers.pause(),
   resume: () => router!.servers.resume(),

@@ -12,24 +12,42 @@ const SECRET_BYTES = 32;
 const SECRET_BYTES_3_0 = 4;
 const PROCESS_ID_BYTES = 4;
 
+export interface OwnProcess {
+  pid: number;
+  user: string;
+}
+
 export class CancelKeys {
   /** By process ID, the part of a key that is not secret. */
-  readonly #issued = new Map<number, { key: Buffer; onCancel: () => Promise<void> }>();
+  readonly #issued = new Map<
+    number,
+    { key: Buffer; onCancel: () => Promise<void>; user: string | null }
+  >();
 
   /**
    * Creates the key of a client that speaks protocol 3.`minor`. `onCancel` is called for every
    * cancel request with this key until revoke().
+   * @param user who may cancel without the secret
    */
-  issue(minor: number, onCancel: () => Promise<void>): Buffer {
+  issue(minor: number, onCancel: () => Promise<void>, user: string | null = null): Buffer {
     const key = randomBytes(PROCESS_ID_BYTES + (minor >= 2 ? SECRET_BYTES : SECRET_BYTES_3_0));
-    key[0]! &= 0x7f; // clients show the process id as a positive number
-    if (this.#issued.has(key.readInt32BE())) return this.issue(minor, onCancel);
-    this.#issued.set(key.readInt32BE(), { key, onCancel });
+    // The process ID is positive, and higher than that of any real process.
+    key[0] = (key[0]! & 0x3f) | 0x40;
+    if (this.#issued.has(key.readInt32BE())) return this.issue(minor, onCancel, user);
+    this.#issued.set(key.readInt32BE(), { key, onCancel, user });
     return key;
   }
 
   revoke(key: Buffer): void {
     this.#issued.delete(key.readInt32BE());
+  }
+
+  /** Does the same as pg_cancel_backend(). Returns false unless the user has this process ID. */
+  async cancelOwn({ pid, user }: OwnProcess): Promise<boolean> {
+    const issued = this.#issued.get(pid);
+    if (issued?.user !== user) return false;
+    await issued.onCancel();
+    return true;
   }
 
   /** Carries out a cancel request. A request with a wrong key is ignored, as in PostgreSQL. */

@@ -65,6 +65,27 @@ test('a cancel request reaches a worker that is being replaced', async () => {
   expect(await asleep).toBe('57014');
 });
 
+test('pg_cancel_backend() accepts the process ID of a client from the same user', async () => {
+  const [client, other] = [await connect(), await connect()];
+  await other.query("create role ann login password 'ann'");
+  const ann = new Client({
+    host: '127.0.0.1',
+    port: router.port,
+    user: 'ann',
+    password: 'ann',
+    database: 'postgres',
+  });
+  clients.push(ann);
+  await ann.connect();
+  const asleep = failure(client.query('select pg_sleep(60)'));
+  await expect.poll(running).toBe('1');
+  const statement = `SELECT pg_cancel_backend(${Reflect.get(client, 'processID')});`;
+  expect(await value(ann, statement)).toBe(false);
+  expect(await running()).toBe('1');
+  expect(await value(other, statement)).toBe(true);
+  expect(await asleep).toBe('57014');
+});
+
 test('PAUSE holds for all workers, also for those that start later', async () => {
   const [one, two] = [await connect(), await connect()];
   await administer('pause');

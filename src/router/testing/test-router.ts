@@ -50,6 +50,7 @@ export class TestRouter {
       workers: {
         enter: async () => true,
         leave: () => undefined,
+        cancelOwn: (own) => cancelKeys.cancelOwn(own),
         cancel: (key) => cancelKeys.cancel(key),
       },
       administered: {
