@@ -39,7 +39,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
     repository = join(cluster.folder, 'backups');
     await cluster.up(manifest(version, cluster.firstPort, `{ to: ${repository} }`));
     targets = await targetsIn(cluster);
-    writer = await Writer.start({ targets: () => targets, sessions: 1 });
+    writer = await Writer.start({ targets: () => targets, pauseMs: 5, sessions: 1 });
   });
   afterAll(async () => {
     await writer?.stop();
@@ -175,6 +175,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
   });
 
   test('contains every acknowledged row without gaps', async () => {
+    await expect.poll(() => writer.acknowledgements.count).toBeGreaterThan(1000);
     await writer.stop();
     await current();
     const names = readdirSync(join(systemDir(), 'wal'));
@@ -210,7 +211,6 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
       'select id from writer_log',
     );
     const present = new Set(results[0]!.rows.map(([id]) => Number(id)));
-    expect(writer.acknowledgements.count).toBeGreaterThan(1000);
     expect(writer.acknowledgements.missing(present, writer.acknowledgements.count)).toEqual([]);
     await cluster.must('destroy', '--cluster', 'past', '--yes');
   });

@@ -236,7 +236,7 @@ describe.skipIf(reason !== null)(
         test(`kill -9 of all agents ${at} ms after the primary died`, async () => {
           const targets = await targetsIn(cluster);
           const before = await cluster.group();
-          const writer = await Writer.start({ targets: () => targets });
+          const writer = await Writer.start({ targets: () => targets, pauseMs: 10 });
           try {
             await expect
               .poll(() => writer.acknowledgements.count, { timeout: 20_000 })

@@ -60,7 +60,7 @@ test('another major version and a release that is not installed are refused', as
 test('upgrade restarts the replica first, and clients notice only a switchover', async () => {
   const { former, present } = postgres;
   const targets = await targetsIn(cluster);
-  const writer = await Writer.start({ targets: () => targets });
+  const writer = await Writer.start({ targets: () => targets, pauseMs: 10 });
   try {
     await expect.poll(() => writer.acknowledgements.count).toBeGreaterThan(100);
     const before = performance.now();

@@ -85,7 +85,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
       TestPostgres.create(version, { segmentMegabytes: 1, settings: RECYCLE }),
     );
     let recycled = 0;
-    for (let round = 0; round < 5; round++) {
+    for (let round = 0; round < (EVERYTHING ? 5 : 3); round++) {
       const load = await startLoad(server, 4, undefined, 1 + round * 1_000_000);
       await until(() => load.acknowledged() > 150 + round * 60);
       if (round % 2 === 0) await server.value('checkpoint');
@@ -148,7 +148,11 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
 
     // Repeat until a kill interrupts a record, and recovery writes XLOG_OVERWRITE_CONTRECORD.
     const segments = (): number => readdirSync(server.walDir).length;
-    for (let round = 0; round < 3 || (overwrittenPages(server) === 0 && round < 10); round++) {
+    for (
+      let round = 0;
+      round < (EVERYTHING ? 3 : 2) || (overwrittenPages(server) === 0 && round < 10);
+      round++
+    ) {
       await server.start();
       const load = await startLoad(server, 1, [huge], 1 + round * 1_000_000);
       await until(() => load.acknowledged() > 0);

@@ -61,6 +61,7 @@ export class TestCluster {
   readonly #volumes: readonly string[];
   readonly #undo: () => Promise<void>;
   readonly #runAs: readonly string[];
+  readonly #clients = new Map<string, RpcClient>();
   #name = 'test';
 
   /**
@@ -112,6 +113,7 @@ export class TestCluster {
       ...env,
     };
     this.#undo = cleanUpWith(async () => {
+      for (const client of this.#clients.values()) client.close();
       await clearLeftovers(folder, volumes);
       await rm(folder, { recursive: true, force: true });
     });
@@ -310,13 +312,18 @@ export class TestCluster {
     };
     let last: unknown = new Error('the cluster has no agent');
     for (const agent of agents.filter((one) => host === undefined || one.host === host)) {
-      const client = new RpcClient(agent, identity);
+      // Tests poll, and a handshake costs far more than the call. Only a GET is sent again if the
+      // agent has closed the connection meanwhile.
+      const keep = name.startsWith('GET ');
+      const key = JSON.stringify([agent, identity]);
+      const client = (keep ? this.#clients.get(key) : undefined) ?? new RpcClient(agent, identity);
+      if (keep) this.#clients.set(key, client);
       try {
         return await client.call(name, request, { timeoutMs: 30_000, ...(signal && { signal }) });
       } catch (error) {
         last = error;
       } finally {
-        client.close();
+        if (!keep) client.close();
       }
     }
     throw last;

@@ -18,6 +18,8 @@ export interface WriterOptions {
    * After this time without an answer, the result of a commit is unknown. The default is 3000 ms.
    */
   answerMs?: number;
+  /** The pause after each commit. Without one, the writer keeps a whole core busy. */
+  pauseMs?: number;
 }
 
 export interface Verdict {
@@ -127,6 +129,7 @@ export class Writer {
           this.#next += 1;
           await client.query(`insert into ${this.#table} values ($1)`, [id]);
           this.acknowledgements.add({ id, at: performance.now(), openedAt });
+          if (this.#options.pauseMs !== undefined) await sleep(this.#options.pauseMs, signal);
         }
         await client.end();
       } catch (error) {

@@ -1,11 +1,12 @@
 /**
  * The client for calls to an agent: HTTPS with the caller's certificate, over reused connections.
  */
-import { Agent, request as httpsRequest } from 'node:https';
+import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
-import type { PeerCertificate } from 'node:tls';
+import { createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { errnoOf, PgorbitError, type ErrorReport } from '../../system/errors.ts';
+import { LastResult } from '../../system/same.ts';
 import type { CallName, Calls } from '../../model/api.ts';
 import { checkAgent, type Identity } from '../identity/ca.ts';
 import { BODY_LIMIT, CALLER_HEADER, tooLarge } from './http.ts';
@@ -51,9 +52,18 @@ const STALE: ReadonlySet<string> = new Set(['ECONNRESET', 'EPIPE']);
 
 type Sending = CallOptions & { signal: AbortSignal };
 
+const lastContext = new LastResult<SecureContext>();
+
+/** All connections share the TLS context, because creating it takes longer than a handshake. */
+export const contextOf = ({ ca, cert, key }: Identity): SecureContext =>
+  lastContext.of([ca, cert, key], () =>
+    createSecureContext({ ca, cert, key, minVersion: 'TLSv1.3' }),
+  );
+
 /** A client of one agent. `close()` closes its connections and aborts running calls. */
 export class RpcClient {
   readonly #target: RpcTarget;
+  #identity: Identity;
   #agent: Agent;
   /**
    * The connection pools of earlier identities. Their connections are closed when they become idle.
@@ -64,7 +74,8 @@ export class RpcClient {
 
   constructor(target: RpcTarget, identity: Identity) {
     this.#target = target;
-    this.#agent = this.#agentWith(identity);
+    this.#identity = identity;
+    this.#agent = this.#newAgent();
   }
 
   /**
@@ -73,18 +84,15 @@ export class RpcClient {
    */
   setIdentity(identity: Identity): void {
     this.#former.push(this.#agent);
-    this.#agent = this.#agentWith(identity);
+    this.#identity = identity;
+    this.#agent = this.#newAgent();
   }
 
-  #agentWith(identity: Identity): Agent {
+  #newAgent(): Agent {
     const { target } = this;
     return new Agent({
       keepAlive: true,
       timeout: IDLE_MS,
-      ca: identity.ca,
-      cert: identity.cert,
-      key: identity.key,
-      minVersion: 'TLSv1.3',
       servername: target.host,
       checkServerIdentity: (_name: string, certificate: PeerCertificate) =>
         checkAgent(target.host, certificate),
@@ -164,6 +172,7 @@ export class RpcClient {
     return new Promise((resolve, reject) => {
       const outgoing = httpsRequest({
         agent: this.#agent,
+        secureContext: contextOf(this.#identity),
         host: this.#target.address,
         port: this.#target.port,
         method,
@@ -175,7 +184,7 @@ export class RpcClient {
           ...(onBehalfOf === undefined ? {} : { [CALLER_HEADER]: encodeURIComponent(onBehalfOf) }),
         },
         signal,
-      });
+      } as RequestOptions);
       outgoing.on('error', (error) => {
         reject(
           outgoing.reusedSocket && STALE.has(errnoOf(error) ?? '')

@@ -5,14 +5,14 @@
  * When only one side has noticed a loss, there can be two connections for a moment; the newer one
  * is then used.
  */
-import { createSecureContext, type SecureContext, type TLSSocket } from 'node:tls';
+import type { SecureContext, TLSSocket } from 'node:tls';
 import type { RaftTransport } from '../../consensus/raft-store.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import { ADMIN, isControlHost, type Identity } from '../identity/ca.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { ReportRequest } from '../reporter.ts';
-import type { RpcTarget } from './client.ts';
+import { contextOf, type RpcTarget } from './client.ts';
 import { StreamConnection } from './stream-connection.ts';
 import { FROM_CONTROL_HOSTS, type Item } from './stream-items.ts';
 import { Outbox } from './stream-outbox.ts';
@@ -369,6 +369,3 @@ export class AgentStreams implements RaftTransport {
     }
   }
 }
-
-const contextOf = ({ ca, cert, key }: Identity): SecureContext =>
-  createSecureContext({ ca, cert, key, minVersion: 'TLSv1.3' });

@@ -30,6 +30,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
       settings: { max_wal_size: '2MB', min_wal_size: '2MB', wal_keep_size: 0 },
     });
     cleanup.push(() => server.destroy());
+    await server.dropTemplates();
     to = join(scratch(cleanup), 'repository');
     config = await archiverOf(server, to);
     dir = await started();

@@ -40,7 +40,7 @@ import { BLOCK_BYTES } from './header.ts';
 import { type Generation, checkLineage, generationAt, lineageOf } from './lineage.ts';
 import { isNewPage, pageChecksum } from './page.ts';
 import { tableOf } from './visibility.ts';
-import { longTest } from '../../system/testing/long-tests.ts';
+import { EVERYTHING, longTest } from '../../system/testing/long-tests.ts';
 import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
 
 const SETTINGS = {
@@ -268,8 +268,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
         ).toBe(true);
       expect(made.size).toBeGreaterThan(900);
 
-      // Start only the shortest and the longest chain.
-      if (info !== rounds[1]!.info && info !== rounds.at(-1)!.info) continue;
+      if (!EVERYTHING && info !== rounds.at(-1)!.info) continue;
       const { port } = await startCopy(18, data, cleanup);
       expect(await query(port, CONTENTS)).toEqual(contents);
       await checkServer(port);

@@ -84,6 +84,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       settings: { checkpoint_timeout: '1h', hot_standby: 'on', wal_log_hints: 'on' },
     });
     cleanup.push(() => server.destroy());
+    await server.dropTemplates();
     await server.value('create table t (n int)');
     const options = await takeOptions(server, cleanup);
     const standby = await takeBackup(options);

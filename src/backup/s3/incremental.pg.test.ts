@@ -106,12 +106,13 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
 
   beforeAll(async () => {
     engine = (await testEngines(engineHome)).find((one) => one.major === 18)!;
-    s3 = await TestS3.start(cleanup, { page: 400 });
+    s3 = await TestS3.start(cleanup, { page: 200 });
     server = await TestPostgres.create(18, {
       segmentMegabytes: 1,
       settings: { checkpoint_timeout: '1h', summarize_wal: 'on', wal_keep_size: '64MB' },
     });
     cleanup.push(() => server.destroy());
+    await server.dropTemplates();
     options = await takeOptions(server, cleanup, {
       store: await openRepository(s3.store(), { make: true }),
     });
@@ -169,7 +170,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
     const fetched = asked
       .slice(0, copied + 1)
       .filter((key) => key !== '' && !key.endsWith('/backup.json'));
-    expect(fetched.length).toBeGreaterThan(1000);
+    expect(fetched.length).toBeGreaterThan(700);
     expect(fetched.filter((key, i) => fetched.indexOf(key) !== i)).toEqual([]);
     expect(fetched.filter((key) => /\/wal\/[0-9A-F]{24}$/.test(key))).toEqual([]);
     expect(
@@ -191,7 +192,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
     const wal = `pg_wal/${second.wal.find(({ name }) => name.length === 24)!.name}`;
     const damaged: { label: string; path: string; shown: string; mend: () => void }[] = [];
     for (const [{ label }, path, spoil] of [
-      [full, 'base/1/1259', flipped],
+      [full, 'base/5/1259', flipped],
       [second, part, rmSync],
       [second, wal, flipped],
       [newest, 'PG_VERSION', rmSync],

@@ -58,12 +58,13 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
 
   beforeAll(async () => {
     engine = (await testEngines(engineHome)).find((one) => one.major === version)!;
-    s3 = await TestS3.start(cleanup, { page: 400 });
+    s3 = await TestS3.start(cleanup, { page: 200 });
     server = await TestPostgres.create(version, {
       segmentMegabytes: 1,
       settings: { checkpoint_timeout: '1h' },
     });
     cleanup.push(() => server.destroy());
+    await server.dropTemplates();
     await server.value('create table t (n int)');
     await server.value(
       'create table wide as select repeat(md5(n::text), 100) as x from generate_series(1, 3000) n',
@@ -225,7 +226,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     s3.fault = ({ key, method }) =>
       method === 'PUT' &&
       key.includes('/lock/') &&
-      s3.asked.some((asked) => asked.key.endsWith('base/1/1259') && asked.method === 'PUT')
+      s3.asked.some((asked) => asked.key.endsWith('base/5/1259') && asked.method === 'PUT')
         ? { kind: 'drop', done: false }
         : null;
     s3.asked.length = 0;

@@ -170,6 +170,14 @@ export class TestPostgres {
     }
   }
 
+  /** Removes two thirds of the server's files, on whose number the time of a backup depends. */
+  async dropTemplates(): Promise<void> {
+    for (const name of ['template0', 'template1']) {
+      await this.value(`alter database ${name} is_template false`);
+      await this.value(`drop database ${name}`);
+    }
+  }
+
   /** Asks everybody but the superuser `postgres` for a password. */
   async requirePasswords(): Promise<void> {
     const lines = ['local all', 'host all', 'host replication'].flatMap((kind) => {
