@@ -25,7 +25,8 @@ const servers = {
  * Vitest starts large files first. These are small but take long, and would leave the machine half
  * idle at the end.
  */
-const SLOW = /\/(sim\/bites|test\/(chaos|majority-lost|mishaps|sharding)\.pg)\.test\.ts$/;
+const SLOW =
+  /\/(sim\/(bites|run)|rewind\/\w+\.pg|test\/(chaos|majority-lost|mishaps|sharding)\.pg)\.test\.ts$/;
 
 /** Starts the slow files first, then the other whole clusters, so that short files fill the end. */
 class SlowFirst extends BaseSequencer {
@@ -43,7 +44,7 @@ class SlowFirst extends BaseSequencer {
  */
 export default defineConfig({
   test: {
-    globalSetup: 'test/support/built.ts',
+    globalSetup: 'test/support/global-setup.ts',
     sequence: { sequencer: SlowFirst },
     projects: [
       {

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { decideGroup } from '../src/decide/group/decide.ts';
+import { EVERYTHING } from '../src/system/testing/long-tests.ts';
 import { runSeed, type Outcome } from './run.ts';
 import { STANDBY, TOPOLOGIES } from './world/topology.ts';
 
@@ -8,7 +9,7 @@ describe('simulated groups', () => {
     'obey all rules and recover: %s',
     async (topology) => {
       const failed = [];
-      for (let seed = 1; seed <= 25; seed += 1) {
+      for (let seed = 1; seed <= (EVERYTHING ? 25 : 10); seed += 1) {
         const { violation } = await runSeed({ seed, topology });
         if (violation !== null)
           failed.push(`seed ${seed}: ${violation.rule}: ${violation.message}`);

@@ -84,8 +84,10 @@ export class FolderStore implements Store {
   }
 
   async *read(key: string, signal?: AbortSignal): AsyncIterable<Buffer> {
+    // Each read allocates a buffer, and most files of a database are small.
+    const { size } = await stat(this.path(key));
     yield* createReadStream(this.path(key), {
-      highWaterMark: 1 << 20,
+      highWaterMark: Math.min(1 << 20, Math.max(size, 8192)),
       ...(signal === undefined ? {} : { signal }),
     }) as AsyncIterable<Buffer>;
   }

@@ -66,7 +66,6 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       segmentMegabytes: 1,
       settings: { checkpoint_timeout: '1h', hot_standby: 'on' },
     });
-    await server.dropTemplates();
     await server.value(
       "create table filler as select g, repeat('x', 200) as pad from generate_series(1, 60000) g",
     );

@@ -85,7 +85,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
       TestPostgres.create(version, { segmentMegabytes: 1, settings: RECYCLE }),
     );
     let recycled = 0;
-    for (let round = 0; round < (EVERYTHING ? 5 : 3); round++) {
+    for (let round = 0; round < (EVERYTHING || recycled === 0 ? 5 : 3); round++) {
       const load = await startLoad(server, 4, undefined, 1 + round * 1_000_000);
       await until(() => load.acknowledged() > 150 + round * 60);
       if (round % 2 === 0) await server.value('checkpoint');

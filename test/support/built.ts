@@ -20,9 +20,6 @@ export function ensureBuilt(): Promise<void> {
   return building;
 }
 
-/** Vitest calls this before the first test. */
-export const setup = (): Promise<void> => ensureBuilt();
-
 function isStale(): boolean {
   const built = join(ROOT, 'dist', 'cli', 'main.js');
   return !existsSync(built) || newestSource() > statSync(built).mtimeMs;

@@ -160,11 +160,10 @@ const bitsOf = (file: Buffer): number =>
     .filter((byte) => byte !== 0).length;
 /** Where a map has bits that the other does not have. */
 const setBeyond = (file: Buffer, other: Buffer): number[] =>
-  mapOf(file).flatMap((page, number) =>
-    [...page].flatMap((byte, at) =>
-      (byte & ~(mapOf(other)[number]?.[at] ?? 0)) === 0 ? [] : [at],
-    ),
-  );
+  mapOf(file).flatMap((page, number) => {
+    const allowed = mapOf(other)[number];
+    return [...page.keys()].filter((at) => (page[at]! & ~(allowed?.[at] ?? 0)) !== 0);
+  });
 
 const engineHome = mkdtempSync(join(tmpdir(), 'pgorbit-test-engines-'));
 chmodSync(engineHome, 0o755);

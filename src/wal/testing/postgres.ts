@@ -17,6 +17,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { Client } from 'pg';
 import { EVERYTHING } from '../../system/testing/long-tests.ts';
+import { fromTemplate } from './template.ts';
 
 const run = promisify(execFile);
 const embedded = fileURLToPath(
@@ -92,19 +93,22 @@ export class TestPostgres {
     options: { segmentMegabytes?: number; settings?: Record<string, string | number> } = {},
   ): Promise<TestPostgres> {
     const server = new TestPostgres(version, makeDir());
-    await command(join(server.bin, 'initdb'), [
-      '-D',
-      server.data,
-      '-U',
-      'postgres',
-      '-A',
-      'trust',
-      '-N',
-      '--no-locale',
-      '-E',
-      'UTF8',
-      `--wal-segsize=${options.segmentMegabytes ?? 16}`,
-    ]);
+    const { segmentMegabytes = 16 } = options;
+    await fromTemplate(`${version}-${segmentMegabytes}`, server.data, () =>
+      command(join(server.bin, 'initdb'), [
+        '-D',
+        server.data,
+        '-U',
+        'postgres',
+        '-A',
+        'trust',
+        '-N',
+        '--no-locale',
+        '-E',
+        'UTF8',
+        `--wal-segsize=${segmentMegabytes}`,
+      ]),
+    );
     server.configure({
       shared_buffers: '16MB',
       max_connections: 20,

@@ -128,12 +128,14 @@ export async function contents(server: TestPostgres): Promise<string[]> {
       const { rows: tables } = await client.query<{ name: string; text: string }>(`
         select oid::regclass::text as name, case relkind when 't' then 'row(chunk_id, chunk_seq, chunk_data)::text' else 't::text' end as text
         from pg_class where relkind in ('r', 'm', 't') and relpersistence = 'p' order by 1`);
-      for (const { name, text } of tables) {
-        const { rows } = await client.query<{ line: string }>(
-          `select count(*) || ' ' || coalesce(sum(hashtextextended(${text}, 0)), 0) as line from ${name} t`,
-        );
-        lines.push(`${database}.${name} ${rows[0]!.line}`);
-      }
+      const sums = await valuesOf(
+        client,
+        tables.map(
+          ({ name, text }) =>
+            `select count(*) || ' ' || coalesce(sum(hashtextextended(${text}, 0)), 0) from ${name} t`,
+        ),
+      );
+      lines.push(...tables.map(({ name }, i) => `${database}.${name} ${sums[i]}`));
       lines.push(...(await indexed(client)).map((line) => `${database} ${line}`));
     } finally {
       await client.end();
@@ -152,27 +154,30 @@ async function indexed(client: Client): Promise<string[]> {
     from pg_index i join pg_class c on c.oid = i.indexrelid join pg_am am on am.oid = c.relam
     join pg_attribute a on a.attrelid = i.indrelid and a.attnum = i.indkey[0]
     where am.amname = 'btree' and i.indisvalid and i.indpred is null and c.relpersistence = 'p' and i.indrelid::regclass::text not like 'pg_toast%' order by 1`);
-  const lines: string[] = [];
-  for (const { index, tab, col } of rows) {
-    const counts: string[] = [];
-    for (const way of [
-      'set enable_seqscan = on; set enable_indexscan = off; set enable_indexonlyscan = off; set enable_bitmapscan = off',
-      'set enable_seqscan = off; set enable_indexscan = on; set enable_indexonlyscan = on; set enable_bitmapscan = off',
-    ]) {
-      await client.query(way);
-      counts.push(
-        (
-          await client.query<{ n: string }>(
-            `select count(*)::text as n from ${tab} where ${col} is not null`,
-          )
-        ).rows[0]!.n,
-      );
-    }
-    if (counts[0] !== counts[1])
-      throw new Error(`${index} finds ${counts[1]} of ${counts[0]} rows of ${tab}`);
-    lines.push(`${index} ${counts[0]}`);
-  }
-  return lines;
+  const counts = rows.map(
+    ({ tab, col }) => `select count(*)::text from ${tab} where ${col} is not null`,
+  );
+  await client.query(
+    'set enable_indexscan = off; set enable_bitmapscan = off; set enable_indexonlyscan = off',
+  );
+  const present = await valuesOf(client, counts);
+  await client.query(
+    'set enable_indexscan = on; set enable_seqscan = off; set enable_indexonlyscan = on',
+  );
+  const found = await valuesOf(client, counts);
+  return rows.map(({ index, tab }, i) => {
+    if (found[i] !== present[i])
+      throw new Error(`${index} finds ${found[i]} of ${present[i]} rows of ${tab}`);
+    return `${index} ${present[i]}`;
+  });
+}
+
+/** Runs queries that return one text each, in a single statement. */
+async function valuesOf(client: Client, queries: string[]): Promise<string[]> {
+  const { rows } = await client.query<{ array: string[] }>(
+    `select array[(${queries.join('), (')})]`,
+  );
+  return rows[0]!.array;
 }
 
 async function names(server: TestPostgres, database: string, sql: string): Promise<string[]> {

@@ -1,0 +1,14 @@
+/** What Vitest does before the first test and after the last one. */
+import { rm } from 'node:fs/promises';
+import { TEMPLATES } from '../../src/wal/testing/template.ts';
+import { ensureBuilt } from './built.ts';
+import { makeFolder } from './stale.ts';
+
+export async function setup(): Promise<() => Promise<void>> {
+  await ensureBuilt();
+  // No test needs these certificates, and each Node process would parse them when it starts.
+  delete process.env['NODE_EXTRA_CA_CERTS'];
+  const folder = await makeFolder();
+  process.env[TEMPLATES] = folder;
+  return () => rm(folder, { recursive: true, force: true });
+}
