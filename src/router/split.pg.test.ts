@@ -70,13 +70,13 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
   it('sends what only reads to a replica, and all else to the primary', async () => {
     const client = await connect();
     await settled(client, `select ${where}`);
-    await settled(client, `select ${where} from plain right join (select 1) on true`);
+    await settled(client, `select ${where} from plain right join (select 1) one on true`);
     await settled(client, `select ${where}, random()`);
     for (const text of [
       `select ${where}, nextval('numbers')`,
       `select ${where} from draws`,
       `select ${where}, writes()`,
-      `select ${where} from fast right join (select 1) on true`,
+      `select ${where} from fast right join (select 1) one on true`,
       `select ${where} from t for update`,
       `select ${where} from pg_stat_activity`,
     ])
@@ -86,7 +86,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
   it('shows a session what it has written, also while the replica does not replay', async () => {
     const client = await connect();
     const count = 'select count(*)::int from t';
-    await settled(client, `select ${where} from t right join (select 1) on true`);
+    await settled(client, `select ${where} from t right join (select 1) one on true`);
     let rows = (await value(client, count)) as number;
     for (let i = 0; i < 100; i += 1) {
       await client.query('insert into t values (1)');
@@ -96,7 +96,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await client.query('insert into t values (1)');
     expect(await value(client, count)).toBe(rows + 1);
     const eventual = await connect({ consistency: 'eventual' });
-    await settled(eventual, `select ${where} from t right join (select 1) on true`);
+    await settled(eventual, `select ${where} from t right join (select 1) one on true`);
     await eventual.query('insert into t values (1)');
     await expect.poll(() => value(eventual, count)).toBe(rows);
     const global = await connect({ consistency: 'global' });
