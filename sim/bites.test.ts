@@ -2,7 +2,8 @@
  * Verifies that the simulation detects a missing safety rule. Each rule is removed in turn: rules
  * of the model by a switch, and rules of the decider by wrapping it.
  */
-import { describe, expect, it } from 'vitest';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { afterAll, describe, expect, it } from 'vitest';
 import {
   anyLoggerWillDo,
   crashedPrimaryComesBackAsItIs,
@@ -17,15 +18,28 @@ import {
 } from './bites.ts';
 import { runSeed, type RunOptions } from './run.ts';
 
-const SEEDS = 400;
+const SEEDS = Array.from({ length: 400 }, (_, i) => i + 1);
+
+/**
+ * The seed with which each test found its violation last time. It is tried first, which only saves
+ * time. UPDATE_SEEDS=1 writes the file again.
+ */
+const KNOWN_FILE = new URL('bites.json', import.meta.url);
+const known = JSON.parse(readFileSync(KNOWN_FILE, 'utf8')) as Record<string, number>;
+afterAll(() => {
+  if (process.env['UPDATE_SEEDS'] === '1')
+    writeFileSync(KNOWN_FILE, `${JSON.stringify(known, null, 2)}\n`);
+});
 
 type Wanted = Omit<RunOptions, 'seed'>;
 
 /** Runs seeds until one of `rules` is violated. @returns that rule, or null. */
-async function firstBroken(options: Wanted, rules: string[]): Promise<string | null> {
-  for (let seed = 1; seed <= SEEDS; seed += 1) {
+async function firstBroken(name: string, options: Wanted, rules: string[]): Promise<string | null> {
+  for (const seed of new Set([known[name] ?? 1, ...SEEDS])) {
     const { violation } = await runSeed({ peace: false, ...options, seed });
-    if (violation !== null && rules.includes(violation.rule)) return violation.rule;
+    if (violation === null || !rules.includes(violation.rule)) continue;
+    known[name] = seed;
+    return violation.rule;
   }
   return null;
 }
@@ -115,8 +129,8 @@ describe('the simulation finds a violation without the rule', () => {
     ],
   ])(
     '%s',
-    async (_, options, rules) => {
-      expect(rules).toContain(await firstBroken(options, rules));
+    async (name, options, rules) => {
+      expect(rules).toContain(await firstBroken(name, options, rules));
     },
     300_000,
   );
@@ -239,8 +253,8 @@ describe('the simulation finds a violation without the rule', () => {
     ],
   ])(
     '%s',
-    async (_, options, rules) => {
-      expect(rules).toContain(await firstBroken(options, rules));
+    async (name, options, rules) => {
+      expect(rules).toContain(await firstBroken(name, options, rules));
     },
     300_000,
   );
