@@ -27,6 +27,7 @@ import type { PostgresClient } from './client.ts';
 import { ownCredentials, type MemberTls } from './credentials.ts';
 import { mayGoOn, mayWrite, mustStop, refuseUnleased } from './may-write.ts';
 import { awaitClients } from './steps/drain.ts';
+import { FAST_STOP_MS, stopFast } from './steps/stop-fast.ts';
 import type { Facts } from './next-step.ts';
 import type { Observation } from './observe.ts';
 import { holdingOf, type Holding, type Place } from './place.ts';
@@ -106,13 +107,6 @@ export interface Orders {
 
 /** SQLSTATE invalid_password ("PostgreSQL Error Codes"). */
 const WRONG_PASSWORD = '28P01';
-/** How long a stop waits for logical consumers, ms. Their slots remember where they were. */
-const CONSUMERS_MS = 3_000;
-/**
- * If a fast shutdown takes longer than this, an immediate shutdown follows. The next start then
- * needs crash recovery.
- */
-const FAST_STOP_MS = 60_000;
 
 export class Member {
   readonly place: Place;
@@ -758,17 +752,7 @@ export class Member {
     await this.#closeSql();
     if (mode === 'immediate') return within(FAST_STOP_MS);
     if (mode === 'smart') return within(500);
-    // PostgreSQL waits until logical consumers have confirmed everything, which some never do.
-    const consumers = this.observation?.consumers ?? [];
-    if (consumers.length > 0 && !(await within(CONSUMERS_MS))) await this.data.terminate(consumers);
-    if (await within(FAST_STOP_MS)) return true;
-    if (signal?.aborted) return false;
-    this.tell({
-      level: 'warning',
-      kind: 'stop-immediate',
-      message: `${this.place.member} did not stop within ${FAST_STOP_MS / 1000} s: it is stopped without a checkpoint`,
-    });
-    return within(FAST_STOP_MS, 'immediate');
+    return stopFast(this, within, signal);
   }
 
   /** Stops watching the postmaster, and leaves it running. */
