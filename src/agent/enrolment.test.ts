@@ -10,6 +10,7 @@ import { Seal } from './identity/seal.ts';
 import { decodeToken, type Token } from './identity/token.ts';
 import type { CertificateRequest } from '../model/agents.ts';
 import type { CasResult, Versioned } from '../consensus/store.ts';
+import { errorWith } from '../system/testing/fixtures.ts';
 
 /** The documents of a state store in memory. */
 class Documents {
@@ -85,8 +86,6 @@ beforeEach(async () => {
 
 const invite = async (): Promise<Token> =>
   decodeToken((await enrolment.token({ kind: 'join', host: 'h2', ttlMs: 60_000 })).token, 'join');
-const refusal = (code: string, message: string): object =>
-  expect.objectContaining({ code, message: expect.stringContaining(message) });
 
 it('admits a host with a token, certifies its key, and publishes its address', async () => {
   const token = await invite();
@@ -131,9 +130,9 @@ it('admits a host with a token, certifies its key, and publishes its address', a
       port: 7401,
       request: makeRequest('h2', makeKey()),
     }),
-  ).rejects.toEqual(refusal('token-invalid', 'used already'));
+  ).rejects.toEqual(errorWith('token-invalid', 'used already'));
   await expect(enrolment.token({ kind: 'join', host: 'h2', ttlMs: 1 })).rejects.toEqual(
-    refusal('usage', 'has joined already'),
+    errorWith('usage', 'has joined already'),
   );
 });
 
@@ -147,18 +146,18 @@ it("refuses an expired token, a key that is not the sender's, and an unknown hos
       port: 1,
       request: { ...request, publicKey: publicKeyOf(makeKey()) },
     }),
-  ).rejects.toEqual(refusal('usage', 'not signed by its own key'));
+  ).rejects.toEqual(errorWith('usage', 'not signed by its own key'));
   await expect(
     enrolment.join({ name: 'h2', secret, port: 1, request: makeRequest('h1', makeKey()) }),
-  ).rejects.toEqual(refusal('usage', 'request is for h1'));
+  ).rejects.toEqual(errorWith('usage', 'request is for h1'));
   // A caller without a token must not learn whether a host exists.
   for (const name of ['h1', 'h9'])
     await expect(
       enrolment.join({ name, secret, port: 1, request: makeRequest(name, makeKey()) }),
-    ).rejects.toEqual(refusal('token-invalid', 'the token is wrong'));
+    ).rejects.toEqual(errorWith('token-invalid', 'the token is wrong'));
   now += 60_000;
   await expect(enrolment.join({ name: 'h2', secret, port: 1, request })).rejects.toEqual(
-    refusal('token-invalid', 'expired'),
+    errorWith('token-invalid', 'expired'),
   );
   expect(documents.value<AgentsDocument>('agents')).not.toHaveProperty('h2');
 });
@@ -210,7 +209,7 @@ it('lets only control hosts read the key of the authority', async () => {
   await enrolment.shareAuthority();
   expect(documents.value<AgentsDocument>('agents')).toMatchObject({ h1: { control: true } });
   await expect(elsewhere.certify(request, 'admin')).rejects.toEqual(
-    refusal('permission', "can't read the key"),
+    errorWith('permission', "can't read the key"),
   );
   await enrolment.choose('h2');
   await enrolment.shareAuthority();
@@ -221,7 +220,7 @@ it('lets only control hosts read the key of the authority', async () => {
   await enrolment.forget('h2');
   await enrolment.shareAuthority();
   await expect(elsewhere.certify(request, 'admin')).rejects.toEqual(
-    refusal('permission', "can't read the key"),
+    errorWith('permission', "can't read the key"),
   );
 });
 
@@ -239,7 +238,7 @@ it('certifies a host for its own name and its servers only', async () => {
   const request = (name: string): CertificateRequest => makeRequest(name, makeKey());
   for (const name of ['admin', 'h2', 'server:h2'])
     await expect(enrolment.certify(request(name), 'h1')).rejects.toEqual(
-      refusal('permission', `h1 is not allowed to get a certificate for ${name}`),
+      errorWith('permission', `h1 is not allowed to get a certificate for ${name}`),
     );
   for (const [name, subject] of [
     ['h1', 'CN=h1\nOU=control'],

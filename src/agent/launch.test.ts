@@ -1,6 +1,5 @@
-import { mkdtemp, readFile, readlink, rm } from 'node:fs/promises';
+import { readFile, readlink } from 'node:fs/promises';
 import { createRequire } from 'node:module';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import { identify } from '../system/proc.ts';
@@ -9,6 +8,7 @@ import { writeIdentity } from './identity/files.ts';
 import { agentEnv, launchAgent, runningAgent, stopAgent } from './launch.ts';
 import { RpcClient } from './rpc/client.ts';
 import { type TestCluster, testCluster } from './testing/identities.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 const entry = [
   '--import',
@@ -24,13 +24,10 @@ beforeAll(async () => {
 async function prepare(
   host: string,
 ): Promise<{ home: string; cluster: string; host: string; entry: string[]; dir: string }> {
-  const home = await mkdtemp(join(tmpdir(), 'pgorbit-launch-'));
+  const home = temporaryFolder();
   const dir = agentDir(home, 'c', host);
   await writeIdentity(dir, await cluster.host(host));
-  onTestFinished(async () => {
-    await stopAgent(dir, { timeoutMs: 0 });
-    await rm(home, { recursive: true, force: true });
-  });
+  onTestFinished(async () => void (await stopAgent(dir, { timeoutMs: 0 })));
   return { home, cluster: 'c', host, entry, dir };
 }
 
@@ -82,8 +79,7 @@ it('reports the end of the log if the agent exits', async () => {
 });
 
 it('fails if the agent has no identity', async () => {
-  const home = await mkdtemp(join(tmpdir(), 'pgorbit-launch-'));
-  onTestFinished(() => rm(home, { recursive: true, force: true }));
+  const home = temporaryFolder();
   await expect(launchAgent({ home, cluster: 'c', host: 'h1', entry })).rejects.toMatchObject({
     code: 'no-such-cluster',
   });

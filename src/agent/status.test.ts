@@ -3,6 +3,7 @@ import { memberRecord, memberSpec, Scene } from '../decide/group/testing/build.t
 import type { ClusterDocument } from '../model/api.ts';
 import type { ArchiveReport } from '../model/report.ts';
 import { statusOf, type StatusInput } from './status.ts';
+import { clusterSpec } from '../decide/cluster/testing/specs.ts';
 
 /** The status of the scene's group, as the leader h1 gives it. */
 function statusAt(
@@ -12,21 +13,8 @@ function statusAt(
   groups: ClusterDocument['spec']['groups'] = { main: scene.spec },
 ): ReturnType<typeof statusOf> {
   const { seen } = scene.input();
-  const document: ClusterDocument = {
-    id: 'id',
-    manifest: '',
-    stopped,
-    spec: {
-      cluster: 'shop',
-      engine: { kind: 'postgres', version: 18, bin: null },
-      volumes: {},
-      groups,
-      hosts: {
-        h1: { name: 'h1', address: '127.0.0.1', port: 7400 },
-        h2: { name: 'h2', address: '127.0.0.1', port: 7401 },
-      },
-    },
-  };
+  const spec = { ...clusterSpec(['h1', 'h2'], []), volumes: {}, groups };
+  const document: ClusterDocument = { id: 'id', manifest: '', stopped, spec };
   return statusOf({
     cluster: 'shop',
     document,

@@ -8,7 +8,7 @@ import { type BackupInfo, decodeInfo, encodeInfo, isLabel, labelOf } from './inf
 import { lockFile } from './lock.ts';
 import { pruneBackups, removeBackup } from './remove.ts';
 import { chooseSystem, openRepository, SystemFolder } from './repository.ts';
-import { errorOf, temporaryFolder } from '../system/testing/fixtures.ts';
+import { errorOf, temporaryFolder, errorWith } from '../system/testing/fixtures.ts';
 
 let dir: string;
 beforeEach(() => {
@@ -83,10 +83,9 @@ describe('openRepository', () => {
     await openRepository(join(dir, 'r'));
     mkdirSync(join(dir, 'full'));
     writeFileSync(join(dir, 'full', 'thesis.txt'), '');
-    expect(await errorOf(openRepository(join(dir, 'full'), { make: true }))).toMatchObject({
-      code: 'not-ours',
-      message: expect.stringContaining('thesis.txt'),
-    });
+    expect(await errorOf(openRepository(join(dir, 'full'), { make: true }))).toEqual(
+      errorWith('not-ours', 'thesis.txt'),
+    );
   });
 
   it('refuses a repository with an unknown format', async () => {
@@ -145,10 +144,9 @@ describe('chooseSystem', () => {
       hint: expect.stringContaining('shop-main-7, shop-main-9'),
     });
     expect((await chooseSystem(store, of('shop-main-9'))).name).toBe('shop-main-9');
-    expect(await errorOf(chooseSystem(store, of('shop', 'none')))).toMatchObject({
-      code: 'no-such-backup',
-      message: expect.stringContaining('of group none of cluster shop'),
-    });
+    expect(await errorOf(chooseSystem(store, of('shop', 'none')))).toEqual(
+      errorWith('no-such-backup', 'of group none of cluster shop'),
+    );
   });
 });
 
@@ -165,12 +163,7 @@ describe('backup.json', () => {
   ])('is refused with %s', (_what, change) => {
     expect(() =>
       decodeInfo(Buffer.from(change(encodeInfo(INFO).toString())), '/repo/backup.json'),
-    ).toThrow(
-      expect.objectContaining({
-        code: 'backup-damaged',
-        message: expect.stringContaining('/repo/backup.json'),
-      }),
-    );
+    ).toThrow(errorWith('backup-damaged', '/repo/backup.json'));
   });
 
   it('has a label that sorts by time', () => {
@@ -196,10 +189,7 @@ describe('lockFile', () => {
   it('is exclusive until it is released, or its owner has died', async () => {
     const file = join(dir, 'lock');
     const release = await lockFile(file, 'a backup');
-    expect(await errorOf(lockFile(file, 'another'))).toMatchObject({
-      code: 'locked',
-      message: expect.stringContaining('a backup'),
-    });
+    expect(await errorOf(lockFile(file, 'another'))).toEqual(errorWith('locked', 'a backup'));
     await release();
     const dead = {
       ...identify(process.pid)!,

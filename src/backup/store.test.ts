@@ -1,13 +1,11 @@
 /** The contract of a store, tested for a folder and for S3 with and without conditional writes. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { errnoOf } from '../system/errors.ts';
 import { FolderStore } from './folder-store.ts';
 import type { Store } from './store.ts';
 import { TestS3 } from './testing/s3-server.ts';
-import { cleanUpIn, errorOf } from '../system/testing/fixtures.ts';
+import { cleanUpIn, errorOf, errorWith, temporaryFolder } from '../system/testing/fixtures.ts';
 
 const NEVER = new AbortController().signal;
 const cleanup = cleanUpIn(afterEach);
@@ -23,8 +21,7 @@ describe.each<[string, () => Promise<Store>]>([
   [
     'a folder',
     async () => {
-      const dir = mkdtempSync(join(tmpdir(), 'pgorbit-store-'));
-      cleanup.push(() => rmSync(dir, { recursive: true, force: true }));
+      const dir = temporaryFolder();
       return new FolderStore(join(dir, 'store'));
     },
   ],
@@ -172,10 +169,7 @@ describe.each<[string, () => Promise<Store>]>([
 
   it('keeps a lock exclusive until it is released', async () => {
     const held = await store.lock('s/lock', 'a backup');
-    expect(await errorOf(store.lock('s/lock', 'another'))).toMatchObject({
-      code: 'locked',
-      message: expect.stringContaining('a backup'),
-    });
+    expect(await errorOf(store.lock('s/lock', 'another'))).toEqual(errorWith('locked', 'a backup'));
     await (await store.lock('s/other.lock', 'a backup')).release();
     await held.release();
     const again = await store.lock('s/lock', 'another');

@@ -1,7 +1,6 @@
 import { execFileSync, spawn } from 'node:child_process';
 import {
   existsSync,
-  mkdirSync,
   readFileSync,
   readdirSync,
   renameSync,
@@ -14,13 +13,20 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { startLoad } from '../wal/testing/load.ts';
-import { TestPostgres, command, freePort, suiteVersions } from '../wal/testing/postgres.ts';
+import { TestPostgres, command, suiteVersions } from '../wal/testing/postgres.ts';
 import { openRepository, SystemFolder } from './repository.ts';
 import type { Store } from './store.ts';
-import { flip, query, scratch, sourceOf, startCopy, takeOptions } from './testing/server.ts';
+import { flip, query, sourceOf, startCopy, takeOptions } from './testing/server.ts';
 import { takeBackup } from './take.ts';
 import { verifyStored } from './verify.ts';
-import { cleanUpIn, errorOf } from '../system/testing/fixtures.ts';
+import {
+  cleanUpIn,
+  errorOf,
+  errorWith,
+  smallDisk,
+  listenOnLoopback,
+} from '../system/testing/fixtures.ts';
+import { sleep } from '../system/lifecycle.ts';
 
 const VERIFY = '/usr/lib/postgresql/15/bin/pg_verifybackup';
 const cleanup = cleanUpIn(afterEach);
@@ -53,10 +59,7 @@ async function proxy(port: number, after: number): Promise<{ port: number; serve
         .on('error', () => {})
         .on('close', () => [client, upstream].forEach((other) => other.destroy()));
   });
-  const own = await freePort();
-  await new Promise<void>((resolve) => server.listen(own, '127.0.0.1', resolve));
-  cleanup.push(() => new Promise((resolve) => server.close(resolve)));
-  return { port: own, server };
+  return { port: await listenOnLoopback(server), server };
 }
 
 describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
@@ -74,7 +77,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
 
   it('a backup taken under load passes verification and pg_verifybackup, and starts', async () => {
     const load = await startLoad(server, 2);
-    while (load.acknowledged() < 30) await new Promise((resolve) => setTimeout(resolve, 20));
+    while (load.acknowledged() < 30) await sleep(20);
     const before = load.numbers();
     const options = await takeOptions(server, cleanup);
     const { system, info } = await takeBackup(options);
@@ -166,10 +169,9 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       infoFile,
       readFileSync(infoFile, 'utf8').replace('"timeline": 1', '"timeline": 2'),
     );
-    expect(await errorOf(verifyStored(system, info.label))).toMatchObject({
-      code: 'backup-damaged',
-      message: expect.stringContaining(infoFile),
-    });
+    expect(await errorOf(verifyStored(system, info.label))).toEqual(
+      errorWith('backup-damaged', infoFile),
+    );
   });
 
   it('a lost connection or a dead source leaves nothing, and the next backup succeeds', async () => {
@@ -199,17 +201,11 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
   it.skipIf(process.getuid?.() !== 0)(
     'a full file system leaves nothing, and a later backup succeeds (needs root for tmpfs)',
     async () => {
-      const small = join(scratch(cleanup), 'small');
-      mkdirSync(small);
-      execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=12m,mode=0755', 'pgorbit-test', small]);
-      cleanup.push(() => execFileSync('umount', [small]));
+      const small = smallDisk(12);
       const options = await takeOptions(server, cleanup, {
         store: await openRepository(join(small, 'repository'), { make: true }),
       });
-      expect(await errorOf(takeBackup(options))).toMatchObject({
-        code: 'volume-full',
-        message: expect.stringContaining(small),
-      });
+      expect(await errorOf(takeBackup(options))).toEqual(errorWith('volume-full', small));
       expect(await contents(options.store)).toEqual({ labels: [], folders: [] });
       execFileSync('mount', ['-o', 'remount,size=200m', small]);
       const { system, info } = await takeBackup(options);

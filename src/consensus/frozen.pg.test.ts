@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, describe, expect, it } from 'vitest';
+import { sleep } from '../system/lifecycle.ts';
 
 interface Stretch {
   host: string;
@@ -71,7 +72,7 @@ describe('agents that are frozen', () => {
     }
     await next;
     children.get(frozen!)!.kill('SIGCONT');
-    while (stretches.length < 4) await new Promise((resolve) => setTimeout(resolve, 20));
+    while (stretches.length < 4) await sleep(20);
     stretches.sort((one, other) => one.from - other.from);
     const overlaps = stretches.filter((stretch, at) =>
       stretches.slice(0, at).some((earlier) => earlier.to >= stretch.from),

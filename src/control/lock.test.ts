@@ -2,7 +2,7 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
 import { withLock } from './lock.ts';
-import { temporaryFolder } from '../system/testing/fixtures.ts';
+import { temporaryFolder, errorWith } from '../system/testing/fixtures.ts';
 
 let home: string;
 beforeEach(() => {
@@ -12,12 +12,12 @@ beforeEach(() => {
 it('keeps a second process out, and names what the first one does', async () => {
   mkdirSync(join(home, 'shop'));
   const result = await withLock(home, 'shop', 'add replica', async () => {
-    await expect(withLock(home, 'shop', 'scale', async () => 'never')).rejects.toMatchObject({
-      code: 'locked',
-      message: expect.stringContaining(
+    await expect(withLock(home, 'shop', 'scale', async () => 'never')).rejects.toEqual(
+      errorWith(
+        'locked',
         `\`pgorbit add replica\` is changing this cluster just now (process ${process.pid}`,
       ),
-    });
+    );
     return 'done';
   });
   expect(result).toBe('done');

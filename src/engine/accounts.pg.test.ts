@@ -23,14 +23,8 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
   let sql: SqlSession;
   beforeAll(async () => {
     server = await TestPostgres.create(version);
-    sql = new SqlSession({
-      host: '127.0.0.1',
-      port: server.port,
-      user: 'postgres',
-      password: '',
-      // PostgreSQL refuses to close the database that a session is connected to.
-      database: 'template1',
-    });
+    // PostgreSQL refuses to close the database that a session is connected to.
+    sql = server.session('template1');
     await sql.query('create role pgorbit_agent superuser login');
   });
   afterAll(async () => {

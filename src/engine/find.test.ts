@@ -2,7 +2,7 @@ import { chmod, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
 import { findEngine, parseVersion } from './find.ts';
-import { temporaryFolder } from '../system/testing/fixtures.ts';
+import { temporaryFolder, errorWith } from '../system/testing/fixtures.ts';
 
 let bin: string;
 beforeEach(() => {
@@ -29,10 +29,7 @@ test.each([
 });
 
 test('a given folder must contain the programs in a supported version, and in the requested one', async () => {
-  await expect(find(null)).rejects.toMatchObject({
-    code: 'engine-missing',
-    message: expect.stringContaining(bin),
-  });
+  await expect(find(null)).rejects.toEqual(errorWith('engine-missing', bin));
   await fake('16.3');
   expect(await find(null)).toEqual({
     major: 16,

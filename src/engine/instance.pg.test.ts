@@ -20,6 +20,7 @@ import {
   type Instance,
 } from './testing/scratch.ts';
 import { EVERYTHING } from '../system/testing/long-tests.ts';
+import { errorWith } from '../system/testing/fixtures.ts';
 
 const run = promisify(execFile);
 
@@ -162,10 +163,7 @@ describe.each(
       taken.listen(instance.port, '127.0.0.1', resolve);
     });
     try {
-      await expect(start()).rejects.toMatchObject({
-        code: 'port-in-use',
-        message: expect.stringContaining(String(instance.port)),
-      });
+      await expect(start()).rejects.toEqual(errorWith('port-in-use', String(instance.port)));
     } finally {
       await new Promise((resolve) => {
         taken.close(resolve);
@@ -174,19 +172,14 @@ describe.each(
     await expect(start({ shared_buffers: '900TB' })).rejects.toMatchObject({
       code: expect.stringMatching(/shared-memory|setting-refused/),
     });
-    await expect(start({ no_such_setting: '1' })).rejects.toMatchObject({
-      code: 'setting-refused',
-      message: expect.stringContaining('no_such_setting'),
-    });
-    await expect(start({ shared_preload_libraries: 'no_such_library' })).rejects.toMatchObject({
-      code: 'engine-failed',
-      message: expect.stringContaining('no_such_library'),
-    });
+    await expect(start({ no_such_setting: '1' })).rejects.toEqual(
+      errorWith('setting-refused', 'no_such_setting'),
+    );
+    await expect(start({ shared_preload_libraries: 'no_such_library' })).rejects.toEqual(
+      errorWith('engine-failed', 'no_such_library'),
+    );
     await writeFile(join(instance.dataDir, 'PG_VERSION'), '14\n');
-    await expect(start()).rejects.toMatchObject({
-      code: 'postgres-failed',
-      message: expect.stringContaining('14'),
-    });
+    await expect(start()).rejects.toEqual(errorWith('postgres-failed', '14'));
     await writeFile(join(instance.dataDir, 'PG_VERSION'), `${engine.major}\n`);
     const first = await start();
     await expect(instance.start({ port: '1' })).rejects.toMatchObject({ code: 'port-in-use' });
@@ -197,10 +190,7 @@ describe.each(
         listen: [],
         socketDir: instance.folder,
       }),
-    ).rejects.toMatchObject({
-      code: 'locked',
-      message: expect.stringContaining(String(first.id.pid)),
-    });
+    ).rejects.toEqual(errorWith('locked', String(first.id.pid)));
     expect(isAlive(first.id)).toBe(true);
   });
 

@@ -1,9 +1,10 @@
-import { createServer, type AddressInfo } from 'node:net';
-import { expect, onTestFinished, test } from 'vitest';
+import { createServer } from 'node:net';
+import { expect, test } from 'vitest';
 import { authenticationOk, readyForQuery } from '../wire/backend.ts';
 import { int32, message } from '../wire/buffer.ts';
 import { ReplicationClient } from '../wire/replication-client.ts';
 import { SqlSession } from './sql.ts';
+import { listenOnLoopback } from '../system/testing/fixtures.ts';
 
 const PASSWORD = 'correct-horse';
 
@@ -15,12 +16,8 @@ async function impostor(answer: Buffer): Promise<{ port: number; heard: () => st
     socket.once('data', () => socket.write(answer));
     socket.on('data', (chunk: Buffer) => heard.push(chunk));
   });
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  onTestFinished(() => void server.close());
-  return {
-    port: (server.address() as AddressInfo).port,
-    heard: () => Buffer.concat(heard).toString('latin1'),
-  };
+  const port = await listenOnLoopback(server);
+  return { port, heard: () => Buffer.concat(heard).toString('latin1') };
 }
 
 const impostors: [what: string, answer: Buffer][] = [

@@ -1,10 +1,10 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ClusterSpec, Role } from '../model/spec.ts';
-import { PgorbitError } from '../system/errors.ts';
 import { demoManifest } from './demo.ts';
 import { addHost, addMember, removeHost, removeMember, setRole, setSetting } from './edit.ts';
 import { loadManifest } from './load.ts';
+import { codeOf } from '../system/testing/fixtures.ts';
 
 /** Loads a manifest, with a check that accepts all settings. */
 function specOf(text: string): ClusterSpec {
@@ -17,16 +17,6 @@ function specOf(text: string): ClusterSpec {
     throw new Error(`${loaded.errors.map((e) => `${e.line}: ${e.message}`).join('\n')}\n${text}`);
   return loaded.spec;
 }
-
-const codeOf = (run: () => unknown): string => {
-  try {
-    run();
-  } catch (error) {
-    if (error instanceof PgorbitError) return error.code;
-    throw error;
-  }
-  return 'none';
-};
 
 const demo = demoManifest({ volumePath: './volume' });
 

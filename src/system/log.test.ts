@@ -1,16 +1,13 @@
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { createLog, type Log, type LogLevel, scrub, silentLog } from './log.ts';
+import { temporaryFolder } from './testing/fixtures.ts';
 
 function logTo(level?: LogLevel): { log: Log; lines(): Record<string, unknown>[]; text(): string } {
-  const dir = mkdtempSync(join(tmpdir(), 'pgorbit-agentlog-'));
+  const dir = temporaryFolder();
   const fd = openSync(join(dir, 'log'), 'a');
-  onTestFinished(() => {
-    closeSync(fd);
-    rmSync(dir, { recursive: true, force: true });
-  });
+  onTestFinished(() => closeSync(fd));
   const text = (): string => readFileSync(join(dir, 'log'), 'utf8');
   const lines = (): Record<string, unknown>[] =>
     text()

@@ -14,6 +14,7 @@ import {
   sendSignal,
   withDescendants,
 } from './proc.ts';
+import { sleep } from './lifecycle.ts';
 
 test('identifies a running process, even if its name contains special characters', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'pgorbit-test-'));
@@ -50,10 +51,7 @@ test('a zombie is not alive', async () => {
   try {
     const [chunk] = (await once(parent.stdout, 'data')) as [Buffer];
     const pid = Number(chunk.toString());
-    while (identify(pid) !== null)
-      await new Promise((resolve) => {
-        setTimeout(resolve, 5);
-      });
+    while (identify(pid) !== null) await sleep(5);
     expect(sendSignal(pid, 'SIGCONT')).toBe(true);
     expect(childrenOf(parent.pid!)).not.toContain(pid);
   } finally {

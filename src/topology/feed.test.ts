@@ -1,8 +1,7 @@
 import { spawn } from 'node:child_process';
-import { chmod, mkdtemp, rm, stat } from 'node:fs/promises';
+import { chmod, stat } from 'node:fs/promises';
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { PgorbitError } from '../system/errors.ts';
@@ -13,6 +12,7 @@ import { TopologyFollower } from './follow.ts';
 import { socketIn } from './lines.ts';
 import { requestOperation, type MemberOperation, type MemberRequest } from './member-operation.ts';
 import type { GroupTopology, Topology } from './topology.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 const group = (name: string, primary: string): GroupTopology => ({
   name,
@@ -52,7 +52,7 @@ const follow = (): TopologyFollower => {
 };
 
 beforeEach(async () => {
-  top = await mkdtemp(join(tmpdir(), 'feed-'));
+  top = temporaryFolder();
   folder = join(top, 'topology');
   now = { cluster: 'shop', informed: true, groups: [group('dn1', 'a1'), group('dn2', 'b1')] };
   errors.length = 0;
@@ -63,7 +63,6 @@ beforeEach(async () => {
 afterEach(async () => {
   await life.stop();
   await feed.close();
-  await rm(top, { recursive: true });
 });
 
 it('sends the whole topology, then each changed group', async () => {

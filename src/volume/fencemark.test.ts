@@ -2,10 +2,10 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { readFenced, setFenced } from './fencemark.ts';
-import { testFolder } from './testing/folder.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 test('the fence mark keeps the highest term', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   expect(await readFenced(dir)).toBeNull();
   await setFenced(dir, 4);
   await setFenced(dir, 3);
@@ -15,7 +15,7 @@ test('the fence mark keeps the highest term', async () => {
 });
 
 test('a fence mark that cannot be read is still effective', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   await writeFile(join(dir, 'fenced'), '');
   expect(await readFenced(dir)).toBe(Number.MAX_SAFE_INTEGER);
 });

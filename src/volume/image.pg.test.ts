@@ -32,12 +32,7 @@ describe.skipIf(why !== null)(
     test.each(['btrfs', 'xfs'] as const)(
       '%s: creates, remounts, enlarges, checks and destroys an image',
       async (fs) => {
-        const made = await createImage({
-          imageFile: place.imageFile,
-          mountPoint: place.mountPoint,
-          size: SIZE,
-          fs,
-        });
+        const made = await create(fs);
         expect(made).toMatchObject({ state: 'ready', fs, size: SIZE, madeMountPoint: true });
         expect(await isMounted(made)).toBe(true);
         await writeFile(join(place.mountPoint, 'kept'), Buffer.alloc(20 * MIB, 1));
@@ -47,8 +42,8 @@ describe.skipIf(why !== null)(
         await run('sync', ['-f', place.mountPoint]);
         expect((await create(fs)).uuid).toBe(made.uuid);
 
-        await unmountImage(place.imageFile);
-        await unmountImage(place.imageFile);
+        await unmountImage(made);
+        await unmountImage(made);
         expect(await loopsOf(place.imageFile)).toEqual([]);
         expect(await checkImage(place.imageFile)).toMatchObject({ sound: true });
         // The image is fully allocated, and deleting files in it has not changed that.
@@ -86,7 +81,7 @@ describe.skipIf(why !== null)(
       await writeFile(place.imageFile, 'part');
       expect((await create('xfs')).state).toBe('ready');
       // Simulate a kill in the middle of destroyImage: the image is gone, the record is not.
-      await unmountImage(place.imageFile);
+      await unmountImage(made);
       await rm(place.imageFile);
       await destroyImage(place.imageFile);
       expect(await readImageRecord(place.imageFile)).toBeNull();
@@ -118,8 +113,8 @@ describe.skipIf(why !== null)(
     });
 
     test('does not mount an image that contains another file system', async () => {
-      await create('xfs');
-      await unmountImage(place.imageFile);
+      const made = await create('xfs');
+      await unmountImage(made);
       expect((await run('mkfs.btrfs', ['-q', '-f', place.imageFile])).code).toBe(0);
       await expect(mountImage(place.imageFile)).rejects.toMatchObject({ code: 'not-ours' });
       expect(await loopsOf(place.imageFile)).toEqual([]);

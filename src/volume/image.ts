@@ -122,14 +122,6 @@ export async function mountImage(imageFile: string): Promise<ImageRecord> {
 }
 
 /**
- * Unmounts the image and detaches its loop device, but keeps the file. Does nothing if it is not
- * mounted.
- */
-export async function unmountImage(imageFile: string): Promise<void> {
-  await release(await requireImageRecord(imageFile));
-}
-
-/**
  * Unmounts the image, and deletes it with its record. The mount point is removed if createImage
  * created it.
  */
@@ -217,7 +209,7 @@ async function attachAndMount(record: ImageRecord): Promise<void> {
 }
 
 /** Unmounts all mounts of the image's loop devices, and detaches the devices. */
-async function release(record: ImageRecord): Promise<void> {
+export async function unmountImage(record: ImageRecord): Promise<void> {
   await requireRoot();
   const loops = await loopsOf(record.image);
   for (const { mountPoint, source } of (await listMounts()).toReversed()) {
@@ -227,7 +219,7 @@ async function release(record: ImageRecord): Promise<void> {
 }
 
 async function discardImage(record: ImageRecord): Promise<void> {
-  if (await exists(record.image)) await release(record);
+  if (await exists(record.image)) await unmountImage(record);
   await rm(record.image, { force: true });
   if (record.madeMountPoint) {
     await rmdir(record.mountPoint).catch((error: unknown) => {

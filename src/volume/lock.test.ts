@@ -11,7 +11,7 @@ import {
   type LockOwner,
 } from './lock.ts';
 import { judgeLock, type Surroundings } from './lock-owner.ts';
-import { testFolder } from './testing/folder.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 const owner = (pid: number, extra: Partial<LockOwner> = {}): LockOwner => ({
   host: 'h1',
@@ -29,7 +29,7 @@ const around = (alive: (pid: number) => boolean): Surroundings => ({
 });
 
 test('refuses a lock whose holder is alive, and names the holder', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   await acquireLock(
     dir,
     owner(1),
@@ -49,7 +49,7 @@ test('refuses a lock whose holder is alive, and names the holder', async () => {
 });
 
 test('the holder can take the lock again for another term', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   await acquireLock(
     dir,
     owner(1),
@@ -64,7 +64,7 @@ test('the holder can take the lock again for another term', async () => {
 });
 
 test('exactly one of many processes takes over a stale lock', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   for (let round = 0; round < 20; round++) {
     const dead = 1000 * round;
     const pids = Array.from({ length: 12 }, (_, i) => dead + 1 + i);
@@ -90,7 +90,7 @@ test('exactly one of many processes takes over a stale lock', async () => {
 });
 
 test('there is at most one holder while many processes take, transfer and release the lock', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   const here = around(() => true);
   let holders = 0;
   let taken = 0;
@@ -117,7 +117,7 @@ test('there is at most one holder while many processes take, transfer and releas
 });
 
 test('only the holder can transfer the lock', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   await expect(transferLock(dir, owner(1), owner(2))).rejects.toMatchObject({ code: 'locked' });
   await acquireLock(
     dir,
@@ -131,7 +131,7 @@ test('only the holder can transfer the lock', async () => {
 });
 
 test('a damaged lock file does not count as a free lock', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   await writeFile(join(dir, 'lock.5'), '');
   await expect(
     acquireLock(
@@ -143,7 +143,7 @@ test('a damaged lock file does not count as a free lock', async () => {
 });
 
 test('a running process holds its lock, but not if its process ID has been reused', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   const me = await lockOwner('h1', identify(process.pid)!, 1);
   await acquireLock(dir, me);
   const other = await lockOwner('h2', identify(process.ppid)!, 1);

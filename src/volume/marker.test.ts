@@ -1,23 +1,14 @@
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { parseMarker, readMarker, readOwnMarker, writeMarker, type Marker } from './marker.ts';
-import { testFolder } from './testing/folder.ts';
+import { parseMarker, readMarker, readOwnMarker, writeMarker } from './marker.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
+import { markerOf } from './testing/marker.ts';
 
-const marker: Marker = {
-  format: 1,
-  clusterId: 'c1',
-  cluster: 'shop',
-  group: 'main',
-  member: 'n1',
-  incarnation: 2,
-  term: 7,
-  systemIdentifier: '7123456789012345678',
-  madeAt: '2025-01-01T00:00:00.000Z',
-};
+const marker = markerOf('n1', { incarnation: 2, term: 7, systemIdentifier: '7123456789012345678' });
 
 test('writes a marker and reads it back, without leaving temporary files', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   await writeMarker(dir, marker);
   await writeMarker(dir, { ...marker, incarnation: 3 });
   expect(await readMarker(dir)).toEqual({ ...marker, incarnation: 3 });
@@ -25,7 +16,7 @@ test('writes a marker and reads it back, without leaving temporary files', async
 });
 
 test('a missing or empty folder has no marker, and a folder with other contents is refused', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   expect(await readMarker(join(dir, 'none'))).toBeNull();
   expect(await readMarker(dir)).toBeNull();
   await writeFile(join(dir, '.pgorbit.json.17.abcd.tmp'), '{');
@@ -35,14 +26,14 @@ test('a missing or empty folder has no marker, and a folder with other contents 
 });
 
 test('refuses an invalid marker, and a file in place of the folder', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   await writeFile(join(dir, 'pgorbit.json'), '{"format":1}');
   await expect(readMarker(dir)).rejects.toMatchObject({ code: 'not-ours' });
   await expect(readMarker(join(dir, 'pgorbit.json'))).rejects.toMatchObject({ code: 'not-ours' });
 });
 
 test('refuses the folder of another cluster or another member', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   await writeMarker(dir, marker);
   expect(await readOwnMarker(dir, marker)).toEqual(marker);
   await expect(readOwnMarker(dir, { ...marker, clusterId: 'c2' })).rejects.toThrow(

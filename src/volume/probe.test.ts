@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises';
 import { expect, test } from 'vitest';
 import { chooseDriver, decideDriver } from './probe.ts';
-import { testFolder } from './testing/folder.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 const ext4 = {
   fileSystem: 'ext4',
@@ -48,7 +48,7 @@ test('if the requested driver does not work, the error names the file system and
 });
 
 test('probing leaves no files', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   const choice = await chooseDriver(dir, 'auto');
   expect(['btrfs', 'reflink', 'copy']).toContain(choice.driver);
   expect(await readdir(dir)).toEqual([]);

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { ballastSize, ensureBallast, judgeSpace, readSpace, releaseBallast } from './space.ts';
-import { testFolder } from './testing/folder.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 const MIB = 1024 * 1024;
 
@@ -28,7 +28,7 @@ test('the ballast takes one percent of the volume, within limits', () => {
 });
 
 test('creates the ballast file once, allocates its space, and releases it', async () => {
-  const dir = await testFolder();
+  const dir = temporaryFolder();
   expect(await ensureBallast(dir, 4 * MIB)).toBe(4 * MIB);
   const held = (await readSpace(dir)).ballast;
   expect(held).toBeGreaterThanOrEqual(4 * MIB);

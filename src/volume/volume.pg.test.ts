@@ -5,27 +5,17 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { cloneFiles } from './clone-files.ts';
 import { run } from './command.ts';
-import { readMarker, type Marker } from './marker.ts';
+import { readMarker } from './marker.ts';
 import { planClone } from './plan-clone.ts';
 import { BALLAST_FILE, ensureBallast, judgeSpace, readSpace, releaseBallast } from './space.ts';
 import { MIB, testImage, whyNoImages, type TestImage } from './testing/image.ts';
 import { openVolume, type Volume } from './volume.ts';
+import { markerOf } from './testing/marker.ts';
 
 const why = await whyNoImages();
 const SEGMENT = 16 * MIB;
 const seg = (n: number): string =>
   `0000000100000000${n.toString(16).toUpperCase().padStart(8, '0')}`;
-const marker = (member: string): Marker => ({
-  format: 1,
-  clusterId: 'c1',
-  cluster: 'shop',
-  group: 'main',
-  member,
-  incarnation: 1,
-  term: 1,
-  systemIdentifier: null,
-  madeAt: '',
-});
 const flushed = async (volume: Volume): Promise<void> => {
   expect((await run('sync', ['-f', volume.path])).code).toBe(0);
 };
@@ -61,7 +51,7 @@ describe.skipIf(why !== null)(
       beforeAll(async () => {
         image = await testImage(fs, size * MIB);
         volume = await openVolume(image.mountPoint, wanted, openAccount(null));
-        await volume.createMember(dirOf('n1'), marker('n1'));
+        await volume.createMember(dirOf('n1'), markerOf('n1'));
         const data = join(dirOf('n1'), 'data');
         for (const folder of ['base/5', 'global', 'pg_wal', 'pg_replslot/s'])
           await mkdir(join(data, folder), { recursive: true });
@@ -81,7 +71,9 @@ describe.skipIf(why !== null)(
 
       test('a clone has all data and its own marker, and takes almost no space', async () => {
         const before = await usedBytes(volume);
-        const result = await volume.cloneMember(dirOf('n1'), dirOf('n2'), { marker: marker('n2') });
+        const result = await volume.cloneMember(dirOf('n1'), dirOf('n2'), {
+          marker: markerOf('n2'),
+        });
         expect(result.copiedBytes).toBeLessThanOrEqual(8192);
         expect((await usedBytes(volume)) - before).toBeLessThan(2 * MIB);
         expect((await readMarker(dirOf('n2')))?.member).toBe('n2');
@@ -185,8 +177,8 @@ describe.skipIf(why !== null)(
       });
 
       test("removes the leftover of a crash, and moves and removes a member's folder", async () => {
-        await volume.cloneMember(dirOf('n1'), dirOf('.n3.pgorbit-new'), { marker: marker('n3') });
-        await volume.cloneMember(dirOf('n1'), dirOf('n3'), { marker: marker('n3') });
+        await volume.cloneMember(dirOf('n1'), dirOf('.n3.pgorbit-new'), { marker: markerOf('n3') });
+        await volume.cloneMember(dirOf('n1'), dirOf('n3'), { marker: markerOf('n3') });
         await volume.moveMember(dirOf('n3'), dirOf('n3.before'));
         await volume.removeMember(dirOf('n3.before'));
         expect((await readdir(join(volume.path, 'shop/main'))).sort()).toEqual(['n1', 'n2']);

@@ -15,27 +15,16 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { acquireLock, lockOwner } from './lock.ts';
 import { identify } from '../system/proc.ts';
-import { writeMarker, readMarker, type Marker } from './marker.ts';
+import { writeMarker, readMarker } from './marker.ts';
 import { folderOfLeftover } from './member-folder.ts';
 import { openVolume, type Volume } from './volume.ts';
-import { testFolder } from './testing/folder.ts';
-
-const marker = (member: string): Marker => ({
-  format: 1,
-  clusterId: 'c1',
-  cluster: 'shop',
-  group: 'main',
-  member,
-  incarnation: 1,
-  term: 1,
-  systemIdentifier: null,
-  madeAt: '',
-});
+import { temporaryFolder } from '../system/testing/fixtures.ts';
+import { markerOf } from './testing/marker.ts';
 
 /** Creates a member's folder with some typical files of a data directory. */
 async function memberOn(volume: Volume, name: string): Promise<string> {
   const dir = join(volume.path, 'shop', 'main', name);
-  await volume.createMember(dir, marker(name));
+  await volume.createMember(dir, markerOf(name));
   const data = join(dir, 'data');
   for (const folder of [
     'global',
@@ -62,12 +51,12 @@ async function memberOn(volume: Volume, name: string): Promise<string> {
 }
 
 test('a copy has the data, but not the files that concern the source only', async () => {
-  const volume = await openVolume(await testFolder(), 'copy', openAccount(null));
+  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
   const source = await memberOn(volume, 'n1');
   const target = join(volume.path, 'shop', 'main', 'n2');
   const progress: number[] = [];
   const result = await volume.cloneMember(source, target, {
-    marker: marker('n2'),
+    marker: markerOf('n2'),
     onProgress: (done, total) => progress.push(done / total),
   });
   expect(progress.at(-1)).toBe(1);
@@ -102,7 +91,7 @@ test('a copy has the data, but not the files that concern the source only', asyn
 });
 
 test('an existing target is never overwritten', async () => {
-  const volume = await openVolume(await testFolder(), 'copy', openAccount(null));
+  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
   const source = await memberOn(volume, 'n1');
   const target = join(volume.path, 'shop', 'main', 'n2');
   await mkdir(target);
@@ -113,7 +102,7 @@ test('an existing target is never overwritten', async () => {
 });
 
 test('an interrupted clone leaves nothing, and the leftover of a crash is removed', async () => {
-  const volume = await openVolume(await testFolder(), 'copy', openAccount(null));
+  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
   const source = await memberOn(volume, 'n1');
   const group = join(volume.path, 'shop', 'main');
   const target = join(group, 'n2');
@@ -128,21 +117,21 @@ test('an interrupted clone leaves nothing, and the leftover of a crash is remove
   expect((await readdir(group)).filter((name) => folderOfLeftover(name) !== null)).toEqual([
     '.n2.pgorbit-new',
   ]);
-  await volume.cloneMember(source, target, { marker: marker('n2') });
+  await volume.cloneMember(source, target, { marker: markerOf('n2') });
   expect((await readdir(group)).sort()).toEqual(['n1', 'n2']);
 });
 
 test('a copy has its own files of a tablespace that the source keeps elsewhere', async () => {
-  const volume = await openVolume(await testFolder(), 'copy', openAccount(null));
+  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
   const source = await memberOn(volume, 'n1');
-  const location = await testFolder();
+  const location = temporaryFolder();
   await mkdir(join(location, 'PG_18_1/5'), { recursive: true });
   await writeFile(join(location, 'PG_18_1/5/16501'), 'rows');
   await writeFile(join(location, 'notes'), "the user's");
   await symlink(location, join(source, 'data/pg_tblspc/16500'));
   await chmod(join(source, 'data/pg_tblspc'), 0o500);
   const target = join(volume.path, 'shop/main/n2');
-  const { tablespaces } = await volume.cloneMember(source, target, { marker: marker('n2') });
+  const { tablespaces } = await volume.cloneMember(source, target, { marker: markerOf('n2') });
   expect(tablespaces).toEqual([join(location, 'PG_18_1')]);
   const copy = join(target, 'data/pg_tblspc/16500');
   expect((await lstat(copy)).isDirectory()).toBe(true);
@@ -154,10 +143,10 @@ test('a copy has its own files of a tablespace that the source keeps elsewhere',
 });
 
 test('completes or repeats the copy of a tablespace after a crash', async () => {
-  const volume = await openVolume(await testFolder(), 'copy', openAccount(null));
+  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
   const member = await memberOn(volume, 'n1');
   const spaces = join(member, 'data/pg_tblspc');
-  const location = await testFolder();
+  const location = temporaryFolder();
   await mkdir(join(location, 'PG_18_1'));
   await symlink(location, join(spaces, '16500'));
   for (const left of ['16500.pgorbit-new/PG_18_1/half', '16501.pgorbit-new/PG_18_1/whole'])
@@ -169,7 +158,7 @@ test('completes or repeats the copy of a tablespace after a crash', async () => 
 });
 
 test('refuses to go on without the files of a tablespace, whose disk may not be mounted', async () => {
-  const volume = await openVolume(await testFolder(), 'copy', openAccount(null));
+  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
   const member = await memberOn(volume, 'n1');
   await symlink('/srv/fast', join(member, 'data/pg_tblspc/16500'));
   await expect(volume.ownTablespaces(member)).rejects.toThrow(/missing in \/srv\/fast/);
@@ -177,7 +166,7 @@ test('refuses to go on without the files of a tablespace, whose disk may not be 
 });
 
 test('refuses a pg_wal outside the data directory before anything is created', async () => {
-  const volume = await openVolume(await testFolder(), 'copy', openAccount(null));
+  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
   const source = await memberOn(volume, 'n1');
   await rename(join(source, 'data/pg_wal'), join(source, 'wal'));
   await symlink('../wal', join(source, 'data/pg_wal'));
@@ -188,7 +177,7 @@ test('refuses a pg_wal outside the data directory before anything is created', a
 });
 
 test('removes only folders that pgorbit created', async () => {
-  const volume = await openVolume(await testFolder(), 'copy', openAccount(null));
+  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
   const source = await memberOn(volume, 'n1');
   const foreign = join(volume.path, 'shop/main/mine');
   await mkdir(join(foreign, 'data'), { recursive: true });
@@ -202,7 +191,7 @@ test('removes only folders that pgorbit created', async () => {
 });
 
 test('copies share no space', async () => {
-  const volume = await openVolume(await testFolder(), 'copy', openAccount(null));
+  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
   const source = await memberOn(volume, 'n1');
   const usage = await volume.usage([
     { name: 'n1', dir: source },
@@ -222,18 +211,18 @@ test('copies share no space', async () => {
 
 test('reports a missing volume', async () => {
   await expect(
-    openVolume(join(await testFolder(), 'none'), 'auto', openAccount(null)),
+    openVolume(join(temporaryFolder(), 'none'), 'auto', openAccount(null)),
   ).rejects.toMatchObject({
     code: 'volume-failed',
   });
 });
 
 test('a clone has no marker unless one is given', async () => {
-  const volume = await openVolume(await testFolder(), 'copy', openAccount(null));
+  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
   const source = await memberOn(volume, 'n1');
   const target = join(volume.path, 'shop/main/n2');
   await volume.cloneMember(source, target);
   await expect(readMarker(target)).rejects.toMatchObject({ code: 'not-ours' });
-  await writeMarker(target, marker('n2'));
+  await writeMarker(target, markerOf('n2'));
   expect((await readMarker(target))?.member).toBe('n2');
 });

@@ -1,6 +1,6 @@
 import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { walNames } from './files.ts';
 import { type Lsn, formatLsn, parseLsn, parseSegmentName, segmentStart } from '../system/lsn.ts';
 import { WAL_PAGE, overwriteFlag } from './page.ts';
@@ -8,16 +8,14 @@ import { type WalEnd, findWalEnd } from './scan.ts';
 import { startLoad } from './testing/load.ts';
 import { TestPostgres, VERSIONS, command, suiteVersions } from './testing/postgres.ts';
 import { EVERYTHING } from '../system/testing/long-tests.ts';
+import { sleep } from '../system/lifecycle.ts';
 
 const MB = 1 << 20;
-const servers: TestPostgres[] = [];
 const made = async (server: Promise<TestPostgres>): Promise<TestPostgres> => {
-  servers.push(await server);
-  return await server;
+  const started = await server;
+  onTestFinished(() => started.destroy());
+  return started;
 };
-afterEach(async () => {
-  for (const server of servers.splice(0)) await server.destroy();
-});
 
 /** The position at which PostgreSQL ends when it replays a copy of the files. */
 async function replayed(server: TestPostgres): Promise<Lsn> {
@@ -32,7 +30,7 @@ async function replayed(server: TestPostgres): Promise<Lsn> {
       );
       if (now === before && waiting === '1') return parseLsn(now);
       before = now;
-      await new Promise((resolve) => setTimeout(resolve, 50));
+      await sleep(50);
     }
   } finally {
     await copy.destroy();
@@ -68,7 +66,7 @@ function overwrittenPages(server: TestPostgres): number {
 }
 
 async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 1));
+  while (!condition()) await sleep(1);
 }
 
 const RECYCLE = {

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { type AddressInfo, type Server, connect, createServer } from 'node:net';
+import { connect, createServer } from 'node:net';
 import { generate } from 'selfsigned';
 import { afterEach, describe, expect, it } from 'vitest';
 import { commandComplete, dataRow, readyForQuery, rowDescription } from './backend.ts';
@@ -10,12 +10,12 @@ import { int32 } from './buffer.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { makeVerifier, verifiersOf } from './scram.ts';
 import { ClientError, ServerConnection, type ServerAuth } from './server.ts';
+import { listenOnLoopback } from '../system/testing/fixtures.ts';
+import { freePort } from '../wal/testing/postgres.ts';
 
-const servers: Server[] = [];
 const connections: ServerConnection[] = [];
 afterEach(() => {
   for (const connection of connections.splice(0)) connection.destroy();
-  for (const server of servers.splice(0)) server.close();
 });
 
 /** Lets clients in and answers every query with one row: the user's name. Resolves to the port. */
@@ -25,9 +25,7 @@ async function serve(auth: ServerAuth): Promise<number> {
     connections.push(connection);
     void answer(connection, auth);
   });
-  servers.push(server);
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  return (server.address() as AddressInfo).port;
+  return listenOnLoopback(server);
 }
 
 async function answer(connection: ServerConnection, auth: ServerAuth): Promise<void> {
@@ -112,9 +110,7 @@ describe('a connection', () => {
 
   it('times out if the server does not complete the TLS handshake', async () => {
     const server = createServer((socket) => socket.once('data', () => socket.write('S')));
-    servers.push(server);
-    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-    const { port } = server.address() as AddressInfo;
+    const port = await listenOnLoopback(server);
     await expect(open(port, { tls: { ca: pems.cert }, timeoutMs: 100 })).rejects.toThrow(
       'did not complete the TLS handshake',
     );
@@ -171,8 +167,7 @@ describe('a connection', () => {
   });
 
   it('that is refused gives an error with the address', async () => {
-    const port = await serve({ users: null });
-    servers.splice(0).forEach((server) => server.close());
+    const port = await freePort();
     await expect(open(port)).rejects.toThrow(`cannot connect to 127.0.0.1:${port}`);
   });
 });
@@ -204,9 +199,7 @@ describe('COPY data in a reused buffer', () => {
         sendOne();
       })();
     });
-    servers.push(server);
-    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-    return { port: (server.address() as AddressInfo).port, sendOne: () => sendOne() };
+    return { port: await listenOnLoopback(server), sendOne: () => sendOne() };
   }
 
   it('arrive completely in short reads, and not during a pause', async () => {

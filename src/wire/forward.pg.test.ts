@@ -1,4 +1,4 @@
-import { type AddressInfo, createServer } from 'node:net';
+import { createServer } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
 import { TestPostgres, suiteVersions } from '../wal/testing/postgres.ts';
 import { parseError } from './backend.ts';
@@ -7,7 +7,8 @@ import { ClientConnection, type ConnectOptions } from './client.ts';
 import { type DetachedSocket, forwardMessages } from './forward.ts';
 import { query } from './frontend.ts';
 import { ServerConnection } from './server.ts';
-import { cleanUpIn } from '../system/testing/fixtures.ts';
+import { cleanUpIn, listenOnLoopback } from '../system/testing/fixtures.ts';
+import { sleep } from '../system/lifecycle.ts';
 
 const cleanups = cleanUpIn(afterEach);
 
@@ -40,9 +41,7 @@ async function startRouter(server: number): Promise<{ port: number; sessions: De
       postgres.socket.destroy();
     })();
   });
-  await new Promise<void>((resolve) => listener.listen(0, '127.0.0.1', resolve));
-  cleanups.push(() => void listener.close());
-  return { port: (listener.address() as AddressInfo).port, sessions };
+  return { port: await listenOnLoopback(listener), sessions };
 }
 
 describe.each(suiteVersions(15))('a router in front of PostgreSQL %i', (version) => {
@@ -65,7 +64,7 @@ describe.each(suiteVersions(15))('a router in front of PostgreSQL %i', (version)
     // PostgreSQL ignores a cancel request that arrives before the query has begun.
     while (!ended) {
       await client.cancel();
-      await new Promise((resolve) => setTimeout(resolve, 100));
+      await sleep(100);
     }
     expect((await failure).code).toBe('57014');
 
@@ -74,8 +73,7 @@ describe.each(suiteVersions(15))('a router in front of PostgreSQL %i', (version)
     const { socket } = reader.detach();
     socket.write(query("select repeat('x', 200000000)"));
     // Wait until back-pressure has stopped the router from reading.
-    while (sessions.length < 4 || !sessions[3]!.socket.isPaused())
-      await new Promise((resolve) => setTimeout(resolve, 10));
+    while (sessions.length < 4 || !sessions[3]!.socket.isPaused()) await sleep(10);
     let bytes = 0;
     let queued = 0;
     let last = Buffer.alloc(0);

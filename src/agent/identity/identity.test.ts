@@ -14,7 +14,7 @@ import {
 import { readAuthority, readIdentity, writeAuthority, writeIdentity } from './files.ts';
 import { checkRequest, makeKey, makeRequest } from './request.ts';
 import { Seal, seal } from './seal.ts';
-import { temporaryFolder } from '../../system/testing/fixtures.ts';
+import { temporaryFolder, errorWith } from '../../system/testing/fixtures.ts';
 
 let authority: Authority;
 beforeAll(async () => {
@@ -104,10 +104,7 @@ it('marks control hosts, and lets no request claim to be one', async () => {
 
 it('names the path if an identity is missing', async () => {
   const dir = temporaryFolder();
-  await expect(readIdentity(dir)).rejects.toMatchObject({
-    code: 'no-such-cluster',
-    message: expect.stringContaining(dir),
-  });
+  await expect(readIdentity(dir)).rejects.toEqual(errorWith('no-such-cluster', dir));
 });
 
 it('encrypts a secret for some hosts, and detects changes', async () => {

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { decodeToken, drawSecret, encodeToken, hashSecret, type Token } from './token.ts';
 import { tokenKey, useToken, withToken, type TokensDocument } from './tokens.ts';
+import { errorWith } from '../../system/testing/fixtures.ts';
 
 const secret = drawSecret();
 const token: Token = {
@@ -16,8 +17,7 @@ const token: Token = {
   ca: 'fingerprint',
   secret,
 };
-const invalid = (message: string): object =>
-  expect.objectContaining({ code: 'token-invalid', message: expect.stringContaining(message) });
+const invalid = (message: string): object => errorWith('token-invalid', message);
 
 it('encodes all fields of a token in one word', () => {
   const text = encodeToken(token);

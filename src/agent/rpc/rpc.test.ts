@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { Agent, request as httpsRequest } from 'node:https';
-import { type AddressInfo, connect, createServer as createTcpServer, type Socket } from 'node:net';
+import { connect, createServer as createTcpServer, type Socket } from 'node:net';
 import { connect as tlsConnect, createSecureContext, type TLSSocket } from 'node:tls';
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import { PgorbitError } from '../../system/errors.ts';
@@ -22,6 +22,9 @@ import { BODY_LIMIT } from './http.ts';
 import { type Handlers, type RpcServer, type RpcServerOptions, startRpcServer } from './server.ts';
 import { kindOf } from './rights.ts';
 import { openStream } from './stream-upgrade.ts';
+import { errorWith, listenOnLoopback } from '../../system/testing/fixtures.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { rawCall } from '../testing/raw-call.ts';
 
 let h1: Identity;
 let h2: Identity;
@@ -46,6 +49,8 @@ beforeAll(async () => {
 });
 
 const ping = { cluster: 'c', clusterId: 'ours', host: 'h1', pid: 1, version: '0' };
+
+const OPERATE = { method: 'POST', path: '/v1/operate' };
 
 async function serve(
   handlers: Handlers,
@@ -127,15 +132,7 @@ it('refuses a caller of another cluster, and one without a certificate', async (
   await expect(
     client(port, { ...stranger, ca: h1.ca }).call('GET /v1/ping', {}),
   ).rejects.toMatchObject({ code: 'agent-unreachable' });
-  const bare = await new Promise<string>((resolve) => {
-    const call = httpsRequest(
-      { host: '127.0.0.1', port, path: '/v1/ping', rejectUnauthorized: false, agent: false },
-      (response) => resolve(`status ${response.statusCode}`),
-    );
-    call.on('error', (error) => resolve((error as NodeJS.ErrnoException).code ?? error.message));
-    call.end();
-  });
-  expect(bare).toMatch(/CERTIFICATE_REQUIRED|ECONNRESET/);
+  expect(await rawCall({ port })).toMatch(/CERTIFICATE_REQUIRED|ECONNRESET/);
 });
 
 it('refuses an agent of another cluster, and one of another host', async () => {
@@ -242,10 +239,9 @@ it('answers an unexpected error with "internal", logs its stack, and keeps runni
 
 it('refuses unknown calls, whatever their names', async () => {
   const { port } = await serve({});
-  await expect(client(port).call('GET /v1/status', {})).rejects.toMatchObject({
-    code: 'usage',
-    message: expect.stringContaining('GET /v1/status'),
-  });
+  await expect(client(port).call('GET /v1/status', {})).rejects.toEqual(
+    errorWith('usage', 'GET /v1/status'),
+  );
   await expect(client(port).call('GET constructor' as 'GET /v1/status', {})).rejects.toMatchObject({
     code: expect.any(String),
   });
@@ -260,10 +256,7 @@ it('accepts a large body, and refuses an oversized one before it is sent', async
   const calling = client(port);
   const large = 'x'.repeat(BODY_LIMIT - 1000);
   expect(await asking(large)).toEqual({ port: large.length });
-  await expect(asking(`${large}${'x'.repeat(1000)}`)).rejects.toMatchObject({
-    code: 'usage',
-    message: expect.stringContaining('larger'),
-  });
+  await expect(asking(`${large}${'x'.repeat(1000)}`)).rejects.toEqual(errorWith('usage', 'larger'));
   expect(await asking('x')).toEqual({ port: 1 });
 });
 
@@ -272,26 +265,8 @@ it('stops reading an oversized body at the limit', async () => {
     'GET /v1/ping': async () => ping,
     'POST /v1/operate': async () => ({ id: 'never' }),
   });
-  const outcome = await new Promise<string>((resolve) => {
-    const call = httpsRequest(
-      {
-        host: '127.0.0.1',
-        port,
-        path: '/v1/operate',
-        method: 'POST',
-        ...admin,
-        servername: 'h1',
-        agent: false,
-      },
-      (response) => {
-        response.on('error', () => {}).resume();
-        resolve(`status ${response.statusCode}`);
-      },
-    );
-    // The server closes the connection during the upload, so the answer may be lost.
-    call.on('error', (error) => resolve((error as NodeJS.ErrnoException).code ?? error.message));
-    call.end('x'.repeat(3 * BODY_LIMIT));
-  });
+  const outcome = await rawCall({ port, ...OPERATE, ...admin }, 'x'.repeat(3 * BODY_LIMIT));
+  // The server closes the connection during the upload, so the answer may be lost.
   expect(outcome).toMatch(/status 400|ECONNRESET|EPIPE/);
   expect(await client(port).call('GET /v1/ping', {})).toEqual(ping);
 });
@@ -307,30 +282,8 @@ it('returns a large answer completely', async () => {
 
 it('refuses a body that is not a JSON object', async () => {
   const { port } = await serve({ 'POST /v1/operate': async () => ({ id: 'never' }) });
-  const statuses: (number | undefined)[] = [];
-  for (const body of ['{"kind":', '[1]', 'null', '"text"']) {
-    const status = await new Promise<number | undefined>((resolve, reject) => {
-      const call = httpsRequest(
-        {
-          host: '127.0.0.1',
-          port,
-          path: '/v1/operate',
-          method: 'POST',
-          ...admin,
-          servername: 'h1',
-          agent: false,
-        },
-        (response) => {
-          response.resume();
-          resolve(response.statusCode);
-        },
-      );
-      call.on('error', reject);
-      call.end(body);
-    });
-    statuses.push(status);
-  }
-  expect(statuses).toEqual([400, 400, 400, 400]);
+  for (const body of ['{"kind":', '[1]', 'null', '"text"'])
+    expect(await rawCall({ port, ...OPERATE, ...admin }, body)).toBe('status 400');
 });
 
 it('survives connections that do not use TLS or are interrupted', async () => {
@@ -410,20 +363,13 @@ it('times out, and says that the call may still take effect', async () => {
 });
 
 it('applies the connection timeout to the handshake, but not to a slow answer', async () => {
-  const mute = createTcpServer(() => undefined).listen(0, '127.0.0.1');
-  await once(mute, 'listening');
-  onTestFinished(() => void mute.close());
-  await expect(
-    client((mute.address() as AddressInfo).port).call('GET /v1/ping', {}, { connectMs: 50 }),
-  ).rejects.toMatchObject({
-    code: 'agent-unreachable',
-    message: expect.stringContaining('no connection within 0.05 s'),
-  });
+  const mute = await listenOnLoopback(createTcpServer());
+  await expect(client(mute).call('GET /v1/ping', {}, { connectMs: 50 })).rejects.toEqual(
+    errorWith('agent-unreachable', 'no connection within 0.05 s'),
+  );
   const { port } = await serve({
     'GET /v1/ping': async () => {
-      await new Promise((resolve) => {
-        setTimeout(resolve, 1_500);
-      });
+      await sleep(1_500);
       return ping;
     },
   });
@@ -461,16 +407,10 @@ it('ends running calls when the client is closed', async () => {
 });
 
 it('reports a port that is in use, and an address of another machine', async () => {
-  const taken = createTcpServer();
-  await new Promise<void>((resolve) => taken.listen(0, '127.0.0.1', resolve));
-  onTestFinished(() => new Promise<void>((resolve) => taken.close(() => resolve())));
-  const { port } = taken.address() as AddressInfo;
+  const port = await listenOnLoopback(createTcpServer());
   const start = (address: string): Promise<RpcServer> =>
     startRpcServer({ address, port, identity: h1, handlers: {}, log: silentLog() });
-  await expect(start('127.0.0.1')).rejects.toMatchObject({
-    code: 'port-in-use',
-    message: expect.stringContaining(String(port)),
-  });
+  await expect(start('127.0.0.1')).rejects.toEqual(errorWith('port-in-use', String(port)));
   await expect(start('192.0.2.1')).rejects.toMatchObject({ code: 'host-unreachable' });
 });
 
@@ -483,18 +423,7 @@ it('allows a caller without a certificate only the calls for joining', async () 
       return { ca: h1.ca };
     },
   });
-  const get = (path: string, options: object = {}): Promise<string> =>
-    new Promise((resolve) => {
-      const call = httpsRequest(
-        { host: '127.0.0.1', port, path, rejectUnauthorized: false, agent: false, ...options },
-        (response) => {
-          response.resume();
-          resolve(`status ${response.statusCode}`);
-        },
-      );
-      call.on('error', (error) => resolve((error as NodeJS.ErrnoException).code ?? error.message));
-      call.end();
-    });
+  const get = (path: string, options = {}): Promise<string> => rawCall({ port, path, ...options });
   expect(await get('/v1/ca')).toBe('status 200');
   expect(callers).toEqual(['']);
   expect(await get('/v1/ping')).toBe('ECONNRESET');
@@ -516,27 +445,8 @@ it('does not accept a foreign certificate through a resumed TLS session', async 
     socket.once('session', (ticket: Buffer) => resolve(ticket));
     socket.once('close', () => resolve(null));
   });
-  const outcome = await new Promise<string>((resolve) => {
-    const call = httpsRequest(
-      {
-        host: '127.0.0.1',
-        port,
-        path: '/v1/ping',
-        rejectUnauthorized: false,
-        agent: false,
-        cert: stranger.cert,
-        key: stranger.key,
-        ...(session === null ? {} : { session }),
-      },
-      (response) => {
-        response.resume();
-        resolve(`status ${response.statusCode}`);
-      },
-    );
-    call.on('error', () => resolve('refused'));
-    call.end();
-  });
-  expect(outcome).toBe('refused');
+  const resumed = { cert: stranger.cert, key: stranger.key, ...(session && { session }) };
+  expect(await rawCall({ port, ...resumed })).not.toMatch(/^status/);
 });
 
 it('shows a new certificate from the next connection on, without a restart', async () => {
@@ -673,10 +583,9 @@ it('allows a host the calls for hosts, but not those for administrators', async 
     'GET /v1/here': async () => ({ document: null, detached: [] }),
   });
   expect(await client(port, h2).call('GET /v1/ping', {})).toEqual(ping);
-  await expect(client(port, h2).call('GET /v1/secrets', {})).rejects.toMatchObject({
-    code: 'permission',
-    message: expect.stringContaining('h2 may not call "GET /v1/secrets"'),
-  });
+  await expect(client(port, h2).call('GET /v1/secrets', {})).rejects.toEqual(
+    errorWith('permission', 'h2 may not call "GET /v1/secrets"'),
+  );
   await expect(client(port, h2).call('GET /v1/here', {})).rejects.toMatchObject({
     code: 'permission',
   });
@@ -756,10 +665,7 @@ it('tells unauthenticated callers their mistake, but nothing about the cluster',
       call.end(body);
     });
   for (const body of ['{}', '{"name":1}', '{"name":"a","secret":"b","request":null}'])
-    expect(JSON.parse(await post(body))).toMatchObject({
-      code: 'usage',
-      message: expect.stringContaining('malformed'),
-    });
+    expect(JSON.parse(await post(body))).toEqual(errorWith('usage', 'malformed'));
   const sound = JSON.stringify({
     name: 'a',
     secret: 'b',

@@ -1,6 +1,5 @@
 import { EventEmitter, once } from 'node:events';
-import { request as httpsRequest } from 'node:https';
-import { connect as tcpConnect, createServer, type AddressInfo, type Socket } from 'node:net';
+import { connect as tcpConnect, createServer, type Socket } from 'node:net';
 import { createSecureContext } from 'node:tls';
 import { beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { type Log, silentLog } from '../../system/log.ts';
@@ -11,6 +10,9 @@ import { startRpcServer, type RpcServer } from './server.ts';
 import { frameOf } from './stream-frames.ts';
 import { openStream, STREAM_PATH, STREAM_PROTOCOL } from './stream-upgrade.ts';
 import { AgentStreams } from './streams.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { listenOnLoopback } from '../../system/testing/fixtures.ts';
+import { rawCall } from '../testing/raw-call.ts';
 
 let identities: Record<string, Identity>;
 let admin: Identity;
@@ -66,10 +68,8 @@ async function relay(to: number): Promise<Relay> {
       if (!made.mute.back) near.write(chunk);
     });
   });
-  server.listen(0, '127.0.0.1');
-  await once(server, 'listening');
   const made: Relay = {
-    port: (server.address() as AddressInfo).port,
+    port: await listenOnLoopback(server),
     to,
     connections: 0,
     mute: { back: false, forth: false },
@@ -78,10 +78,7 @@ async function relay(to: number): Promise<Relay> {
       for (const pair of pairs) for (const socket of pair) socket.destroy();
     },
   };
-  onTestFinished(() => {
-    made.cut();
-    server.close();
-  });
+  onTestFinished(() => made.cut());
   return made;
 }
 
@@ -271,9 +268,7 @@ it('delays the answer to a piggybacked report until the next message', async () 
   await until(() => expect(h1.received).toHaveLength(1));
   expect(h1.reports).toEqual([report]);
   h2.beforeSend = () => undefined;
-  await new Promise((resolve) => {
-    setTimeout(resolve, 50);
-  });
+  await sleep(50);
   expect(h2.answers).toEqual([]);
   h1.streams.send('h2', { n: 2 });
   await until(() => expect(h2.received).toHaveLength(1));
@@ -317,9 +312,7 @@ it('does not consider a peer dead after a pause of its own process', async () =>
   const { h1, h2, between } = await agents({ now: () => performance.now() + skipped });
   await both(h1, h2);
   skipped = 60_000;
-  await new Promise((resolve) => {
-    setTimeout(resolve, 700);
-  });
+  await sleep(700);
   h1.streams.send('h2', { n: 1 });
   await until(() => expect(messages(h2)).toEqual([{ n: 1 }]));
   expect(between.connections).toBe(1);
@@ -331,9 +324,7 @@ it('sends keepalives on an idle connection', async () => {
   await both(h1, h2);
   for (let step = 0; step < 6; step += 1) {
     skipped += 900;
-    await new Promise((resolve) => {
-      setTimeout(resolve, 520);
-    });
+    await sleep(520);
   }
   expect(between.connections).toBe(1);
   expect([...reasons(h1), ...reasons(h2)]).toEqual([]);
@@ -480,23 +471,9 @@ it('accepts a stream from an agent whose address it does not know', async () => 
 
 it('refuses other upgrades', async () => {
   const h2 = await node('h2', { h1: 1 });
-  const status = (path: string, upgrade: string): Promise<number | undefined> =>
-    new Promise((resolve, reject) => {
-      const call = httpsRequest(
-        {
-          host: '127.0.0.1',
-          port: h2.server.port,
-          path,
-          ...identities['h1']!,
-          servername: 'h2',
-          agent: false,
-          headers: { connection: 'Upgrade', upgrade },
-        },
-        (response) => resolve(response.resume().statusCode),
-      );
-      call.on('error', reject);
-      call.end();
-    });
-  expect(await status('/v1/ping', STREAM_PROTOCOL)).toBe(404);
-  expect(await status(STREAM_PATH, 'websocket')).toBe(404);
+  const target = { port: h2.server.port, ...identities['h1']! };
+  const status = (path: string, upgrade: string): Promise<string> =>
+    rawCall({ ...target, path, headers: { connection: 'Upgrade', upgrade } });
+  expect(await status('/v1/ping', STREAM_PROTOCOL)).toBe('status 404');
+  expect(await status(STREAM_PATH, 'websocket')).toBe('status 404');
 });

@@ -9,6 +9,7 @@ import { makeKey, publicKeyOf } from '../identity/request.ts';
 import { startRpcServer } from '../rpc/server.ts';
 import { testCluster } from '../testing/identities.ts';
 import { SiteGate } from './gate.ts';
+import { answer as answerOf } from '../../decide/site/testing/build.ts';
 
 /** This site is the primary one in epoch 1. Tests can change the other site's answer. */
 async function setUp(): Promise<{
@@ -19,15 +20,7 @@ async function setUp(): Promise<{
   changes: () => number;
 }> {
   const there = await testCluster('id-b');
-  const answer: SiteAnswer = {
-    cluster: 'b',
-    clusterId: 'id-b',
-    site: { role: 'standby', epoch: 1, handOver: null, declined: 0 },
-    agents: [],
-    addresses: [],
-    ca: '',
-    groups: {},
-  };
+  const answer = answerOf({ role: 'standby' });
   const asked: string[] = [];
   const { port, close } = await startRpcServer({
     address: '127.0.0.1',
@@ -43,7 +36,7 @@ async function setUp(): Promise<{
   });
   const key = makeKey();
   const peer = {
-    cluster: 'b',
+    cluster: 'shop-b',
     clusterId: 'id-b',
     agents: [{ host: 'h1', address: '127.0.0.1', port }],
     addresses: [],

@@ -1,6 +1,6 @@
 /** The archiver as a process of its own, as an agent runs it. */
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, readFileSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { isAlive, sendSignal } from '../../system/proc.ts';
@@ -14,7 +14,7 @@ import { scratch, takeOptions } from '../testing/server.ts';
 import { chainOf, verifyStored } from '../verify.ts';
 import { configFile, logFile, type ArchiverFile, type ArchiverStatus } from './files.ts';
 import { adoptArchiver, startArchiver } from './process.ts';
-import { cleanUpIn } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, smallDisk } from '../../system/testing/fixtures.ts';
 
 describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
   const cleanup = cleanUpIn(afterAll);
@@ -190,10 +190,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
   it.skipIf(process.getuid?.() !== 0)(
     'reports a full file system, and resumes when there is space (needs root for tmpfs)',
     async () => {
-      const folder = join(scratch(cleanup), 'small');
-      mkdirSync(folder);
-      execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=4m,mode=0755', 'pgorbit-test', folder]);
-      cleanup.push(() => execFileSync('umount', [folder]));
+      const folder = smallDisk(4);
       const before = config;
       config = { ...config, to: join(folder, 'repository'), make: true };
       undo.push(() => void (config = before));

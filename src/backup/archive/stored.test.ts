@@ -5,7 +5,7 @@ import { sumOf } from '../sums.ts';
 import { TestS3 } from '../testing/s3-server.ts';
 import { filledUp } from '../restore/exchange.ts';
 import { StoredArchive } from './stored.ts';
-import { cleanUpIn } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, errorWith } from '../../system/testing/fixtures.ts';
 
 const SIZE = 1 << 20;
 const FIRST = '000000010000000000000001';
@@ -87,10 +87,7 @@ describe('StoredArchive', () => {
       const other = open();
       await system.store.put(system.key('wal', FIRST), Buffer.alloc(SIZE));
       write(other, 0, SIZE);
-      await expect(flushedTo(other, SIZE)).rejects.toMatchObject({
-        code: 'wal-invalid',
-        message: expect.stringContaining(FIRST),
-      });
+      await expect(flushedTo(other, SIZE)).rejects.toEqual(errorWith('wal-invalid', FIRST));
       expect((await stored(FIRST))!.equals(Buffer.alloc(SIZE))).toBe(true);
       expect(other.flushed).toBe(BigInt(SIZE));
     },

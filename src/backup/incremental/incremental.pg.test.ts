@@ -1,14 +1,4 @@
-import {
-  chmodSync,
-  mkdtempSync,
-  readFileSync,
-  readdirSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { verifyBackup } from '../../engine/basebackup/verify.ts';
@@ -41,7 +31,7 @@ import { type Generation, checkLineage, generationAt, lineageOf } from './lineag
 import { isNewPage, pageChecksum } from './page.ts';
 import { tableOf } from './visibility.ts';
 import { EVERYTHING, longTest } from '../../system/testing/long-tests.ts';
-import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, errorOf, errorWith, temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const SETTINGS = {
   checkpoint_timeout: '1h',
@@ -165,9 +155,7 @@ const setBeyond = (file: Buffer, other: Buffer): number[] =>
     return [...page.keys()].filter((at) => (page[at]! & ~(allowed?.[at] ?? 0)) !== 0);
   });
 
-const engineHome = mkdtempSync(join(tmpdir(), 'pgorbit-test-engines-'));
-chmodSync(engineHome, 0o755);
-afterAll(() => rmSync(engineHome, { recursive: true, force: true }));
+const engineHome = temporaryFolder(afterAll);
 
 describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', () => {
   const later = cleanUpIn(afterAll);
@@ -364,7 +352,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
                 onProgress: () => {},
               }),
             ),
-          ).toMatchObject({ code: 'backup-damaged', message: expect.stringContaining(name) });
+          ).toEqual(errorWith('backup-damaged', name));
         flip(file, place);
       }
       for (const { label } of [full, second]) {
@@ -378,7 +366,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
               onProgress: () => {},
             }),
           ),
-        ).toMatchObject({ code: 'backup-damaged', message: expect.stringContaining(file) });
+        ).toEqual(errorWith('backup-damaged', file));
         flip(file, at);
       }
       expect((await verifyStored(system, newest.label)).problems).toEqual([]);
@@ -423,12 +411,12 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
       strange.system.key('backups', strange.info.label, 'data'),
       { ...strange.info, systemIdentifier: full.systemIdentifier },
     );
-    expect(await errorOf(checkLineage([stranger, at(second)]))).toMatchObject({
-      code: 'backup-damaged',
-      message: expect.stringContaining(
+    expect(await errorOf(checkLineage([stranger, at(second)]))).toEqual(
+      errorWith(
+        'backup-damaged',
         `${stranger.dir}/global/pg_control belongs to the database system`,
       ),
-    });
+    );
 
     const missing = system.path('backups', second.label);
     renameSync(missing, `${missing}.away`);
@@ -463,10 +451,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     });
     expect(parent?.label).toBe(rounds.at(-1)!.info.label);
     expect(chosen).toEqual([parent?.label]);
-    expect(await errorOf(take(incremental(newest)))).toMatchObject({
-      code: 'backup-damaged',
-      message: expect.stringContaining(file),
-    });
+    expect(await errorOf(take(incremental(newest)))).toEqual(errorWith('backup-damaged', file));
     expect(await errorOf(take(incremental('20200101T000000Z-full')))).toMatchObject({
       code: 'no-such-backup',
     });
@@ -489,10 +474,9 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     other.configure({ summarize_wal: 'on' });
     await other.value('select pg_reload_conf()');
     while ((await other.value('show summarize_wal')) !== 'on') await sleep(20);
-    expect(await errorOf(takeBackup({ ...own, ...incremental() }))).toMatchObject({
-      code: 'needs-full-backup',
-      message: expect.stringContaining('has no backup'),
-    });
+    expect(await errorOf(takeBackup({ ...own, ...incremental() }))).toEqual(
+      errorWith('needs-full-backup', 'has no backup'),
+    );
 
     const full = await takeBackup(own);
     await other.value('create table t as select generate_series(1, 1000)');
@@ -550,12 +534,9 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
       );
 
     const source = { ...own.source, member: 'n2', port: standby.port };
-    expect(
-      await errorOf(takeBackup({ ...own, source, ...incremental(lost.info.label) })),
-    ).toMatchObject({
-      code: 'needs-full-backup',
-      message: expect.stringContaining('left it behind in a failover'),
-    });
+    expect(await errorOf(takeBackup({ ...own, source, ...incremental(lost.info.label) }))).toEqual(
+      errorWith('needs-full-backup', 'left it behind in a failover'),
+    );
     const { system: folder, info } = await takeBackup({ ...own, source, ...incremental() });
     expect(info).toMatchObject({ timeline: 2, parent: { label: first.info.label } });
     expect((await verifyStored(folder, info.label)).problems).toEqual([]);
@@ -588,9 +569,8 @@ describe.skipIf(!(15 in VERSIONS))('PostgreSQL 15', () => {
     const server = await TestPostgres.create(15, { segmentMegabytes: 1 });
     cleanup.push(() => server.destroy());
     const options = await takeOptions(server, cleanup, { incremental: { from: null } });
-    expect(await errorOf(takeBackup(options))).toMatchObject({
-      code: 'needs-full-backup',
-      message: expect.stringContaining('incremental backups begin with 17'),
-    });
+    expect(await errorOf(takeBackup(options))).toEqual(
+      errorWith('needs-full-backup', 'incremental backups begin with 17'),
+    );
   });
 });

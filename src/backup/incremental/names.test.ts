@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { incrementalOf, standsFor } from './header.ts';
 import { parseLabel, wholeLabel } from './label.ts';
+import { errorWith } from '../../system/testing/fixtures.ts';
 
 describe('names', () => {
   it.each([
@@ -41,10 +42,7 @@ describe('backup_label', () => {
     ['half of what it builds on', `${begin}INCREMENTAL FROM TLI: 1\n`],
   ])('is refused with %s', (_, text) => {
     expect(() => parseLabel(text, '/repo/backup_label')).toThrow(
-      expect.objectContaining({
-        code: 'backup-damaged',
-        message: expect.stringContaining('/repo/backup_label'),
-      }),
+      errorWith('backup-damaged', '/repo/backup_label'),
     );
   });
 });

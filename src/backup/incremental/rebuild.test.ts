@@ -5,7 +5,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { makeChecksum } from '../../engine/basebackup/checksum.ts';
 import { BLOCK_BYTES, headerBytes } from './header.ts';
 import { type Rebuilt, rebuildFile } from './rebuild.ts';
-import { temporaryFolder } from '../../system/testing/fixtures.ts';
+import { temporaryFolder, errorWith } from '../../system/testing/fixtures.ts';
 
 let dir: string;
 let made = 0;
@@ -246,9 +246,8 @@ describe('rebuildFile', () => {
       'its block numbers are invalid',
     ],
   ])('refuses %s, and names the file', async (_, part, what) => {
-    await expect(rebuilt([bytesOf([1, 2]), part])).rejects.toMatchObject({
-      code: 'backup-damaged',
-      message: expect.stringContaining(`part 1 is not a valid incremental file: ${what}`),
-    });
+    await expect(rebuilt([bytesOf([1, 2]), part])).rejects.toEqual(
+      errorWith('backup-damaged', `part 1 is not a valid incremental file: ${what}`),
+    );
   });
 });

@@ -1,9 +1,9 @@
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
 import { TestS3 } from '../testing/s3-server.ts';
 import { fetchData } from './fetch.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const cleanup: (() => unknown)[] = [];
 afterEach(async () => {
@@ -16,8 +16,7 @@ it.each<[key: string, folders: string[]]>([
 ])('writes nothing if a name leads out of the data directory: %s, %j', async (key, folders) => {
   const store = (await TestS3.start(cleanup)).store();
   await store.put(`data/${key}`, Buffer.from('x'));
-  const dir = mkdtempSync(join(tmpdir(), 'pgorbit-fetch-'));
-  cleanup.push(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryFolder();
   await expect(
     fetchData({
       store,

@@ -1,16 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import {
-  chmodSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  readdirSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { testEngines } from '../../engine/testing/scratch.ts';
@@ -19,7 +8,7 @@ import { sleep } from '../../system/lifecycle.ts';
 import { readHistory } from '../../wal/files.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import { TestPostgres, command, makeDir, suiteVersions } from '../../wal/testing/postgres.ts';
-import { type ArchiveEvent, runArchiver, slotOf } from '../archive/archiver.ts';
+import { type ArchiveEvent, slotOf } from '../archive/archiver.ts';
 import { readComplete } from '../archive/complete.ts';
 import type { BackupInfo } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
@@ -29,11 +18,15 @@ import { countT, restoreTo } from '../testing/restored.ts';
 import { query, sourceOf, startCopy, takeOptions } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { EVERYTHING } from '../../system/testing/long-tests.ts';
-import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
+import {
+  cleanUpIn,
+  errorOf,
+  errorWith,
+  temporaryFolder,
+  smallDisk,
+} from '../../system/testing/fixtures.ts';
 
-const engineHome = mkdtempSync(join(tmpdir(), 'pgorbit-test-engines-'));
-chmodSync(engineHome, 0o755);
-afterAll(() => rmSync(engineHome, { recursive: true, force: true }));
+const engineHome = temporaryFolder(afterAll);
 
 describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   const cleanup = cleanUpIn(afterAll);
@@ -191,16 +184,14 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   it('refuses a target before the end of the backup, or beyond the archive', async () => {
     const early = [new Date(Date.parse(info.stoppedAt) - 1).toISOString(), info.startLsn];
     for (const target of early)
-      expect(await errorOf(restored(target))).toMatchObject({
-        code: 'target-unreachable',
-        message: expect.stringContaining('before the end of'),
-      });
+      expect(await errorOf(restored(target))).toEqual(
+        errorWith('target-unreachable', 'before the end of'),
+      );
     const late = [new Date(Date.now() + 3_600_000).toISOString(), '1/0', 'never made'];
     for (const target of late)
-      expect(await errorOf(restored(target))).toMatchObject({
-        code: 'target-unreachable',
-        message: expect.stringContaining('beyond the archived WAL'),
-      });
+      expect(await errorOf(restored(target))).toEqual(
+        errorWith('target-unreachable', 'beyond the archived WAL'),
+      );
   });
 
   it('names a damaged or missing segment, and can still restore to an earlier target', async () => {
@@ -219,10 +210,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     expect((await verifyStored(system, info.label)).problems).toMatchObject([
       { path: file, kind: 'wal', message: expect.stringContaining(file) },
     ]);
-    expect(await errorOf(restored('latest'))).toMatchObject({
-      code: 'backup-damaged',
-      message: expect.stringContaining(file),
-    });
+    expect(await errorOf(restored('latest'))).toEqual(errorWith('backup-damaged', file));
     const { target, rows } = moments[0]!;
     expect(await restored(target)).toMatchObject({ rows });
 
@@ -231,15 +219,11 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     expect((await verifyStored(system, info.label)).problems).toMatchObject([
       { path: file, kind: 'wal' },
     ]);
-    expect(await errorOf(restored('latest'))).toMatchObject({
-      code: 'backup-damaged',
-      message: expect.stringContaining(broken),
-    });
+    expect(await errorOf(restored('latest'))).toEqual(errorWith('backup-damaged', broken));
     // Only replay can find out that this time is after the damage.
-    expect(await errorOf(restored(moments.at(-4)!.target))).toMatchObject({
-      code: 'target-unreachable',
-      message: expect.stringContaining(broken),
-    });
+    expect(await errorOf(restored(moments.at(-4)!.target))).toEqual(
+      errorWith('target-unreachable', broken),
+    );
   });
 
   it('refuses a damaged data file before anything is created', async () => {
@@ -247,10 +231,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     const text = readFileSync(file);
     undo.push(() => writeFileSync(file, text));
     writeFileSync(file, '99\n');
-    expect(await errorOf(restored('latest'))).toMatchObject({
-      code: 'backup-damaged',
-      message: expect.stringContaining('PG_VERSION'),
-    });
+    expect(await errorOf(restored('latest'))).toEqual(errorWith('backup-damaged', 'PG_VERSION'));
   });
 
   it('archiving resumes at its last position, and reports WAL that the server has removed', async () => {
@@ -261,21 +242,10 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     cleanup.push(() => server.destroy());
     const options = await takeOptions(server, cleanup);
     const run = async (until: (event: ArchiveEvent) => boolean): Promise<ArchiveEvent[]> => {
-      const stop = new AbortController();
-      const events: ArchiveEvent[] = [];
-      await runArchiver({
-        store: options.store,
-        cluster: 'shop',
-        group: 'main',
-        now: () => performance.now(),
-        signal: stop.signal,
-        find: async () => ({ source: sourceOf(server), others: [] }),
-        onEvent: (event) => {
-          events.push(event);
-          if (until(event)) stop.abort();
-        },
-      });
-      return events;
+      const archiving = new TestArchiving(options.store, () => sourceOf(server));
+      await archiving.until(until);
+      await archiving.stop();
+      return archiving.events;
     };
     const reach = async (): Promise<ArchiveEvent[]> => {
       await server.value(
@@ -327,16 +297,8 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     await before.value(
       `select pg_create_physical_replication_slot('${slotOf(options.store)}', true), pg_create_physical_replication_slot('another', true)`,
     );
-    const stop = new AbortController();
-    const archiving = runArchiver({
-      store: options.store,
-      cluster: 'shop',
-      group: 'main',
-      now: () => performance.now(),
-      signal: stop.signal,
-      onEvent: () => {},
-      find: async () => ({ source: sourceOf(server), others: [sourceOf(before, 'n2')] }),
-    });
+    const former = [sourceOf(before, 'n2')];
+    const archiving = new TestArchiving(options.store, () => sourceOf(server), former);
     while (
       (await before.value('select string_agg(slot_name, $$ $$) from pg_replication_slots')) !==
       'another'
@@ -344,8 +306,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       await sleep(20);
     while ((await server.value('select count(*) from pg_replication_slots where active')) !== '1')
       await sleep(20);
-    stop.abort();
-    await archiving;
+    await archiving.stop();
   });
 
   it.skipIf(process.getuid?.() !== 0)(
@@ -353,11 +314,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     async () => {
       const server = await TestPostgres.create(version, { segmentMegabytes: 1 });
       cleanup.push(() => server.destroy());
-      const folder = join(makeDir(), 'small');
-      cleanup.push(() => rmSync(join(folder, '..'), { recursive: true, force: true }));
-      mkdirSync(folder);
-      execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=4m,mode=0755', 'pgorbit-test', folder]);
-      cleanup.push(() => execFileSync('umount', [folder]));
+      const folder = smallDisk(4);
       const { openRepository } = await import('../repository.ts');
       const store = await openRepository(join(folder, 'repository'), { make: true });
       const archiving = new TestArchiving(store, () => sourceOf(server));

@@ -24,14 +24,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
   it('gives the accounts new passwords, and disables subscriptions in every database', async () => {
     await server.value("create role pgorbit_agent superuser login password 'old'");
     await server.value('create database "other db"');
-    const connect = (database: string): SqlSession =>
-      new SqlSession({
-        host: '127.0.0.1',
-        port: server.port,
-        user: 'postgres',
-        password: '',
-        database,
-      });
+    const connect = (database: string): SqlSession => server.session(database);
     const other = connect('other db');
     await other.query(
       `create subscription "s""1" connection 'host=127.0.0.1 port=1' publication p with (connect = false)`,

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { Chain } from '../chain.ts';
 import type { BackupInfo } from '../info.ts';
 import { chooseBackup, parseTarget, refuseTarget, targetSettings } from './target.ts';
+import { codeOf } from '../../system/testing/fixtures.ts';
 
 const info = (label: string, stopLsn: string, stoppedAt: string): BackupInfo =>
   ({ label, stopLsn, stoppedAt }) as BackupInfo;
@@ -15,14 +16,6 @@ const chain = (missing: string[] = []): Chain => ({
   missing,
   end: 0x6000000n,
 });
-const codeOf = (work: () => unknown): unknown => {
-  try {
-    work();
-    return null;
-  } catch (error) {
-    return (error as { code?: unknown }).code;
-  }
-};
 
 describe('parseTarget', () => {
   it.each([

@@ -1,37 +1,21 @@
 /** Incremental backups to S3, and their restore. */
-import { postgresAccount } from '../../system/account.ts';
-import {
-  chmodSync,
-  mkdtempSync,
-  readFileSync,
-  readdirSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import type { Engine } from '../../engine/find.ts';
 import { testEngines } from '../../engine/testing/scratch.ts';
-import { sleep } from '../../system/lifecycle.ts';
-import { parseLsn } from '../../system/lsn.ts';
 import { TestPostgres, VERSIONS, makeDir } from '../../wal/testing/postgres.ts';
-import { type ArchiveEvent, runArchiver } from '../archive/archiver.ts';
 import type { BackupInfo } from '../info.ts';
 import { type SystemFolder, openRepository } from '../repository.ts';
-import { checkRestorable, restoreData } from '../restore/restore.ts';
-import { parseTarget } from '../restore/target.ts';
 import { takeBackup, type TakeOptions } from '../take.ts';
 import { TestS3 } from '../testing/s3-server.ts';
-import { NEVER, flip, sourceOf, takeOptions } from '../testing/server.ts';
+import { flip, sourceOf, takeOptions } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { longTest } from '../../system/testing/long-tests.ts';
-import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, errorOf, errorWith, temporaryFolder } from '../../system/testing/fixtures.ts';
+import { TestArchiving } from '../testing/archiving.ts';
+import { restoreTo } from '../testing/restored.ts';
 
-const engineHome = mkdtempSync(join(tmpdir(), 'pgorbit-test-engines-'));
-chmodSync(engineHome, 0o755);
-afterAll(() => rmSync(engineHome, { recursive: true, force: true }));
+const engineHome = temporaryFolder(afterAll);
 
 /** The number of rows, and a checksum of their contents. */
 const CONTENTS =
@@ -74,30 +58,10 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
   ): Promise<{ contents: string; left: string[] }> {
     const folder = makeDir();
     try {
-      const parsed = parseTarget(target);
-      const verdict = await checkRestorable(system, info, parsed, {
-        signal: NEVER,
-        onProgress: () => {},
-      });
-      let contents = '';
-      await restoreData({
-        system,
-        verdict,
-        target: parsed,
-        engine,
-        account: await postgresAccount(),
-        dir: folder,
-        logFile: join(folder, 'log'),
-        superuser: 'postgres',
-        onProgress: () => {},
-        signal: NEVER,
-        settle: async (connect) => {
-          const sql = connect('postgres');
-          contents = (await sql.query<{ contents: string }>(CONTENTS))[0]!.contents;
-          await sql.close();
-        },
-      });
-      return { contents, left: readdirSync(folder).sort() };
+      const { seen } = await restoreTo(folder, target, { system, info, engine }, (sql) =>
+        sql.query<{ contents: string }>(CONTENTS),
+      );
+      return { contents: seen[0]!.contents, left: readdirSync(folder).sort() };
     } finally {
       expect(readdirSync(folder)).not.toContain('data.fetched');
       rmSync(folder, { recursive: true, force: true });
@@ -116,18 +80,8 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
     options = await takeOptions(server, cleanup, {
       store: await openRepository(s3.store(), { make: true }),
     });
-    const stop = new AbortController();
-    const events: ArchiveEvent[] = [];
-    const archiving = runArchiver({
-      store: options.store,
-      cluster: 'shop',
-      group: 'main',
-      now: () => performance.now(),
-      signal: stop.signal,
-      find: async () => ({ source: sourceOf(server), others: [] }),
-      onEvent: (event) => void events.push(event),
-    });
-    while (!events.some((event) => event.kind === 'streaming')) await sleep(20);
+    const archiving = new TestArchiving(options.store, () => sourceOf(server));
+    await archiving.streaming();
     for (const statements of ROUNDS) {
       for (const statement of statements) await server.value(statement);
       const contents = await server.value(CONTENTS);
@@ -141,11 +95,8 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
     await server.value("insert into t select n, 'archived' from generate_series(9001, 9020) n");
     end = await server.value(CONTENTS);
     await server.value('select pg_switch_wal()');
-    const flushed = parseLsn(await server.value('select pg_current_wal_flush_lsn()'));
-    while (!events.some((event) => event.kind === 'archived' && parseLsn(event.lsn) >= flushed))
-      await sleep(20);
-    stop.abort();
-    await archiving;
+    await archiving.archived(server);
+    await archiving.stop();
   });
 
   it('restore to their own end and to the end of the archive, fetching each object once', async () => {
@@ -213,10 +164,9 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
     // The damaged object that is fetched first is reported first.
     for (const { label, path, mend } of damaged) {
       const error = await errorOf(restored(newest, 'latest'));
-      expect(error).toMatchObject({
-        code: 'backup-damaged',
-        message: expect.stringContaining(`backup ${newest.label} can't be restored: `) as string,
-      });
+      expect(error).toEqual(
+        errorWith('backup-damaged', `backup ${newest.label} can't be restored: `),
+      );
       for (const said of [`s3://backups/here/${system.dataKey(label)}`, path])
         expect((error as Error).message).toContain(said);
       mend();

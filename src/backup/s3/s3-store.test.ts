@@ -6,7 +6,7 @@ import { type Asked, type Fault, TestS3 } from '../testing/s3-server.ts';
 import { freePort } from '../../wal/testing/postgres.ts';
 import { openRepository } from '../repository.ts';
 import type { S3Store } from './s3-store.ts';
-import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts';
 
 const NEVER = new AbortController().signal;
 const cleanup = cleanUpIn(afterEach);
@@ -112,19 +112,17 @@ describe('transient failures', () => {
     const rest = async (): Promise<void> => {
       while ((await reading.next()).done !== true);
     };
-    expect(await errorOf(rest())).toMatchObject({
-      code: 'operation-failed',
-      message: expect.stringContaining('changed while it was read'),
-    });
+    expect(await errorOf(rest())).toEqual(
+      errorWith('operation-failed', 'changed while it was read'),
+    );
   });
 
   it('a persistent failure is reported after the last attempt', async () => {
     const s3 = await TestS3.start(cleanup);
     s3.fault = () => ({ kind: 'status', status: 503, code: 'SlowDown' });
-    expect(await errorOf(s3.store().put('a', Buffer.from('x')))).toMatchObject({
-      code: 'host-unreachable',
-      message: expect.stringContaining('503 SlowDown'),
-    });
+    expect(await errorOf(s3.store().put('a', Buffer.from('x')))).toEqual(
+      errorWith('host-unreachable', '503 SlowDown'),
+    );
     expect(s3.asked).toHaveLength(5);
   });
 
@@ -304,12 +302,9 @@ describe('error messages', () => {
 
   it('for a missing bucket', async () => {
     const s3 = await TestS3.start(cleanup);
-    expect(
-      await errorOf(openRepository(s3.store({ settings: { bucket: 'nothing' } }))),
-    ).toMatchObject({
-      code: 'no-such-backup',
-      message: expect.stringContaining('no bucket nothing'),
-    });
+    expect(await errorOf(openRepository(s3.store({ settings: { bucket: 'nothing' } })))).toEqual(
+      errorWith('no-such-backup', 'no bucket nothing'),
+    );
     expect(await errorOf(s3.store({ settings: { bucket: 'nothing' } }).list('.'))).toMatchObject({
       code: 'no-such-backup',
     });
@@ -328,19 +323,15 @@ describe('error messages', () => {
     });
     expect(
       await errorOf(s3.store({ settings: { endpoint: 'http://nowhere.invalid' } }).get('a')),
-    ).toMatchObject({
-      code: 'host-unreachable',
-      message: expect.stringContaining('name is not known'),
-    });
+    ).toEqual(errorWith('host-unreachable', 'name is not known'));
   });
 
   it('for a prefix with foreign objects', async () => {
     const s3 = await TestS3.start(cleanup);
     await s3.store().put('thesis.txt', Buffer.from('x'));
-    expect(await errorOf(openRepository(s3.store(), { make: true }))).toMatchObject({
-      code: 'not-ours',
-      message: expect.stringContaining('thesis.txt'),
-    });
+    expect(await errorOf(openRepository(s3.store(), { make: true }))).toEqual(
+      errorWith('not-ours', 'thesis.txt'),
+    );
     await openRepository(s3.store({ settings: { prefix: 'elsewhere' } }), { make: true });
     await openRepository(s3.store({ settings: { prefix: 'elsewhere' } }));
     expect(s3.keys()).toEqual(['elsewhere/pgorbit-backups.json', 'here/thesis.txt']);
@@ -408,10 +399,9 @@ describe('a lock', () => {
     expect(s3.keys()).toHaveLength(1);
     s3.fault = () => null;
     const second = await s3.store({ claimTimes }).lock('s/lock', 'another');
-    expect(await errorOf(s3.store({ claimTimes }).lock('s/lock', 'a third'))).toMatchObject({
-      code: 'locked',
-      message: expect.stringContaining('another'),
-    });
+    expect(await errorOf(s3.store({ claimTimes }).lock('s/lock', 'a third'))).toEqual(
+      errorWith('locked', 'another'),
+    );
     await second.release();
     expect(s3.keys()).toEqual([]);
   });

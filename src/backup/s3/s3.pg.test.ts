@@ -1,6 +1,5 @@
 /** Backup, archiving, verification, restore and removal with S3, including faults. */
-import { chmodSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import type { Engine } from '../../engine/find.ts';
@@ -18,11 +17,9 @@ import { TestS3 } from '../testing/s3-server.ts';
 import { sourceOf, takeOptions } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { longTest } from '../../system/testing/long-tests.ts';
-import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, errorOf, errorWith, temporaryFolder } from '../../system/testing/fixtures.ts';
 
-const engineHome = mkdtempSync(join(tmpdir(), 'pgorbit-test-engines-'));
-chmodSync(engineHome, 0o755);
-afterAll(() => rmSync(engineHome, { recursive: true, force: true }));
+const engineHome = temporaryFolder(afterAll);
 
 describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
   const cleanup = cleanUpIn(afterAll);
@@ -144,10 +141,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
         { path: `s3://backups/${key}`, kind, message: expect.stringContaining(shown) },
       ]);
       if (kind === 'wal')
-        expect(await errorOf(restored('latest'))).toMatchObject({
-          code: 'backup-damaged',
-          message: expect.stringContaining(shown),
-        });
+        expect(await errorOf(restored('latest'))).toEqual(errorWith('backup-damaged', shown));
       rmSync(file);
       expect((await verifyStored(system, info.label)).problems).toMatchObject([
         { path: `s3://backups/${key}`, message: expect.stringContaining(`${shown} is missing`) },
@@ -230,10 +224,9 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
         ? { kind: 'drop', done: false }
         : null;
     s3.asked.length = 0;
-    expect(await errorOf(takeBackup({ ...options, store, rate: 4 << 20 }))).toMatchObject({
-      code: 'locked',
-      message: expect.stringContaining('could not be kept'),
-    });
+    expect(await errorOf(takeBackup({ ...options, store, rate: 4 << 20 }))).toEqual(
+      errorWith('locked', 'could not be kept'),
+    );
     s3.fault = () => null;
     expect(await system.labels()).toEqual([info.label]);
   });
@@ -308,10 +301,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     await server.value(
       "select pg_logical_emit_message(true, 'x', repeat('x', 100000)) from generate_series(1, 25)",
     );
-    expect(await archiving).toMatchObject({
-      code: 'wal-invalid',
-      message: expect.stringContaining('it differs'),
-    });
+    expect(await archiving).toEqual(errorWith('wal-invalid', 'it differs'));
     stop.abort();
     expect((await system.store.get(key))!.equals(other)).toBe(true);
   });

@@ -2,7 +2,7 @@ import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { s3Settings } from './settings.ts';
-import { errorOf, temporaryFolder } from '../../system/testing/fixtures.ts';
+import { errorOf, temporaryFolder, errorWith } from '../../system/testing/fixtures.ts';
 
 let dir: string;
 beforeEach(() => {
@@ -130,19 +130,19 @@ describe('s3Settings', () => {
       await errorOf(
         s3Settings('s3://bucket', {}, { AWS_ACCESS_KEY_ID: 'key', AWS_SECRET_ACCESS_KEY: '' }),
       ),
-    ).toMatchObject({ code: 'usage', message: expect.stringContaining('no secret key') });
+    ).toEqual(errorWith('usage', 'no secret key'));
   });
 
   it('refuses a configuration file that is readable by others, missing or invalid', async () => {
     expect(
       await errorOf(s3Settings('s3://bucket', { config: document('region: x\n', 0o640) }, KEYS)),
     ).toMatchObject({ code: 'permission', hint: expect.stringContaining('chmod 600') });
-    expect(
-      await errorOf(s3Settings('s3://bucket', { config: join(dir, 'none') }, KEYS)),
-    ).toMatchObject({ code: 'usage', message: expect.stringContaining(join(dir, 'none')) });
+    expect(await errorOf(s3Settings('s3://bucket', { config: join(dir, 'none') }, KEYS))).toEqual(
+      errorWith('usage', join(dir, 'none')),
+    );
     expect(
       await errorOf(s3Settings('s3://bucket', { config: document('secretKey: hush\n') }, KEYS)),
-    ).toMatchObject({ code: 'usage', message: expect.stringContaining('secretKey') });
+    ).toEqual(errorWith('usage', 'secretKey'));
     const broken = await errorOf(
       s3Settings('s3://bucket', { config: document('secretAccessKey: "hush\n') }, KEYS),
     );

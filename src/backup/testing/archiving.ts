@@ -13,14 +13,14 @@ export class TestArchiving {
   #error: unknown = null;
 
   /** @param source asked whenever it connects */
-  constructor(store: Store, source: () => ArchiveSource) {
+  constructor(store: Store, source: () => ArchiveSource, others: ArchiveSource[] = []) {
     this.#ended = runArchiver({
       store,
       cluster: 'shop',
       group: 'main',
       now: () => performance.now(),
       signal: this.#stop.signal,
-      find: async () => ({ source: source(), others: [] }),
+      find: async () => ({ source: source(), others }),
       onEvent: (event) => void this.events.push(event),
     }).catch((error: unknown) => (this.#error = error));
   }

@@ -8,7 +8,7 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import { writeApplied, writeCluster } from '../admin.ts';
 import type { Control } from '../control.ts';
 import { archivedTo, placeOf, placeOfBackups } from './repository.ts';
-import { errorOf, temporaryFolder } from '../../system/testing/fixtures.ts';
+import { errorOf, temporaryFolder, errorWith } from '../../system/testing/fixtures.ts';
 
 const specOf = (archives: Record<string, string | null>): ClusterSpec => {
   const groups = Object.entries(archives).map(
@@ -130,9 +130,8 @@ describe('placeOf', () => {
       where: '/b',
       cluster: 'shop',
     });
-    expect(await errorOf(placeOfBackups(control({}, 'bank'), undefined, undefined))).toMatchObject({
-      code: 'usage',
-      message: expect.stringContaining('no cluster "bank"'),
-    });
+    expect(await errorOf(placeOfBackups(control({}, 'bank'), undefined, undefined))).toEqual(
+      errorWith('usage', 'no cluster "bank"'),
+    );
   });
 });

@@ -1,17 +1,15 @@
-import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { TestS3 } from '../../backup/testing/s3-server.ts';
 import type { Control } from '../control.ts';
 import { repositoryOf } from './repository.ts';
-import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, errorOf, errorWith, temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const cleanup = cleanUpIn(afterEach);
 let cwd: string;
 beforeEach(() => {
-  cwd = mkdtempSync(join(tmpdir(), 'pgorbit-repository-'));
-  cleanup.push(() => rmSync(cwd, { recursive: true, force: true }));
+  cwd = temporaryFolder();
 });
 
 const control = (env: NodeJS.ProcessEnv): Control =>
@@ -64,7 +62,7 @@ describe('repositoryOf', () => {
     }
     expect(
       await errorOf(repositoryOf(control({}), '--from', 's3://backups/b', { s3Config: 's3.yaml' })),
-    ).toMatchObject({ code: 'no-such-backup', message: expect.stringContaining('s3://backups/b') });
+    ).toEqual(errorWith('no-such-backup', 's3://backups/b'));
   });
 
   it.each<[string, string | undefined, object, string]>([
@@ -74,9 +72,8 @@ describe('repositoryOf', () => {
     ['S3 without keys', 's3://backups', {}, 'no access key'],
     ['S3 without a bucket', 's3://', {}, 'names no S3 store'],
   ])('refuses %s', async (_what, named, options, message) => {
-    expect(await errorOf(repositoryOf(control({}), '--from', named, options))).toMatchObject({
-      code: 'usage',
-      message: expect.stringContaining(message),
-    });
+    expect(await errorOf(repositoryOf(control({}), '--from', named, options))).toEqual(
+      errorWith('usage', message),
+    );
   });
 });

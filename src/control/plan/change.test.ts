@@ -7,13 +7,11 @@ import {
   groupSpec,
   groupStatus,
   statusDocument,
+  twoMembers,
 } from '../../decide/cluster/testing/specs.ts';
 import { planChange, primaryFirst } from './change.ts';
 
-const inForce = clusterSpec(
-  ['h1', 'h2'],
-  [groupSpec('main', { n1: ['h1', 'primary', 5433], n2: ['h2', 'replica', 5434] })],
-);
+const inForce = twoMembers();
 const agents = ['h1', 'h2'].map((host, i) => ({ host, address: '127.0.0.1', port: 7400 + i }));
 
 /** A cluster that runs, with `primary` as its present primary. */

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { clusterSpec, groupSpec } from '../../decide/cluster/testing/specs.ts';
+import { clusterSpec, groupSpec, twoMembers } from '../../decide/cluster/testing/specs.ts';
 import { planAgents } from './agents.ts';
 import { keepMajor } from './change.ts';
 import { chooseImageFs, demoSize, imageObstacle } from './image.ts';
@@ -7,10 +7,7 @@ import { judgeMemory, memorySetting } from './memory.ts';
 
 const GB = 1024 ** 3;
 const MB = 1024 ** 2;
-const base = clusterSpec(
-  ['h1', 'h2'],
-  [groupSpec('main', { n1: ['h1', 'primary', 5433], n2: ['h2', 'replica', 5434] })],
-);
+const base = twoMembers();
 
 describe('keepMajor', () => {
   const of = (version: number | null, bin: string | null = null): typeof base => ({

@@ -9,12 +9,10 @@ import {
   groupStatus,
   memberStatus,
   statusDocument,
+  twoMembers,
 } from './testing/specs.ts';
 
-const base = clusterSpec(
-  ['h1', 'h2'],
-  [groupSpec('main', { n1: ['h1', 'primary', 5433], n2: ['h2', 'replica', 5434] })],
-);
+const base = twoMembers();
 
 describe('roles after a failover', () => {
   const shrunk = clusterSpec(['h1', 'h2'], [groupSpec('main', { n2: ['h2', 'primary', 5434] })]);

@@ -1,17 +1,8 @@
 import { expect, it, describe } from 'vitest';
 import { missing, pendingRestarts } from './health.ts';
-import {
-  clusterSpec,
-  groupSpec,
-  groupStatus,
-  memberStatus,
-  statusDocument,
-} from './testing/specs.ts';
+import { groupStatus, memberStatus, statusDocument, twoMembers } from './testing/specs.ts';
 
-const base = clusterSpec(
-  ['h1', 'h2'],
-  [groupSpec('main', { n1: ['h1', 'primary', 5433], n2: ['h2', 'replica', 5434] })],
-);
+const base = twoMembers();
 
 describe('missing', () => {
   const up = [memberStatus('n1', { role: 'primary', state: 'running' }), memberStatus('n2')];

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { PgorbitError } from '../../system/errors.ts';
 import { clusterSpec, groupSpec } from './testing/specs.ts';
 import { chooseGroup, chooseMember, nextHost, nextName, planScale } from './names.ts';
+import { codeOf } from '../../system/testing/fixtures.ts';
 
 const main = groupSpec('main', {
   n1: ['h1', 'primary'],
@@ -9,14 +9,6 @@ const main = groupSpec('main', {
   n4: ['h3', 'replica'],
 });
 const spec = clusterSpec(['h1', 'h2', 'h3'], [main, groupSpec('other', { n3: ['h1', 'primary'] })]);
-const codeOf = (work: () => unknown): string => {
-  try {
-    work();
-  } catch (error) {
-    if (error instanceof PgorbitError) return error.code;
-  }
-  return 'none';
-};
 
 describe('names', () => {
   it('takes the first name that no group uses', () => {

@@ -1,11 +1,8 @@
 import { expect, it, describe } from 'vitest';
 import { keepPorts, newMembers, openPorts, usedPorts } from './ports.ts';
-import { clusterSpec, groupSpec } from './testing/specs.ts';
+import { clusterSpec, groupSpec, twoMembers } from './testing/specs.ts';
 
-const base = clusterSpec(
-  ['h1', 'h2'],
-  [groupSpec('main', { n1: ['h1', 'primary', 5433], n2: ['h2', 'replica', 5434] })],
-);
+const base = twoMembers();
 
 describe('ports', () => {
   const wish = clusterSpec(

@@ -3,7 +3,7 @@
  * that it does not have and will never receive.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { afterEach, describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { caughtUp, conninfo, promote } from '../../engine/rewind/testing/pair.ts';
 import { TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
 
@@ -19,11 +19,6 @@ const SETTINGS = {
 };
 const WAIT = { timeout: 30_000, interval: 50 };
 
-const servers: TestPostgres[] = [];
-afterEach(async () => {
-  for (const server of servers.splice(0)) await server.destroy();
-});
-
 async function set(server: TestPostgres, name: string, value: string): Promise<void> {
   await server.value(`alter system set ${name} = '${value}'`);
   await server.value('select pg_reload_conf()');
@@ -37,12 +32,12 @@ async function forked(
   version: number,
 ): Promise<{ primary: TestPostgres; c: TestPostgres; d: TestPostgres }> {
   const former = await TestPostgres.create(version, { settings: SETTINGS });
-  servers.push(former);
+  onTestFinished(() => former.destroy());
   await former.value('create table kept (id int primary key)');
   await former.stop();
   const standby = async (): Promise<TestPostgres> => {
     const made = await former.copyAsStandby({ primary_conninfo: conninfo(former) });
-    servers.push(made);
+    onTestFinished(() => made.destroy());
     return made;
   };
   const [primary, c, d] = [await standby(), await standby(), await standby()];

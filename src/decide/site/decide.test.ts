@@ -1,22 +1,10 @@
 import { describe, expect, test } from 'vitest';
-import type { SiteAnswer, HandOver, PeerSite, SiteDocument } from '../../model/site.ts';
+import type { SiteAnswer, HandOver, SiteDocument } from '../../model/site.ts';
 import { decideSite, type GroupFacts, type SiteInput } from './decide.ts';
-import { newSite, nextEpoch } from './document.ts';
+import { nextEpoch } from './document.ts';
 import { promoteSite, switchover, type Ask } from './request.ts';
+import { answer, site } from './testing/build.ts';
 
-const peer: PeerSite = {
-  cluster: 'b',
-  clusterId: 'id-b',
-  agents: [],
-  addresses: [],
-  ca: '',
-  cert: '',
-  key: '',
-};
-const site = (role: SiteDocument['role'], patch: Partial<SiteDocument> = {}): SiteDocument => ({
-  ...newSite(role, peer, 1),
-  ...patch,
-});
 const facts = (
   state: GroupFacts['state'],
   lsn: string | null = '0/100',
@@ -25,29 +13,6 @@ const facts = (
   state,
   end: state === 'stopped' && lsn !== null ? { timeline, lsn } : null,
   position: lsn === null ? null : { timeline, lsn },
-});
-const answer = (
-  of: Partial<NonNullable<SiteAnswer['site']>> | null,
-  group: Partial<SiteAnswer['groups'][string]> = {},
-): SiteAnswer => ({
-  cluster: 'b',
-  clusterId: 'id-b',
-  site: of === null ? null : { role: 'standby', epoch: 1, handOver: null, declined: 0, ...of },
-  agents: [],
-  addresses: [],
-  ca: '',
-  groups: {
-    main: {
-      systemIdentifier: '7',
-      leader: null,
-      writable: false,
-      streaming: true,
-      position: { timeline: 1, lsn: '0/100' },
-      timelines: [],
-      newest: 1,
-      ...group,
-    },
-  },
 });
 const decide = (
   own: SiteDocument,
@@ -205,7 +170,7 @@ describe('a user', () => {
   });
 
   test('can request a switchover when both sites are healthy', () => {
-    expect(switchover(ask(site('primary'), answer({})), 'b')).toMatchObject({
+    expect(switchover(ask(site('primary'), answer({})), 'shop-b')).toMatchObject({
       do: 'write',
       document: {
         role: 'primary',
@@ -247,12 +212,12 @@ describe('a user', () => {
     ],
     ['a group has no primary', answer({}), facts('unknown'), /no running primary/],
   ])('is refused a switchover if %s', (_why, of, group, message) => {
-    expect(() => switchover(ask(site('primary'), of, group), 'b')).toThrow(message);
+    expect(() => switchover(ask(site('primary'), of, group), 'shop-b')).toThrow(message);
   });
 
   test('cancels a hand-over by a request to the site that would have taken over', () => {
     const offered = answer({ handOver: { epoch: 2, to: 'id-a', step: 'done', ends: {} } });
-    expect(switchover(ask(site('standby'), offered), 'b')).toMatchObject({
+    expect(switchover(ask(site('standby'), offered), 'shop-b')).toMatchObject({
       do: 'write',
       document: { role: 'standby', epoch: 2, declined: 2 },
     });

@@ -1,38 +1,17 @@
 import { describe, expect, test } from 'vitest';
 import { Scene, down } from '../group/testing/build.ts';
 import { groupAnswer } from './answer.ts';
-import { newSite } from './document.ts';
-import type { PeerSite, SiteDocument } from '../../model/site.ts';
+import type { SiteDocument } from '../../model/site.ts';
 import { factsOf } from './facts.ts';
 import { siteStatus } from './status.ts';
 import { siteView, type Heard } from './view.ts';
+import { answer, site } from './testing/build.ts';
 
-const peer: PeerSite = {
-  cluster: 'shop-b',
-  clusterId: 'id-b',
-  agents: [],
-  addresses: [],
-  ca: '',
-  cert: '',
-  key: '',
-};
-const site = (role: SiteDocument['role'], patch: Partial<SiteDocument> = {}): SiteDocument => ({
-  ...newSite(role, peer, 1),
-  ...patch,
-});
 const answerOf = (scene: Scene): ReturnType<typeof groupAnswer> =>
   groupAnswer(scene.record!, scene.input().seen, scene.now);
 const heard = (scene: Scene, role: 'primary' | 'standby', at: number): Heard => ({
   at,
-  answer: {
-    cluster: 'shop-b',
-    clusterId: 'id-b',
-    site: { role, epoch: 1, handOver: null, declined: 0 },
-    agents: [],
-    addresses: [],
-    ca: '',
-    groups: { main: answerOf(scene) },
-  },
+  answer: answer({ role }, answerOf(scene)),
 });
 
 describe('the answer about a group', () => {

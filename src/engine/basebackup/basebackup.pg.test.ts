@@ -3,7 +3,6 @@ import {
   appendFileSync,
   chownSync,
   mkdirSync,
-  mkdtempSync,
   readFileSync,
   readdirSync,
   readlinkSync,
@@ -15,9 +14,6 @@ import { dirname, join } from 'node:path';
 import { postgresAccount, type Account } from '../../system/account.ts';
 import { makeData } from '../../volume/data-folder.ts';
 import { openDataDirectory } from '../data-directory.ts';
-import { execFileSync } from 'node:child_process';
-import { tmpdir } from 'node:os';
-import { Client } from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { PgorbitError } from '../../system/errors.ts';
 import { startLoad } from '../../wal/testing/load.ts';
@@ -26,13 +22,14 @@ import {
   VERSIONS,
   command,
   freePort,
-  makeDir,
   suiteVersions,
 } from '../../wal/testing/postgres.ts';
 import type { OsUser } from '../../system/os-user.ts';
 import type { BaseBackupOptions, BaseBackupResult } from './basebackup.ts';
 import { verifyBackup } from './verify.ts';
-import { cleanUpIn } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, errorWith, smallDisk, errorOf } from '../../system/testing/fixtures.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { query, scratch } from '../../backup/testing/server.ts';
 
 const PASSWORD = "it's secret";
 const VERIFY = '/usr/lib/postgresql/15/bin/pg_verifybackup';
@@ -45,16 +42,10 @@ beforeAll(async () => {
   owner = account.user;
 });
 
-function scratch(): string {
-  const dir = makeDir();
-  cleanup.push(() => rmSync(dir, { recursive: true, force: true }));
-  return dir;
-}
-
 function options(port: number, more: Partial<BaseBackupOptions> = {}): BaseBackupOptions {
   return {
     source: { host: '127.0.0.1', port, user: 'repl', password: PASSWORD, applicationName: 'copy' },
-    dir: join(scratch(), 'data'),
+    dir: join(scratch(cleanup), 'data'),
     checkpoint: 'fast',
     rate: null,
     wal: true,
@@ -92,16 +83,6 @@ async function startCopy(version: number, data: string): Promise<number> {
   return port;
 }
 
-async function query(port: number, sql: string): Promise<unknown[][]> {
-  const client = new Client({ host: '127.0.0.1', port, user: 'postgres', database: 'postgres' });
-  await client.connect();
-  try {
-    return (await client.query<unknown[]>({ text: sql, rowMode: 'array' })).rows;
-  } finally {
-    await client.end();
-  }
-}
-
 function openFilesBelow(dir: string): string[] {
   return readdirSync('/proc/self/fd').flatMap((fd) => {
     try {
@@ -119,10 +100,7 @@ async function interrupted(copying: BaseBackupOptions, meanwhile: () => unknown)
   const onProgress: BaseBackupOptions['onProgress'] = ({ step }) => {
     if (step === 'copy') done ??= meanwhile();
   };
-  const error: unknown = await baseBackup({ ...copying, rate: 1024 * 1024, onProgress }).then(
-    () => 'no error',
-    (e: unknown) => e,
-  );
+  const error = await errorOf(baseBackup({ ...copying, rate: 1024 * 1024, onProgress }));
   await done;
   expect(done).not.toBe(null);
   expect(openFilesBelow(copying.dir)).toEqual([]);
@@ -159,7 +137,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
 
   it('a copy made during writes can start, and has everything that was committed before it', async () => {
     const load = await startLoad(server, 2);
-    while (load.acknowledged() < 50) await new Promise((resolve) => setTimeout(resolve, 20));
+    while (load.acknowledged() < 50) await sleep(20);
     const before = load.numbers();
     const steps: string[] = [];
     const copying = options(server.port, {
@@ -281,7 +259,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   });
 
   it('contains the files of tablespaces, wherever the source keeps them', async () => {
-    const space = join(scratch(), 'fast');
+    const space = join(scratch(cleanup), 'fast');
     mkdirSync(space);
     if (owner) chownSync(space, owner.uid, owner.gid);
     await server.value(`create tablespace outside location '${space}'`);
@@ -318,17 +296,9 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   it.skipIf(process.getuid?.() !== 0)(
     'reports a full disk (needs root to mount a tmpfs)',
     async () => {
-      const mount = mkdtempSync(join(tmpdir(), 'pgorbit-full-'));
-      execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=12m', 'tmpfs', mount]);
-      cleanup.push(() => {
-        execFileSync('umount', ['-l', mount]);
-        rmSync(mount, { recursive: true });
-      });
+      const mount = smallDisk(12);
       const copying = options(server.port, { dir: join(mount, 'data') });
-      await expect(baseBackup(copying)).rejects.toMatchObject({
-        code: 'volume-full',
-        message: expect.stringContaining(copying.dir),
-      });
+      await expect(baseBackup(copying)).rejects.toEqual(errorWith('volume-full', copying.dir));
       expect(openFilesBelow(mount)).toEqual([]);
     },
   );

@@ -1,41 +1,29 @@
 import { appendFileSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { afterEach, describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { parseLsn } from '../../system/lsn.ts';
 import { TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
 import { readControlFile } from '../control.ts';
 import {
   caughtUp,
   conninfo,
-  contents,
   follow,
   makePair,
   promote,
   rewindTo,
+  expectSame,
 } from './testing/pair.ts';
-import { prepare, work } from './testing/workload.ts';
+import { work } from './testing/workload.ts';
 import { longTest } from '../../system/testing/long-tests.ts';
-
-const servers: TestPostgres[] = [];
-afterEach(async () => {
-  for (const server of servers.splice(0)) await server.destroy();
-});
 
 async function started(
   version: number,
   settings: Record<string, string | number> = {},
 ): Promise<{ old: TestPostgres; next: TestPostgres }> {
-  const pair = await makePair(version, servers, settings);
-  const client = await pair.old.connect();
-  await prepare(client);
-  await client.end();
+  const pair = await makePair(version, settings);
   await work(pair.old, 21, 10, { checkpoints: true });
   return pair;
-}
-
-async function expectSame(a: TestPostgres, b: TestPostgres): Promise<void> {
-  expect(await contents(a)).toEqual(await contents(b));
 }
 
 describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
@@ -124,7 +112,7 @@ describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
       await caughtUp(old, next);
       await next.stop();
       const ahead = await next.copyAsStandby({ primary_conninfo: conninfo(old) });
-      servers.push(ahead);
+      onTestFinished(() => ahead.destroy());
       await next.start();
       await caughtUp(old, next);
       await caughtUp(old, ahead);

@@ -9,19 +9,15 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { crc32c } from '../../wal/crc32c.ts';
 import { parseLsn, segmentName, segmentOffset } from '../../system/lsn.ts';
 import { WAL_PAGE } from '../../wal/page.ts';
 import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
 import { readControlFile } from '../control.ts';
 import { caughtUp, contents, follow, makePair, promote, rewindTo } from './testing/pair.ts';
-import { prepare, work } from './testing/workload.ts';
-
-const servers: TestPostgres[] = [];
-afterEach(async () => {
-  for (const server of servers.splice(0)) await server.destroy();
-});
+import { work } from './testing/workload.ts';
+import { errorOf } from '../../system/testing/fixtures.ts';
 
 /** A hash of all file names and contents. */
 function digest(folder: string): string {
@@ -39,14 +35,8 @@ function digest(folder: string): string {
 async function refused(target: TestPostgres, source: TestPostgres): Promise<string> {
   const before = digest(target.data);
   let wrote = false;
-  const error: unknown = await rewindTo(target, source, {
-    beforeWriting: async () => {
-      wrote = true;
-    },
-  }).then(
-    () => null,
-    (reason: unknown) => reason,
-  );
+  const beforeWriting = async (): Promise<void> => void (wrote = true);
+  const error = await errorOf(rewindTo(target, source, { beforeWriting }));
   expect([wrote, digest(target.data)]).toEqual([false, before]);
   const { code, message } = error as { code: string; message: string };
   return `${code}: ${message}`;
@@ -69,23 +59,12 @@ async function withControl(
   writeFileSync(file, before);
 }
 
-async function started(
-  version: number,
-  settings: Record<string, string | number> = {},
-): Promise<{ old: TestPostgres; next: TestPostgres }> {
-  const pair = await makePair(version, servers, settings);
-  const client = await pair.old.connect();
-  await prepare(client);
-  await client.end();
-  return pair;
-}
-
 const SEGMENT = 1 << 24;
 const newest = Math.max(...Object.keys(VERSIONS).map(Number));
 
 describe.skipIf(!Number.isFinite(newest))('an unsafe rewind', () => {
   it('is refused before anything is changed, and succeeds when the problem is solved', async () => {
-    const { old, next } = await started(newest);
+    const { old, next } = await makePair(newest);
     await work(old, 11, 6, { checkpoints: false });
     await old.value('checkpoint');
     await caughtUp(old, next);

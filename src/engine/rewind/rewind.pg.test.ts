@@ -1,15 +1,11 @@
 import { join } from 'node:path';
-import { afterEach, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { startLoad } from '../../wal/testing/load.ts';
 import { TestPostgres, command, suiteVersions } from '../../wal/testing/postgres.ts';
-import { caughtUp, contents, follow, makePair, promote, rewindTo } from './testing/pair.ts';
-import { prepare, work } from './testing/workload.ts';
+import { caughtUp, follow, makePair, promote, rewindTo, expectSame } from './testing/pair.ts';
+import { work } from './testing/workload.ts';
 import { EVERYTHING } from '../../system/testing/long-tests.ts';
-
-const servers: TestPostgres[] = [];
-afterEach(async () => {
-  for (const server of servers.splice(0)) await server.destroy();
-});
+import { sleep } from '../../system/lifecycle.ts';
 
 /**
  * Starts a primary and a standby with common history. Its last part comes after the standby's last
@@ -20,16 +16,9 @@ async function started(
   seed: number,
   settings: Record<string, string | number> = {},
 ): Promise<{ old: TestPostgres; next: TestPostgres }> {
-  const pair = await makePair(version, servers, settings);
-  const client = await pair.old.connect();
-  await prepare(client);
-  await client.end();
+  const pair = await makePair(version, settings);
   await work(pair.old, seed, 25, { checkpoints: true });
   return pair;
-}
-
-async function expectSame(old: TestPostgres, next: TestPostgres): Promise<void> {
-  expect(await contents(old)).toEqual(await contents(next));
 }
 
 describe.each(suiteVersions(15))('a rewound PostgreSQL %i', (version) => {
@@ -44,7 +33,7 @@ describe.each(suiteVersions(15))('a rewound PostgreSQL %i', (version) => {
     async ({ seed, end, checkpoints }) => {
       const { old, next } = await started(version, seed);
       const load = await startLoad(old, 3);
-      while (load.acknowledged() < 100) await new Promise((resolve) => setTimeout(resolve, 10));
+      while (load.acknowledged() < 100) await sleep(10);
       await promote(next);
       await work(old, seed + 100, 25, { checkpoints });
       await work(next, seed + 200, 25, { checkpoints: seed % 2 === 0 });

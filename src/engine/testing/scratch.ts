@@ -3,7 +3,6 @@ import { postgresAccount, type Account } from '../../system/account.ts';
 import { makeData } from '../../volume/data-folder.ts';
 import { openDataDirectory } from '../data-directory.ts';
 import { chmod, mkdir, mkdtemp, rm } from 'node:fs/promises';
-import { createServer, type AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { renderConfig } from '../config.ts';
@@ -15,22 +14,9 @@ import { giveTo } from '../../system/os-user.ts';
 import { startPostgres, type Postmaster } from '../postmaster.ts';
 import { DEFAULT_SETTINGS } from '../settings.ts';
 import { SqlSession } from '../sql.ts';
+import { freePort } from '../../wal/testing/postgres.ts';
 
 export const PASSWORD = "it's \\ secret";
-
-/** A free TCP port of 127.0.0.1. */
-export async function freePort(): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject);
-    server.listen(0, '127.0.0.1', resolve);
-  });
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => {
-    server.close(resolve);
-  });
-  return port;
-}
 
 /** Creates a temporary folder that every user may enter. */
 export async function scratchFolder(): Promise<string> {

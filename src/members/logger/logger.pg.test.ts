@@ -1,25 +1,15 @@
 import { postgresAccount } from '../../system/account.ts';
-import {
-  chmodSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { openCgroup } from '../../system/cgroup.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
-import { Lifecycle } from '../../system/lifecycle.ts';
+import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { silentLog } from '../../system/log.ts';
 import { openVolume } from '../../volume/volume.ts';
 import { LoggerClient } from '../../wal/logger/client.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
-import { startLoad } from '../../wal/testing/load.ts';
+import { startLoad, missing } from '../../wal/testing/load.ts';
 import { until } from '../../wal/testing/logger.ts';
 import { TestPostgres, VERSIONS, freePort } from '../../wal/testing/postgres.ts';
 import { MACHINE } from '../machine.ts';
@@ -27,10 +17,11 @@ import type { Orders } from '../postgres/member.ts';
 import { placeOf, type Place } from '../postgres/place.ts';
 import type { Goal } from '../../model/record.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
-import { memberRecord, specOf } from '../../decide/group/testing/build.ts';
+import { memberRecord } from '../../decide/group/testing/build.ts';
 import { adoptLogger, stopLogger } from './process.ts';
 import { LoggerRunner } from './runner.ts';
-import { cleanUpIn } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, temporaryFolder } from '../../system/testing/fixtures.ts';
+import { GOAL, ordersFor } from '../testing/build.ts';
 
 const MB = 1 << 20;
 const PASSWORD = 'replicators-own';
@@ -83,21 +74,12 @@ class Scene {
       member: 'l1',
       host: 'h1',
     });
-    this.orders = {
-      goal: { kind: 'stop' },
-      term: 1,
-      record: memberRecord('l1', { role: 'logger', port, joined: false }),
-      spec: specOf(['n1', 'n2']),
-      systemIdentifier: null,
-      addresses: [],
-      engine: { major: 18, version: '18.0', bin: '/nowhere', source: 'folder', tools: new Set() },
-    };
+    const record = memberRecord('l1', { role: 'logger', port, joined: false });
+    this.orders = ordersFor('l1', GOAL.stop, { record });
   }
 
   static async create(): Promise<Scene> {
-    const home = mkdtempSync(join(tmpdir(), 'pgorbit-lm-'));
-    chmodSync(home, 0o755);
-    cleanups.push(() => rmSync(home, { recursive: true, force: true }));
+    const home = temporaryFolder();
     const scene = new Scene(home, await freePort());
     mkdirSync(scene.place.homeDir, { recursive: true });
     cleanups.push(() => scene.destroy());
@@ -179,13 +161,6 @@ const quorum = async (server: TestPostgres, name: string): Promise<void> => {
   await server.value(`alter system set synchronous_standby_names = 'ANY 1 ("${name}")'`);
   await server.value('select pg_reload_conf()');
 };
-const missing = async (server: TestPostgres, numbers: number[]): Promise<number> =>
-  numbers.length -
-  Number(
-    await server.value(
-      `select count(distinct number) from load where number = any('{${numbers.join(',')}}')`,
-    ),
-  );
 
 describe('a logger that an agent runs', () => {
   it('votes, survives a crash and the exit of its agent, promises, and follows a new primary', async () => {
@@ -249,7 +224,7 @@ describe('a logger that an agent runs', () => {
     );
     const { promised, streamingFrom } = scene.runner.report();
     expect(streamingFrom).toBeNull();
-    await new Promise((resolve) => setTimeout(resolve, 300));
+    await sleep(300);
     await server.kill();
     const acknowledged = await load.ended;
     expect(promised).toMatchObject({ term: 2, timeline: 1 });

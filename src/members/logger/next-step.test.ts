@@ -1,33 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import type { Goal } from '../../model/record.ts';
 import { nextStep, type Facts, type Step } from './next-step.ts';
+import { GOAL } from '../testing/build.ts';
 
 const TERM = 5;
-const GOALS = {
-  create: { kind: 'create' },
-  primary: { kind: 'primary', slots: [], synchronousNames: '', change: 0 },
-  follow: {
-    kind: 'follow',
-    upstream: { member: 'n1', address: '127.0.0.1', port: 5433 },
-    slot: 'pgorbit_l1',
-    name: 'l1@5',
-  },
-  promise: { kind: 'promise' },
-  promote: {
-    kind: 'promote',
-    predecessors: [],
-    acceptLoss: false,
-    synchronousNames: '',
-    timeline: 2,
-    catchUp: null,
-    atLeast: null,
-    slots: [],
-  },
-  checkpoint: { kind: 'checkpoint' },
-  drain: { kind: 'drain', patient: true },
-  stop: { kind: 'stop' },
-  remove: { kind: 'remove' },
-} satisfies { [kind in Goal['kind']]: Extract<Goal, { kind: kind }> };
 const member = { name: 'l1', incarnation: 2, restarts: 3, joined: true };
 const following = { host: '127.0.0.1', port: 5433, slot: 'pgorbit_l1', name: 'l1@5', term: TERM };
 const facts = (patch: Partial<Facts> = {}): Facts => ({
@@ -48,7 +24,7 @@ const next = (
   patch: Partial<Facts> = {},
   who: Partial<typeof member> = {},
 ): Step =>
-  nextStep({ goal: GOALS[kind], member: { ...member, ...who }, term: TERM, facts: facts(patch) });
+  nextStep({ goal: GOAL[kind], member: { ...member, ...who }, term: TERM, facts: facts(patch) });
 const reached = { do: 'nothing', reached: true };
 const waiting = { do: 'nothing', reached: false };
 const down = { process: 'none', following: null, promisedTerm: 0, answeredTerm: 0 } as const;
@@ -169,7 +145,7 @@ describe('the next step of a logger', () => {
                 answeredTerm: 0,
               });
               for (let left = 12; ; left--) {
-                const step = nextStep({ goal: GOALS[kind], member, term: TERM, facts: now });
+                const step = nextStep({ goal: GOAL[kind], member, term: TERM, facts: now });
                 if (step.do === 'nothing' && step.reached) break;
                 expect(
                   left,

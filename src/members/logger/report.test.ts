@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import type { LoggerStatus } from '../../wal/logger/logger.ts';
 import type { Goal } from '../../model/record.ts';
-import { memberRecord, specOf } from '../../decide/group/testing/build.ts';
 import type { Facts } from './next-step.ts';
 import { reportOf, type ReportInput } from './report.ts';
+import { GOAL, ordersFor } from '../testing/build.ts';
 
 const facts: Facts = {
   data: { incarnation: 2, empty: false },
@@ -57,26 +57,13 @@ const status: LoggerStatus = {
     },
   ],
 };
-const follow: Goal = {
-  kind: 'follow',
-  upstream: { member: 'n1', address: 'a', port: 1 },
-  slot: 's',
-  name: 'l1@3',
-};
+const follow: Goal = { ...GOAL.follow, upstream: { member: 'n1', address: 'a', port: 1 } };
 
 function input(patch: Partial<ReportInput> & { goal?: Goal } = {}): ReportInput {
   const { goal = follow, ...rest } = patch;
   return {
     place: { group: 'main', member: 'l1', host: 'h1' },
-    orders: {
-      goal,
-      term: 3,
-      record: memberRecord('l1'),
-      spec: specOf(['n1', 'n2']),
-      systemIdentifier: '6',
-      addresses: [],
-      engine: { major: 18, version: '18.0', bin: '/nowhere', source: 'folder', tools: new Set() },
-    },
+    orders: ordersFor('l1', goal, { term: 3, systemIdentifier: '6' }),
     facts,
     status,
     promised: null,

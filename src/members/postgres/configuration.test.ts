@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Goal } from '../../model/record.ts';
 import { configurationOf, type ConfigurationInput } from './configuration.ts';
+import { GOAL } from '../testing/build.ts';
 
 const follow: Goal = {
   kind: 'follow',
@@ -8,16 +9,7 @@ const follow: Goal = {
   slot: 'pgorbit_n2',
   name: 'n2@7',
 };
-const promote: Goal = {
-  kind: 'promote',
-  predecessors: [],
-  acceptLoss: false,
-  synchronousNames: '',
-  timeline: null,
-  catchUp: null,
-  atLeast: null,
-  slots: [],
-};
+const promote: Goal = GOAL.promote;
 const primary: Goal = { kind: 'primary', slots: [], synchronousNames: 'ANY 1 (n2)', change: 0 };
 
 const input = (patch: Partial<ConfigurationInput> = {}): ConfigurationInput => ({

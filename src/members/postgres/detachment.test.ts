@@ -1,10 +1,11 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
-import { type Marker, writeMarker } from '../../volume/marker.ts';
+import { writeMarker } from '../../volume/marker.ts';
 import { detachmentFrom, readDetachment, writeDetachment } from './detachment.ts';
 import type { Detachment } from '../../model/report.ts';
 import { temporaryFolder } from '../../system/testing/fixtures.ts';
+import { markerOf } from '../../volume/testing/marker.ts';
 
 let homeDir: string;
 beforeEach(() => {
@@ -18,17 +19,7 @@ const DETACHED: Detachment = {
   done: false,
 };
 const marked = (clusterId: string): Promise<void> =>
-  writeMarker(join(homeDir, 'storage'), {
-    format: 1,
-    clusterId,
-    cluster: 'dr',
-    group: 'main',
-    member: 's1',
-    incarnation: 1,
-    term: 0,
-    systemIdentifier: '7',
-    madeAt: '2026-11-21T00:00:00Z',
-  } satisfies Marker);
+  writeMarker(join(homeDir, 'storage'), markerOf('s1', { clusterId, cluster: 'dr', term: 0 }));
 
 describe('detachmentFrom', () => {
   const place = (): { homeDir: string; dir: string } => ({

@@ -1,63 +1,22 @@
 import { describe, expect, it } from 'vitest';
 import type { Goal } from '../../model/record.ts';
 import { dataProven, nextStep, type Facts, type Step } from './next-step.ts';
+import { GOAL, postgresFacts } from '../testing/build.ts';
 
 const TERM = 5;
 const GOALS: Goal[] = [
-  { kind: 'create' },
-  { kind: 'primary', slots: ['pgorbit_n2'], synchronousNames: '', change: 0 },
-  {
-    kind: 'follow',
-    upstream: { member: 'n2', address: '127.0.0.1', port: 5433 },
-    slot: 'pgorbit_n1',
-    name: 'n1@5',
-  },
-  {
-    kind: 'promote',
-    predecessors: [{ member: 'n2', host: 'h1' }],
-    acceptLoss: false,
-    synchronousNames: '',
-    timeline: null,
-    catchUp: null,
-    atLeast: null,
-    slots: [],
-  },
-  { kind: 'promise' },
-  { kind: 'checkpoint' },
   { kind: 'drain', patient: false },
-  { kind: 'drain', patient: true },
-  { kind: 'stop' },
-  { kind: 'remove' },
+  ...Object.values({
+    ...GOAL,
+    primary: { ...GOAL.primary, slots: ['pgorbit_n2'] },
+    promote: { ...GOAL.promote, predecessors: [{ member: 'n2', host: 'h1' }] },
+  }),
 ];
 const goalOf = (kind: Goal['kind']): Goal => GOALS.find((goal) => goal.kind === kind)!;
 const member = { name: 'n1', incarnation: 2, restarts: 3, reinitMethod: 'copy' as const };
 
-const facts = (patch: Partial<Facts> = {}): Facts => ({
-  data: { incarnation: 2, term: TERM, standbySignal: false, cleanStop: null },
-  stoppedAt: null,
-  debris: false,
-  aside: false,
-  fencedTerm: null,
-  process: 'ready',
-  inRecovery: false,
-  startedFor: 3,
-  configured: true,
-  accounts: true,
-  slots: true,
-  sessions: 0,
-  checkpointed: false,
-  promisedTerm: 0,
-  promised: null,
-  current: true,
-  leased: true,
-  mayGoOn: true,
-  promotionAsked: false,
-  rewindFailed: false,
-  astray: false,
-  ...patch,
-});
 const next = (kind: Goal['kind'], patch: Partial<Facts> = {}): Step =>
-  nextStep({ goal: goalOf(kind), member, term: TERM, facts: facts(patch) });
+  nextStep({ goal: goalOf(kind), member, term: TERM, facts: postgresFacts(patch) });
 const standby = { incarnation: 2, term: TERM, standbySignal: true, cleanStop: null };
 
 /** The facts after a step has succeeded. */
@@ -146,9 +105,8 @@ function* everything(): Generator<Facts> {
                   for (const slots of answers ? flags : [false])
                     for (const sessions of answers ? [0, 2] : [null])
                       for (const leased of flags)
-                        yield {
+                        yield postgresFacts({
                           data,
-                          stoppedAt: null,
                           debris,
                           aside,
                           fencedTerm,
@@ -159,16 +117,9 @@ function* everything(): Generator<Facts> {
                           accounts,
                           slots,
                           sessions,
-                          checkpointed: false,
-                          promisedTerm: 0,
-                          promised: null,
-                          current: true,
                           leased,
                           mayGoOn: leased,
-                          promotionAsked: false,
-                          rewindFailed: false,
-                          astray: false,
-                        };
+                        });
           }
 }
 
@@ -300,13 +251,15 @@ describe('the next step', () => {
   it('ignores orders from a term before the promised one', () => {
     for (const goal of GOALS)
       expect(
-        nextStep({ goal, member, term: TERM, facts: facts({ promisedTerm: TERM + 1 }) }),
+        nextStep({ goal, member, term: TERM, facts: postgresFacts({ promisedTerm: TERM + 1 }) }),
       ).toEqual({ do: 'nothing', reached: false });
   });
 
   it('waits until the agent has the latest orders', () => {
     for (const goal of GOALS)
-      expect(nextStep({ goal, member, term: TERM, facts: facts({ current: false }) })).toEqual({
+      expect(
+        nextStep({ goal, member, term: TERM, facts: postgresFacts({ current: false }) }),
+      ).toEqual({
         do: 'nothing',
         reached: false,
       });
@@ -351,7 +304,7 @@ describe('the next step', () => {
         goal: goalOf('follow'),
         member: { ...member, reinitMethod },
         term: TERM,
-        facts: facts({ ...old, ...patch }),
+        facts: postgresFacts({ ...old, ...patch }),
       });
     expect(renewed('rewind')).toEqual({ do: 'rewind' });
     expect(renewed('rewind', { process: 'ready' })).toEqual({ do: 'stop', mode: 'fast' });

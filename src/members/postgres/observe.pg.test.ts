@@ -1,7 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { SqlSession } from '../../engine/sql.ts';
 import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
 import { settingsInForce } from './observe.ts';
 
@@ -9,12 +8,7 @@ test.each(Object.keys(VERSIONS).map(Number))(
   'PostgreSQL %i: a removed setting that needs a restart is no error in a file',
   async (version) => {
     const server = await TestPostgres.create(version, { settings: { max_wal_senders: 7 } });
-    const sql = new SqlSession({
-      host: '127.0.0.1',
-      port: server.port,
-      user: 'postgres',
-      password: '',
-    });
+    const sql = server.session();
     try {
       const file = join(server.data, 'postgresql.conf');
       writeFileSync(file, readFileSync(file, 'utf8').replace(/^max_wal_senders = .*$/m, ''));

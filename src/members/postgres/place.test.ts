@@ -4,6 +4,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { writeMarker, type Marker } from '../../volume/marker.ts';
 import { holdingOf, placeOf, type PlaceInput } from './place.ts';
 import { temporaryFolder } from '../../system/testing/fixtures.ts';
+import { markerOf } from '../../volume/testing/marker.ts';
 
 const input = (patch: Partial<PlaceInput> = {}): PlaceInput => ({
   home: '/h',
@@ -45,18 +46,8 @@ describe('holdingOf', () => {
     volume = temporaryFolder();
   });
 
-  const marker = (patch: Partial<Marker> = {}): Marker => ({
-    format: 1,
-    clusterId: '0123456789ab',
-    cluster: 'shop',
-    group: 'main',
-    member: 'n1',
-    incarnation: 1,
-    term: 1,
-    systemIdentifier: null,
-    madeAt: '2026-01-01T00:00:00Z',
-    ...patch,
-  });
+  const marker = (patch: Partial<Marker> = {}): Marker =>
+    markerOf('n1', { clusterId: '0123456789ab', ...patch });
   async function holding(mark: Marker | null): Promise<string> {
     const place = placeOf(input({ volume }));
     await mkdir(place.dir, { recursive: true });

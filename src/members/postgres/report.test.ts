@@ -1,34 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import type { Goal } from '../../model/record.ts';
-import { memberRecord, specOf } from '../../decide/group/testing/build.ts';
-import type { Facts } from './next-step.ts';
 import type { Observation } from './observe.ts';
 import type { Place } from './place.ts';
 import { reportOf, type ReportInput } from './report.ts';
+import { GOAL, ordersFor, postgresFacts } from '../testing/build.ts';
 
-const facts: Facts = {
+const facts = postgresFacts({
   data: { incarnation: 2, term: 3, standbySignal: true, cleanStop: true },
-  stoppedAt: null,
-  debris: false,
-  aside: false,
-  fencedTerm: null,
-  process: 'ready',
   inRecovery: true,
   startedFor: 4,
-  configured: true,
-  accounts: true,
-  slots: true,
-  sessions: 0,
-  checkpointed: false,
-  promisedTerm: 0,
-  promised: null,
-  current: true,
-  leased: true,
-  mayGoOn: true,
-  promotionAsked: false,
-  rewindFailed: false,
-  astray: false,
-};
+});
 const observation: Observation = {
   inRecovery: true,
   timeline: 2,
@@ -52,26 +33,13 @@ const observation: Observation = {
   sendersUsedUp: false,
   awaitedAfter: null,
 };
-const follow: Goal = {
-  kind: 'follow',
-  upstream: { member: 'n1', address: 'a', port: 1 },
-  slot: 's',
-  name: 'n2@3',
-};
+const follow: Goal = { ...GOAL.follow, upstream: { member: 'n1', address: 'a', port: 1 } };
 
 function input(patch: Partial<ReportInput> & { goal?: Goal } = {}): ReportInput {
   const { goal = follow, ...rest } = patch;
   return {
     place: { group: 'main', member: 'n2', host: 'h1' } as Place,
-    orders: {
-      goal,
-      term: 3,
-      record: memberRecord('n2'),
-      spec: specOf(['n1', 'n2']),
-      systemIdentifier: '6',
-      addresses: [],
-      engine: { major: 18, version: '18.0', bin: '/nowhere', source: 'folder', tools: new Set() },
-    },
+    orders: ordersFor('n2', goal, { term: 3, systemIdentifier: '6' }),
     facts,
     observation,
     pendingRestart: ['port'],
@@ -129,16 +97,7 @@ describe('reportOf', () => {
     [
       'promoting',
       {
-        goal: {
-          kind: 'promote',
-          predecessors: [],
-          acceptLoss: false,
-          synchronousNames: '',
-          timeline: null,
-          catchUp: null,
-          atLeast: null,
-          slots: [],
-        },
+        goal: GOAL.promote,
       },
     ],
     ['stopped', gone],

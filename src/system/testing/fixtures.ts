@@ -1,13 +1,21 @@
 /** Helpers that tests of all folders share. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
+import type { AddressInfo, Server } from 'node:net';
+import { mkdtempSync, rmSync, chmodSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { onTestFinished } from 'vitest';
+import { onTestFinished, expect } from 'vitest';
+import { PgorbitError } from '../errors.ts';
 
-/** Creates a folder that is deleted after the current test and its `afterEach` hooks. */
-export function temporaryFolder(): string {
+/**
+ * Creates a folder that PostgreSQL's account can enter. By default it is deleted after the current
+ * test and its `afterEach` hooks.
+ */
+export function temporaryFolder(hook: (run: () => void) => void = onTestFinished): string {
   const folder = mkdtempSync(join(tmpdir(), 'pgorbit-unit-'));
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  chmodSync(folder, 0o755);
+  hook(() => rmSync(folder, { recursive: true, force: true }));
   return folder;
 }
 
@@ -26,3 +34,33 @@ export const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
     () => 'no error',
     (error: unknown) => error,
   );
+
+/** The code of the PgorbitError that `work` throws, or null if it succeeds. */
+export function codeOf(work: () => unknown): string | null {
+  try {
+    work();
+    return null;
+  } catch (error) {
+    if (error instanceof PgorbitError) return error.code;
+    throw error;
+  }
+}
+
+/** Matches an error with this code whose message contains `text`. */
+export const errorWith = (code: string, text: string): object =>
+  expect.objectContaining({ code, message: expect.stringContaining(text) });
+
+/** Listens on a free loopback port until the current test ends. Returns the port. */
+export async function listenOnLoopback(server: Server): Promise<number> {
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  return (server.address() as AddressInfo).port;
+}
+
+/** Mounts a file system of this size until the current test ends. Needs root. */
+export function smallDisk(megabytes: number): string {
+  const folder = temporaryFolder();
+  execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${megabytes}m`, 'pgorbit-test', folder]);
+  onTestFinished(() => void execFileSync('umount', ['-l', folder]));
+  return folder;
+}

@@ -1,6 +1,4 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { execFileSync } from 'node:child_process';
-import { tmpdir } from 'node:os';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
@@ -8,7 +6,8 @@ import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { startLoad } from '../testing/load.ts';
 import { TestLogger, flushed, streaming, until, upstream } from '../testing/logger.ts';
 import { TestPostgres, VERSIONS, command, makeDir, suiteVersions } from '../testing/postgres.ts';
-import { cleanUpIn } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, smallDisk } from '../../system/testing/fixtures.ts';
+import { sleep } from '../../system/lifecycle.ts';
 
 const MB = 1 << 20;
 const cleanups = cleanUpIn(afterEach);
@@ -44,14 +43,14 @@ describe.each(suiteVersions(15))('under PostgreSQL %i', (version) => {
       const load = await startLoad(server, 4, [small], term * 1_000_000);
       await until('commits are acknowledged', () => load.acknowledged() > 100);
       const promised = await one.client.promise(term);
-      await new Promise((resolve) => setTimeout(resolve, 300));
+      await sleep(300);
       // Acknowledgements in transit may still arrive, but none for WAL past the promised end.
       const numbers = load.numbers();
       const newest = await server.value(
         `select max(note::pg_lsn) from load where number = any('{${numbers.join(',')}}')`,
       );
       expect(parseLsn(newest)).toBeLessThan(parseLsn(promised.flushed!));
-      await new Promise((resolve) => setTimeout(resolve, 200));
+      await sleep(200);
       expect(load.acknowledged()).toBe(numbers.length);
       expect(formatLsn(await flushed(one))).toBe(promised.flushed);
       await expect(one.client.follow(upstream(server, term - 1))).rejects.toThrow(
@@ -116,12 +115,7 @@ describe('with little disk space', () => {
   it.skipIf(process.getuid?.() !== 0)(
     'acknowledgements stop while the disk is full (needs root: mounts a tmpfs)',
     async () => {
-      const mount = mkdtempSync(join(tmpdir(), 'pgorbit-full-'));
-      execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=12m', 'tmpfs', mount]);
-      cleanups.push(() => {
-        execFileSync('umount', ['-l', mount]);
-        rmSync(mount, { recursive: true });
-      });
+      const mount = smallDisk(12);
       const ballast = join(mount, 'ballast');
       writeFileSync(ballast, Buffer.alloc(4 * MB));
       mkdirSync(join(mount, 'logger'));
@@ -142,10 +136,10 @@ describe('with little disk space', () => {
         const same = before === load.acknowledged() && position === (await flushed(one));
         before = load.acknowledged();
         position = await flushed(one);
-        if (!same) await new Promise((resolve) => setTimeout(resolve, 1000));
+        if (!same) await sleep(1000);
         return same;
       });
-      await new Promise((resolve) => setTimeout(resolve, 500));
+      await sleep(500);
       expect(load.acknowledged()).toBe(before);
       expect(await one.client.promise(2)).toMatchObject({ term: 2, flushed: formatLsn(position) });
       await one.client.follow(upstream(server, 2));

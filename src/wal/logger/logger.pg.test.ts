@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { formatLsn, parseLsn, parseSegmentName } from '../../system/lsn.ts';
 import { findWalEnd } from '../scan.ts';
-import { startLoad } from '../testing/load.ts';
+import { startLoad, missing } from '../testing/load.ts';
 import { TestLogger, flushed, streaming, until, upstream } from '../testing/logger.ts';
 import {
   TestPostgres,
@@ -14,6 +14,7 @@ import {
   suiteVersions,
 } from '../testing/postgres.ts';
 import { cleanUpIn } from '../../system/testing/fixtures.ts';
+import { sleep } from '../../system/lifecycle.ts';
 
 const MB = 1 << 20;
 const cleanups = cleanUpIn(afterEach);
@@ -34,18 +35,6 @@ async function logger(change = {}): Promise<TestLogger> {
   const made = await TestLogger.create(change);
   cleanups.push(() => made.destroy());
   return made;
-}
-
-/** How many of the acknowledged numbers are not in the table. */
-async function missing(server: TestPostgres, acknowledged: number[]): Promise<number> {
-  return (
-    acknowledged.length -
-    Number(
-      await server.value(
-        `select count(distinct number) from load where number = any('{${acknowledged.join(',')}}')`,
-      ),
-    )
-  );
 }
 
 const synchronous = (server: TestPostgres, names: string): Promise<unknown> =>
@@ -88,7 +77,7 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
         segmentSize,
       });
       const before = load.acknowledged();
-      await new Promise((resolve) => setTimeout(resolve, 300));
+      await sleep(300);
       expect(load.acknowledged()).toBe(before); // nobody is there to acknowledge
       await one.start();
       expect((await one.client.status()).flushed).toBe(formatLsn(end.end));

@@ -61,3 +61,15 @@ export async function startLoad(
     stop: () => stopped.abort(),
   };
 }
+
+/** How many of the acknowledged numbers are not in the table. */
+export async function missing(server: TestPostgres, acknowledged: number[]): Promise<number> {
+  return (
+    acknowledged.length -
+    Number(
+      await server.value(
+        `select count(distinct number) from load where number = any('{${acknowledged.join(',')}}')`,
+      ),
+    )
+  );
+}

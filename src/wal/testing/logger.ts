@@ -9,6 +9,7 @@ import type { Upstream } from '../logger/receive.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import { programFile } from '../../system/programs.ts';
 import { freePort } from './postgres.ts';
+import { sleep } from '../../system/lifecycle.ts';
 
 export class TestLogger {
   readonly dir: string;
@@ -76,7 +77,7 @@ export class TestLogger {
       } catch (error) {
         if (child.exitCode !== null)
           throw new Error(`the logger ended: ${this.output}`, { cause: error });
-        await new Promise((resolve) => setTimeout(resolve, 10));
+        await sleep(10);
       }
     }
   }
@@ -115,7 +116,7 @@ export async function until(
 ): Promise<void> {
   for (let left = 1500; left > 0; left--) {
     if (await condition()) return;
-    await new Promise((resolve) => setTimeout(resolve, 20));
+    await sleep(20);
   }
   throw new Error(`it never came to pass: ${what}`);
 }

@@ -6,9 +6,9 @@ import {
   existsSync,
   mkdtempSync,
   readFileSync,
-  readdirSync,
   rmSync,
   writeFileSync,
+  appendFileSync,
 } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -18,6 +18,9 @@ import { promisify } from 'node:util';
 import { Client } from 'pg';
 import { EVERYTHING } from '../../system/testing/long-tests.ts';
 import { fromTemplate } from './template.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { childrenOf, identify, sendSignal } from '../../system/proc.ts';
+import { SqlSession } from '../../engine/sql.ts';
 
 const run = promisify(execFile);
 const embedded = fileURLToPath(
@@ -136,10 +139,7 @@ export class TestPostgres {
 
   configure(settings: Record<string, string | number>): void {
     const lines = Object.entries(settings).map(([name, value]) => `${name} = '${value}'\n`);
-    writeFileSync(
-      join(this.data, 'postgresql.conf'),
-      readFileSync(join(this.data, 'postgresql.conf'), 'utf8') + lines.join(''),
-    );
+    appendFileSync(join(this.data, 'postgresql.conf'), lines.join(''));
   }
 
   async start(): Promise<void> {
@@ -205,6 +205,12 @@ export class TestPostgres {
     return client;
   }
 
+  /** A superuser's session with pgorbit's own client. The caller closes it. */
+  session(database = 'postgres'): SqlSession {
+    const { port } = this;
+    return new SqlSession({ host: '127.0.0.1', port, user: 'postgres', password: '', database });
+  }
+
   /** The first column of the first row, as text. */
   async value(sql: string): Promise<string> {
     const client = await this.connect();
@@ -228,8 +234,8 @@ export class TestPostgres {
     if (pid === null) return;
     process.kill(pid, 'SIGSTOP'); // no new children
     const all = [...childrenOf(pid), pid];
-    for (const one of all) signal(one);
-    while (all.some(alive)) await new Promise((resolve) => setTimeout(resolve, 2));
+    for (const one of all) sendSignal(one, 'SIGKILL');
+    while (all.some((one) => identify(one) !== null)) await sleep(2);
     // Both files may name a zombie, which PostgreSQL would consider alive.
     for (const lock of [
       join(this.data, 'postmaster.pid'),
@@ -260,37 +266,6 @@ export class TestPostgres {
   async destroy(): Promise<void> {
     await this.kill();
     rmSync(this.dir, { recursive: true, force: true });
-  }
-}
-
-function childrenOf(pid: number): number[] {
-  const found: number[] = [];
-  for (const entry of readdirSync('/proc')) {
-    if (!/^\d+$/.test(entry)) continue;
-    try {
-      const stat = readFileSync(`/proc/${entry}/stat`, 'utf8');
-      if (Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1]) === pid)
-        found.push(Number(entry));
-    } catch {
-      // The process has exited.
-    }
-  }
-  return found;
-}
-
-function signal(pid: number): void {
-  try {
-    process.kill(pid, 'SIGKILL');
-  } catch {
-    // The process has exited.
-  }
-}
-
-function alive(pid: number): boolean {
-  try {
-    return !/^\S+ \(.*\) [ZX]/.test(readFileSync(`/proc/${pid}/stat`, 'utf8'));
-  } catch {
-    return false;
   }
 }
 

@@ -2,6 +2,7 @@
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../../model/api.ts';
 import type { ClusterSpec, GroupSpec } from '../../../model/spec.ts';
 import { GROUP } from '../../../manifest/defaults.ts';
+import { memberSpec } from '../../group/testing/build.ts';
 
 export function groupSpec(
   name: string,
@@ -16,16 +17,7 @@ export function groupSpec(
     members: Object.fromEntries(
       Object.entries(members).map(([member, [host, role, port]]) => [
         member,
-        {
-          name: member,
-          host,
-          role,
-          port: port ?? null,
-          volume: null,
-          path: null,
-          source: null,
-          rate: null,
-        },
+        memberSpec(member, { host, role, port: port ?? null }),
       ]),
     ),
   };
@@ -108,3 +100,10 @@ export function statusDocument(
     ...patch,
   };
 }
+
+/** A primary on h1 and a replica on h2. */
+export const twoMembers = (): ClusterSpec =>
+  clusterSpec(
+    ['h1', 'h2'],
+    [groupSpec('main', { n1: ['h1', 'primary', 5433], n2: ['h2', 'replica', 5434] })],
+  );

@@ -3,10 +3,11 @@
  * WAL is a list of writes. The test chooses which of the possible events happens next.
  */
 import { PgorbitError } from '../../../system/errors.ts';
-import type { SiteAnswer, PeerSite, SiteDocument } from '../../../model/site.ts';
+import type { SiteAnswer, SiteDocument } from '../../../model/site.ts';
 import { decideSite, type GroupFacts } from '../decide.ts';
 import { newSite } from '../document.ts';
 import { promoteSite, switchover } from '../request.ts';
+import { answer as answerOf, peer } from './build.ts';
 
 export type Name = 'a' | 'b';
 export const other = (name: Name): Name => (name === 'a' ? 'b' : 'a');
@@ -43,15 +44,6 @@ export interface World {
   };
 }
 
-const peer = (cluster: string): PeerSite => ({
-  cluster,
-  clusterId: cluster,
-  agents: [],
-  addresses: [],
-  ca: '',
-  cert: '',
-  key: '',
-});
 const END = (site: Site): { timeline: number; lsn: string } => ({
   timeline: site.timeline,
   lsn: `0/${site.wal.length.toString(16)}`,
@@ -80,24 +72,12 @@ function said(world: World, name: Name): SiteAnswer {
   const site = world[name];
   const { role, epoch, handOver, declined } = site.document;
   const writable = site.server === 'writing' || site.server === 'checkpointed';
+  const streaming = site.server === 'following' && site.timeline === world[other(name)].timeline;
+  const group = { writable, streaming, position: END(site), newest: site.timeline };
   return {
+    ...answerOf({ role, epoch, handOver, declined }, group),
     cluster: name,
     clusterId: name,
-    site: { role, epoch, handOver, declined },
-    agents: [],
-    addresses: [],
-    ca: '',
-    groups: {
-      main: {
-        systemIdentifier: '7',
-        leader: null,
-        writable,
-        streaming: site.server === 'following' && site.timeline === world[other(name)].timeline,
-        position: END(site),
-        timelines: [],
-        newest: site.timeline,
-      },
-    },
   };
 }
 

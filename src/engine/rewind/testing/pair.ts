@@ -2,16 +2,17 @@
  * For tests: creates a primary and a standby whose timelines will fork, and compares their
  * contents.
  */
+import { expect, onTestFinished } from 'vitest';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Client } from 'pg';
 import { TestPostgres, command } from '../../../wal/testing/postgres.ts';
-import { SqlSession } from '../../sql.ts';
 import { postgresAccount } from '../../../system/account.ts';
 import { openDataDirectory } from '../../data-directory.ts';
 import type { RewindResult } from '../rewind.ts';
 import { answerFrom } from '../source.ts';
+import { prepare } from './workload.ts';
 
 // The tests do not simulate power failures, and replay must not cancel queries on a standby.
 const SETTINGS = {
@@ -28,23 +29,26 @@ export const conninfo = (server: TestPostgres): string =>
   `host=127.0.0.1 port=${server.port} user=postgres`;
 
 /**
- * Creates a primary with data checksums and a streaming standby. Each is added to `made` as soon as
- * it exists.
+ * Creates a primary with data checksums and the workload's tables, and a streaming standby. Both
+ * are destroyed when the test ends.
  */
 export async function makePair(
   version: number,
-  made: TestPostgres[],
+
   settings: Record<string, string | number> = {},
 ): Promise<{ old: TestPostgres; next: TestPostgres }> {
   const old = await TestPostgres.create(version, { settings: { ...SETTINGS, ...settings } });
-  made.push(old);
+  onTestFinished(() => old.destroy());
   await old.stop();
   // initdb enables data checksums by default since PostgreSQL 18.
   if (version < 18)
     await command(join(old.bin, 'pg_checksums'), ['--enable', '-N', '-D', old.data]);
   const next = await old.copyAsStandby({ primary_conninfo: conninfo(old) });
-  made.push(next);
+  onTestFinished(() => next.destroy());
   await old.start();
+  const client = await old.connect();
+  await prepare(client);
+  await client.end();
   return { old, next };
 }
 
@@ -71,12 +75,7 @@ export async function rewindTo(
   source: TestPostgres,
   hooks: { beforeWriting?: () => Promise<void>; signal?: AbortSignal } = {},
 ): Promise<RewindResult> {
-  const sql = new SqlSession({
-    host: '127.0.0.1',
-    port: source.port,
-    user: 'postgres',
-    password: '',
-  });
+  const sql = source.session();
   try {
     return await openDataDirectory(await postgresAccount(), target.data).rewind({
       source: answerFrom(sql),
@@ -190,4 +189,8 @@ async function names(server: TestPostgres, database: string, sql: string): Promi
   } finally {
     await client.end();
   }
+}
+
+export async function expectSame(a: TestPostgres, b: TestPostgres): Promise<void> {
+  expect(await contents(a)).toEqual(await contents(b));
 }

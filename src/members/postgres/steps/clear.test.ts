@@ -1,18 +1,18 @@
 import { existsSync } from 'node:fs';
-import { mkdir, rename, rm } from 'node:fs/promises';
+import { rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it, test } from 'vitest';
 import { openAccount } from '../../../system/account.ts';
 import { identify } from '../../../system/proc.ts';
 import { acquireLock, lockOwner, releaseLock } from '../../../volume/lock.ts';
-import { writeMarker } from '../../../volume/marker.ts';
 import type { Volume } from '../../../volume/volume.ts';
 import { MACHINE } from '../../machine.ts';
-import { placeOf, type Place } from '../place.ts';
+import type { Place } from '../place.ts';
 import { Member, type MemberEnvironment, type Orders } from '../member.ts';
 import { removeFolders, setAside } from './clear.ts';
 import { rewindMember } from './rewind.ts';
-import { temporaryFolder } from '../../../system/testing/fixtures.ts';
+import { temporaryFolder, errorWith } from '../../../system/testing/fixtures.ts';
+import { createData, placeOn } from '../../testing/build.ts';
 
 let root: string;
 beforeEach(() => {
@@ -28,40 +28,14 @@ const storage = {
 };
 
 /** The place of n1 on `host`, with complete data on the shared volume. */
-async function placed(host: string): Promise<Place> {
-  const place = placeOf({
-    home: join(root, 'home'),
-    volume: root,
-    cluster: 'shop',
-    clusterId: '0123456789ab',
-    group: 'main',
-    member: 'n1',
-    host,
-  });
-  await mkdir(place.dataDir, { recursive: true });
-  await writeMarker(place.dir, {
-    format: 1,
-    clusterId: '0123456789ab',
-    cluster: 'shop',
-    group: 'main',
-    member: 'n1',
-    incarnation: 1,
-    term: 1,
-    systemIdentifier: null,
-    madeAt: '2026-01-01T00:00:00Z',
-  });
-  return place;
-}
+const placed = (host: string): Promise<Place> => createData(placeOn(root, 'n1', host));
 
 describe('removeFolders', () => {
   it('keeps a folder that a member of the same name on another host has locked', async () => {
     const place = await placed('h1');
     const other = await lockOwner('h2', identify(process.pid)!, 2);
     await acquireLock(place.dir, other);
-    await expect(removeFolders(place, storage)).rejects.toMatchObject({
-      code: 'locked',
-      message: expect.stringContaining('host h2'),
-    });
+    await expect(removeFolders(place, storage)).rejects.toEqual(errorWith('locked', 'host h2'));
     expect(existsSync(place.dataDir)).toBe(true);
     await releaseLock(place.dir, other);
     await removeFolders(place, storage);

@@ -3,48 +3,20 @@ import { asciiJson } from './file.ts';
 import { statusFile, type ViewDocument, type ViewGroup, type ViewMember } from './document.ts';
 import { installSql, MARK, VIEWS } from './objects.ts';
 import type { OrbitEvent } from '../../../system/event.ts';
+import { groupStatus, memberStatus } from '../../../decide/cluster/testing/specs.ts';
 
 const member = (
   name: string,
   patch: Partial<Omit<ViewMember, 'received'>> & { received?: string } = {},
 ): ViewMember => ({
-  name,
-  role: 'replica',
+  ...memberStatus(name, { timeline: 2, lsn: '0/100', voter: true }),
   host: `h${name.slice(1)}`,
   address: '10.0.0.1',
   port: 5430 + Number(name.slice(1)),
-  pid: 1,
-  state: 'streaming',
-  step: null,
-  timeline: 2,
-  lsn: '0/100',
-  lagBytes: 0,
-  lagMs: 0,
-  upstream: null,
-  retainedBytes: null,
-  voter: true,
-  synchronous: false,
-  pendingRestart: [],
-  release: null,
-  problems: [],
-  error: null,
   ...patch,
 });
 const group = (members: ViewMember[], patch: Partial<ViewGroup> = {}): ViewGroup => ({
-  name: 'main',
-  storage: 'local',
-  commit: 'quorum',
-  term: 7,
-  primary: 'n1',
-  state: 'healthy',
-  reason: '',
-  engine: null,
-  operation: null,
-  results: [],
-  archive: null,
-  routers: [],
-  endpoints: { rw: null, ro: null, split: null },
-  members,
+  ...groupStatus('main', members, { storage: 'local', commit: 'quorum', term: 7, primary: 'n1' }),
   ...patch,
 });
 const event = (sequence: number, patch: Partial<OrbitEvent> = {}): OrbitEvent => ({

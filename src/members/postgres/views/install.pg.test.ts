@@ -7,77 +7,34 @@ import { SqlSession } from '../../../engine/sql.ts';
 import { TestPostgres, VERSIONS, command } from '../../../wal/testing/postgres.ts';
 import { statusFile, type ViewDocument } from './document.ts';
 import { STATUS_FILE, writeStatusFile } from './file.ts';
-import { installViews, viewsInstalled } from './install.ts';
+import { installViews } from './install.ts';
+import { groupStatus, memberStatus } from '../../../decide/cluster/testing/specs.ts';
+import { MARK } from './objects.ts';
 
 const POLAR = ['polar_dma_cluster_status', 'polar_dma_consensus_status', 'polar_dma_member_status'];
 const ALL = ['pgorbit.members', 'pgorbit.events', ...POLAR];
 
+const voter = { port: 5432, timeline: 2, voter: true };
+const members = [
+  memberStatus('n1', {
+    ...voter,
+    role: 'primary',
+    address: '10.0.0.1',
+    state: 'running',
+    lsn: 'A/1000',
+  }),
+  {
+    ...memberStatus('n2', { ...voter, host: 'h2', address: '10.0.0.2', upstream: 'n1' }),
+    lsn: 'A/800',
+    received: 'A/900',
+    lagBytes: 2048,
+    lagMs: 1500,
+    synchronous: true,
+  },
+];
 const document: ViewDocument = {
   cluster: 'shop',
-  groups: [
-    {
-      name: 'main',
-      storage: 'local',
-      commit: 'quorum',
-      term: 7,
-      primary: 'n1',
-      state: 'healthy',
-      reason: '',
-      engine: null,
-      operation: null,
-      results: [],
-      archive: null,
-      routers: [],
-      endpoints: { rw: null, ro: null, split: null },
-      members: [
-        {
-          name: 'n1',
-          role: 'primary',
-          host: 'h1',
-          address: '10.0.0.1',
-          port: 5432,
-          pid: 1,
-          state: 'running',
-          step: null,
-          timeline: 2,
-          lsn: 'A/1000',
-          lagBytes: 0,
-          lagMs: 0,
-          upstream: null,
-          retainedBytes: null,
-          synchronous: false,
-          pendingRestart: [],
-          release: null,
-          problems: [],
-          error: null,
-          voter: true,
-        },
-        {
-          name: 'n2',
-          role: 'replica',
-          host: 'h2',
-          address: '10.0.0.2',
-          port: 5432,
-          pid: 1,
-          state: 'streaming',
-          step: null,
-          timeline: 2,
-          lsn: 'A/800',
-          lagBytes: 2048,
-          lagMs: 1500,
-          upstream: 'n1',
-          retainedBytes: null,
-          synchronous: true,
-          pendingRestart: [],
-          release: null,
-          problems: [],
-          error: null,
-          voter: true,
-          received: 'A/900',
-        },
-      ],
-    },
-  ],
+  groups: [groupStatus('main', members, { storage: 'local', commit: 'quorum', term: 7 })],
 };
 const MESSAGE = 'n1 führt in /data\\u00e9/x 节点';
 const value = (at = '2026-01-02T03:04:05.678Z'): object => ({
@@ -122,12 +79,13 @@ describe.skipIf(!Object.keys(VERSIONS).length).each(Object.keys(VERSIONS).map(Nu
       }
     };
     const installed = async (database: string): Promise<boolean> => {
-      const session = connect(database);
-      try {
-        return await viewsInstalled(session);
-      } finally {
-        await session.close();
-      }
+      const views = ALL.map((view) => `pg_catalog.to_regclass('${view}') is not null`).join(
+        ' and ',
+      );
+      const mark =
+        "pg_catalog.obj_description(pg_catalog.to_regnamespace('pgorbit'), 'pg_namespace')";
+      const [found] = await ask(database, `select ${mark} as mark where ${views}`);
+      return found?.['mark'] === MARK;
     };
     const write = async (content: object, dataDir = server.data): Promise<boolean> =>
       (await postgresAccount()).run(writeStatusFile, { dataDir, value: content });

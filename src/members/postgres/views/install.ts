@@ -84,14 +84,6 @@ function complete({ objects }: Present): boolean {
 }
 
 /**
- * Whether the session's database has this version of the views. Runs one query of the system
- * catalogs.
- */
-export async function viewsInstalled(sql: Sql): Promise<boolean> {
-  return complete(await look(sql));
-}
-
-/**
  * Installs the views in every database that allows connections and lacks them. This includes
  * template1, so that new databases have the views from the start. If a database already has the
  * views, nothing is executed there, because that would write WAL. Nothing is done on a standby.
