@@ -36,7 +36,7 @@ export async function removeBackup(system: SystemFolder, label: string): Promise
   return remove(system, async (labels) => {
     if (!labels.includes(label))
       throw new PgorbitError('no-such-backup', `there is no backup ${label} in ${system.path()}`, {
-        hint: '`pgorbit backup ls` shows what there is',
+        hint: '`pgorbit backup ls` lists the backups',
       });
     // A backup whose description is damaged can't be restored anyway, so it protects no other
     // backup.

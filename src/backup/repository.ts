@@ -128,7 +128,7 @@ export class SystemFolder {
     if (text !== null) return decodeInfo(text, this.store.path(key));
     if (!(await this.labels()).includes(label))
       throw new PgorbitError('no-such-backup', `there is no backup ${label} in ${this.path()}`, {
-        hint: '`pgorbit backup ls` shows what there is',
+        hint: '`pgorbit backup ls` lists the backups',
       });
     throw new PgorbitError('backup-damaged', `${this.store.path(key)} is missing`, {
       hint: 'use another backup: `pgorbit backup ls`',
@@ -211,7 +211,7 @@ export async function chooseSystem(store: Store, whose: Whose): Promise<SystemFo
       'usage',
       `${store.where} holds backups${of} of ${found.length} database systems, and none was named`,
       {
-        hint: `--cluster, and --group, say which; --cluster also takes the whole name: ${found.map((system) => system.name).join(', ')}`,
+        hint: `choose one with --cluster and --group; --cluster also accepts the full name: ${found.map((system) => system.name).join(', ')}`,
       },
     );
   return only;

@@ -57,7 +57,7 @@ export class Cluster {
     if (cluster instanceof Cluster) return cluster;
     throw new PgorbitError(
       'operation-failed',
-      `cluster ${name} is only half made: an \`up\` was interrupted`,
+      `cluster ${name} is incomplete: an \`up\` was interrupted`,
       { hint: '`pgorbit up` finishes it; `pgorbit destroy --yes` removes it', cause: cluster },
     );
   }

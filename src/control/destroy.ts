@@ -71,9 +71,7 @@ export async function finishDestroys(control: Control): Promise<void> {
   for (const name of await listClusters(home)) {
     if ((await readText(goingFile(home, name))) === null) continue;
     await withLock(home, name, 'up', async () => {
-      progress.note(
-        `cluster ${name} was being destroyed when that was interrupted: it is finished first`,
-      );
+      progress.note(`the removal of cluster ${name} was interrupted, and is finished first`);
       for (const sentence of await destroyCluster(control, name))
         progress.note(`left as it is: ${sentence}`);
     });

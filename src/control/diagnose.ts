@@ -130,7 +130,7 @@ async function osUser(): Promise<Omit<Finding, 'what'>> {
   if (user.name === 'nobody')
     return {
       state: 'warn',
-      found: 'PostgreSQL would run as nobody, whom other programs use too',
+      found: 'PostgreSQL would run as the user nobody, which other programs use too',
       mend: 'useradd --system --no-create-home postgres',
     };
   return { state: 'ok', found: `you are root: PostgreSQL runs as ${user.name}` };
@@ -142,7 +142,7 @@ async function cgroup(): Promise<Omit<Finding, 'what'>> {
     return {
       state: 'warn',
       found:
-        'no cgroup of our own can be made here: a dead primary is fenced by ending its processes one by one',
+        'pgorbit cannot create cgroups here: a dead primary is fenced by ending its processes one by one',
       mend: 'run as root, or under systemd with Delegate=yes',
     };
   await group.remove();

@@ -38,9 +38,13 @@ export async function readJson<T>(file: string): Promise<T | null> {
   try {
     return JSON.parse(text) as T;
   } catch (cause) {
-    throw new PgorbitError('state-corrupt', `${file} is no JSON: ${(cause as Error).message}`, {
-      cause,
-    });
+    throw new PgorbitError(
+      'state-corrupt',
+      `${file} is not valid JSON: ${(cause as Error).message}`,
+      {
+        cause,
+      },
+    );
   }
 }
 

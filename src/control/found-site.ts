@@ -112,7 +112,7 @@ export async function foundSite(
   if (standbyOf === undefined || own === null)
     throw new PgorbitError(
       'state-corrupt',
-      `the authority of cluster ${file.cluster} is not here, where the cluster is made`,
+      `the authority of cluster ${file.cluster} is missing on this machine, which creates the cluster`,
     );
   const keys = { here: makeKey(), there: makeKey() };
   const cert = await certifySite(

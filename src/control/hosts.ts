@@ -4,7 +4,7 @@ import type { Change } from '../manifest/diff.ts';
 import type { Outcome } from './apply.ts';
 import { editManifest } from './change.ts';
 import { withCluster } from './cluster.ts';
-import { type HostRow, hostRows, refuseInhabited, unreachableFrom } from './plan/hosts.ts';
+import { type HostRow, hostRows, refuseHostWithMembers, unreachableFrom } from './plan/hosts.ts';
 import type { Control, Invitation } from './control.ts';
 import { TOKEN_TTL_MS, invite } from './remote-hosts.ts';
 
@@ -58,7 +58,7 @@ export async function addHost(
 export function removeHost(control: Control, name: string): Promise<Outcome> {
   const options = { command: `host remove ${name}` };
   return editManifest(control, options, ({ text, spec, status }) => {
-    refuseInhabited(spec, status, name);
+    refuseHostWithMembers(spec, status, name);
     return removeFromManifest(text, name);
   });
 }

@@ -59,7 +59,7 @@ export async function joinCluster(control: Control, text: string): Promise<Joine
     throw new PgorbitError(
       'port-in-use',
       `port ${token.port} of ${address}, meant for the agent of host ${name}, is in use`,
-      { hint: `\`ss -ltnp sport = :${token.port}\` names who has it` },
+      { hint: `\`ss -ltnp sport = :${token.port}\` shows which program uses it` },
     );
   await makeHostFolders(control.home, cluster, name);
   const key = await keyIn(dir);

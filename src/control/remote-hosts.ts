@@ -97,7 +97,7 @@ export async function dismiss(control: Control, cluster: Cluster, host: string):
   } catch (error) {
     if (!(error instanceof PgorbitError)) throw error;
     control.progress.warn(
-      `the agent of ${host} could not be told that it has left: ${error.message} End it there, and delete its folder in PGORBIT_HOME`,
+      `the agent of ${host} could not be told that it has left: ${error.message}. Stop the agent on its machine, and delete its folder in PGORBIT_HOME`,
     );
   }
 }

@@ -189,7 +189,7 @@ export function detachSite(
     );
     if (!told)
       control.progress.warn(
-        `${peer} does not answer: it still takes ${cluster.name} for its other site; when it is there again: pgorbit site detach --cluster ${peer} --yes`,
+        `${peer} does not answer: it still regards ${cluster.name} as its other site; when it is back, run: pgorbit site detach --cluster ${peer} --yes`,
       );
     return { cluster: cluster.name, peer, told };
   });

@@ -92,7 +92,7 @@ async function markStopped(control: Control, cluster: Cluster): Promise<void> {
   } catch (error) {
     if (!(error instanceof PgorbitError)) throw error;
     control.progress.note(
-      `the agents could not be told that the cluster goes down (${error.message}); they are stopped all the same`,
+      `the agents could not be told that the cluster goes down (${error.message}); they are stopped anyway`,
     );
   }
 }

@@ -103,7 +103,7 @@ function optionsProblem(kind: string, how: string, options: string[]): RuleError
       OPTIONS[how]?.test(name) === true;
     if (!known)
       return {
-        message: `\`${option}\` is no option of \`${kind}\` with \`${how}\``,
+        message: `\`${option}\` is not an option of \`${kind}\` with \`${how}\``,
         expected: 'an option as `name=value`, or none',
       };
     given.set(name, value);

@@ -25,8 +25,8 @@ export function DEFAULT_SETTINGS(major: number): Record<string, string> {
     // ALTER SYSTEM would override pgorbit.conf, and change only one member. This setting exists
     // since PostgreSQL 17.
     ...(major >= 17 ? { allow_alter_system: 'off' } : {}),
-    // The default since PostgreSQL 19. A standby gets at least the value of its primary, and must not
-    // lose this line when it is promoted, because the change would need a restart.
+    // The default since PostgreSQL 19. A standby is given at least the value of its primary. The
+    // setting must stay in the file after a promotion, because removing it would need a restart.
     ...(major >= 19 ? { max_locks_per_transaction: '128' } : {}),
     // Enough for replicas, clones, loggers and the user's own tools. Increasing these settings
     // requires a restart.
@@ -96,14 +96,14 @@ const RULES: readonly Rule[] = [
     name: 'fsync',
     values: isOff,
     reason: 'a crash of the machine would corrupt the data',
-    instead: 'synchronous_commit = off loses only the last moments, never consistency',
+    instead: 'synchronous_commit = off risks only the latest commits, not corruption',
   },
   {
     name: 'full_page_writes',
     values: isOff,
     reason:
       'a torn page could not be repaired after a crash, and clones copy pages while they are written',
-    instead: 'wal_compression = on makes them smaller',
+    instead: 'wal_compression = on makes full-page images smaller',
   },
   {
     name: 'wal_level',
@@ -188,7 +188,7 @@ const RULES: readonly Rule[] = [
   },
   {
     name: 'external_pid_file',
-    reason: "members on one host would overwrite each other's",
+    reason: 'members on one host would write to the same file',
     instead: '"pgorbit status --json" has every pid',
   },
   {
@@ -199,7 +199,7 @@ const RULES: readonly Rule[] = [
   // Only pgorbit decides which server a replica follows.
   {
     name: 'primary_conninfo',
-    reason: 'pgorbit decides whom a replica follows',
+    reason: 'pgorbit decides which server a replica follows',
     instead: PGORBIT_DOES,
   },
   {
@@ -250,12 +250,12 @@ const RULES: readonly Rule[] = [
   // Only pgorbit decides about the log, and about restarts.
   {
     name: 'logging_collector',
-    reason: '"pgorbit logs" reads the log from a certain file',
+    reason: '"pgorbit logs" reads the log from a fixed file',
     instead: '"pgorbit logs", or let a log shipper read that file',
   },
   {
     name: 'log_destination',
-    reason: '"pgorbit logs" reads the log from a certain file',
+    reason: '"pgorbit logs" reads the log from a fixed file',
     instead: '"pgorbit logs", or let a log shipper read that file',
   },
   {

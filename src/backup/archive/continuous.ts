@@ -1,6 +1,6 @@
 /**
- * An archiver that needs no supervision: it reports whatever keeps it from archiving, and tries
- * again with each member that may have the WAL. Only a later archiver of the same group ends it.
+ * The archiver's main loop. It reports each error and tries again with every member that may have
+ * the WAL, until it is stopped or an archiver with a higher epoch starts.
  */
 import type { ErrorReport } from '../../system/errors.ts';
 import type { ArchiveProgress, ArchiveGap } from '../../model/report.ts';
@@ -41,7 +41,7 @@ export interface ContinuousOptions {
   orders: () => ArchiveOrders;
   onProgress: (progress: Progress) => void;
   signal: AbortSignal;
-  /** ms since 1970: processes of this machine compare it. */
+  /** The time in ms since 1970, so that other processes of this machine can compare it. */
   now: () => number;
 }
 
@@ -67,16 +67,14 @@ const QUICK_MS = 200;
 const SLOW_MS = 1_000;
 /** How often the orders are read while WAL is received. */
 const LOOK_MS = 500;
-/**
- * With a store that is not a folder, how often it is checked whether something has to be uploaded.
- */
+/** How often to check for WAL to upload, if the store is not a folder. */
 const FLUSH_MS = 1_000;
-/** While another source than the first is used, the first is tried again after this time. */
+/** After this time with a fallback source, the preferred source is tried again. */
 const BACK_MS = 15_000;
 /** How often it is checked whether a newer backup has made the gap harmless. */
 const GAP_LOOK_MS = 30_000;
 
-/** Beside the archived WAL: the newest range of WAL that the archive lacks. */
+/** The file that records the newest range of WAL that is missing from the archive. */
 const GAP_FILE = 'gap.json';
 /** How many entries Behind keeps. */
 const KEPT_MOMENTS = 1_000;
@@ -127,14 +125,14 @@ class Continuous {
     await this.#held?.release();
   }
 
-  /** One session with one source, to its end. @returns whether WAL came. */
+  /** Streams from one source until the connection ends. Returns whether any WAL arrived. */
   async session(source: ArchiveOrders['sources'][number]): Promise<boolean> {
     const { signal, orders, now } = this.#options;
     const began = now();
     const { flushMs } = orders();
     const cut = new AbortController();
     const watch = setInterval(() => {
-      if (!isRightful(source, orders().sources, now() - began) || orders().flushMs !== flushMs)
+      if (!keepsSource(source, orders().sources, now() - began) || orders().flushMs !== flushMs)
         cut.abort();
     }, LOOK_MS);
     let streamed = false;
@@ -224,7 +222,7 @@ class Continuous {
   #failed(member: string, error: unknown): void {
     const told = explain(error, this.#options.where).toReport();
     if (error instanceof WalGone) this.#missing.lacks(member, error.due);
-    // Missing WAL is reported rather than that another member can't be reached.
+    // An error about missing WAL takes precedence over one about an unreachable member.
     const known = this.#missing.any && !(error instanceof WalGone) ? this.#progress.error : null;
     // Something else may be mounted there by now: the repository is opened and checked again before
     // anything is written.
@@ -238,11 +236,8 @@ class Continuous {
   }
 }
 
-/**
- * Whether to stay with this source: it is the first, or another one and the first is not due to be
- * tried again. Pure.
- */
-function isRightful(
+/** Whether to keep this source: it is the preferred one, or it is too early to try that again. */
+function keepsSource(
   source: ArchiveSource,
   sources: readonly ArchiveSource[],
   lastedMs: number,
@@ -261,7 +256,7 @@ async function writeGap(system: SystemFolder, gap: ArchiveGap): Promise<void> {
   await system.store.put(system.key(GAP_FILE), Buffer.from(`${JSON.stringify(gap)}\n`));
 }
 
-/** The newest gap, unless a newer backup ends behind it and so does not need that WAL. */
+/** The newest gap, unless a newer backup ends after it and so does not need that WAL. */
 async function readGap(system: SystemFolder): Promise<ArchiveGap | null> {
   const text = await system.store.get(system.key(GAP_FILE));
   if (text === null) return null;
@@ -293,10 +288,7 @@ export class Behind {
     else if (this.#ahead.length < KEPT_MOMENTS) this.#ahead.push({ at: now, end: sourceEnd });
   }
 
-  /**
-   * The last moment, ms since 1970, of which everything that the source had is archived; null while
-   * that is not known.
-   */
+  /** The time up to which the source's WAL is archived, ms since 1970; null if unknown. */
   get currentAt(): number | null {
     return this.#currentAt;
   }

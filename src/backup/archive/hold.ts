@@ -70,7 +70,7 @@ async function holdFile(file: string, what: string, grant: Grant): Promise<Held>
         lost.abort();
         refuseLater();
         throw new PgorbitError('locked', `${file} is no longer this archiver's`, {
-          hint: 'it is taken again as soon as nobody holds it',
+          hint: 'the archiver takes the lock again as soon as it is free',
         });
       },
     };

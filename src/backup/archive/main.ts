@@ -38,7 +38,7 @@ function explainMissing(error: unknown, to: string): unknown {
     'no-such-backup',
     `${to} is not the repository that was archived to so far`,
     {
-      hint: 'is its disk mounted on this host? It is looked for again; `archive: { to: ..., hosts: [...] }` says from which hosts it can be used',
+      hint: 'check that its disk is mounted on this host. The archiver keeps trying; `archive: { to: ..., hosts: [...] }` says from which hosts it can be used',
       cause: error,
     },
   );

@@ -1,13 +1,13 @@
 /**
- * Decides whether the next WAL to archive is lost for good, by what the members report that may
- * have it. Pure except for its clock.
+ * Decides from the answers of the members whether the next WAL to archive is permanently lost. Pure
+ * except for its clock.
  */
 import type { SessionOptions } from './session.ts';
 import type { ArchivePosition } from './writer.ts';
 
 /** When every member has reported for this long, ms, that it lacks the WAL, it is lost. */
 export const GONE_MS = 5_000;
-/** The same while some members don't answer: one of them may come back and have it. */
+/** The longer limit that applies while a member that may have the WAL does not answer. */
 export const UNHEARD_MS = 600_000;
 
 export class Missing {
@@ -33,8 +33,8 @@ export class Missing {
   }
 
   /**
-   * Where the next session begins. It skips missing WAL only when none of `members`, all that may
-   * have it, does.
+   * Where the next session begins. It skips missing WAL only if none of `members`, the possible
+   * sources, can provide it.
    */
   start(members: readonly string[]): NonNullable<SessionOptions['start']> {
     if (this.#first === null) return 'archive';

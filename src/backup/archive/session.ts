@@ -40,15 +40,13 @@ export interface SessionOptions {
    * ends, whichever is later. `now`: at the server's present position.
    */
   start?: 'archive' | 'backup' | 'now';
-  /**
-   * The server sends the WAL of a timeline, from `from` on, or has no more of it than the archive.
-   */
+  /** Called when WAL from `from` on begins to arrive, or at once if the archive is up to date. */
   onStreaming: (from: ArchivePosition) => void;
-  /** `sourceEnd`: what the server has flushed, as far as it is known. */
+  /** `sourceEnd` is the last known end of the server's flushed WAL. */
   onFlushed: (writer: ArchiveWriter, sourceEnd: Lsn) => void;
-  /** Throws when nothing may be written any more. */
+  /** Throws if this archiver has lost the right to write. */
   check?: () => void;
-  /** What has arrived is made durable this often, ms. Default FLUSH_MS. */
+  /** How often received WAL is flushed, ms. The default is FLUSH_MS. */
   flushMs?: number;
   now: () => number;
   signal: AbortSignal;
@@ -57,10 +55,10 @@ export interface SessionOptions {
 const CONNECT_MS = 5_000;
 /** The connection is given up when the server has been silent for this long. */
 const SILENCE_MS = 60_000;
-/** The segment that is being written is made durable this often, and the slot moves on. */
+/** How often the current segment is flushed, which also advances the slot. */
 const FLUSH_MS = 1_000;
 
-/** `wal-invalid`: the server no longer has what the archive lacks. */
+/** The server has already removed the WAL that the archive needs next. */
 export class WalGone extends PgorbitError {
   readonly due: ArchivePosition;
 
@@ -164,7 +162,7 @@ async function startOf(
     throw new PgorbitError(
       'unsafe',
       `${options.source.member} is on timeline ${identity.timeline}, and the archive already on ${Math.max(at.timeline, newest?.timeline ?? 0)}: it is a superseded primary`,
-      { hint: 'it is tried again until the new primary is known' },
+      { hint: 'the archiver keeps trying until the new primary is known' },
     );
   }
   if (at.timeline !== history.timeline && switchpointOf(history, at.timeline) === null) {
@@ -199,8 +197,8 @@ async function streamTimeline(
   position: Lsn,
 ): Promise<void> {
   const from = { timeline: writer.timeline, lsn: writer.written };
-  // A server that no longer has a segment says so after the start of the stream, in the place of
-  // its first WAL.
+  // A server reports a missing segment only after the stream has started, so success is reported
+  // with the first WAL.
   let told = false;
   const streams = (): void => {
     if (!told) options.onStreaming(from);
@@ -241,9 +239,9 @@ async function streamTimeline(
 }
 
 /**
- * Starts the stream with the slot where possible. A slot that is made by somebody else may not
- * exist yet, or may be held for a while by the walsender of an archiver that is gone: it keeps the
- * WAL either way, and the stream is started without it.
+ * Starts the stream, with the slot if possible. A slot that the agents manage may not exist yet, or
+ * the walsender of a previous archiver may still hold it. In these cases the stream is started
+ * without the slot.
  */
 async function beginStream(
   { slot }: SessionOptions,
@@ -269,7 +267,7 @@ function gap(writer: ArchiveWriter, member: string, cause: UpstreamError): WalGo
     { timeline: writer.timeline, lsn: writer.written },
     `${member} no longer has the WAL from ${formatLsn(writer.written)} on that the archive ${writer.dir} lacks: ${cause.message}`,
     {
-      hint: 'take a new backup: the archive continues from there. What was backed up before can be restored to where the archive ends now',
+      hint: 'take a new backup: the archive continues from there. Earlier backups can be restored up to the present end of the archive',
       cause,
     },
   );

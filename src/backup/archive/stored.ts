@@ -207,7 +207,7 @@ export class StoredArchive implements ArchiveWriter {
       'wal-invalid',
       `${store.path(key)} is there already, and it differs from what the server sends`,
       {
-        hint: 'two clusters of one system identifier and name may not share a repository: archive this one to another. If a copy of the cluster was archived here by mistake, move that file away',
+        hint: 'two clusters with the same system identifier and name may not share a repository: archive this one to another. If a copy of the cluster was archived here by mistake, move that file away',
       },
     );
   }

@@ -77,7 +77,7 @@ export interface ArchiveWriter {
   readonly written: Lsn;
   /** Everything before this is durable. */
   readonly flushed: Lsn;
-  /** Whether so much waits to be stored that no more WAL should be received now. */
+  /** Whether the backlog is so large that no more WAL should be received now. */
   readonly full: boolean;
 
   /** Where the archive continues, on `history` if given. Null for an empty archive. */

@@ -168,9 +168,7 @@ function checkLabel({ dir, info, label }: Descent, parent: Descent | undefined):
     );
   if (parent === undefined) {
     if (from !== null)
-      throw damaged(
-        `${file} is of an incremental backup, and nothing is known of the one that it builds on`,
-      );
+      throw damaged(`${file} belongs to an incremental backup whose parent is unknown`);
     return;
   }
   if (from === null)

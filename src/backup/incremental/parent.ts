@@ -35,7 +35,7 @@ export async function askForIncremental(
   const [summarize] = await oneRow(client, 'SHOW summarize_wal');
   if (summarize !== 'on') {
     throw needsFull(
-      `${member} does not note in WAL summaries what changes (summarize_wal is off): it cannot tell what an incremental backup would have to hold`,
+      `${member} writes no WAL summaries (summarize_wal is off): an incremental backup needs them`,
       `\`pgorbit set summarize_wal=on\`, and then ${FULL}`,
     );
   }
@@ -127,7 +127,7 @@ export function explainRefusal(error: unknown, member: string, parent: string): 
   const said = error.hint === undefined ? '' : ` ${error.hint}`;
   return needsFull(
     `${member} makes no incremental backup on ${parent}: ${error.message}.${said}`,
-    `${FULL}. A member has WAL summaries from when summarize_wal was turned on, or it was made, and for wal_summary_keep_time (10 days by default): another member may still have them (--source)`,
+    `${FULL}. A member has no WAL summaries from before it was created or summarize_wal was turned on, and keeps them for wal_summary_keep_time (10 days by default): another member may still have them (--source)`,
     error,
   );
 }

@@ -117,7 +117,7 @@ const KNOWN: Record<
   NoSuchBucket: ({ bucket, endpoint }) => ({
     code: 'no-such-backup',
     message: `there is no bucket ${bucket} at ${endpoint}`,
-    hint: 'make it, or check the name, --s3-endpoint and --s3-region: pgorbit makes no buckets',
+    hint: 'create it, or check the name, --s3-endpoint and --s3-region: pgorbit creates no buckets',
   }),
   AuthorizationHeaderMalformed: wrongRegion,
   PermanentRedirect: wrongRegion,
@@ -181,12 +181,14 @@ export function explainS3(error: unknown, place: Place): unknown {
       return new PgorbitError(
         'host-unreachable',
         `${place.endpoint} answers ${shown} again and again for ${place.where}`,
-        { hint: 'it is overloaded or out of order: try again later' },
+        { hint: 'the store is overloaded or unavailable: try again later' },
       );
     return new PgorbitError(
       'operation-failed',
       `${place.endpoint} refused ${place.where}: ${shown}`,
-      { hint: 'look the code up in the documentation of the store; is it one that speaks S3?' },
+      {
+        hint: 'look the code up in the documentation of the store, and check that it is compatible with S3',
+      },
     );
   }
   if (error instanceof BrokenAnswer)

@@ -160,7 +160,7 @@ export async function repositoryOf(
     throw new PgorbitError(
       'usage',
       `${wanted} is a folder, and the --s3 options are for s3://BUCKET/PREFIX`,
-      { hint: 'leave them away' },
+      { hint: 'omit them' },
     );
   return openNamed(wanted, { make, cwd, s3, env, signal: control.signal });
 }

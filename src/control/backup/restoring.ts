@@ -39,11 +39,11 @@ export async function makeWay(control: Control, cluster: string): Promise<void> 
   if ((await readCluster(control.home, cluster)) === null) return;
   if (!(await isHalfRestored(control.home, cluster))) {
     throw new PgorbitError('unsafe', `there is a cluster ${cluster} already`, {
-      hint: 'name another with --as; a restore never writes into a cluster that is there',
+      hint: 'name another with --as; a restore never writes into an existing cluster',
     });
   }
   control.progress.note(
-    `cluster ${cluster} was being restored when that was interrupted: what is left of it is removed first`,
+    `an earlier restore of cluster ${cluster} was interrupted: its files are removed first`,
   );
   await clearHalfRestored(control, cluster);
 }

@@ -84,7 +84,7 @@ async function serverNow(sql: SqlSession): Promise<Date> {
     'select ceil(extract(epoch from clock_timestamp()) * 1000)::text as ms',
   );
   if (row === undefined)
-    throw new PgorbitError('postgres-failed', 'the server does not say what time it is');
+    throw new PgorbitError('postgres-failed', 'the server did not return its current time');
   return new Date(Number(row.ms));
 }
 

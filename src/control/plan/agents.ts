@@ -53,7 +53,7 @@ function noneHere({ hosts }: ClusterSpec): PgorbitError {
     .map((host) => `${host.name} (${host.address})`)
     .join(', ');
   return new PgorbitError('host-unreachable', `none of the hosts is this machine: ${list}`, {
-    hint: 'run `pgorbit up` on one of them, or give one an address of this machine, such as 127.0.0.1; PGORBIT_LOCAL_ADDRESSES says which addresses are',
+    hint: 'run `pgorbit up` on one of them, or give one an address of this machine, such as 127.0.0.1; PGORBIT_LOCAL_ADDRESSES overrides the detected addresses',
   });
 }
 

@@ -7,7 +7,7 @@ import {
   statusDocument,
 } from '../../decide/cluster/testing/specs.ts';
 import { planAgents, remoteHosts, volumesHere } from './agents.ts';
-import { hostRows, refuseInhabited, unreachableFrom } from './hosts.ts';
+import { hostRows, refuseHostWithMembers, unreachableFrom } from './hosts.ts';
 
 const agent = (host: string): { host: string; address: string; port: number } => ({
   host,
@@ -75,17 +75,17 @@ describe('pgorbit host', () => {
   });
 
   it('remove names the members that prevent it', () => {
-    expect(() => refuseInhabited(spec, status, 'h2')).toThrow(
+    expect(() => refuseHostWithMembers(spec, status, 'h2')).toThrow(
       expect.objectContaining({
         code: 'unsafe',
         message: 'n2 lives on host h2',
         hint: '`pgorbit remove n2`, then `pgorbit host remove h2`',
       }),
     );
-    expect(() => refuseInhabited(spec, status, 'h1')).toThrow(
+    expect(() => refuseHostWithMembers(spec, status, 'h1')).toThrow(
       expect.objectContaining({ hint: expect.stringContaining('`pgorbit switchover`') }),
     );
-    expect(() => refuseInhabited(clusterSpec(['h1'], []), statusDocument([]), 'h1')).toThrow(
+    expect(() => refuseHostWithMembers(clusterSpec(['h1'], []), statusDocument([]), 'h1')).toThrow(
       expect.objectContaining({ code: 'usage' }),
     );
   });

@@ -59,7 +59,11 @@ function membersOn(spec: ClusterSpec, status: StatusDocument, host: string): str
 }
 
 /** Throws `unsafe` while the host has members, and `usage` for the last host. */
-export function refuseInhabited(spec: ClusterSpec, status: StatusDocument, host: string): void {
+export function refuseHostWithMembers(
+  spec: ClusterSpec,
+  status: StatusDocument,
+  host: string,
+): void {
   const members = membersOn(spec, status, host);
   if (members.length > 0) {
     const primary = members.find((member) =>

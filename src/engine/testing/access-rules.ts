@@ -21,6 +21,6 @@ export const INVALID: [rule: string, message: string][] = [
   ['host all all all peer', '`peer` works only with `local`'],
   ['host all all all cert', '`cert` works only with `hostssl`'],
   ['local all all gss', '`gss` does not work with `local`'],
-  ['host all all all trust map=staff', '`map=staff` is no option of `host` with `trust`'],
+  ['host all all all trust map=staff', '`map=staff` is not an option of `host` with `trust`'],
   ['host all all all ldap', '`ldap` needs the option `ldapserver`'],
 ];
