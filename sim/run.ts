@@ -12,10 +12,6 @@ import { drawTopology, type TopologyName } from './world/topology.ts';
 import { World, type WorldOptions } from './world/world.ts';
 
 export interface RunOptions extends WorldOptions {
-  /**
-   * How long faults are injected, in ms of virtual time. By default, the seed chooses 20 to 60 s.
-   */
-  troubleMs?: number;
   /** Freezes agents in this step. By default, the seed chooses. */
   freezeIn?: FreezeIn;
   /** Injects only these faults, in quick succession. By default, the seed chooses. */
@@ -79,7 +75,7 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
       options.faults ?? null,
     );
     const users = new Users(world, new Prng(seed, 'users'), options.wishes ?? 'all');
-    await world.clock.run(world.clock.now + (options.troubleMs ?? random.int(20_000, 60_000)));
+    await world.clock.run(world.clock.now + random.int(20_000, 60_000));
     if (options.peace === false) return outcome(null);
     users.stop();
     faults.stop();

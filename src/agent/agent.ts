@@ -496,7 +496,6 @@ export class Agent {
     return voters.length === 0 || voters.includes(this.config.host);
   }
 
-  /** The hosts that vote. */
   voters(): readonly string[] {
     return this.store.members().voters;
   }

@@ -1,9 +1,10 @@
 /** A voter may be detached only after the agents have had no leader for 10 seconds. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import type { MemberRecord } from '../model/record.ts';
-import type { GroupSpec, SecretsDocument } from '../model/spec.ts';
+import type { GroupSpec } from '../model/spec.ts';
 import type { ClusterView } from './documents.ts';
 import { mustBeFree, secretsAfter } from './detaching.ts';
+import { drawSecrets } from '../control/identity.ts';
 
 const signal = new AbortController().signal;
 
@@ -23,16 +24,7 @@ function ledBetween(begin: number, end: number): () => boolean {
 }
 
 test('detaching a primary or replica derives a new replication password, and keeps the others', () => {
-  const account = (user: string): SecretsDocument['agent'] => ({
-    user,
-    password: `${user}-secret`,
-  });
-  const secrets: SecretsDocument = {
-    superuser: account('postgres'),
-    agent: account('pgorbit_agent'),
-    replication: account('pgorbit_replication'),
-    monitor: account('pgorbit_monitor'),
-  };
+  const secrets = drawSecrets();
   const after = secretsAfter(secrets, 'primary', { cluster: 'saved', clusterId: 'a' });
   expect(after).toEqual({
     ...secrets,

@@ -84,6 +84,8 @@ beforeEach(async () => {
   await enrolment.announce('h1', { address: '10.0.0.1', port: 7400, seal }, null);
 });
 
+const joinH2 = (secret: string, request: ReturnType<typeof makeRequest>) =>
+  enrolment.join({ name: 'h2', secret, port: 7401, request });
 const invite = async (): Promise<Token> =>
   decodeToken((await enrolment.token({ kind: 'join', host: 'h2', ttlMs: 60_000 })).token, 'join');
 
@@ -97,12 +99,7 @@ it('admits a host with a token, certifies its key, and publishes its address', a
   });
   expect(JSON.stringify([...documents.all.values()])).not.toContain(token.secret);
   const key = makeKey();
-  const answer = await enrolment.join({
-    name: 'h2',
-    secret: token.secret,
-    port: 7401,
-    request: makeRequest('h2', key),
-  });
+  const answer = await joinH2(token.secret, makeRequest('h2', key));
   const certificate = new X509Certificate(answer.cert);
   expect(certificate.publicKey.export({ type: 'spki', format: 'pem' })).toBe(publicKeyOf(key));
   expect(certificate.subjectAltName).toContain('DNS:h2, IP Address:127.0.0.1, IP Address:10.0.0.2');
@@ -123,14 +120,9 @@ it('admits a host with a token, certifies its key, and publishes its address', a
     },
   });
   expect(told).toContain('host-joined');
-  await expect(
-    enrolment.join({
-      name: 'h2',
-      secret: token.secret,
-      port: 7401,
-      request: makeRequest('h2', makeKey()),
-    }),
-  ).rejects.toEqual(errorWith('token-invalid', 'used already'));
+  await expect(joinH2(token.secret, makeRequest('h2', makeKey()))).rejects.toEqual(
+    errorWith('token-invalid', 'used already'),
+  );
   await expect(enrolment.token({ kind: 'join', host: 'h2', ttlMs: 1 })).rejects.toEqual(
     errorWith('usage', 'has joined already'),
   );
@@ -139,26 +131,19 @@ it('admits a host with a token, certifies its key, and publishes its address', a
 it("refuses an expired token, a key that is not the sender's, and an unknown host", async () => {
   const { secret } = await invite();
   const request = makeRequest('h2', makeKey());
-  await expect(
-    enrolment.join({
-      name: 'h2',
-      secret,
-      port: 1,
-      request: { ...request, publicKey: publicKeyOf(makeKey()) },
-    }),
-  ).rejects.toEqual(errorWith('usage', 'not signed by its own key'));
-  await expect(
-    enrolment.join({ name: 'h2', secret, port: 1, request: makeRequest('h1', makeKey()) }),
-  ).rejects.toEqual(errorWith('usage', 'request is for h1'));
+  await expect(joinH2(secret, { ...request, publicKey: publicKeyOf(makeKey()) })).rejects.toEqual(
+    errorWith('usage', 'not signed by its own key'),
+  );
+  await expect(joinH2(secret, makeRequest('h1', makeKey()))).rejects.toEqual(
+    errorWith('usage', 'request is for h1'),
+  );
   // A caller without a token must not learn whether a host exists.
   for (const name of ['h1', 'h9'])
     await expect(
       enrolment.join({ name, secret, port: 1, request: makeRequest(name, makeKey()) }),
     ).rejects.toEqual(errorWith('token-invalid', 'the token is wrong'));
   now += 60_000;
-  await expect(enrolment.join({ name: 'h2', secret, port: 1, request })).rejects.toEqual(
-    errorWith('token-invalid', 'expired'),
-  );
+  await expect(joinH2(secret, request)).rejects.toEqual(errorWith('token-invalid', 'expired'));
   expect(documents.value<AgentsDocument>('agents')).not.toHaveProperty('h2');
 });
 

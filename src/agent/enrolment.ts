@@ -61,7 +61,6 @@ export interface EnrolmentOptions {
   view: ClusterView;
   /** This host's key for secrets in the state. */
   seal: Seal;
-  /** The hosts that vote. */
   voters: () => readonly string[];
   tell: (event: EventDraft) => void;
   /** ms since 1970 */

@@ -5,13 +5,11 @@
 import { join } from 'node:path';
 import type { Calls, ClusterDocument } from '../model/api.ts';
 import type { Agent } from './agent.ts';
-import { enrolmentHandlers } from './enrolment-handlers.ts';
 import { currentStatus } from './current-status.ts';
-import { setLock } from './change-lock.ts';
-import { editInForce } from './edit.ts';
+import { setLock, refuseIfLocked } from './change-lock.ts';
 import { byLeader, withoutVote } from './leader.ts';
 import { checkRequest } from './public-api.ts';
-import { findPort } from './ports.ts';
+import { findPort, choosePorts } from './ports.ts';
 import { reclaimWal } from './reclaim.ts';
 import { siteHandlers } from './site/handlers.ts';
 import { ofLeading } from './site/leading.ts';
@@ -28,6 +26,11 @@ import { version } from '../system/version.ts';
 import { announceDatanodes, recallDatanodes } from './distributed.ts';
 import { datanodeChanges } from '../decide/cluster/shards.ts';
 import { backupHandler } from './backups.ts';
+import { certificatesIn, fingerprintOf } from './identity/ca.ts';
+import { compareSpecs } from '../decide/cluster/compare.ts';
+import { editCluster, settledSpec } from '../decide/cluster/edit.ts';
+import { findEngine } from '../engine/find.ts';
+import { refuseBadSettings } from '../engine/refused-settings.ts';
 
 export function handlersOf(agent: Agent): Handlers {
   return {
@@ -117,10 +120,7 @@ function deciderHandlers(agent: Agent): Handlers {
     'POST /v1/edit': byLeader(
       agent,
       'POST /v1/edit',
-      (request, { caller }) =>
-        editInForce(agent, checkRequest('POST /v1/edit', request), caller, (edited) =>
-          apply(agent, edited),
-        ),
+      (request, { caller }) => editInForce(agent, checkRequest('POST /v1/edit', request), caller),
       60_000,
     ),
     'POST /v1/operate': byLeader(agent, 'POST /v1/operate', async (request) => ({
@@ -212,4 +212,80 @@ function refuseLostPrimary(agent: Agent, document: ClusterDocument): void {
       );
     }
   }
+}
+
+/** The calls about joining the cluster and about certificates. */
+function enrolmentHandlers(agent: Agent): Handlers {
+  const { enrolment, view, credentials } = agent;
+  return {
+    'GET /v1/ca': async () => ({ ca: credentials.identity.ca }),
+    'GET /v1/trust': async () => ({
+      trusts: certificatesIn(credentials.identity.ca).map(fingerprintOf),
+    }),
+    'POST /v1/renew': async () => agent.renewCertificate(),
+    'GET /v1/hosts': byLeader(agent, 'GET /v1/hosts', async () => ({
+      agents: Object.entries(view.agents ?? {}).map(([host, { address, port, control }]) => ({
+        host,
+        address,
+        port,
+        control: control === true || agent.voters().includes(host),
+      })),
+      tokens: Object.entries(view.tokens ?? {}).flatMap(([key, { expires, used }]) =>
+        key.startsWith('join/')
+          ? [
+              {
+                host: key.slice('join/'.length),
+                expires: new Date(expires).toISOString(),
+                used: used !== null,
+              },
+            ]
+          : [],
+      ),
+    })),
+    'POST /v1/token': byLeader(agent, 'POST /v1/token', (request) => enrolment.token(request)),
+    'POST /v1/join': byLeader(agent, 'POST /v1/join', (request) => enrolment.join(request)),
+    'POST /v1/login': byLeader(agent, 'POST /v1/login', (request) => enrolment.login(request)),
+    'POST /v1/certificate': byLeader(agent, 'POST /v1/certificate', ({ request }, { caller }) =>
+      enrolment.certify(request, caller),
+    ),
+    'POST /v1/rotate': byLeader(agent, 'POST /v1/rotate', ({ step }) =>
+      enrolment.rotateAuthority(step),
+    ),
+    'POST /v1/announce': byLeader(agent, 'POST /v1/announce', async (request, context) => ({
+      known: await enrolment.announce(context.caller, request, context.certificate),
+    })),
+  };
+}
+
+/**
+ * `POST /v1/edit`: edits the manifest in force, for scripts and consoles that have no copy of it.
+ * Checks on other machines, such as for free space, are left to the agents that carry out the
+ * change.
+ */
+async function editInForce(
+  agent: Agent,
+  edit: Calls['POST /v1/edit']['request'],
+  caller: string,
+): Promise<Calls['POST /v1/edit']['answer']> {
+  const { cluster, lock } = agent.view;
+  refuseIfLocked(lock, null);
+  if (cluster === null)
+    throw new PgorbitError('operation-failed', 'the cluster is not set up yet', {
+      hint: 'run `pgorbit up` to finish it',
+    });
+  const { document, revision } = cluster;
+  const status = await currentStatus(agent);
+  const current = { text: document.manifest, spec: document.spec, status };
+  const { text, ...edited } = editCluster(edit, current);
+  if (text === document.manifest) return { ...edited, revision };
+  const spec = settledSpec(document, text);
+  compareSpecs(document.spec, spec, status);
+  if (edit.kind === 'set') await refuseBadSettings(await findEngine(spec.engine, agent.home), spec);
+  await choosePorts(spec, async (host, wish) =>
+    host === agent.config.host
+      ? findPort(wish)
+      : (await agent.clientOf(host).call('POST /v1/port', wish, { onBehalfOf: caller })).port,
+  );
+  const applied = await apply(agent, { revision, document: { ...document, manifest: text, spec } });
+  return { ...edited, ...applied };
 }

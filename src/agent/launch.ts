@@ -1,7 +1,7 @@
 /** Starts an agent in the background, and stops it. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, open } from 'node:fs/promises';
+import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isAlive, sendSignal } from '../system/proc.ts';
 import { programFile } from '../system/programs.ts';
@@ -13,6 +13,7 @@ import type { Identity } from './identity/ca.ts';
 import { readIdentity } from './identity/files.ts';
 import { type AgentProcess, runningAgent } from './pid-file.ts';
 import { RpcClient } from './rpc/client.ts';
+import { withFile } from '../system/durable.ts';
 
 export { runningAgent } from './pid-file.ts';
 
@@ -122,8 +123,7 @@ async function ends(agent: AgentProcess, withinMs: number): Promise<boolean> {
 
 async function start(options: LaunchOptions, dir: string): Promise<ChildProcess> {
   const [program = '', ...args] = agentCommand(options);
-  const log = await open(join(dir, 'agent.log'), 'a', 0o600);
-  try {
+  return withFile(join(dir, 'agent.log'), 'a', async (log) => {
     const child = spawn(program, args, {
       detached: true,
       stdio: ['ignore', log.fd, log.fd],
@@ -133,9 +133,7 @@ async function start(options: LaunchOptions, dir: string): Promise<ChildProcess>
     // After a failed spawn the child has no pid, which hasEnded() recognizes.
     child.on('error', () => undefined);
     return child;
-  } finally {
-    await log.close();
-  }
+  });
 }
 
 /** The command line that starts an agent. */

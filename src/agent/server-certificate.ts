@@ -6,13 +6,12 @@
  */
 import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
-import { PgorbitError } from '../system/errors.ts';
 import type { Log } from '../system/log.ts';
 import { needsCertificate } from '../engine/server-tls.ts';
 import type { CertificateRequest } from '../model/agents.ts';
 import { leftMs, RENEW_MS } from './credentials.ts';
 import { certificatesIn, serverNameOf, type Identity } from './identity/ca.ts';
-import { readIdentity, writeIdentity } from './identity/files.ts';
+import { readIdentity, writeIdentity, nullIfAbsent } from './identity/files.ts';
 import { makeKey, makeRequest } from './identity/request.ts';
 
 export interface ServerCertificateOptions {
@@ -51,10 +50,7 @@ export class ServerCertificate {
 
   /** Reads the certificate that an earlier agent of this host has stored. */
   async load(): Promise<void> {
-    this.#identity = await readIdentity(this.#options.dir).catch((error: unknown) => {
-      if (error instanceof PgorbitError && error.code === 'no-such-cluster') return null;
-      throw error;
-    });
+    this.#identity = await readIdentity(this.#options.dir).catch(nullIfAbsent);
   }
 
   /**

@@ -1,12 +1,12 @@
 /** A store in a folder: each value is a file. */
-import { createReadStream } from 'node:fs';
+import { createReadStream, type Dirent } from 'node:fs';
 import { link, mkdir, readFile, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { randomBytes } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
 import { TEMPORARY, syncFolder, writeDurably } from '../system/durable.ts';
 import { FolderTarget } from '../engine/basebackup/folder-target.ts';
 import type { BackupTarget } from '../engine/basebackup/target.ts';
-import { errnoOf, PgorbitError } from '../system/errors.ts';
+import { errnoOf, PgorbitError, ifMissing } from '../system/errors.ts';
 import { beside, keyIn, type Held, type Store, type StoredValue } from './store.ts';
 import { lockFile } from './lock.ts';
 
@@ -27,7 +27,6 @@ export class FolderStore implements Store {
     this.where = dir;
   }
 
-  /** The path of a key's file or folder. */
   path(key: string): string {
     return join(this.where, key);
   }
@@ -37,13 +36,10 @@ export class FolderStore implements Store {
   }
 
   async put(key: string, value: Buffer): Promise<void> {
-    const file = this.path(key);
-    try {
+    await this.#do(key, async (file) => {
       await this.makeFolder(dirname(key));
       await writeDurably(file, value);
-    } catch (error) {
-      throw explainStore(error, file);
-    }
+    });
   }
 
   async create(key: string, value: Buffer): Promise<boolean> {
@@ -75,12 +71,7 @@ export class FolderStore implements Store {
   }
 
   async get(key: string): Promise<Buffer | null> {
-    try {
-      return await readFile(this.path(key));
-    } catch (error) {
-      if (errnoOf(error) === 'ENOENT') return null;
-      throw explainStore(error, this.path(key));
-    }
+    return this.#do(key, (file) => readFile(file).catch(ifMissing(null)));
   }
 
   async *read(key: string, signal?: AbortSignal): AsyncIterable<Buffer> {
@@ -93,17 +84,9 @@ export class FolderStore implements Store {
   }
 
   async list(folder: string): Promise<StoredValue[]> {
-    let names: string[];
-    try {
-      names = (await readdir(this.path(folder), { withFileTypes: true }))
-        .filter((entry) => entry.isFile() && !entry.name.endsWith(TEMPORARY))
-        .map((entry) => entry.name);
-    } catch (error) {
-      if (errnoOf(error) === 'ENOENT') return [];
-      throw explainStore(error, this.path(folder));
-    }
+    const names = await this.#names(folder, (one) => one.isFile() && !one.name.endsWith(TEMPORARY));
     const found: StoredValue[] = [];
-    for (const name of names.sort()) {
+    for (const name of names) {
       const value = await this.stat(keyIn(folder, name));
       if (value !== null) found.push(value);
     }
@@ -122,25 +105,19 @@ export class FolderStore implements Store {
   }
 
   async #folders(folder: string): Promise<string[]> {
-    try {
-      return (await readdir(this.path(folder), { withFileTypes: true }))
-        .filter((entry) => entry.isDirectory())
-        .map((entry) => entry.name)
-        .sort();
-    } catch (error) {
-      if (errnoOf(error) === 'ENOENT') return [];
-      throw explainStore(error, this.path(folder));
-    }
+    return this.#names(folder, (entry) => entry.isDirectory());
+  }
+
+  async #names(folder: string, wanted: (entry: Dirent) => boolean): Promise<string[]> {
+    const entries = await this.#do(folder, (path) =>
+      readdir(path, { withFileTypes: true }).catch(ifMissing([])),
+    );
+    return entries.flatMap((entry) => (wanted(entry) ? [entry.name] : [])).sort();
   }
 
   async stat(key: string): Promise<StoredValue | null> {
-    try {
-      const { size, mtimeMs } = await stat(this.path(key));
-      return { key, size, modifiedMs: mtimeMs };
-    } catch (error) {
-      if (errnoOf(error) === 'ENOENT') return null;
-      throw explainStore(error, this.path(key));
-    }
+    const found = await this.#do(key, (file) => stat(file).catch(ifMissing(null)));
+    return found === null ? null : { key, size: found.size, modifiedMs: found.mtimeMs };
   }
 
   async delete(key: string): Promise<void> {
@@ -172,12 +149,7 @@ export class FolderStore implements Store {
     await this.#do(key, async (path) => {
       await rm(this.path(beside(key, 'new')), { recursive: true, force: true });
       const gone = this.path(beside(key, 'gone'));
-      try {
-        await rename(path, gone);
-      } catch (error) {
-        if (errnoOf(error) === 'ENOENT') return;
-        throw error;
-      }
+      if ((await rename(path, gone).catch(ifMissing('missing'))) === 'missing') return;
       await syncFolder(dirname(path));
       await rm(gone, { recursive: true, force: true });
     });
@@ -195,17 +167,13 @@ export class FolderStore implements Store {
   }
 
   async lock(key: string, what: string): Promise<Held> {
-    try {
-      await this.makeFolder(dirname(key));
-      return { lost: NEVER, release: await lockFile(this.path(key), what) };
-    } catch (error) {
-      throw explainStore(error, this.path(key));
-    }
+    await this.#do(key, () => this.makeFolder(dirname(key)));
+    return { lost: NEVER, release: await this.#do(key, (file) => lockFile(file, what)) };
   }
 
-  async #do(key: string, work: (path: string) => Promise<void>): Promise<void> {
+  async #do<T>(key: string, work: (path: string) => Promise<T>): Promise<T> {
     try {
-      await work(this.path(key));
+      return await work(this.path(key));
     } catch (error) {
       throw explainStore(error, this.path(key));
     }

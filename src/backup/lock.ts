@@ -8,7 +8,7 @@ import { link, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { readText } from '../system/durable.ts';
 import { identify, isAlive, type ProcessId } from '../system/proc.ts';
-import { errnoOf, PgorbitError } from '../system/errors.ts';
+import { errnoOf, PgorbitError, ifMissing } from '../system/errors.ts';
 
 /**
  * A numbered right that a cluster gives to one of its hosts at a time. A grant with a higher epoch
@@ -90,12 +90,7 @@ async function linked(aside: string, file: string): Promise<boolean> {
 async function clearDead(file: string, grant: Grant | undefined): Promise<void> {
   await refuseLiving(file, file, grant);
   const dead = `${file}.${randomBytes(6).toString('hex')}.tmp`;
-  try {
-    await rename(file, dead);
-  } catch (error) {
-    if (errnoOf(error) === 'ENOENT') return;
-    throw error;
-  }
+  if ((await rename(file, dead).catch(ifMissing('missing'))) === 'missing') return;
   // Another process may have taken the lock between the check and the rename. Then the lock is
   // given back.
   try {

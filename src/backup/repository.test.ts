@@ -51,23 +51,6 @@ async function withBackups(
 }
 
 describe('FolderStore', () => {
-  it('returns stored values, and null for missing keys', async () => {
-    const store = new FolderStore(join(dir, 'a', 'b'));
-    await store.put('x/y', Buffer.from('one'));
-    await store.put('x/y', Buffer.from('three'));
-    expect((await store.get('x/y'))?.toString()).toBe('three');
-    expect(await store.stat('x/y')).toMatchObject({ key: 'x/y', size: 5 });
-    expect((await store.list('x')).map(({ key }) => key)).toEqual(['x/y']);
-    await store.delete('x/y');
-    await store.delete('x/y');
-    expect([
-      await store.get('x/y'),
-      await store.stat('x/y'),
-      await store.list('x'),
-      await store.list('z'),
-    ]).toEqual([null, null, [], []]);
-  });
-
   it('ignores incompletely written entries', async () => {
     const store = new FolderStore(dir);
     mkdirSync(join(dir, 'x'));

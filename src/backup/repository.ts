@@ -101,7 +101,6 @@ export class SystemFolder {
     return this.store.path(this.key(...parts));
   }
 
-  /** The key of a backup's data directory. */
   dataKey(label: string): string {
     return this.key('backups', label, 'data');
   }

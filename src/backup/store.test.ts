@@ -21,8 +21,7 @@ describe.each<[string, () => Promise<Store>]>([
   [
     'a folder',
     async () => {
-      const dir = temporaryFolder();
-      return new FolderStore(join(dir, 'store'));
+      return new FolderStore(join(temporaryFolder(), 'new', 'store'));
     },
   ],
   ['S3', async () => (await TestS3.start(cleanup, { page: 3 })).store()],
@@ -51,6 +50,7 @@ describe.each<[string, () => Promise<Store>]>([
     expect(Math.abs((await store.stat('x/y'))!.modifiedMs - Date.now())).toBeLessThan(60_000);
     await store.delete('x/y');
     await store.delete('x/y');
+    expect(keysOf(await store.list('x'))).toEqual(['x/empty']);
     expect([
       await store.get('x/y'),
       await store.stat('x/y'),

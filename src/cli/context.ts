@@ -9,7 +9,6 @@ import { PLAIN, styleFor, type Style } from './print/style.ts';
 import { everyTenth, type Sink, TerminalProgress } from './progress.ts';
 import { parseSpan } from './quantities.ts';
 
-/** The options that all commands have. */
 export interface CommonOptions {
   json?: boolean;
   cluster?: string;

@@ -1,5 +1,5 @@
 /** Writes standard output: text for people, or with `--json` exactly one JSON document. */
-import type { ErrorReport } from '../system/errors.ts';
+import { type ErrorReport, PgorbitError } from '../system/errors.ts';
 import type { Style } from './print/style.ts';
 import type { Sink } from './progress.ts';
 
@@ -16,6 +16,13 @@ export class Output {
   /** Whether text is shown on a terminal. */
   get isTerminal(): boolean {
     return this.#sink.isTTY === true && !this.json;
+  }
+
+  refuseFollowingAsJson(): void {
+    if (!this.json) return;
+    throw new PgorbitError('usage', '--follow has no end, and --json prints a single document', {
+      hint: 'leave one of the two out',
+    });
   }
 
   /** Writes text for people. Does nothing with `--json`. */

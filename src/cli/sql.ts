@@ -48,15 +48,10 @@ export interface SqlSession {
  * login.
  */
 export async function openSql(options: SqlOptions): Promise<SqlSession> {
-  const { member, account, database } = options;
+  const { member, account } = options;
   const client = new Client({
-    host: member.address,
-    port: member.port,
-    user: account.user,
-    password: account.password,
-    database,
+    ...targetOf(options),
     application_name: 'pgorbit sql',
-    ssl: tlsTo(member.address, account.remoteTls) ?? false,
     connectionTimeoutMillis: options.timeoutMs ?? 15_000,
     ...(options.timeoutMs === undefined ? {} : { statement_timeout: options.timeoutMs }),
     types: TEXT as never,
@@ -115,22 +110,20 @@ export async function openSql(options: SqlOptions): Promise<SqlSession> {
   };
 }
 
+const targetOf = ({ member, account, database }: SqlOptions) => ({
+  host: member.address,
+  port: member.port,
+  user: account.user,
+  password: account.password,
+  database,
+  ssl: tlsTo(member.address, account.remoteTls) ?? false,
+});
+
 /** Cancels the running statement on the server. */
-async function cancelBackend(
-  { member, account, database }: SqlOptions,
-  pid: number,
-): Promise<void> {
-  const client = new Client({
-    host: member.address,
-    port: member.port,
-    user: account.user,
-    password: account.password,
-    database,
-    ssl: tlsTo(member.address, account.remoteTls) ?? false,
-    connectionTimeoutMillis: 5_000,
-  });
+async function cancelBackend(options: SqlOptions, pid: number): Promise<void> {
+  const client = new Client({ ...targetOf(options), connectionTimeoutMillis: 5_000 });
   try {
-    await login(client, account.password);
+    await login(client, options.account.password);
     await client.query('select pg_catalog.pg_cancel_backend($1::pg_catalog.int4)', [pid]);
   } catch {
     // If the server has stopped, the statement has ended as well.

@@ -1,10 +1,6 @@
-/** The time source of the driver. Tests and the simulator provide their own. */
-export interface Clock {
-  /** Milliseconds of a monotonic clock. No decision depends on the wall clock. */
-  now(): number;
-  /** Calls `work` once, after at least `ms`. Returns a function that cancels it. */
-  after(ms: number, work: () => void): () => void;
-}
+import type { Clock } from '../system/clock.ts';
+
+export type { Clock };
 
 /**
  * CLOCK_MONOTONIC. It keeps running while a process is stopped, but not while the machine sleeps.

@@ -83,7 +83,6 @@ export async function readMade(home: string, cluster: string): Promise<MadeFile>
 
 export const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
 
-/** Returns the names of the clusters in `home`. */
 export async function listClusters(home: string): Promise<string[]> {
   let names: string[];
   try {

@@ -23,10 +23,10 @@ import {
   readIdentity,
   writeAuthority,
   writeIdentity,
+  nullIfAbsent,
 } from '../agent/identity/files.ts';
 import { makeKey, makeRequest } from '../agent/identity/request.ts';
 import { drawPassword } from '../engine/accounts.ts';
-import { PgorbitError } from '../system/errors.ts';
 import { adminDir, agentDir } from '../system/home.ts';
 import type { ClusterFile } from './admin.ts';
 import { withCluster } from './cluster.ts';
@@ -99,12 +99,9 @@ function saysAsMuch(
  * the CA key.
  */
 async function authorityOf(admin: string, clusterId: string): Promise<Authority | null> {
-  try {
-    return await readAuthority(admin);
-  } catch (error) {
-    if (!(error instanceof PgorbitError) || error.code !== 'no-such-cluster') throw error;
-  }
-  if (await hasIdentity(admin)) return null;
+  const existing = await readAuthority(admin).catch(nullIfAbsent);
+  if (existing !== null) return existing;
+  if ((await readIdentity(admin).catch(nullIfAbsent)) !== null) return null;
   const authority = await createAuthority(clusterId);
   await writeAuthority(admin, authority);
   return authority;
@@ -115,36 +112,20 @@ async function authorityOf(admin: string, clusterId: string): Promise<Authority 
  * agents.
  */
 export async function ownAuthority(admin: string): Promise<{ cert: string; key: string } | null> {
-  try {
-    const { cert, key } = await readAuthority(admin);
-    return { cert, key };
-  } catch (error) {
-    if (error instanceof PgorbitError && error.code === 'no-such-cluster') return null;
-    throw error;
-  }
+  const authority = await readAuthority(admin).catch(nullIfAbsent);
+  return authority === null ? null : { cert: authority.cert, key: authority.key };
 }
 
 /** Removes this machine's copy of the CA key. The agents keep theirs. */
 export const removeOwnAuthority = (admin: string): Promise<void> =>
   rm(join(admin, 'ca.key'), { force: true });
 
-const hasIdentity = async (dir: string): Promise<boolean> => (await identityIn(dir)) !== null;
-
-async function identityIn(dir: string): Promise<Identity | null> {
-  try {
-    return await readIdentity(dir);
-  } catch (error) {
-    if (error instanceof PgorbitError && error.code === 'no-such-cluster') return null;
-    throw error;
-  }
-}
-
 /**
  * Returns whether the folder has a certificate with its key that was signed by this cluster's CA
  * and is not yet due for renewal.
  */
 async function isValid(dir: string, clusterId: string): Promise<boolean> {
-  const identity = await identityIn(dir);
+  const identity = await readIdentity(dir).catch(nullIfAbsent);
   if (identity === null) return false;
   const certificate = new X509Certificate(identity.cert);
   const authority = certificatesIn(identity.ca).find(

@@ -1,12 +1,12 @@
 /** Reads properties of this machine: its memory, addresses and programs. */
 import { execFile } from 'node:child_process';
-import { access, constants, readFile, statfs } from 'node:fs/promises';
+import { readFile, statfs } from 'node:fs/promises';
 import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import { networkInterfaces, totalmem } from 'node:os';
-import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import type { MemoryFacts } from './plan/memory.ts';
+import { which } from '../volume/command.ts';
 
 const run = promisify(execFile);
 
@@ -65,20 +65,8 @@ async function isOwn(address: string, env: NodeJS.ProcessEnv): Promise<boolean> 
 }
 
 /** Returns the path of the first psql on the PATH, or null. */
-export async function findPsql(env: NodeJS.ProcessEnv): Promise<string | null> {
-  for (const folder of (env['PATH'] ?? '').split(delimiter)) {
-    const file = join(folder, 'psql');
-    if (
-      folder !== '' &&
-      (await access(file, constants.X_OK).then(
-        () => true,
-        () => false,
-      ))
-    )
-      return file;
-  }
-  return null;
-}
+export const findPsql = (env: NodeJS.ProcessEnv): Promise<string | null> =>
+  which('psql', env['PATH'] ?? '');
 
 /**
  * Returns the major version of that psql, or null if there is none. Other programs on this machine

@@ -257,7 +257,6 @@ export async function ownDirs(folder: string): Promise<string[]> {
   return (await names(dirname(folder))).filter(mine).map((entry) => join(dirname(folder), entry));
 }
 
-/** Returns the folders of the cluster's members on a volume. */
 export async function memberDirs(volume: string, cluster: string): Promise<string[]> {
   const top = join(volume, cluster);
   const groups = await names(top);

@@ -38,7 +38,6 @@ export function answering<P extends { name: string; role: string }>(member: P): 
   });
 }
 
-/** Returns the URI of one member. */
 export function memberUri(member: Place, options: UriOptions): string {
   return render([member], {}, options);
 }
@@ -119,7 +118,6 @@ export function endpointUri(
   );
 }
 
-/** Returns the URI without its password. */
 export function withoutPassword(uri: string): string {
   return uri.replace(/^(postgresql:\/\/[^:@/]*):[^@]*@/, '$1@');
 }

@@ -1,5 +1,4 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { SecretsDocument } from '../model/spec.ts';
 import { TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
 import {
   accountsAreSet,
@@ -9,14 +8,9 @@ import {
   withPassword,
 } from './accounts.ts';
 import { SqlSession } from './sql.ts';
+import { drawSecrets } from '../control/identity.ts';
 
-const account = (user: string): SecretsDocument['agent'] => ({ user, password: drawPassword() });
-const secrets: SecretsDocument = {
-  superuser: account('somebody'),
-  agent: account('pgorbit_agent'),
-  replication: account('pgorbit_replication'),
-  monitor: account('pgorbit_monitor'),
-};
+const secrets = { ...drawSecrets(), superuser: { user: 'somebody', password: drawPassword() } };
 
 describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
   let server: TestPostgres;

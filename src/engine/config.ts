@@ -86,7 +86,6 @@ async function ensureInclude(dataDir: string): Promise<boolean> {
   return true;
 }
 
-/** A setting in a configuration file. */
 export interface SettingLine {
   /** In lower case. */
   name: string;

@@ -1,7 +1,6 @@
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
 import type { CheckSetting } from './settings.ts';
 
-/** The input of the checks. */
 export interface CheckInput {
   spec: ClusterSpec;
   /** The manifest as written, which shows what was specified explicitly. */

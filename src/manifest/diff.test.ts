@@ -4,6 +4,7 @@ import { demoManifest } from './demo.ts';
 import { diffSpecs, formatChanges } from './diff.ts';
 import { loadManifest } from './load.ts';
 import { needsRestart } from './restart.ts';
+import { memberSpec } from '../decide/group/testing/build.ts';
 
 function demo(change: (spec: ClusterSpec) => void = () => undefined): ClusterSpec {
   const loaded = loadManifest(demoManifest({ volumePath: '/srv/volume' }), {
@@ -74,16 +75,11 @@ describe('the differences between a cluster and a manifest', () => {
 
   it('contain added and removed members, hosts and volumes', () => {
     const after = demo((s) => {
-      s.groups['main']!.members['n4'] = {
-        name: 'n4',
+      s.groups['main']!.members['n4'] = memberSpec('n4', {
         host: 'h4',
         role: 'replica',
         port: 5433,
-        volume: null,
-        path: null,
-        source: null,
-        rate: null,
-      };
+      });
       delete s.groups['main']!.members['n3'];
       s.hosts['h4'] = { name: 'h4', address: '10.0.0.4', port: null };
       delete s.hosts['h3'];

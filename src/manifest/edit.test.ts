@@ -5,6 +5,7 @@ import { demoManifest } from './demo.ts';
 import { addHost, addMember, removeHost, removeMember, setRole, setSetting } from './edit.ts';
 import { loadManifest } from './load.ts';
 import { codeOf } from '../system/testing/fixtures.ts';
+import { memberSpec } from '../decide/group/testing/build.ts';
 
 /** Loads a manifest, with a check that accepts all settings. */
 function specOf(text: string): ClusterSpec {
@@ -22,32 +23,18 @@ const demo = demoManifest({ volumePath: './volume' });
 
 describe('edits of the demo manifest', () => {
   it('add one line for a member, and change nothing else', () => {
-    const text = addMember(demo, 'main', {
-      name: 'n4',
-      host: 'h2',
-      role: 'replica',
-      port: null,
-      volume: null,
-      path: null,
-      source: null,
-      rate: null,
-    });
+    const text = addMember(
+      demo,
+      'main',
+      memberSpec('n4', { host: 'h2', role: 'replica', port: null }),
+    );
     expect(text).toBe(`${demo}      n4: { host: h2, role: replica }\n`);
     expect(removeMember(text, 'main', 'n4')).toBe(demo);
   });
 
   it('write a requested port', () => {
     expect(
-      addMember(demo, 'main', {
-        name: 'n4',
-        host: 'h2',
-        role: 'replica',
-        port: 5433,
-        volume: null,
-        path: null,
-        source: null,
-        rate: null,
-      }),
+      addMember(demo, 'main', memberSpec('n4', { host: 'h2', role: 'replica', port: 5433 })),
     ).toContain('      n4: { host: h2, role: replica, port: 5433 }\n');
   });
 
@@ -91,16 +78,7 @@ describe('edits of the demo manifest', () => {
     expect(codeOf(() => removeMember(demo, 'main', 'constructor'))).toBe('no-such-member');
     expect(
       codeOf(() =>
-        addMember(demo, 'main', {
-          name: 'n1',
-          host: 'h1',
-          role: 'replica',
-          port: null,
-          volume: null,
-          path: null,
-          source: null,
-          rate: null,
-        }),
+        addMember(demo, 'main', memberSpec('n1', { host: 'h1', role: 'replica', port: null })),
       ),
     ).toBe('usage');
     expect(codeOf(() => setRole('a: [', 'main', 'n1', 'replica'))).toBe('manifest-invalid');
@@ -310,16 +288,7 @@ describe('edits of manifests in any layout', () => {
         (layout, wanted, port) => {
           const text = write(layout);
           const expected = specOf(text);
-          const member = {
-            name: 'new-1',
-            host: 'h1',
-            role: wanted,
-            port,
-            volume: null,
-            path: null,
-            source: null,
-            rate: null,
-          };
+          const member = memberSpec('new-1', { host: 'h1', role: wanted, port });
           expected.groups['main']!.members['new-1'] = member;
           const edited = addMember(text, 'main', member);
           expect(specOf(edited)).toEqual(expected);

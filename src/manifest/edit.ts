@@ -173,7 +173,6 @@ function blockLines(key: string, value: unknown): string[] {
   ];
 }
 
-/** Adds a host. */
 export function addHost(
   text: string,
   host: { name: string; address: string; port: number | null },

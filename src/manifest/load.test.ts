@@ -8,6 +8,7 @@ import { loadManifest, type LoadOptions } from './load.ts';
 import { notesOn } from './notes.ts';
 import * as z from 'zod';
 import { ManifestSchema } from './schema.ts';
+import { memberSpec } from '../decide/group/testing/build.ts';
 
 function load(text: string, options: Partial<LoadOptions> = {}): ClusterSpec {
   const loaded = loadManifest(text, { file: 'm.yaml', baseDir: '/srv/shop', ...options });
@@ -32,26 +33,8 @@ describe('a valid manifest', () => {
           volume: 'main',
           settings: {},
           members: {
-            n1: {
-              name: 'n1',
-              host: 'h1',
-              role: 'primary',
-              port: null,
-              volume: null,
-              path: null,
-              source: null,
-              rate: null,
-            },
-            n2: {
-              name: 'n2',
-              host: 'h1',
-              role: 'replica',
-              port: null,
-              volume: null,
-              path: null,
-              source: null,
-              rate: null,
-            },
+            n1: memberSpec('n1', { host: 'h1', role: 'primary', port: null }),
+            n2: memberSpec('n2', { host: 'h1', role: 'replica', port: null }),
           },
         },
       },

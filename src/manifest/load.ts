@@ -32,9 +32,8 @@ export type Loaded =
 /** Loads the text of a manifest. It opens no files, and never throws. */
 export function loadManifest(text: string, options: LoadOptions): Loaded {
   const parsed = parse(text);
-  const errors = parsed.flaws.map((flaw) =>
-    errorAt(text, parsed, options.file, flaw, flaw.path, flaw.message, flaw.expected),
-  );
+  const at = errorAt.bind(null, text, parsed, options.file);
+  const errors = parsed.flaws.map((flaw) => at(flaw, flaw.path, flaw.message, flaw.expected));
   if (!parsed.usable) return { ok: false, errors };
   if (parsed.doc.contents === null) {
     const message = 'the manifest is empty';
@@ -42,15 +41,7 @@ export function loadManifest(text: string, options: LoadOptions): Loaded {
       ok: false,
       errors: [
         ...errors,
-        errorAt(
-          text,
-          parsed,
-          options.file,
-          { start: 0, end: 1 },
-          [],
-          message,
-          'at least `cluster`, `hosts` and `groups`',
-        ),
+        at({ start: 0, end: 1 }, [], message, 'at least `cluster`, `hosts` and `groups`'),
       ],
     };
   }
@@ -58,10 +49,7 @@ export function loadManifest(text: string, options: LoadOptions): Loaded {
   if ('flaw' in data)
     return {
       ok: false,
-      errors: [
-        ...errors,
-        errorAt(text, parsed, options.file, { start: 0, end: 1 }, [], data.flaw, ''),
-      ],
+      errors: [...errors, at({ start: 0, end: 1 }, [], data.flaw, '')],
     };
 
   const structure = checkStructure(data.raw);
@@ -75,17 +63,7 @@ export function loadManifest(text: string, options: LoadOptions): Loaded {
         checkSetting: options.checkSetting ?? ENGINE_CHECK,
       });
   for (const p of [...structure, ...consistency]) {
-    errors.push(
-      errorAt(
-        text,
-        parsed,
-        options.file,
-        locate(parsed.doc, p.path, p.at),
-        p.path,
-        p.message,
-        p.expected,
-      ),
-    );
+    errors.push(at(locate(parsed.doc, p.path, p.at), p.path, p.message, p.expected));
   }
   if (errors.length === 0) return { ok: true, spec, manifest: data.raw as Manifest };
   return { ok: false, errors: errors.sort((a, b) => a.line - b.line || a.column - b.column) };

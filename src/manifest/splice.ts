@@ -12,7 +12,6 @@ export function pairOf(map: unknown, key: string): Pair<Node, Node | null> | und
     | undefined;
 }
 
-/** Replaces the text of a node. */
 export function replaceNode(text: string, node: Node, by: string): string {
   const [start, end] = node.range!;
   return text.slice(0, start) + by + text.slice(end);

@@ -1,6 +1,7 @@
 /** Writes small files atomically and durably. */
+import type { PathLike } from 'node:fs';
 import { randomBytes } from 'node:crypto';
-import { lstat, open, readFile, rename, rm, stat } from 'node:fs/promises';
+import { lstat, open, readFile, rename, rm, stat, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { ifMissing } from './errors.ts';
 
@@ -59,12 +60,7 @@ export async function writeDurably(
  * not include its name.
  */
 export async function syncFolder(folder: string): Promise<void> {
-  const handle = await open(folder, 'r');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
+  await withFile(folder, 'r', (handle) => handle.sync());
 }
 
 /** The text of the file, or null if it does not exist. */
@@ -104,5 +100,19 @@ export class KeptReads {
     if (found !== null && Date.now() - Number(found.ctimeMs) > RACY_MS)
       this.#kept.set(file, { key, value });
     return value;
+  }
+}
+
+/** Opens a file for the duration of `work`. A new file gets the mode 0600. */
+export async function withFile<T>(
+  path: PathLike,
+  flags: string,
+  work: (handle: FileHandle) => Promise<T>,
+): Promise<T> {
+  const handle = await open(path, flags, 0o600);
+  try {
+    return await work(handle);
+  } finally {
+    await handle.close();
   }
 }

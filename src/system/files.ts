@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { open } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { readText, writeDurably } from './durable.ts';
+import { ifMissing } from './errors.ts';
 
 const run = promisify(execFile);
 const TAIL_BYTES = 16_384;
@@ -46,10 +47,8 @@ export function inside(dir: string, path: string): Buffer {
  * has logged since its start. A server that has never started has no log, which counts as empty.
  */
 export async function readTail(file: string, from = 0): Promise<string> {
-  const handle = await open(file, 'r').catch((error: NodeJS.ErrnoException) => {
-    if (error.code !== 'ENOENT') throw error;
-  });
-  if (handle === undefined) return '';
+  const handle = await open(file, 'r').catch(ifMissing(null));
+  if (handle === null) return '';
   try {
     const { size } = await handle.stat();
     const start = Math.max(from, size - TAIL_BYTES);

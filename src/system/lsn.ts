@@ -69,7 +69,6 @@ export function segmentEnd(lsn: Lsn, segmentSize: number): Lsn {
   return segmentStart(lsn, segmentSize) + BigInt(segmentSize);
 }
 
-/** The offset of `lsn` within its segment. */
 export function segmentOffset(lsn: Lsn, segmentSize: number): number {
   return Number(lsn % BigInt(segmentSize));
 }

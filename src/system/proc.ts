@@ -66,7 +66,6 @@ export function isAlive(id: ProcessId): boolean {
   return lives(stat) && stat.startTime === id.startTime;
 }
 
-/** All process IDs in /proc. */
 export function allPids(): number[] {
   return readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))

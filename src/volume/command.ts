@@ -61,8 +61,8 @@ export function complaint(result: CommandResult): string {
 }
 
 /** The path of `program`, or null if it is not installed. */
-export async function which(program: string): Promise<string | null> {
-  for (const folder of searchPath().split(delimiter)) {
+export async function which(program: string, path = searchPath()): Promise<string | null> {
+  for (const folder of path.split(delimiter).filter(Boolean)) {
     const file = join(folder, program);
     const found = await access(file, constants.X_OK).then(
       () => true,

@@ -165,7 +165,6 @@ export async function growImage(imageFile: string, size: number): Promise<ImageR
   return grown;
 }
 
-/** Whether the image is mounted on its mount point. */
 export async function isMounted(record: ImageRecord): Promise<boolean> {
   const loops = await loopsOf(record.image);
   return (await listMounts()).some(

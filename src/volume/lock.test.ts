@@ -27,21 +27,13 @@ const around = (alive: (pid: number) => boolean): Surroundings => ({
   oneMachineOnly: true,
   isAlive: ({ pid }) => alive(pid),
 });
+const ALL_ALIVE = around(() => true);
+const ALL_DEAD = around(() => false);
 
 test('refuses a lock whose holder is alive, and names the holder', async () => {
   const dir = temporaryFolder();
-  await acquireLock(
-    dir,
-    owner(1),
-    around(() => true),
-  );
-  await expect(
-    acquireLock(
-      dir,
-      owner(2),
-      around(() => true),
-    ),
-  ).rejects.toMatchObject({
+  await acquireLock(dir, owner(1), ALL_ALIVE);
+  await expect(acquireLock(dir, owner(2), ALL_ALIVE)).rejects.toMatchObject({
     code: 'locked',
     message: expect.stringMatching(/process 1 on host h1 \(machine box\), term 3/) as string,
   });
@@ -50,16 +42,8 @@ test('refuses a lock whose holder is alive, and names the holder', async () => {
 
 test('the holder can take the lock again for another term', async () => {
   const dir = temporaryFolder();
-  await acquireLock(
-    dir,
-    owner(1),
-    around(() => true),
-  );
-  await acquireLock(
-    dir,
-    owner(1, { term: 4 }),
-    around(() => true),
-  );
+  await acquireLock(dir, owner(1), ALL_ALIVE);
+  await acquireLock(dir, owner(1, { term: 4 }), ALL_ALIVE);
   expect((await readLock(dir))?.term).toBe(4);
 });
 
@@ -68,11 +52,7 @@ test('exactly one of many processes takes over a stale lock', async () => {
   for (let round = 0; round < 20; round++) {
     const dead = 1000 * round;
     const pids = Array.from({ length: 12 }, (_, i) => dead + 1 + i);
-    await acquireLock(
-      dir,
-      owner(dead),
-      around(() => false),
-    );
+    await acquireLock(dir, owner(dead), ALL_DEAD);
     const here = around((pid) => pid !== dead && pids.includes(pid));
     const outcomes = await Promise.allSettled(
       pids.map((pid) => acquireLock(dir, owner(pid), here)),
@@ -91,7 +71,7 @@ test('exactly one of many processes takes over a stale lock', async () => {
 
 test('there is at most one holder while many processes take, transfer and release the lock', async () => {
   const dir = temporaryFolder();
-  const here = around(() => true);
+  const here = ALL_ALIVE;
   let holders = 0;
   let taken = 0;
   const contend = async (pid: number): Promise<void> => {
@@ -119,11 +99,7 @@ test('there is at most one holder while many processes take, transfer and releas
 test('only the holder can transfer the lock', async () => {
   const dir = temporaryFolder();
   await expect(transferLock(dir, owner(1), owner(2))).rejects.toMatchObject({ code: 'locked' });
-  await acquireLock(
-    dir,
-    owner(3),
-    around(() => true),
-  );
+  await acquireLock(dir, owner(3), ALL_ALIVE);
   await expect(transferLock(dir, owner(1), owner(2))).rejects.toThrow(/process 3/);
   expect(await releaseLock(dir, owner(1))).toBe(false);
   expect(await releaseLock(dir, owner(3))).toBe(true);
@@ -133,13 +109,9 @@ test('only the holder can transfer the lock', async () => {
 test('a damaged lock file does not count as a free lock', async () => {
   const dir = temporaryFolder();
   await writeFile(join(dir, 'lock.5'), '');
-  await expect(
-    acquireLock(
-      dir,
-      owner(1),
-      around(() => false),
-    ),
-  ).rejects.toMatchObject({ code: 'state-corrupt' });
+  await expect(acquireLock(dir, owner(1), ALL_DEAD)).rejects.toMatchObject({
+    code: 'state-corrupt',
+  });
 });
 
 test('a running process holds its lock, but not if its process ID has been reused', async () => {
@@ -155,19 +127,19 @@ test('a running process holds its lock, but not if its process ID has been reuse
 });
 
 test.each([
-  ['the lock of a running process', {}, around(() => true), 'held'],
-  ['the lock of a dead process', {}, around(() => false), 'stale'],
-  ['a lock from another container', { pidNamespace: 'pid:[2]' }, around(() => false), 'held'],
+  ['the lock of a running process', {}, ALL_ALIVE, 'held'],
+  ['the lock of a dead process', {}, ALL_DEAD, 'stale'],
+  ['a lock from another container', { pidNamespace: 'pid:[2]' }, ALL_DEAD, 'held'],
   [
     'a lock from before the last boot',
     { process: { pid: 1, startTime: '1', bootId: 'old' } },
-    around(() => true),
+    ALL_ALIVE,
     'stale',
   ],
   [
     'a lock from another machine',
     { process: { pid: 1, startTime: '1', bootId: 'old' } },
-    { ...around(() => false), oneMachineOnly: false },
+    { ...ALL_DEAD, oneMachineOnly: false },
     'held',
   ],
 ] as const)('%s', (_, extra, here, verdict) => {

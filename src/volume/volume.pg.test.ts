@@ -1,6 +1,6 @@
 import { openAccount } from '../system/account.ts';
 import { randomBytes } from 'node:crypto';
-import { mkdir, open, readdir, readFile, rm, stat, statfs, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { cloneFiles } from './clone-files.ts';
@@ -11,6 +11,7 @@ import { BALLAST_FILE, ensureBallast, judgeSpace, readSpace, releaseBallast } fr
 import { MIB, testImage, whyNoImages, type TestImage } from './testing/image.ts';
 import { openVolume, type Volume } from './volume.ts';
 import { markerOf } from './testing/marker.ts';
+import { withFile } from '../system/durable.ts';
 
 const why = await whyNoImages();
 const SEGMENT = 16 * MIB;
@@ -27,12 +28,7 @@ const usedBytes = async (volume: Volume): Promise<number> => {
 
 /** Writes `bytes` random bytes at `offset` of a file in place. */
 async function overwrite(file: string, offset: number, bytes: number): Promise<void> {
-  const handle = await open(file, 'r+');
-  try {
-    await handle.write(randomBytes(bytes), 0, bytes, offset);
-  } finally {
-    await handle.close();
-  }
+  await withFile(file, 'r+', (handle) => handle.write(randomBytes(bytes), 0, bytes, offset));
 }
 
 describe.skipIf(why !== null)(
@@ -189,16 +185,13 @@ describe.skipIf(why !== null)(
         const ballast = await ensureBallast(volume.path);
         expect(ballast).toBe(16 * MIB);
         const fill = join(volume.path, 'fill');
-        const handle = await open(fill, 'w');
-        try {
+        await withFile(fill, 'w', async (handle) => {
           await expect(
             (async () => {
               for (;;) await handle.write(randomBytes(4 * MIB));
             })(),
           ).rejects.toMatchObject({ code: 'ENOSPC' });
-        } finally {
-          await handle.close();
-        }
+        });
         await flushed(volume);
         const space = await readSpace(volume.path);
         expect(judgeSpace({ ...space, ballast: 0 }).level).toBe('critical');

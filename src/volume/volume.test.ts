@@ -12,7 +12,7 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, test, beforeEach } from 'vitest';
 import { acquireLock, lockOwner } from './lock.ts';
 import { identify } from '../system/proc.ts';
 import { writeMarker, readMarker } from './marker.ts';
@@ -22,7 +22,7 @@ import { temporaryFolder } from '../system/testing/fixtures.ts';
 import { markerOf } from './testing/marker.ts';
 
 /** Creates a member's folder with some typical files of a data directory. */
-async function memberOn(volume: Volume, name: string): Promise<string> {
+async function memberOn(name: string): Promise<string> {
   const dir = join(volume.path, 'shop', 'main', name);
   await volume.createMember(dir, markerOf(name));
   const data = join(dir, 'data');
@@ -50,9 +50,14 @@ async function memberOn(volume: Volume, name: string): Promise<string> {
   return dir;
 }
 
+let volume: Volume;
+let source: string;
+beforeEach(async () => {
+  volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
+  source = await memberOn('n1');
+});
+
 test('a copy has the data, but not the files that concern the source only', async () => {
-  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
-  const source = await memberOn(volume, 'n1');
   const target = join(volume.path, 'shop', 'main', 'n2');
   const progress: number[] = [];
   const result = await volume.cloneMember(source, target, {
@@ -91,8 +96,6 @@ test('a copy has the data, but not the files that concern the source only', asyn
 });
 
 test('an existing target is never overwritten', async () => {
-  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
-  const source = await memberOn(volume, 'n1');
   const target = join(volume.path, 'shop', 'main', 'n2');
   await mkdir(target);
   await expect(volume.cloneMember(source, target)).rejects.toMatchObject({ code: 'unsafe' });
@@ -102,8 +105,6 @@ test('an existing target is never overwritten', async () => {
 });
 
 test('an interrupted clone leaves nothing, and the leftover of a crash is removed', async () => {
-  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
-  const source = await memberOn(volume, 'n1');
   const group = join(volume.path, 'shop', 'main');
   const target = join(group, 'n2');
   const stop = new AbortController();
@@ -122,8 +123,6 @@ test('an interrupted clone leaves nothing, and the leftover of a crash is remove
 });
 
 test('a copy has its own files of a tablespace that the source keeps elsewhere', async () => {
-  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
-  const source = await memberOn(volume, 'n1');
   const location = temporaryFolder();
   await mkdir(join(location, 'PG_18_1/5'), { recursive: true });
   await writeFile(join(location, 'PG_18_1/5/16501'), 'rows');
@@ -143,8 +142,7 @@ test('a copy has its own files of a tablespace that the source keeps elsewhere',
 });
 
 test('completes or repeats the copy of a tablespace after a crash', async () => {
-  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
-  const member = await memberOn(volume, 'n1');
+  const member = source;
   const spaces = join(member, 'data/pg_tblspc');
   const location = temporaryFolder();
   await mkdir(join(location, 'PG_18_1'));
@@ -158,16 +156,13 @@ test('completes or repeats the copy of a tablespace after a crash', async () => 
 });
 
 test('refuses to go on without the files of a tablespace, whose disk may not be mounted', async () => {
-  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
-  const member = await memberOn(volume, 'n1');
+  const member = source;
   await symlink('/srv/fast', join(member, 'data/pg_tblspc/16500'));
   await expect(volume.ownTablespaces(member)).rejects.toThrow(/missing in \/srv\/fast/);
   expect(await readlink(join(member, 'data/pg_tblspc/16500'))).toBe('/srv/fast');
 });
 
 test('refuses a pg_wal outside the data directory before anything is created', async () => {
-  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
-  const source = await memberOn(volume, 'n1');
   await rename(join(source, 'data/pg_wal'), join(source, 'wal'));
   await symlink('../wal', join(source, 'data/pg_wal'));
   await expect(volume.cloneMember(source, join(volume.path, 'shop/main/n2'))).rejects.toThrow(
@@ -177,8 +172,6 @@ test('refuses a pg_wal outside the data directory before anything is created', a
 });
 
 test('removes only folders that pgorbit created', async () => {
-  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
-  const source = await memberOn(volume, 'n1');
   const foreign = join(volume.path, 'shop/main/mine');
   await mkdir(join(foreign, 'data'), { recursive: true });
   await expect(volume.removeMember(foreign)).rejects.toMatchObject({ code: 'not-ours' });
@@ -191,8 +184,6 @@ test('removes only folders that pgorbit created', async () => {
 });
 
 test('copies share no space', async () => {
-  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
-  const source = await memberOn(volume, 'n1');
   const usage = await volume.usage([
     { name: 'n1', dir: source },
     { name: 'n2', dir: join(volume.path, 'none') },
@@ -218,8 +209,6 @@ test('reports a missing volume', async () => {
 });
 
 test('a clone has no marker unless one is given', async () => {
-  const volume = await openVolume(temporaryFolder(), 'copy', openAccount(null));
-  const source = await memberOn(volume, 'n1');
   const target = join(volume.path, 'shop/main/n2');
   await volume.cloneMember(source, target);
   await expect(readMarker(target)).rejects.toMatchObject({ code: 'not-ours' });

@@ -11,7 +11,7 @@ import { chmod, realpath, statfs } from 'node:fs/promises';
 import { basename, dirname, join, relative, resolve, sep } from 'node:path';
 import type { Account } from '../system/account.ts';
 import { reach } from '../system/reach.ts';
-import { errnoOf, PgorbitError } from '../system/errors.ts';
+import { errnoOf, PgorbitError, ifMissing } from '../system/errors.ts';
 import type { DriverName } from '../model/spec.ts';
 import { btrfsDriver } from './driver-btrfs.ts';
 import { filesDriver } from './driver-files.ts';
@@ -189,10 +189,7 @@ async function insideOf(root: string, dir: string): Promise<string> {
 /** Resolves the symbolic links in the part of the path that exists. */
 async function resolveExisting(path: string): Promise<string> {
   const absolute = resolve(path);
-  const real = await realpath(absolute).catch((error: unknown) => {
-    if (errnoOf(error) === 'ENOENT') return null;
-    throw error;
-  });
+  const real = await realpath(absolute).catch(ifMissing(null));
   if (real !== null) return real;
   const parent = resolve(absolute, '..');
   return resolve(await resolveExisting(parent), relative(parent, absolute));

@@ -23,7 +23,7 @@ import type { BigIntStats } from 'node:fs';
 import { join } from 'node:path';
 import { ifMissing } from '../system/errors.ts';
 import { sleep } from '../system/lifecycle.ts';
-import { syncFolder } from '../system/durable.ts';
+import { syncFolder, withFile } from '../system/durable.ts';
 import { canReadExtents, extentBytes, readExtents, type Extents } from './extents.ts';
 import { accountRanges } from './ranges.ts';
 
@@ -202,12 +202,7 @@ async function sameBytes(
 }
 
 async function flush(file: string): Promise<void> {
-  const handle = await open(file, 'r+');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
+  await withFile(file, 'r+', (handle) => handle.sync());
 }
 
 async function lstatIfThere(path: string): Promise<BigIntStats | null> {

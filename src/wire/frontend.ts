@@ -59,7 +59,6 @@ export const copyData = (payload: Buffer): Buffer => message('d', payload);
 export const copyDone = (): Buffer => message('c');
 export const copyFail = (reason: string): Buffer => message('f', cstring(reason));
 
-/** Parses a SASLInitialResponse. */
 export function parseSaslInitial(payload: Buffer): { mechanism: string; response: string } {
   const fields = new Fields(payload);
   const mechanism = fields.cstring();

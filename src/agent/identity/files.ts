@@ -64,3 +64,9 @@ async function readPem(dir: string, name: string): Promise<string> {
     });
   }
 }
+
+/** For catch(): returns null if an identity or authority is missing, and throws other errors. */
+export function nullIfAbsent(error: unknown): null {
+  if (error instanceof PgorbitError && error.code === 'no-such-cluster') return null;
+  throw error;
+}

@@ -11,7 +11,6 @@ import { fingerprintOf } from './ca.ts';
  */
 export type CertificateList = Readonly<Record<string, number>>;
 
-/** The document at REVOKED_KEY. */
 export type RevokedDocument = CertificateList;
 
 /** The list entry for a PEM certificate. */

@@ -34,7 +34,6 @@ export interface ArchiverFile {
   remoteTls?: RemoteTls | undefined;
 }
 
-/** The status of an archiver. */
 export interface ArchiverStatus extends Progress {
   pid: number;
   epoch: number;

@@ -93,7 +93,6 @@ export interface ArchiveWriter {
   flush(): void;
   /** Makes what was written durable as soon as possible: the server waits for it. */
   hurry(): void;
-  /** Stores a history file. */
   saveHistory(timeline: number, text: string): void;
   close(): void;
 }

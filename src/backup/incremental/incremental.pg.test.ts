@@ -155,6 +155,10 @@ const setBeyond = (file: Buffer, other: Buffer): number[] =>
     return [...page.keys()].filter((at) => (page[at]! & ~(allowed?.[at] ?? 0)) !== 0);
   });
 
+const QUIET = { signal: NEVER, onProgress: () => {} };
+const refusalOf = (system: SystemFolder, info: BackupInfo): Promise<unknown> =>
+  errorOf(checkRestorable(system, info, parseTarget('latest'), QUIET));
+
 const engineHome = temporaryFolder(afterAll);
 
 describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', () => {
@@ -345,28 +349,14 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
         expect(problems[0]!.message).toContain(label);
         // A restore makes the same check.
         if (place === 9 || place === 8000)
-          expect(
-            await errorOf(
-              checkRestorable(system, newest, parseTarget('latest'), {
-                signal: NEVER,
-                onProgress: () => {},
-              }),
-            ),
-          ).toEqual(errorWith('backup-damaged', name));
+          expect(await refusalOf(system, newest)).toEqual(errorWith('backup-damaged', name));
         flip(file, place);
       }
       for (const { label } of [full, second]) {
         const file = system.path('backups', label, INFO_FILE);
         const at = readFileSync(file, 'utf8').indexOf('"source"') + 12;
         flip(file, at);
-        expect(
-          await errorOf(
-            checkRestorable(system, newest, parseTarget('latest'), {
-              signal: NEVER,
-              onProgress: () => {},
-            }),
-          ),
-        ).toEqual(errorWith('backup-damaged', file));
+        expect(await refusalOf(system, newest)).toEqual(errorWith('backup-damaged', file));
         flip(file, at);
       }
       expect((await verifyStored(system, newest.label)).problems).toEqual([]);

@@ -2,7 +2,7 @@
  * Fetches the data of a backup from a store that is not a folder, to the place where a server will
  * run on them.
  */
-import { mkdir, open } from 'node:fs/promises';
+import { mkdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { eachOf } from '../../system/each-of.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -11,6 +11,7 @@ import { explainStore } from '../folder-store.ts';
 import type { Store } from '../store.ts';
 import { pathOf } from '../stored-files.ts';
 import type { Destination } from './copy.ts';
+import { withFile } from '../../system/durable.ts';
 
 export interface FetchOptions extends Destination {
   store: Store;
@@ -47,16 +48,13 @@ export async function fetchData(options: FetchOptions): Promise<void> {
       await mkdir(inside(to, folder), { mode: 0o700 });
     await eachOf(files, store.atOnce, async ({ key, path }, failed) => {
       signal.throwIfAborted();
-      const handle = await open(inside(to, path), 'wx', 0o600);
-      try {
+      await withFile(inside(to, path), 'wx', async (handle) => {
         for await (const piece of store.read(key, AbortSignal.any([signal, failed]))) {
           await handle.writeFile(piece);
           done += piece.length;
           options.onProgress(done);
         }
-      } finally {
-        await handle.close();
-      }
+      });
     });
     await syncTree(to);
   } catch (error) {

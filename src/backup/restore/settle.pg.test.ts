@@ -1,16 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { SqlSession } from '../../engine/sql.ts';
-import type { SecretsDocument } from '../../model/spec.ts';
 import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
 import { settleCopy } from './settle.ts';
+import { drawSecrets } from '../../control/identity.ts';
 
-const account = (user: string): SecretsDocument['agent'] => ({ user, password: `${user}-new` });
-const SECRETS: SecretsDocument = {
-  superuser: account('postgres'),
-  agent: account('pgorbit_agent'),
-  replication: account('pgorbit_replication'),
-  monitor: account('pgorbit_monitor'),
-};
+const SECRETS = drawSecrets();
 
 describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
   let server: TestPostgres;

@@ -273,7 +273,7 @@ describe('error messages', () => {
       'timedatectl',
     ],
     [403, 'AccessDenied', '', 'permission', 's3://backups/here', 's3:PutObject'],
-    [404, 'NoSuchBucket', '', 'no-such-backup', 'there is no bucket backups', 'makes no buckets'],
+    [404, 'NoSuchBucket', '', 'no-such-backup', 'there is no bucket backups', 'creates no buckets'],
     [
       400,
       'AuthorizationHeaderMalformed',

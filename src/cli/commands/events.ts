@@ -23,14 +23,7 @@ export const define: Define = (command, declare) => {
     command,
     'pgorbit events --since 1h\npgorbit events -f',
     async (context, _operands, options) => {
-      if (options.follow === true && context.out.json)
-        throw new PgorbitError(
-          'usage',
-          '--follow has no end, and --json prints a single document',
-          {
-            hint: 'leave one of the two out',
-          },
-        );
+      if (options.follow === true) context.out.refuseFollowingAsJson();
       const since = options.since === undefined ? undefined : sinceTime(options.since, Date.now());
       const number =
         options.number === undefined

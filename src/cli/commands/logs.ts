@@ -1,4 +1,3 @@
-import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { Define } from '../command.ts';
 import { withCluster } from '../../control/cluster.ts';
@@ -21,14 +20,7 @@ export const define: Define = (command, declare) => {
     command,
     'pgorbit logs n1\npgorbit logs n2 -f -n 0',
     async (context, [wanted = ''], options) => {
-      if (options.follow === true && context.out.json)
-        throw new PgorbitError(
-          'usage',
-          '--follow has no end, and --json prints a single document',
-          {
-            hint: 'leave one of the two out',
-          },
-        );
+      if (options.follow === true) context.out.refuseFollowingAsJson();
       const lines = parseCount(options.lines ?? '50', '--lines', 0, 1_000_000);
       await withCluster(context, async (cluster) => {
         const status = await cluster.status();

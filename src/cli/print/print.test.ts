@@ -104,6 +104,22 @@ describe('renderServerError', () => {
   });
 });
 
+const STANDBY_SITE = {
+  role: 'standby' as const,
+  epoch: 1,
+  peer: {
+    cluster: 'shop-a',
+    role: 'primary' as const,
+    epoch: 1,
+    contactMs: 20,
+    answers: true,
+    writable: true,
+  },
+  handOver: null,
+  note: null,
+  groups: [],
+};
+
 describe('renderStatus', () => {
   it('shows the role of this site, the state of the other, and the lag', () => {
     const peer = {
@@ -221,21 +237,7 @@ describe('renderStatus', () => {
       ['n4', 'standby', 'never'],
     ]);
     expect(text).toMatch(/n3 .* 512 B\n/);
-    const site = {
-      role: 'standby' as const,
-      epoch: 1,
-      peer: {
-        cluster: 'shop-a',
-        role: 'primary' as const,
-        epoch: 1,
-        contactMs: 20,
-        answers: true,
-        writable: true,
-      },
-      handOver: null,
-      note: null,
-      groups: [],
-    };
+    const site = STANDBY_SITE;
     const standby = renderStatus(
       {
         ...statusDocument([
@@ -362,22 +364,7 @@ describe('renderWelcome', () => {
   });
 
   it('names the upstream of a standby site, and where to send writes', () => {
-    const peer = {
-      cluster: 'shop-a',
-      role: 'primary' as const,
-      epoch: 1,
-      contactMs: 20,
-      answers: true,
-      writable: true,
-    };
-    const site = {
-      role: 'standby' as const,
-      epoch: 1,
-      peer,
-      handOver: null,
-      note: null,
-      groups: [],
-    };
+    const site = STANDBY_SITE;
     const status = {
       ...statusDocument([
         groupStatus('main', [memberStatus('n1'), memberStatus('n2')], { primary: null }),

@@ -7,7 +7,6 @@ import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from '../../manifest/ro
 export const FIRST_MEMBER_PORT = 5433;
 /** The first port for routers, which many people know from pgbouncer. */
 export const FIRST_ROUTER_PORT = 6432;
-/** The first port for agents. */
 export const FIRST_AGENT_PORT = 7400;
 
 /**

@@ -217,7 +217,6 @@ export function endpoint(member: MemberRecord): Endpoint {
 export const displayName = ({ site, member }: Endpoint): string =>
   site === undefined ? member : `${site}/${member}`;
 
-/** The goal of a member on a standby site. */
 function standbySiteGoal(context: Context, member: MemberRecord): Goal {
   const { record, input } = context;
   const { operation, primary } = record;

@@ -5,7 +5,6 @@ import {
   mkdirSync,
   readFileSync,
   readdirSync,
-  readlinkSync,
   rmSync,
   statSync,
   writeFileSync,
@@ -27,7 +26,13 @@ import {
 import type { OsUser } from '../../system/os-user.ts';
 import type { BaseBackupOptions, BaseBackupResult } from './basebackup.ts';
 import { verifyBackup } from './verify.ts';
-import { cleanUpIn, errorWith, smallDisk, errorOf } from '../../system/testing/fixtures.ts';
+import {
+  cleanUpIn,
+  errorWith,
+  smallDisk,
+  errorOf,
+  openFilesBelow,
+} from '../../system/testing/fixtures.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { query, scratch } from '../../backup/testing/server.ts';
 
@@ -81,17 +86,6 @@ async function startCopy(version: number, data: string): Promise<number> {
     'start',
   ]);
   return port;
-}
-
-function openFilesBelow(dir: string): string[] {
-  return readdirSync('/proc/self/fd').flatMap((fd) => {
-    try {
-      const path = readlinkSync(`/proc/self/fd/${fd}`);
-      return path.startsWith(dir) ? [path] : [];
-    } catch {
-      return []; // The descriptor that was used for listing is closed already.
-    }
-  });
 }
 
 /** Starts a slow backup, calls `meanwhile` when data arrive, and returns the resulting error. */

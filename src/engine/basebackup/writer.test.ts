@@ -1,13 +1,18 @@
-import { readFileSync, readdirSync, readlinkSync, statSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
 import { Slabs } from './slabs.ts';
 import { TreeWriter } from './writer.ts';
-import { temporaryFolder } from '../../system/testing/fixtures.ts';
+import { temporaryFolder, openFilesBelow } from '../../system/testing/fixtures.ts';
 
 let dir: string;
+let failures: unknown[];
+let writer: TreeWriter;
 beforeEach(() => {
   dir = temporaryFolder();
+  failures = [];
+  const onError = (error: unknown): unknown => failures.push(error);
+  writer = new TreeWriter(dir, new Slabs(), () => {}, onError);
 });
 
 const arriving = Buffer.alloc(60_000);
@@ -15,14 +20,6 @@ const arriving = Buffer.alloc(60_000);
 const arrive = (byte: number): Buffer => arriving.fill(byte);
 
 it('copies the data before their memory is reused, and has no backlog at the end', async () => {
-  const memory = new Slabs();
-  const failures: unknown[] = [];
-  const writer = new TreeWriter(
-    dir,
-    memory,
-    () => {},
-    (error) => failures.push(error),
-  );
   writer.folder('base');
   const sums = new Map<string, number>();
   for (let n = 0; n < 30; n++) {
@@ -55,28 +52,10 @@ it('copies the data before their memory is reused, and has no backlog at the end
 });
 
 it('reports only the first failure, and closes every file', async () => {
-  const memory = new Slabs();
-  const failures: unknown[] = [];
-  const writer = new TreeWriter(
-    dir,
-    memory,
-    () => {},
-    (error) => failures.push(error),
-  );
   const files = ['there', 'no/such/folder', 'nor/this', 'late'].map((path) => writer.file(path));
   for (const file of files) file.add(Buffer.from('x')); // The files are still open.
   await writer.settled();
   expect(failures).toHaveLength(1);
   expect(failures[0]).toMatchObject({ code: 'ENOENT' });
-  expect(openFiles().filter((path) => path.startsWith(dir))).toEqual([]);
+  expect(openFilesBelow(dir)).toEqual([]);
 });
-
-function openFiles(): string[] {
-  return readdirSync('/proc/self/fd').flatMap((fd) => {
-    try {
-      return [readlinkSync(`/proc/self/fd/${fd}`)];
-    } catch {
-      return []; // The descriptor that was used for listing is closed already.
-    }
-  });
-}

@@ -55,7 +55,6 @@ export function checkpointOf(record: WalkedRecord): CheckpointRecord | null {
   };
 }
 
-/** Whether this record says that full_page_writes was turned off. */
 export function turnsFullPageWritesOff(record: WalkedRecord): boolean {
   if (record.head[17] !== RM_XLOG_ID || (record.head[16]! & 0xf0) !== FPW_CHANGE) return false;
   return record.head[decodeRecord(record).dataAt] === 0;

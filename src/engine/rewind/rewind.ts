@@ -10,10 +10,10 @@
  * Configuration files are copied from the source as in pg_rewind, except pgorbit's own
  * (`pgorbit.*`), pg_hba.conf and standby.signal.
  */
-import { chmod, open, realpath, stat } from 'node:fs/promises';
+import { chmod, realpath, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
-import { syncFolder, writeDurably } from '../../system/durable.ts';
+import { syncFolder, writeDurably, withFile } from '../../system/durable.ts';
 import { SegmentReader, readHistory, segmentTimeline } from '../../wal/files.ts';
 import { type TimelineHistory, forkPoint, historyFileName, isAncestor } from '../../wal/history.ts';
 import { type Lsn, formatLsn, parseLsn, segmentName, segmentOffset } from '../../system/lsn.ts';
@@ -317,12 +317,9 @@ async function stillThere(
 
 /** Overwrites the file in place, as the server does: it fits into one disk sector. */
 async function writeControl(dataDir: string, bytes: Buffer): Promise<void> {
-  const handle = await open(join(dataDir, 'global', 'pg_control'), 'r+');
-  try {
+  await withFile(join(dataDir, 'global', 'pg_control'), 'r+', async (handle) => {
     await handle.write(bytes, 0, bytes.length, 0);
     await handle.sync();
-  } finally {
-    await handle.close();
-  }
+  });
   await syncFolder(join(dataDir, 'global'));
 }

@@ -1,7 +1,7 @@
 /** Removes all WAL after the fork from the pg_wal folder of a rewound member. */
-import { copyFile, open, readdir, rm } from 'node:fs/promises';
+import { copyFile, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { exists, writeDurably } from '../../system/durable.ts';
+import { exists, writeDurably, withFile } from '../../system/durable.ts';
 import { segmentTimeline } from '../../wal/files.ts';
 import { type TimelineHistory, timelineSpans } from '../../wal/history.ts';
 import {
@@ -93,13 +93,10 @@ export async function cutWal(options: CutOptions): Promise<void> {
 }
 
 async function zeroFrom(file: string, offset: number, size: number): Promise<void> {
-  const handle = await open(file, 'r+');
-  try {
+  await withFile(file, 'r+', async (handle) => {
     const zeros = Buffer.alloc(1 << 20);
     for (let at = offset; at < size;)
       at += (await handle.write(zeros, 0, Math.min(zeros.length, size - at), at)).bytesWritten;
     await handle.sync();
-  } finally {
-    await handle.close();
-  }
+  });
 }

@@ -16,25 +16,16 @@ import { MACHINE } from '../machine.ts';
 import type { Orders } from '../postgres/member.ts';
 import { placeOf, type Place } from '../postgres/place.ts';
 import type { Goal } from '../../model/record.ts';
-import type { SecretsDocument } from '../../model/spec.ts';
 import { memberRecord } from '../../decide/group/testing/build.ts';
 import { adoptLogger, stopLogger } from './process.ts';
 import { LoggerRunner } from './runner.ts';
 import { cleanUpIn, temporaryFolder } from '../../system/testing/fixtures.ts';
 import { GOAL, ordersFor } from '../testing/build.ts';
+import { drawSecrets } from '../../control/identity.ts';
 
 const MB = 1 << 20;
 const PASSWORD = 'replicators-own';
-const account = (user: string): { user: string; password: string } => ({
-  user,
-  password: PASSWORD,
-});
-const secrets: SecretsDocument = {
-  superuser: account('postgres'),
-  agent: account('agent'),
-  replication: account('replicator'),
-  monitor: account('monitor'),
-};
+const secrets = { ...drawSecrets(), replication: { user: 'replicator', password: PASSWORD } };
 
 const cleanups = cleanUpIn(afterEach);
 

@@ -3,8 +3,9 @@ import type { ErrorReport } from '../../system/errors.ts';
 import type { LoggerStatus } from '../../wal/logger/logger.ts';
 import type { Orders } from '../postgres/member.ts';
 import type { Place } from '../postgres/place.ts';
-import type { Follower, MemberReport, MemberState } from '../../model/report.ts';
+import type { MemberReport, MemberState } from '../../model/report.ts';
 import type { Facts, Step } from './next-step.ts';
+import { followerOf } from '../postgres/report.ts';
 
 export interface ReportInput {
   place: Pick<Place, 'group' | 'member' | 'host'>;
@@ -44,7 +45,9 @@ export function reportOf(input: ReportInput): MemberReport {
     heardMs: upstream?.heardMs ?? null,
     oldest: status?.oldest ?? null,
     retained: {},
-    followers: (status?.followers ?? []).map(followerOf),
+    followers: (status?.followers ?? []).map(({ name, apply, flush }) =>
+      followerOf({ name, replay: apply, flush, synchronous: false }),
+    ),
     promised: input.promised,
     synchronousNames: null,
     change: null,
@@ -103,16 +106,4 @@ function stateOf({ orders, facts, status, pid, step, error, failures }: ReportIn
   if (step?.do === 'stop' || facts.process === 'stopping') return 'stopping';
   if (status === null) return 'starting';
   return status.upstream?.state === 'streaming' ? 'streaming' : 'catching-up';
-}
-
-/** Splits an application_name: `n2@7` is the member n2 in term 7. */
-function followerOf({ name, apply, flush }: LoggerStatus['followers'][number]): Follower {
-  const [, member, term] = /^(.*)@(\d+)$/.exec(name) ?? [];
-  return {
-    name: member ?? name,
-    term: term === undefined ? null : Number(term),
-    replay: apply,
-    flush,
-    synchronous: false,
-  };
 }

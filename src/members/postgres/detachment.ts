@@ -3,10 +3,8 @@
  * how far the detachment has come. It remains when the agent is restarted, so that this group never
  * runs the member again.
  */
-import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { writeDurably } from '../../system/durable.ts';
-import { errnoOf } from '../../system/errors.ts';
+import { writeDurably, readText } from '../../system/durable.ts';
 import { readMarker } from '../../volume/marker.ts';
 import type { Place } from './place.ts';
 import type { Detachment } from '../../model/report.ts';
@@ -14,12 +12,8 @@ import type { Detachment } from '../../model/report.ts';
 const fileOf = (homeDir: string): string => join(homeDir, 'detached.json');
 
 export async function readDetachment(homeDir: string): Promise<Detachment | null> {
-  try {
-    return JSON.parse(await readFile(fileOf(homeDir), 'utf8')) as Detachment;
-  } catch (error) {
-    if (errnoOf(error) === 'ENOENT') return null;
-    throw error;
-  }
+  const text = await readText(fileOf(homeDir));
+  return text === null ? null : (JSON.parse(text) as Detachment);
 }
 
 /**

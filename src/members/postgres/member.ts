@@ -45,7 +45,6 @@ import type { Endpoint, Goal, MemberRecord, TimelineFork } from '../../model/rec
 import type { GroupSpec, SecretsDocument } from '../../model/spec.ts';
 
 export interface MemberEnvironment {
-  /** The machine on which the member runs. */
   machine: Machine;
   /** The operating-system account that owns the member's data and runs its server. */
   account: Account;

@@ -105,7 +105,7 @@ function stateOf({
 }
 
 /** Splits the application_name: `n2@7` is the member n2 in term 7. */
-function followerOf({
+export function followerOf({
   name,
   replay,
   flush,

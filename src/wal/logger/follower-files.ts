@@ -1,7 +1,7 @@
 /** Reads stored WAL for one follower, on the timeline that the follower requested. */
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { errnoOf } from '../../system/errors.ts';
+import { ifMissing } from '../../system/errors.ts';
 import { ClientError } from '../../wire/server.ts';
 import { timelineSpans } from '../history.ts';
 import {
@@ -80,12 +80,8 @@ export class FollowerFiles {
     if (next && segmentStart(next.begin, size) === start) candidates.push(next.timeline);
     for (const timeline of candidates) {
       const name = segmentName(timeline, start, size);
-      try {
-        this.#handle = await open(join(this.#store.dir, name), 'r');
-      } catch (error) {
-        if (errnoOf(error) === 'ENOENT') continue;
-        throw error;
-      }
+      this.#handle = await open(join(this.#store.dir, name), 'r').catch(ifMissing(null));
+      if (this.#handle === null) continue;
       this.#name = name;
       this.#start = start;
       return;
