@@ -379,7 +379,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
       ),
     );
     expect(await refused(second, third)).toContain(
-      `${second.label}/data/backup_label is of an incremental backup`,
+      `${second.label}/data/backup_label belongs to an incremental backup`,
     );
     expect(await refused(full, rounds[1]!.twin)).toContain(
       `${rounds[1]!.twin.label}/data/backup_label is of a full backup`,
