@@ -1,6 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { defineConfig } from 'vitest/config';
-import { BaseSequencer, type TestSpecification } from 'vitest/node';
+import { BaseSequencer, type Reporter, type TestSpecification } from 'vitest/node';
+import { NO_CITUS } from './src/sharding/testing/find-citus.ts';
 
 // Randomized tests have a fixed seed unless a fresh one is requested, so that a commit has one result.
 const { env } = process;
@@ -37,6 +38,16 @@ class SlowFirst extends BaseSequencer {
   }
 }
 
+/** Neither Debian nor npm has Citus, so the summary says how many tests have not run without it. */
+const CITUS_SUMMARY: Reporter = {
+  onTestRunEnd(modules) {
+    const { length } = modules
+      .flatMap(({ children }) => [...children.allTests()])
+      .filter(({ fullName }) => fullName.includes(NO_CITUS));
+    if (length > 0) console.log(`${length} tests were ${NO_CITUS} (see docs/guide/citus.md).`);
+  },
+};
+
 /**
  * unit: no PostgreSQL, no root, milliseconds; one process runs many files, because starting one for
  * each file takes longer than the tests. Afterwards, side by side, sim: the simulation, pg: real
@@ -44,6 +55,7 @@ class SlowFirst extends BaseSequencer {
  */
 export default defineConfig({
   test: {
+    reporters: ['default', CITUS_SUMMARY],
     globalSetup: 'test/support/global-setup.ts',
     sequence: { sequencer: SlowFirst },
     projects: [

@@ -20,6 +20,7 @@ const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   scale: () => import('./scale.ts'),
   router: () => import('./router.ts'),
   'router-failover': () => import('./router-failover.ts'),
+  citus: () => import('./citus.ts'),
   sharding: () => import('./sharding.ts'),
 };
 

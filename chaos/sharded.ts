@@ -1,6 +1,6 @@
 /**
- * `npm run chaos:sharded [-- --one-machine]` follows a deployment of Postgres-XC step by step with
- * examples/sharded.yaml. Then it kills the primary of a datanode, the primary of the gtm and a
+ * `npm run chaos:sharded [-- --one-machine --citus --rounds N]` follows a deployment of Postgres-XC step by step with
+ * examples/sharded.yaml or examples/citus.yaml. Then it kills the primary of a datanode, the primary of the gtm and a
  * coordinator under load, replaces a datanode, and restores a backup.
  * Each host has a network namespace of its own, unless `--one-machine` is
  * given. This needs root.
@@ -9,12 +9,15 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { parseArgs } from 'node:util';
 import type { StatusDocument } from '../src/model/api.ts';
+import type { Client } from 'pg';
+import { sleep } from '../src/system/lifecycle.ts';
 import { ensureBuilt, ROOT } from '../test/support/built.ts';
 import { cleanUpWith } from '../test/support/cleanup.ts';
 import { clearLeftovers } from '../test/support/leftovers.ts';
 import { makeFolder } from '../test/support/stale.ts';
-import { audit, BANK, runAt, Transfers } from '../test/support/transfers.ts';
+import { audit, BANK, connect, runAt, Transfers } from '../test/support/transfers.ts';
 import { joinHosts } from './cluster.ts';
 import { ChaosHost } from './host.ts';
 import {
@@ -25,6 +28,15 @@ import {
   whyNoNetwork,
   type Node,
 } from './net/network.ts';
+
+const { values: options } = parseArgs({
+  options: {
+    'one-machine': { type: 'boolean' },
+    citus: { type: 'boolean' },
+    rounds: { type: 'string', default: '1' },
+    inside: { type: 'string' },
+  },
+});
 
 const NODES = { co1: 24_076, co2: 24_077, dn1: 24_071, dn2: 24_072, dn3: 24_073 };
 const REPLICAS = { dn1b: 34_071, dn2b: 34_072, dn3b: 34_073 };
@@ -38,9 +50,14 @@ async function must<T>(host: ChaosHost, ...args: string[]): Promise<T> {
 
 async function deploy(folder: string, nodes: readonly Node[]): Promise<void> {
   await mkdir(join(folder, 'empty'));
-  const hosts = await Promise.all(nodes.map((node) => ChaosHost.make(folder, node, 'xc', '3g')));
+  const hosts = await Promise.all(
+    nodes.map((node) => ChaosHost.make(folder, node, options.citus ? 'citus' : 'xc', '3g')),
+  );
   const [first, ...others] = hosts as [ChaosHost, ...ChaosHost[]];
-  const example = await readFile(join(ROOT, 'examples', 'sharded.yaml'), 'utf8');
+  const example = await readFile(
+    join(ROOT, 'examples', options.citus ? 'citus.yaml' : 'sharded.yaml'),
+    'utf8',
+  );
   const manifest = join(folder, 'sharded.yaml');
   await writeFile(
     manifest,
@@ -71,7 +88,8 @@ async function deploy(folder: string, nodes: readonly Node[]): Promise<void> {
   await Promise.all([must(first, 'up', manifest), ...others.map((host) => host.supervise())]);
   say('stopped and started again');
 
-  for (const victim of ['dn1', 'gtm', 'co1']) {
+  const primaries = Array.from({ length: Number(options.rounds) }, () => ['dn1', 'gtm']).flat();
+  for (const victim of [...primaries, 'co1']) {
     await killUnderLoad(first, uris, victim);
     await must(first, 'up', manifest);
   }
@@ -102,10 +120,14 @@ async function killUnderLoad(host: ChaosHost, uris: string[], victim: string): P
   try {
     await load.progress();
     const killed = await find();
+    const watcher = await connect(uris[1]!);
     process.kill(killed.pid!, 'SIGKILL');
+    const ms = await untilNothingPrepared(watcher).finally(() => watcher.end());
     for (let i = 0; i < 3; i += 1) await load.progress();
     const next = await find();
-    say(`kill -9 of ${killed.name}: ${next.name} serves now`);
+    say(
+      `kill -9 of ${killed.name}: ${next.name} serves now; nothing was left prepared after ${ms} ms`,
+    );
     assert(killed.name === victim || next.name !== killed.name, 'no replica has taken over');
   } finally {
     await load.stop();
@@ -124,6 +146,20 @@ async function killUnderLoad(host: ChaosHost, uris: string[], victim: string): P
     say('  FAILED: a client has got more than one error, or an unexpected one');
     process.exitCode = 1;
   }
+}
+
+/** Returns how long it takes until the transactions that a kill has just interrupted have ended. */
+async function untilNothingPrepared(client: Client): Promise<number> {
+  const begun = Date.now();
+  // The sessions of a killed postmaster go on for a moment.
+  await sleep(200);
+  const sql = `execute direct on (dn1, dn2, dn3)
+    'select from pg_prepared_xacts where prepared < to_timestamp(${Date.now() / 1000})'`;
+  while ((await client.query(sql).catch(() => null))?.rows.length !== 0) {
+    assert(Date.now() - begun < 60_000, 'transactions stay prepared');
+    await sleep(20);
+  }
+  return Date.now() - begun;
 }
 
 /** Creates the network, and runs this program again on its first host. */
@@ -145,13 +181,18 @@ async function main(names: string[]): Promise<void> {
       join(ROOT, 'scripts', 'run.mjs'),
       join(ROOT, 'chaos', 'sharded.ts'),
     ];
-    const [file, ...args] = inside(nodes[0]!, [...self, '--inside', folder, JSON.stringify(nodes)]);
+    const [file, ...args] = inside(nodes[0]!, [
+      ...self,
+      ...process.argv.slice(2),
+      '--inside',
+      JSON.stringify([folder, nodes]),
+    ]);
     process.exitCode = spawnSync(file, args, { stdio: 'inherit' }).status ?? 1;
   } finally {
     await cleanUp();
   }
 }
 
-const [mode, folder, nodes] = process.argv.slice(2);
-if (mode === '--inside') await deploy(folder!, JSON.parse(nodes!) as Node[]);
-else await main(mode === '--one-machine' ? ['pg1'] : ['pg1', 'pg2', 'pg3']);
+if (options.inside === undefined)
+  await main(options['one-machine'] ? ['pg1'] : ['pg1', 'pg2', 'pg3']);
+else await deploy(...(JSON.parse(options.inside) as [string, Node[]]));

@@ -4,6 +4,7 @@ import { chmod, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import type { DatanodeLoad } from '../src/control/shards/load.ts';
+import { describeEngines } from '../src/sharding/testing/engines.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
 import { TestCluster } from './support/cluster.ts';
@@ -17,6 +18,14 @@ const diskTest: typeof longTest = IS_ROOT
   ? longTest
   : (name, body) => test.skipIf(true)(`${name} (skipped: needs root)`, body);
 
+/** Creates a table whose shards are all on dn2. */
+const NARROW_WITH_CITUS = [
+  'create table narrow (id int, body text)',
+  "update pg_dist_node set shouldhaveshards = (noderack = 'dn2')",
+  "select create_distributed_table('narrow', 'id', colocate_with => 'none')",
+  'update pg_dist_node set shouldhaveshards = (groupid <> 0)',
+];
+
 let cluster: TestCluster;
 let uris: string[];
 const run = (...statements: string[]): Promise<unknown[][]> => runAt(uris[0]!, ...statements);
@@ -25,15 +34,19 @@ const inShop = (...statements: string[]): Promise<unknown[][]> =>
 const manifest = (): Promise<string> =>
   readFile(join(cluster.folder, 'work', 'manifest.yaml'), 'utf8');
 
-beforeAll(async () => {
-  cluster = await TestCluster.open();
-  await cluster.up(`cluster: test
-engine: { kind: postgres, version: ${EMBEDDED_18} }
+describeEngines([EMBEDDED_18], (engine, version) => {
+  const isCitus = engine === 'citus';
+  beforeAll(async () => {
+    cluster = await TestCluster.open();
+    await cluster.up(`cluster: test
+engine: { kind: postgres, version: ${version} }
 hosts: { h1: 127.0.0.1 }
 groups:
   gtm:
     storage: local
+    settings: { citus.shard_count: 6 }
     sharding:
+      engine: ${engine}
       datanodes: [dn1]
       coordinators: { co1: { port: ${cluster.firstPort} } }
     members: { g1: primary }
@@ -41,253 +54,279 @@ groups:
     storage: local
     members: { dn1a: primary }
 `);
-  uris = [await cluster.uri()];
-  await run(...BANK, 'create database shop');
-  await inShop('create table items (id int)', 'insert into items select generate_series(1, 50)');
-});
-afterAll(() => cluster?.destroy());
+    uris = [await cluster.uri()];
+    await run(...BANK, 'create database shop');
+    await inShop(
+      'create table items (id int) distribute by hash (id)',
+      'insert into items select generate_series(1, 50)',
+    );
+  });
+  afterAll(() => cluster?.destroy());
 
-/** Runs `work` under load, and checks that clients got nothing worse than an error to retry after. */
-async function underLoad(work: (load: Transfers) => Promise<unknown>): Promise<void> {
-  const load = new Transfers(uris);
-  try {
-    await load.progress();
-    await work(load);
-    await load.progress();
-  } finally {
-    await load.stop();
+  /** Runs `work` under load, and checks that clients got nothing worse than an error to retry after. */
+  async function underLoad(work: (load: Transfers) => Promise<unknown>): Promise<void> {
+    const load = new Transfers(uris);
+    try {
+      await load.progress();
+      await work(load);
+      await load.progress();
+    } finally {
+      await load.stop();
+    }
+    expect(load.wrong).toEqual([]);
+    expect(load.errors.flat().filter((code) => code !== '40001' && code !== '40P01')).toEqual([]);
+    await audit(uris[1]!, load.acknowledged);
   }
-  expect(load.wrong).toEqual([]);
-  expect(load.errors.flat().filter((code) => code !== '40001' && code !== '40P01')).toEqual([]);
-  await audit(uris[1]!, load.acknowledged);
-}
 
-test('a second coordinator is added without disturbing the first, and commands lead to them', async () => {
-  const client = await connect(uris[0]!);
-  await cluster.must('add', 'coordinator', '--port', String(cluster.firstPort + 1));
-  await client.query('select from accounts');
-  await client.end();
-  uris.push(await cluster.uri('--endpoint', 'co2'));
-  expect(uris.map((uri) => Number(new URL(uri).port) - cluster.firstPort)).toEqual([0, 1]);
-  expect(await cluster.must('sql', '-c', 'select count(*) from accounts')).toMatchObject({
-    results: [{ rows: [[String(ACCOUNTS)]] }],
+  test('a second coordinator is added without disturbing the first, and commands lead to them', async () => {
+    const client = await connect(uris[0]!);
+    await cluster.must('add', 'coordinator', '--port', String(cluster.firstPort + 1));
+    await client.query('select from accounts');
+    await client.end();
+    uris.push(await cluster.uri('--endpoint', 'co2'));
+    expect(uris.map((uri) => Number(new URL(uri).port) - cluster.firstPort)).toEqual([0, 1]);
+    expect(await cluster.must('sql', '-c', 'select count(*) from accounts')).toMatchObject({
+      results: [{ rows: [[String(ACCOUNTS)]] }],
+    });
   });
-});
 
-test('the last datanode is not removed', async () => {
-  expect(await cluster.cli('remove', 'dn1')).toMatchObject({
-    code: 3,
-    stderr: expect.stringContaining('dn1 is the last datanode'),
+  test('the last datanode is not removed', async () => {
+    expect(await cluster.cli('remove', 'dn1')).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining('dn1 is the last datanode'),
+    });
   });
-});
 
-test('a new datanode has all definitions, also those that are created meanwhile', async () => {
-  let [roles, going] = [0, true];
-  const defining = async (): Promise<void> => {
-    for (; going; await sleep(50)) await run(`create role r${(roles += 1)}`);
-  };
-  await Promise.all([defining(), cluster.must('add', 'datanode').finally(() => (going = false))]);
-  expect(
-    await run(
-      "execute direct on (dn1, dn2) 'select count(*)::int from pg_roles where rolname ~ $$^r$$'",
-    ),
-  ).toEqual([[roles], [roles]]);
-});
-
-test('rebalance moves the tables of all databases under load, and status shows their rows', async () => {
-  await underLoad(() => cluster.must('rebalance'));
-  expect(await inShop("execute direct on (dn1, dn2) 'select count(*) > 10 from items'")).toEqual([
-    [true],
-    [true],
-  ]);
-  expect(await cluster.must('rebalance')).toMatchObject({ moves: [] });
-  const { datanodes } = await cluster.must<{ datanodes: DatanodeLoad[] }>('status');
-  expect(datanodes.map(({ name, rows }) => [name, rows! > ACCOUNTS / 3])).toEqual([
-    ['dn1', true],
-    ['dn2', true],
-  ]);
-});
-
-test('a backup under load is restored to one moment', async () => {
-  const repository = join(cluster.folder, 'backups');
-  let before: number[] = [];
-  await underLoad((load) => {
-    before = [...load.acknowledged];
-    return cluster.call('POST /v1/backup', { repository });
-  });
-  const copy = await TestCluster.open();
-  onTestFinished(() => copy.destroy());
-  await copy.must('restore', '--from', repository, '--as', 'test');
-  await audit(await copy.uri(), before);
-});
-
-longTest('backups are incremental, verified and removed as a whole', async () => {
-  const repository = join(cluster.folder, 'more-backups');
-  const from = ['--from', repository];
-  for (const group of ['gtm', 'dn1', 'dn2']) await cluster.must('set', group, 'summarize_wal=on');
-  for (const kind of [[], [], ['--incremental']])
-    await cluster.must('backup', '--to', repository, ...kind);
-  await cluster.must('backup', 'rm', '--keep', '1', ...from);
-  expect(await cluster.must('backup', 'ls', ...from)).toHaveProperty('backups.length', 6);
-  expect(await cluster.must('backup', 'verify', ...from)).toMatchObject({ sound: true });
-  const copy = await TestCluster.open();
-  onTestFinished(() => copy.destroy());
-  await copy.must('restore', ...from, '--as', 'test');
-  await audit(await copy.uri(), []);
-  const part = (await readdir(repository)).find((name) => name.includes('-dn2-'))!;
-  await rm(join(repository, part), { recursive: true });
-  expect((await copy.cli('restore', ...from, '--as', 'half')).stderr).toContain(
-    'lacks the part of datanode dn2',
-  );
-});
-
-test('the agents refuse to delete a datanode that a table uses', async () => {
-  await expect(cluster.call('POST /v1/edit', { kind: 'remove', members: ['dn1'] })).rejects.toThrow(
-    'still uses datanode dn1',
-  );
-});
-
-test('a datanode is removed under load after its rows have moved away', async () => {
-  const folder = join(cluster.home, 'test', 'h1', 'members', 'dn1', 'dn1a');
-  expect(existsSync(folder)).toBe(true);
-  await underLoad(() => cluster.must('remove', 'dn1'));
-  expect(existsSync(folder)).toBe(false);
-  expect(await inShop('create table later (id int)', 'select count(*)::int from items')).toEqual([
-    [50],
-  ]);
-});
-
-longTest('an edited manifest adds nodes, also if `up` is killed and repeated', async () => {
-  const small = join(cluster.folder, 'small');
-  await mkdir(small);
-  if (IS_ROOT)
+  test('a new datanode has all definitions, also those that are created meanwhile', async () => {
+    let [roles, going] = [0, true];
+    const defining = async (): Promise<void> => {
+      for (; going; await sleep(50)) await run(`create role r${(roles += 1)}`);
+    };
+    await Promise.all([defining(), cluster.must('add', 'datanode').finally(() => (going = false))]);
     expect(
-      await runProgram('mount', ['-t', 'tmpfs', '-o', 'size=200m,mode=755', 'tmpfs', small]),
-    ).toMatchObject({ code: 0 });
-  const edited = `${(await manifest()).replace('[dn2]', '[dn2, dn1]').replace('co1:', 'co3: {}, co1:')}
+      await run(
+        "execute direct on (dn1, dn2) 'select count(*)::int from pg_roles where rolname ~ $$^r$$'",
+      ),
+    ).toEqual([[roles], [roles]]);
+  });
+
+  test('rebalance moves the tables of all databases under load, and status shows their rows', async () => {
+    await underLoad(() => cluster.must('rebalance'));
+    expect(
+      await inShop("select count(*) > 10 from items group by current_setting('port')"),
+    ).toEqual([[true], [true]]);
+    expect(await cluster.must('rebalance')).toMatchObject({ moves: [] });
+    const { datanodes } = await cluster.must<{ datanodes: DatanodeLoad[] }>('status');
+    expect(datanodes.map(({ name, rows }) => [name, rows! > ACCOUNTS / 3])).toEqual([
+      ['dn1', true],
+      ['dn2', true],
+    ]);
+  });
+
+  test('a backup under load is restored to one moment', async () => {
+    const repository = join(cluster.folder, 'backups');
+    let before: number[] = [];
+    await underLoad((load) => {
+      before = [...load.acknowledged];
+      return cluster.call('POST /v1/backup', { repository });
+    });
+    const copy = await TestCluster.open();
+    onTestFinished(() => copy.destroy());
+    await copy.must('restore', '--from', repository, '--as', 'test');
+    await audit(await copy.uri(), before);
+  });
+
+  // Incremental backups need PostgreSQL 17.
+  longTest('backups are incremental, verified and removed as a whole', async () => {
+    const repository = join(cluster.folder, 'more-backups');
+    const from = ['--from', repository];
+    for (const group of version < 17 ? [] : ['gtm', 'dn1', 'dn2'])
+      await cluster.must('set', group, 'summarize_wal=on');
+    for (const kind of [[], [], version < 17 ? [] : ['--incremental']])
+      await cluster.must('backup', '--to', repository, ...kind);
+    await cluster.must('backup', 'rm', '--keep', '1', ...from);
+    expect(await cluster.must('backup', 'ls', ...from)).toHaveProperty(
+      'backups.length',
+      version < 17 ? 3 : 6,
+    );
+    expect(await cluster.must('backup', 'verify', ...from)).toMatchObject({ sound: true });
+    const copy = await TestCluster.open();
+    onTestFinished(() => copy.destroy());
+    await copy.must('restore', ...from, '--as', 'test');
+    await audit(await copy.uri(), []);
+    const part = (await readdir(repository)).find((name) => name.includes('-dn2-'))!;
+    await rm(join(repository, part), { recursive: true });
+    expect((await copy.cli('restore', ...from, '--as', 'half')).stderr).toContain(
+      'lacks the part of datanode dn2',
+    );
+  });
+
+  test('the agents refuse to delete a datanode that a table uses', async () => {
+    await expect(
+      cluster.call('POST /v1/edit', { kind: 'remove', members: ['dn1'] }),
+    ).rejects.toThrow('still uses datanode dn1');
+  });
+
+  test('a datanode is removed under load after its rows have moved away', async () => {
+    const folder = join(cluster.home, 'test', 'h1', 'members', 'dn1', 'dn1a');
+    expect(existsSync(folder)).toBe(true);
+    await underLoad(() => cluster.must('remove', 'dn1'));
+    expect(existsSync(folder)).toBe(false);
+    expect(await inShop('create table later (id int)', 'select count(*)::int from items')).toEqual([
+      [50],
+    ]);
+  });
+
+  longTest('an edited manifest adds nodes, also if `up` is killed and repeated', async () => {
+    const small = join(cluster.folder, 'small');
+    await mkdir(small);
+    if (IS_ROOT)
+      expect(
+        await runProgram('mount', ['-t', 'tmpfs', '-o', 'size=200m,mode=755', 'tmpfs', small]),
+      ).toMatchObject({ code: 0 });
+    const edited = `${(await manifest()).replace('[dn2]', '[dn2, dn1]').replace('co1:', 'co3: {}, co1:')}
   dn1:
     storage: local
     members: { dn1a: { role: primary, path: ${small}/dn1a } }
 `;
-  await writeFile(join(cluster.folder, 'work', 'manifest.yaml'), edited);
-  const up = cluster.start(['up', 'manifest.yaml']);
-  await expect.poll(async () => (await cluster.call('GET /v1/status', {})).groups).toHaveLength(3);
-  await up.stop('SIGKILL');
-  await cluster.up(edited);
-  expect(
-    await runAt(
-      await cluster.uri('--endpoint', 'co3'),
-      "execute direct on (dn1) 'select count(*)::int from accounts'",
-    ),
-  ).toEqual([[0]]);
-});
-
-longTest('coordinators are added and removed without disturbing the others', async () => {
-  await underLoad(async () => {
-    await cluster.must('add', 'coordinator');
-    const uri = await cluster.uri('--endpoint', 'co4');
-    await runAt(uri, 'select from accounts');
-    await cluster.must('remove', 'co3', 'co4');
-    await expect.poll(() => runAt(uri).catch(String)).toContain('ECONNREFUSED');
+    await writeFile(join(cluster.folder, 'work', 'manifest.yaml'), edited);
+    const up = cluster.start(['up', 'manifest.yaml']);
+    await expect
+      .poll(async () => (await cluster.call('GET /v1/status', {})).groups)
+      .toHaveLength(3);
+    await up.stop('SIGKILL');
+    await cluster.up(edited);
+    expect(
+      await runAt(
+        await cluster.uri('--endpoint', 'co3'),
+        "execute direct on (dn1) 'select count(*)::int from accounts'",
+      ),
+      // Every node of Citus finds the rows of the others.
+    ).toEqual([[isCitus ? ACCOUNTS : 0]]);
   });
-  expect((await cluster.cli('remove', 'co1', 'co2')).stderr).toContain('the last coordinator');
-});
 
-longTest('a coordinator that has slept through a move gives right answers', async () => {
-  const { pid } = (await cluster.group()).routers.find(({ name }) => name === 'co2')!;
-  const client = await connect(uris[1]!);
-  await client.query('select from accounts');
-  process.kill(pid!, 'SIGSTOP');
-  // This statement waits in the socket, and arrives before the news of the move.
-  const answer = client.query('select count(*)::int from accounts');
-  await cluster.must('rebalance', 'accounts').finally(() => process.kill(pid!, 'SIGCONT'));
-  expect((await answer).rows).toEqual([{ count: ACCOUNTS }]);
-  await client.end();
-});
-
-diskTest('a full datanode refuses rows, and nothing is half done', async () => {
-  const filler = join(cluster.folder, 'small', 'filler');
-  const rows = "select i, repeat('x', 1000) from generate_series(1, 2000) i";
-  await run(
-    'create table wide (id int, body text)',
-    'create table narrow (id int, body text) to node (dn2)',
-    `insert into narrow ${rows}`,
-  );
-  await expect(writeFile(filler, Buffer.alloc(200 * 2 ** 20))).rejects.toThrow('ENOSPC');
-  await expect(run(`insert into wide ${rows}`)).rejects.toMatchObject({ code: '53100' });
-  expect((await cluster.cli('rebalance', 'narrow')).stderr).toContain('No space left');
-  await rm(filler);
-  await cluster.waitHealthy();
-  const counts = 'select (select count(*)::int from wide), count(*)::int from narrow';
-  expect(await run(counts)).toEqual([[0, 2000]]);
-  await cluster.must('rebalance');
-  expect(await run(counts)).toEqual([[0, 2000]]);
-});
-
-longTest('while a datanode is down, only statements that need it fail', async () => {
-  await cluster.up(
-    (await manifest()).replace('    sharding:', '    router: { wait: 3s }\n    sharding:'),
-  );
-  await cluster.waitHealthy();
-  const [[there] = [], [here] = []] = await run(
-    "execute direct on (dn1, dn2) 'select min(id) from accounts'",
-  );
-  const control = join(cluster.folder, 'small', 'dn1a', 'data', 'PG_VERSION');
-  await chmod(control, 0);
-  const state = async () => (await cluster.call('GET /v1/status', {})).groups.at(-1)!;
-  process.kill((await state()).members[0]!.pid!, 'SIGKILL');
-  await expect.poll(async () => (await state()).state).toBe('down');
-  expect(await run(`select id from accounts where id = ${Number(here)}`)).toEqual([[here]]);
-  // The coordinator hears a little later than the status that the datanode is down.
-  await expect.poll(() => run(...Array<string>(20).fill('select id from branches'))).toEqual([[1]]);
-  for (const sql of [
-    `select from accounts where id = ${Number(there)}`,
-    'select count(*) from accounts',
-    'update accounts set balance = 7',
-    'create table never (id int)',
-  ])
-    await expect(run(sql), sql).rejects.toMatchObject({
-      code: '57P03',
-      message: 'datanode "dn1" is not available',
+  longTest('coordinators are added and removed without disturbing the others', async () => {
+    await underLoad(async () => {
+      await cluster.must('add', 'coordinator');
+      const uri = await cluster.uri('--endpoint', 'co4');
+      await runAt(uri, 'select from accounts');
+      await cluster.must('remove', 'co3', 'co4');
+      await expect.poll(() => runAt(uri).catch(String)).toContain('ECONNREFUSED');
     });
-  for (const command of [
-    ['remove', 'dn1'],
-    ['backup', '--to', join(cluster.folder, 'backups')],
-  ])
-    expect((await cluster.cli(...command)).stderr).toContain(
-      'dn1 is needed, but has no running primary',
+    expect((await cluster.cli('remove', 'co1', 'co2')).stderr).toContain('the last coordinator');
+  });
+
+  longTest('a coordinator that has slept through a move gives right answers', async () => {
+    const { pid } = (await cluster.group()).routers.find(({ name }) => name === 'co2')!;
+    const client = await connect(uris[1]!);
+    await client.query('select from accounts');
+    process.kill(pid!, 'SIGSTOP');
+    // This statement waits in the socket, and arrives before the news of the move.
+    const answer = client.query('select count(*)::int from accounts');
+    await cluster.must('rebalance', 'accounts').finally(() => process.kill(pid!, 'SIGCONT'));
+    expect((await answer).rows).toEqual([{ count: ACCOUNTS }]);
+    await client.end();
+  });
+
+  diskTest('a full datanode refuses rows, and nothing is half done', async () => {
+    const filler = join(cluster.folder, 'small', 'filler');
+    onTestFinished(() => rm(filler, { force: true }));
+    const rows = "select i, repeat('x', 1000) from generate_series(1, 2000) i";
+    await run(
+      'create table wide (id int, body text) distribute by hash (id)',
+      ...(isCitus ? NARROW_WITH_CITUS : ['create table narrow (id int, body text) to node (dn2)']),
+      `insert into narrow ${rows}`,
     );
-  await chmod(control, 0o600);
-  await cluster.waitHealthy();
-  await run('create table never (id int)');
-  await audit(uris[0]!, []);
-});
+    await expect(writeFile(filler, Buffer.alloc(200 * 2 ** 20))).rejects.toThrow('ENOSPC');
+    await expect(run(`insert into wide ${rows}`)).rejects.toMatchObject({
+      code: isCitus ? 'XX000' : '53100',
+    });
+    expect((await cluster.cli('rebalance', 'narrow')).stderr).toContain(
+      isCitus ? 'not enough empty space' : 'No space left',
+    );
+    await rm(filler);
+    await cluster.waitHealthy();
+    const counts = 'select (select count(*)::int from wide), (select count(*)::int from narrow)';
+    expect(await run(counts)).toEqual([[0, 2000]]);
+    await cluster.must('rebalance');
+    expect(await run(counts)).toEqual([[0, 2000]]);
+  });
 
-longTest(
-  'an edited manifest removes a datanode, unless a database cannot be examined',
-  async () => {
-    const edited = (await manifest()).replace('[dn2, dn1]', '[dn2]').replace(/^ {2}dn1:[^]*/m, '');
-    await run('alter database shop allow_connections false');
-    await expect(cluster.up(edited)).rejects.toThrow('the tables in database shop');
-    await run('alter database shop allow_connections true');
-    await underLoad(() => cluster.up(edited));
-    expect(existsSync(join(cluster.folder, 'small', 'dn1a'))).toBe(false);
-  },
-);
+  longTest('while a datanode is down, only statements that need it fail', async () => {
+    await cluster.up(
+      (await manifest()).replace('    sharding:', '    router: { wait: 3s }\n    sharding:'),
+    );
+    await cluster.waitHealthy();
+    const [[there] = [], [here] = []] = await run(
+      "select min(id) from accounts group by current_setting('cluster_name') order by current_setting('cluster_name')",
+    );
+    const control = join(cluster.folder, 'small', 'dn1a', 'data', 'PG_VERSION');
+    await chmod(control, 0);
+    const state = async () => (await cluster.call('GET /v1/status', {})).groups.at(-1)!;
+    process.kill((await state()).members[0]!.pid!, 'SIGKILL');
+    await expect.poll(async () => (await state()).state).toBe('down');
+    expect(await run(`select id from accounts where id = ${Number(here)}`)).toEqual([[here]]);
+    // The coordinator hears a little later than the status that the datanode is down.
+    await expect
+      .poll(() => run(...Array<string>(20).fill('select id from branches')))
+      .toEqual([[1]]);
+    for (const sql of [
+      `select from accounts where id = ${Number(there)}`,
+      'select count(*) from accounts',
+      'update accounts set balance = 7',
+      'create table never (id int)',
+    ])
+      await expect(run(sql), sql).rejects.toMatchObject({
+        code: '57P03',
+        message: 'datanode "dn1" is not available',
+      });
+    for (const command of [
+      ['remove', 'dn1'],
+      ['backup', '--to', join(cluster.folder, 'backups')],
+    ])
+      expect((await cluster.cli(...command)).stderr).toContain(
+        'dn1 is needed, but has no running primary',
+      );
+    await chmod(control, 0o600);
+    await cluster.waitHealthy();
+    await run('create table never (id int)');
+    await audit(uris[0]!, []);
+  });
 
-diskTest(
-  'a datanode that cannot be created holds definitions back until it is removed',
-  async () => {
-    const small = join(cluster.folder, 'small');
-    // The disk has enough space, so `up` accepts it, but it cannot hold enough files.
-    await runProgram('mount', ['-o', 'remount,nr_inodes=100', small]);
-    const edited = `${(await manifest()).replace('[dn2', '[dn3, dn2')}
+  longTest(
+    'an edited manifest removes a datanode, unless a database cannot be examined',
+    async () => {
+      const edited = (await manifest())
+        .replace('[dn2, dn1]', '[dn2]')
+        .replace(/^ {2}dn1:[^]*/m, '');
+      await run('alter database shop allow_connections false');
+      await expect(cluster.up(edited)).rejects.toThrow('the tables in database shop');
+      await run('alter database shop allow_connections true');
+      await underLoad(() => cluster.up(edited));
+      expect(existsSync(join(cluster.folder, 'small', 'dn1a'))).toBe(false);
+    },
+  );
+
+  diskTest(
+    'a datanode that cannot be created holds definitions back until it is removed',
+    async () => {
+      const small = join(cluster.folder, 'small');
+      // The disk has enough space, so `up` accepts it, but it cannot hold enough files.
+      await runProgram('mount', ['-o', 'remount,nr_inodes=100', small]);
+      const edited = `${(await manifest()).replace('[dn2', '[dn3, dn2')}
   dn3: { storage: local, members: { dn3a: { role: primary, path: ${small}/dn3a } } }
 `;
-    await writeFile(join(cluster.folder, 'work', 'manifest.yaml'), edited);
-    expect(await cluster.cli('up', 'manifest.yaml', '--timeout', '3s')).toMatchObject({ code: 4 });
-    await underLoad(() => expect(run('create role late')).rejects.toMatchObject({ code: '55000' }));
-    await cluster.must('remove', 'dn3');
-    await run('create role late');
-  },
-);
+      await writeFile(join(cluster.folder, 'work', 'manifest.yaml'), edited);
+      expect(await cluster.cli('up', 'manifest.yaml', '--timeout', '3s')).toMatchObject({
+        code: 4,
+      });
+      await underLoad(() =>
+        expect(run('create role late')).rejects.toMatchObject({
+          code: isCitus ? '57P03' : '55000',
+        }),
+      );
+      await cluster.must('remove', 'dn3');
+      await run('create role late');
+    },
+  );
+});

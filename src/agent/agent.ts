@@ -36,7 +36,6 @@ import { settleVoters } from './voters.ts';
 import { decideGroup } from '../decide/group/decide.ts';
 import { TopologyFeed } from '../topology/feed.ts';
 import { feedFolder } from '../topology/lines.ts';
-import { finishTransactions, forgetOutcomes } from '../sharding/recovery.ts';
 import { topologyOf } from '../topology/topology.ts';
 import { SPEC_KEY, type Leadership } from '../consensus/store.ts';
 import { openAccount, type Account } from '../system/account.ts';
@@ -59,11 +58,6 @@ import { rotateLog } from '../system/rotate.ts';
 const TIMING = { tickMs: 50, heartbeatMs: 200, electionMs: 500 };
 const BULLETIN_EVERY_MS = 2_000;
 const UPKEEP_EVERY_MS = 5_000;
-/** What is done about distributed transactions, and how often, ms. */
-const DISTRIBUTED = [
-  [2_000, 'finishing distributed transactions', finishTransactions],
-  [60_000, 'forgetting distributed transactions', forgetOutcomes],
-] as const;
 const ENGINE_EVERY_MS = 1_000;
 /** Pause between attempts to create the socket of the topology feed, ms. */
 const FEED_RETRY_MS = 10_000;
@@ -118,6 +112,7 @@ export class Agent {
   readonly #serverCertificate: ServerCertificate;
   /** Rings when the cluster's documents change. */
   readonly #certificateBell = new Bell();
+  readonly #shardsBell = new Bell();
   readonly #reporter: Reporter;
   readonly #bulletin: Bulletin;
   readonly #topology: TopologyFeed;
@@ -237,6 +232,7 @@ export class Agent {
       dir: join(agentDir(home, config.cluster, config.host), 'servers'),
       host: config.host,
       address: () => this.view.cluster?.document.spec.hosts[config.host]?.address ?? null,
+      usesCitus: () => this.view.cluster?.document.spec.engine.needsCitus === true,
       major: () => this.view.cluster?.document.spec.engine.version ?? null,
       ca: () => this.credentials.identity.ca,
       certify: (request) => this.#standing.certify(request),
@@ -392,13 +388,11 @@ export class Agent {
       this.#bulletin.publish(await currentStatus(this)),
     );
     this.#life.every(UPKEEP_EVERY_MS, 'looking after the members', () => this.members.lookAfter());
-    for (const [ms, what, work] of DISTRIBUTED)
-      this.#life.every(ms, what, () =>
-        lookAfterShards(
-          { view: this.view, host: this.config.host, ca: this.credentials.identity.ca },
-          work,
-        ),
-      );
+    lookAfterShards(this.#life, this.#shardsBell, this.tell, () => ({
+      view: this.view,
+      host: this.config.host,
+      ca: this.credentials.identity.ca,
+    }));
     this.#life.every(ENGINE_EVERY_MS, 'looking for a new PostgreSQL release', async () =>
       this.members.watchEngine(),
     );
@@ -525,6 +519,7 @@ export class Agent {
     this.#leaseBell.ring();
     this.#standing.changed(this.#life);
     this.#certificateBell.ring();
+    this.#shardsBell.ring();
     this.#life.run('following the documents', async () => {
       await this.members.update();
       this.#topology.update();

@@ -311,7 +311,8 @@ export class Decider {
       sharding?.datanodes.includes(group),
     );
     const record = gtm && this.#options.view.groups.get(gtm.name)?.record;
-    return record?.systemIdentifier == null ? {} : { copyOf: record.group };
+    // Citus itself copies the definitions to a new node.
+    return record?.systemIdentifier == null || gtm?.usesCitus ? {} : { copyOf: record.group };
   }
 
   async #decide(spec: ClusterSpec, group: GroupSpec): Promise<void> {

@@ -355,7 +355,7 @@ export class HostMembers {
     return {
       ca: trusted,
       remote: remoteTlsOf(kind, trusted),
-      server: needsCertificate(address, major) ? serverCertificate() : null,
+      server: group.usesCitus || needsCertificate(address, major) ? serverCertificate() : null,
       required: group.requireTls && kind !== 'off' && !isLocal(address),
     };
   }

@@ -21,6 +21,8 @@ export interface ServerCertificateOptions {
   address: () => string | null;
   /** The major version of the cluster's PostgreSQL; null while it is unknown. */
   major: () => number | null;
+  /** Whether the cluster uses Citus, whose nodes use TLS on loopback addresses, too. */
+  usesCitus?: () => boolean;
   /**
    * The certificate authorities that the cluster trusts, PEM. The first one signs new certificates.
    */
@@ -68,7 +70,8 @@ export class ServerCertificate {
   async #renew(force: boolean): Promise<void> {
     const { dir, host, certify, onChange, log, now = Date.now } = this.#options;
     const address = this.#options.address();
-    if (address === null || !needsCertificate(address, this.#options.major())) return;
+    if (address === null) return;
+    if (!needsCertificate(address, this.#options.major()) && !this.#options.usesCitus?.()) return;
     const signer = certificatesIn(this.#options.ca())[0] ?? '';
     if (!force && this.#identity !== null && isGood(this.#identity.cert, address, signer, now()))
       return;

@@ -63,7 +63,12 @@ const FORMAT = z.object({
    * the restore point `point`, which marks the same moment in all of them.
    */
   sharded: z
-    .object({ point: z.string(), gtm: z.string(), datanodes: z.array(z.string()) })
+    .object({
+      point: z.string(),
+      gtm: z.string(),
+      datanodes: z.array(z.string()),
+      engine: z.enum(['postgres', 'citus']).optional(),
+    })
     .optional(),
 });
 

@@ -36,6 +36,7 @@ import { unaskedPort } from '../decide/cluster/ports.ts';
 import { makeVolumes, noteVolumes } from './volumes.ts';
 import { waitHealthy } from './wait.ts';
 import { datanodeChanges } from '../decide/cluster/shards.ts';
+import { awaitCitus } from './shards/citus.ts';
 import { drainDatanodes } from './shards/rebalance.ts';
 
 const PORT_TRIES = 3;
@@ -173,6 +174,7 @@ export async function applyPlan(
       status.groups.some((group) => group.state !== 'healthy')
     )
       status = await waitHealthy(control, cluster, settled, deadline);
+    await awaitCitus(control, cluster, settled, deadline);
     const gone = await retireAgents(control, cluster, file, settled, deadline);
     await noteRemote(control, cluster, settled);
     // If an earlier attempt was interrupted, it is not known any more which hosts were control hosts.

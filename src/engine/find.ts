@@ -7,6 +7,7 @@ import { PgorbitError } from '../system/errors.ts';
 import type { EngineSpec } from '../model/spec.ts';
 import { embeddedPackage, embeddedSource, installEmbedded } from './embedded.ts';
 import { NEWEST, NEWEST_BY_DEFAULT, OLDEST, SUPPORTED } from '../model/versions.ts';
+import { citusIn, howToInstallCitus, OLDEST_CITUS } from './citus.ts';
 
 const run = promisify(execFile);
 
@@ -136,6 +137,21 @@ async function engineInFolder(bin: string, version: number | null): Promise<Engi
   return engine;
 }
 
+async function engineWithCitus({ bin, version }: EngineSpec): Promise<Engine> {
+  const all = bin === null ? await installedEngines() : [await engineInFolder(bin, version)];
+  for (const engine of all.sort((a, b) => b.major - a.major))
+    if (
+      engine.major === (version ?? engine.major) &&
+      (await citusIn(engine.bin, engine.tools)) !== null
+    )
+      return engine;
+  throw new PgorbitError(
+    'engine-missing',
+    `could not find PostgreSQL${version === null ? '' : ` ${version}`} with Citus ${OLDEST_CITUS} or later in ${bin ?? `${DEBIAN}/*/bin or the PATH`}`,
+    { hint: howToInstallCitus(version ?? all[0]?.major ?? null) },
+  );
+}
+
 function refuseUnsupported(major: number, what: string): void {
   if (major >= OLDEST && major <= NEWEST) return;
   const why =
@@ -154,6 +170,7 @@ function refuseUnsupported(major: number, what: string): void {
  * that were searched and a command that installs PostgreSQL.
  */
 export async function findEngine(spec: EngineSpec, home: string): Promise<Engine> {
+  if (spec.needsCitus) return engineWithCitus(spec);
   if (spec.bin !== null) return engineInFolder(spec.bin, spec.version);
   if (spec.version !== null)
     refuseUnsupported(spec.version, `the manifest requires PostgreSQL ${spec.version}`);

@@ -29,6 +29,8 @@ export interface HbaInput {
   clients: readonly string[];
   /** Whether connections to an address that is not a loopback one have to use TLS. */
   tls: boolean;
+  /** Whether the members' hosts log in as any user with a certificate (node-certificate.ts). */
+  citus?: boolean | undefined;
 }
 
 const KEYWORDS = new Set(['all', 'samehost', 'samenet']);
@@ -81,6 +83,21 @@ export function renderHba(input: HbaInput): string {
       ]),
       ['host', 'all,replication', replication, 'all', 'reject'],
     ]),
+    ...(input.citus
+      ? [
+          '# For the other nodes of Citus:',
+          ...rows(
+            near.map((address) => [
+              'hostssl',
+              'all',
+              'all',
+              address,
+              'trust',
+              'clientcert=verify-ca',
+            ]),
+          ),
+        ]
+      : []),
     ...(input.rules.length === 0
       ? []
       : [

@@ -377,3 +377,31 @@ const REMOVED: readonly { name: string; in: number; instead: string }[] = [
   { name: 'db_user_namespace', in: 17, instead: 'Omit it.' },
   { name: 'escape_string_warning', in: 19, instead: 'Omit it.' },
 ];
+
+/** Adds the settings that the nodes of Citus need to those of the manifest. */
+export function withCitus(settings: Readonly<Record<string, string>>): Record<string, string> {
+  const libraries = settings['shared_preload_libraries']?.match(/[^\s,]+/g) ?? [];
+  return {
+    // A session can have several connections to each datanode, and each prepares a transaction.
+    max_connections: '300',
+    max_prepared_transactions: String(2 * (Number(settings['max_connections']) || 300)),
+    // Citus has a background process in each database.
+    max_worker_processes: '32',
+    'citus.enable_create_database_propagation': 'on',
+    // With this optimization, Citus 13.2 fails at outer joins of columns with different types.
+    'citus.enable_recurring_outer_join_pushdown': 'off',
+    'citus.enable_statistics_collection': 'off',
+    ...settings,
+    // The agents finish transactions that are in doubt: see sharding/citus/upkeep.ts.
+    'citus.recover_2pc_interval': '-1',
+    // Citus has to be the first library.
+    shared_preload_libraries: [...new Set(['citus', ...libraries])].join(', '),
+  };
+}
+
+/**
+ * The settings for Citus that depend on the version of PostgreSQL. With presorted aggregates, Citus
+ * gives wrong results for count(DISTINCT) beside an aggregate with ORDER BY.
+ */
+export const citusSettingsFor = (major: number): Record<string, string> =>
+  major >= 16 ? { enable_presorted_aggregate: 'off' } : {};

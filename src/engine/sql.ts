@@ -45,7 +45,7 @@ const CLOSE_TIMEOUT_MS = 1_000;
  * What ALTER ROLE, ALTER DATABASE or the server's configuration say of these is not for pgorbit's
  * own sessions: settings of the connection win over all of them.
  */
-const SETTINGS = [
+export const OWN_SETTINGS = [
   'statement_timeout=0',
   'lock_timeout=0',
   'idle_in_transaction_session_timeout=0',
@@ -56,6 +56,9 @@ const SETTINGS = [
   // with the agent's rights ("Writing SECURITY DEFINER Functions Safely" in PostgreSQL's manual).
   'search_path=pg_catalog,pg_temp',
 ];
+
+/** Each agent looks after its own server, so Citus must not repeat its commands on other nodes. */
+const ONLY_THIS_NODE = 'citus.enable_ddl_propagation=off';
 
 /**
  * Settings that only a superuser may make. With them, the agent gets in even if a library is
@@ -238,7 +241,7 @@ export class SqlSession {
       ...(target.plain === true
         ? {}
         : {
-            options: [...SETTINGS, ...(target.settings ?? [])]
+            options: [...OWN_SETTINGS, ONLY_THIS_NODE, ...(target.settings ?? [])]
               .map((setting) => `-c ${setting}`)
               .join(' '),
           }),

@@ -14,6 +14,7 @@ import { checkSettings } from './settings.ts';
 import { type Problem, valueAt } from './problem.ts';
 import { membersOf, type CheckInput } from './check-input.ts';
 import { suggest } from './words.ts';
+import { isOff } from '../engine/settings.ts';
 
 /** Returns all problems between parts, in no particular order. */
 export function checkConsistency(subject: CheckInput): Problem[] {
@@ -30,6 +31,7 @@ export function checkConsistency(subject: CheckInput): Problem[] {
     ...checkArchives(subject),
     ...checkRouters(subject),
     ...checkSharding(subject),
+    ...checkCitus(subject),
     ...checkCoordinators(subject),
     ...checkEngine(subject),
     ...checkSettings(subject),
@@ -354,5 +356,19 @@ function checkAccess({ spec, raw, isValid }: CheckInput): Problem[] {
         return error === null ? [] : [{ path: [...at, i], at: 'value', ...error }];
       });
     }),
+  );
+}
+
+/** The nodes of Citus recognize each other by a client certificate (engine/node-certificate.ts). */
+function checkCitus({ spec }: CheckInput): Problem[] {
+  return Object.values(spec.groups).flatMap(({ name, settings, usesCitus }) =>
+    Object.entries(usesCitus ? settings : {})
+      .filter(([key, value]) => key === 'ssl_ca_file' || (key === 'ssl' && isOff(value)))
+      .map(([key]): Problem => ({
+        path: ['groups', name, 'settings', key],
+        at: 'key',
+        message: `the nodes of Citus cannot connect to each other with this value of \`${key}\``,
+        expected: 'no such setting, because the nodes use TLS with a client certificate',
+      })),
   );
 }

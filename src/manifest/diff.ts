@@ -306,6 +306,14 @@ function shardingChanges(
   const [was, will] = [from, to].map((names) => names.join(', ') || 'none');
   const place = ({ host, port }: CoordinatorSpec): string =>
     `on ${host}${port === null ? '' : `, port ${port}`}`;
+  const [had, wanted] = [b.sharding?.engine, a.sharding?.engine];
+  if (had !== undefined && wanted !== undefined && had !== wanted)
+    return [
+      change('group', a.name, null, 'sharding.engine', had, wanted, 'nothing', {
+        reason: 'the engine is chosen when a sharded cluster is created',
+        instead: 'create another cluster, and copy the data as docs/guide/citus.md describes',
+      }),
+    ];
   return [
     ...(was === will
       ? []

@@ -22,6 +22,7 @@ import { ARCHIVE, ENGINE, GROUP, MEMBER, ROUTER, VOLUME } from './defaults.ts';
 import { parseDuration, parseRatio, parseSize } from './units.ts';
 import { OBJECT_STORE, roleOf } from './words.ts';
 import { hostsOf } from './routers.ts';
+import { withCitus } from '../engine/settings.ts';
 
 type Mapping = Record<string, unknown>;
 
@@ -32,18 +33,20 @@ export function normalise(raw: unknown, baseDir: string): ClusterSpec {
   const names = Object.keys(hosts);
   const standbyOf = text(manifest['standby_of']);
   const onlyHost = names.length === 1 ? names[0]! : '';
+  const groups = withSharding(
+    each(manifest['groups'], (name, value) => ({
+      ...group(name, mapping(value), onlyHost, baseDir),
+      ...shardingOf(mapping(value), hosts, onlyHost),
+    })),
+  );
+  const needsCitus = Object.values(groups).some(({ usesCitus }) => usesCitus);
   return {
     cluster: text(manifest['cluster']) ?? '',
     ...(standbyOf === undefined ? {} : { standbyOf }),
-    engine: engine(mapping(manifest['engine']), baseDir),
+    engine: { ...engine(mapping(manifest['engine']), baseDir), ...(needsCitus && { needsCitus }) },
     hosts,
     volumes: each(manifest['volumes'], (name, value) => volume(name, value, baseDir)),
-    groups: withSharding(
-      each(manifest['groups'], (name, value) => ({
-        ...group(name, mapping(value), onlyHost, baseDir),
-        ...shardingOf(mapping(value), hosts, onlyHost),
-      })),
-    ),
+    groups,
   };
 }
 
@@ -51,14 +54,16 @@ export function normalise(raw: unknown, baseDir: string): ClusterSpec {
 const PREPARED_TRANSACTIONS = { max_prepared_transactions: '200' };
 
 function withSharding(groups: Record<string, GroupSpec>): Record<string, GroupSpec> {
-  const datanodes = new Set(
-    Object.values(groups).flatMap(({ sharding }) => sharding?.datanodes ?? []),
-  );
-  for (const name of datanodes) {
-    const datanode = Object.hasOwn(groups, name) ? groups[name] : undefined;
-    if (datanode === undefined) continue;
-    datanode.isDatanode = true;
-    datanode.settings = { ...PREPARED_TRANSACTIONS, ...datanode.settings };
+  for (const gtm of Object.values(groups)) {
+    const datanodes = Object.values(groups).filter(({ name }) =>
+      gtm.sharding?.datanodes.includes(name),
+    );
+    for (const datanode of datanodes) datanode.isDatanode = true;
+    for (const node of gtm.sharding?.engine === 'citus' ? [gtm, ...datanodes] : []) {
+      node.usesCitus = true;
+      node.settings = withCitus(node.settings);
+    }
+    for (const node of datanodes) node.settings = { ...PREPARED_TRANSACTIONS, ...node.settings };
   }
   return groups;
 }
@@ -189,7 +194,7 @@ function shardingOf(
   ]);
   return {
     sharding: {
-      engine: 'postgres',
+      engine: value['engine'] === 'citus' ? 'citus' : 'postgres',
       datanodes: strings(value['datanodes']) ?? [],
       coordinators: each(value['coordinators'] ?? Object.fromEntries(byDefault), (name, one) => ({
         name,

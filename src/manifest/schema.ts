@@ -492,8 +492,10 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
     .optional(),
   sharding: mapping('`{ datanodes: [dn1, dn2] }`', {
     engine: z
-      .enum(['postgres'], { error: 'an engine' })
-      .describe('What divides the statements. postgres: pgorbit, with ordinary PostgreSQL servers.')
+      .enum(['postgres', 'citus'], { error: 'an engine' })
+      .describe(
+        'What divides the statements. postgres (the default): pgorbit, with ordinary PostgreSQL servers. citus: the extension Citus. It cannot be changed later.',
+      )
       .optional(),
     datanodes: z
       .array(name('group'), { error: 'a list of groups: `[dn1, dn2]`' })

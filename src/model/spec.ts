@@ -9,6 +9,8 @@ export type Commit = 'async' | 'quorum';
 export type DriverName = 'btrfs' | 'reflink' | 'copy';
 
 export interface EngineSpec {
+  /** Set if the installation must have the extension Citus. */
+  needsCitus?: true;
   kind: 'postgres';
   /**
    * Major version, 15 to 19; null: the newest installed one up to 18, or the embedded one if none is
@@ -178,12 +180,14 @@ export interface GroupSpec {
   sharding?: ShardingSettings;
   /** Set if a gtm lists the group among its datanodes. */
   isDatanode?: true;
+  /** Set for the gtm and the datanodes of a sharded cluster whose engine is Citus. */
+  usesCitus?: true;
   members: Record<string, MemberSpec>;
 }
 
 export interface ShardingSettings {
-  /** PostgreSQL alone. */
-  engine: 'postgres';
+  /** What divides statements among the datanodes: the coordinators, or the extension Citus. */
+  engine: 'postgres' | 'citus';
   /** The groups that have the rows, in this order. */
   datanodes: string[];
   coordinators: Record<string, CoordinatorSpec>;

@@ -25,6 +25,7 @@ export interface RouterConfig {
   datanodes?: string[];
   /** Whether the cluster has other coordinators, too. */
   isShared?: boolean;
+  usesCitus?: true;
   endpoints: { endpoint: Endpoint; host: string; port: number }[];
   /** The number of processes that serve clients. */
   workers: number;

@@ -211,7 +211,7 @@ export class Analyst {
   #onGtm(text: string, functions: string[], sets = false, writes = false): Analysis {
     const { routines } = this.tables;
     const reached = routines.reachedFrom(functions);
-    const code = reached.flatMap((name) => routines.named(name).map(({ body }) => body)).join(' ');
+    const code = routines.codeOf(functions);
     return {
       kind: 'gtm',
       writes: writes || routines.writeOnGtm(functions),

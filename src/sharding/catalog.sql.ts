@@ -8,12 +8,34 @@ import { DEFINITION_FUNCTIONS } from './definitions.sql.ts';
 /** The same as gidOf() in transaction.ts. */
 const GID = `'pgorbit_' || encode(sha256(convert_to(secret, 'UTF8')), 'hex')`;
 
-/** Creates the catalogs that do not exist yet. A superuser has to execute it. */
-export const SET_UP_CATALOG = `
-set allow_system_table_mods = on;
-set client_min_messages = warning;
-set search_path = pg_catalog, pg_temp;
+/** Keeps pg_dump from dumping the privileges on these relations in pg_catalog. */
+export const markAsBuiltIn = (names: readonly string[]): string => `
+insert into pg_init_privs
+  select oid, 'pg_class'::regclass, 0, 'i', relacl from pg_class
+  where relname = any ('{${names.join()}}') and relnamespace = 'pg_catalog'::regnamespace and relacl is not null
+    and not exists (select from pg_init_privs where objoid = oid and classoid = 'pg_class'::regclass);`;
 
+/** Creates what the gtm has with both engines. A superuser has to execute it. */
+export const SET_UP_GTM = `
+set local allow_system_table_mods = on;
+set local client_min_messages = warning;
+set local search_path = pg_catalog, pg_temp;
+
+create table if not exists pg_catalog.pgxc_datanode (node_name name primary key);
+do $$ begin
+  if not has_database_privilege('pgorbit_monitor', current_database(), 'connect') then
+    execute format('grant connect on database %I to pgorbit_monitor', current_database());
+  end if;
+  grant select, update on pg_catalog.pgxc_datanode to pgorbit_monitor;
+exception when undefined_object then null; end $$;
+${markAsBuiltIn(['pgxc_datanode'])}
+
+create or replace function pg_catalog.pgxc_pool_reload() returns bool
+language sql set search_path = pg_catalog, pg_temp as $$ select true $$;
+`;
+
+/** Creates the catalogs of the default engine that do not exist yet. A superuser has to execute it. */
+export const SET_UP_CATALOG = `${SET_UP_GTM}
 create table if not exists pg_catalog.pgxc_class (
   pcrelid oid primary key,
   pclocatortype "char" not null,
@@ -43,14 +65,9 @@ create table if not exists pg_catalog.pgxc_transaction (
 create or replace view pg_catalog.pgxc_recovered_xacts as
   select * from pg_catalog.pgxc_transaction where recovered is not null;
 create table if not exists pg_catalog.pgxc_barrier ();
-create table if not exists pg_catalog.pgxc_datanode (node_name name primary key);
 create table if not exists pg_catalog.pgxc_map as select 0::int8 as version;
 do $$ begin
   grant update on pg_catalog.pgxc_barrier to pgorbit_monitor;
-  if not has_database_privilege('pgorbit_monitor', current_database(), 'connect') then
-    execute format('grant connect on database %I to pgorbit_monitor', current_database());
-  end if;
-  grant select, update on pg_catalog.pgxc_datanode to pgorbit_monitor;
 exception when undefined_object then null; end $$;
 grant select on pg_catalog.pgxc_recovered_xacts, pg_catalog.pgxc_class, pg_catalog.pgxc_group,
   pg_catalog.pgxc_transaction to public;
@@ -117,9 +134,6 @@ language sql security definer set search_path = pg_catalog, pg_temp as $$
   update pgxc_map set version = version + 1
   where pg_has_role(session_user, (select relowner from pg_class where oid = relation), 'MEMBER') returning version $$;
 
-create or replace function pg_catalog.pgxc_pool_reload() returns bool
-language sql set search_path = pg_catalog, pg_temp as $$ select true $$;
-
 -- Coordinators execute these functions of Citus as ALTER TABLE (citus-functions.ts).
 create or replace function pg_catalog.create_reference_table(table_name regclass) returns void
 language plpgsql as $$ begin
@@ -131,14 +145,7 @@ create or replace function pg_catalog.create_distributed_table(table_name regcla
 language sql as $$ select pg_catalog.create_reference_table(table_name) $$;
 ${DEFINITION_FUNCTIONS}
 
-insert into pg_init_privs
-  select oid, 'pg_class'::regclass, 0, 'i', relacl from pg_class
-  where relname in ('pgxc_class', 'pgxc_group', 'pgxc_transaction', 'pgxc_barrier', 'pgxc_datanode', 'pgxc_map', 'pgxc_recovered_xacts')
-    and relnamespace = 'pg_catalog'::regnamespace and relacl is not null
-    and not exists (select from pg_init_privs where objoid = oid and classoid = 'pg_class'::regclass);
-reset allow_system_table_mods;
-reset client_min_messages;
-reset search_path;
+${markAsBuiltIn(['pgxc_class', 'pgxc_group', 'pgxc_transaction', 'pgxc_barrier', 'pgxc_map', 'pgxc_recovered_xacts'])}
 `;
 
 /** Creates pgxc_node, which lists coordinators and datanodes from the member's status file. */

@@ -21,10 +21,13 @@ import { watchDeadlocks } from './deadlocks.ts';
 import { Database } from './database.ts';
 import { Session } from './session.ts';
 import { SharedLock } from './shared-lock.ts';
-import { GTM, type Nodes } from './transaction.ts';
+import { GTM, unavailable, type Nodes } from './transaction.ts';
 import { DatanodeLock } from './datanode-lock.ts';
 import { MAP_SETTING } from './datanode.sql.ts';
 import { oldMap } from './old-map.ts';
+import { citusEngine } from './citus/executor.ts';
+import type { Engine } from './executor.ts';
+import { POSTGRES_ENGINE } from './postgres-executor.ts';
 
 export interface CoordinatorOptions {
   /** The servers of the gtm and of each datanode, by name. */
@@ -45,11 +48,14 @@ export interface CoordinatorOptions {
   isShared: boolean;
   /** Whether queries may see a part of a transaction, so that commits never wait for them. */
   isEventual?: boolean;
+  /** Set if the engine is Citus: how long a statement waits until Citus can use a datanode, ms. */
+  citus?: { waitMs: number } | undefined;
 }
 
 /** A database with the number of its sessions, and the connections that former ones have left. */
 interface Used {
   database: Database;
+  engine: Engine;
   sessions: number;
   idle: Set<Backend>;
   timer?: NodeJS.Timeout;
@@ -76,14 +82,16 @@ export class Coordinator {
 
   constructor(options: CoordinatorOptions) {
     this.#options = options;
-    this.#barrier = new Barrier(null, options.isEventual);
+    // Citus commits distributed transactions, and ends their deadlocks, without the coordinator.
+    const isCitus = options.citus !== undefined;
+    this.#barrier = new Barrier(null, isCitus || options.isEventual);
     if (options.isShared) this.share();
     this.#datanodeLock = new DatanodeLock(
       () => options.connect(GTM, 'postgres'),
       () => this.#datanodes(),
     );
     this.#deadlocks = watchDeadlocks(
-      () => this.#sessions,
+      () => (isCitus ? [] : this.#sessions),
       (ask) => this.#onNodes(ask),
     );
   }
@@ -165,14 +173,19 @@ export class Coordinator {
     const key = this.#cancelKeys.issue(client.minor, async () => session?.cancel());
     try {
       const gtm = await nodes.acquire(GTM, NO_STATE);
-      nodes.release(GTM, gtm, true);
+      const { database, engine } = used;
+      try {
+        await engine.ready?.(gtm);
+      } finally {
+        nodes.release(GTM, gtm, true);
+      }
       await client.welcome(Object.fromEntries(gtm.parameters), key);
-      const { database } = used;
       session = new Session({
         client: client.detach(),
         nodes,
         barrier: this.#barrier,
         database,
+        engine,
         datanodeLock: this.#datanodeLock,
       });
       this.#strangers.delete(socket);
@@ -210,12 +223,13 @@ export class Coordinator {
   }
 
   #use(name: string): Used {
-    const { connect } = this.#options;
+    const { connect, citus } = this.#options;
+    const datanodes = (): string[] => this.#datanodes();
     const used = this.#databases.get(name) ?? {
-      database: new Database(
-        () => this.#datanodes(),
-        () => connect(GTM, name),
-      ),
+      database: new Database(datanodes, () => connect(GTM, name)),
+      engine: citus
+        ? citusEngine({ ...citus, database: name, connect, datanodes })
+        : POSTGRES_ENGINE,
       sessions: 0,
       idle: new Set(),
     };
@@ -226,10 +240,11 @@ export class Coordinator {
   }
 
   #closeDatabase(name: string): void {
-    const { database, idle, timer } = this.#databases.get(name)!;
+    const { database, engine, idle, timer } = this.#databases.get(name)!;
     this.#databases.delete(name);
     clearTimeout(timer);
     database.close();
+    void engine.close?.();
     for (const backend of idle) backend.close();
   }
 
@@ -246,9 +261,7 @@ export class Coordinator {
           serverErrorOf(error).code !== '57P03'
         )
           throw error;
-        throw new ClientError('57P03', `datanode "${node}" is not available`, {
-          hint: '"pgorbit status" shows why it has no primary.',
-        });
+        throw unavailable(node);
       });
       const wasUsed = idle.delete(backend);
       for (const one of idle) if (one.closed) idle.delete(one);

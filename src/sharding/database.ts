@@ -17,7 +17,7 @@ import { Tables, type SearchPath } from './tables.ts';
  * follows, which changes each time the coordinator has read them.
  */
 const NAME = 'pgorbit definitions';
-const CHANNEL = 'pgorbit_definitions';
+export const CHANNEL = 'pgorbit_definitions';
 /**
  * The payload of a notification after which all definitions have to be read again: the name of an
  * object is a part of the definitions of others.

@@ -21,7 +21,6 @@ const RELATION_CATALOGS = {
   pg_policy: 'polrelid',
   pg_rewrite: 'ev_class',
   pg_trigger: 'tgrelid',
-  pgxc_class: 'pcrelid',
 };
 /** A number that changes whenever the row of a catalog is updated. */
 const versionOf = (row: string): string =>
@@ -31,6 +30,8 @@ const RELATION_ROWS = Object.entries(RELATION_CATALOGS)
     ([catalog, id]) =>
       `select ${id}, ${versionOf('r')} from ${catalog} r where ${id} >= ${FIRST_USER_OID}`,
   )
+  // With Citus, pgxc_class is a view, which has no system columns.
+  .concat('select pcrelid, hashtextextended(r::text, 0) >> 16 from pgxc_class r')
   .join(' union all ');
 
 /** @param events TRIGGER_TYPE_INSERT and the like, from PostgreSQL's catalog/pg_trigger.h */
@@ -91,7 +92,7 @@ select json_build_object(
         and (confdeltype in ('c', 'n', 'd') or confupdtype in ('c', 'n', 'd'))),
     'method', pclocatortype,
     'key', (select attname from pg_attribute where attrelid = c.oid and attnum = pcattnum),
-    'nodes', pcnodes)
+    'nodes', pcnodes, 'shards', to_jsonb(pgxc_class) -> 'pcshards')
     from relations c left join pgxc_class on pcrelid = c.oid
     where version not in (select unnest(known))),
   'routines', array(select json_build_object(
@@ -200,7 +201,9 @@ returns table (message text, hint text, kind text, culprit oid, model oid) ${HEA
     or attcollation > 100 and not (select collisdeterministic from pg_collation where oid = attcollation);
 end $$;`;
 
-export const DEFINITION_FUNCTIONS = DEFINITIONS + TEMPORARY + NEXTVAL + CANDIDATES + VIOLATIONS;
+/** The functions that both engines need. */
+export const READING_FUNCTIONS = DEFINITIONS + TEMPORARY;
+export const DEFINITION_FUNCTIONS = READING_FUNCTIONS + NEXTVAL + CANDIDATES + VIOLATIONS;
 
 /**
  * Returns the names of PostgreSQL's own relations and functions, as the JSON document that

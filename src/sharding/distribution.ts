@@ -17,6 +17,8 @@ export interface Distribution {
   length?: number;
   /** The names of the datanodes. Their order matters. */
   nodes: readonly string[];
+  /** With Citus, each shard has a range of signed hash values. They are in ascending order. */
+  shards?: readonly { from: number; node: string }[];
 }
 
 const FAMILIES: Record<string, KeyFamily | undefined> = {
@@ -57,19 +59,27 @@ export function nodeOf(distribution: Distribution, key: string | null): string |
   if (key === null) return nodes[0]!;
   if (family === 'integer') {
     if (!INTEGER.test(key)) return null;
+    if (method === 'modulo') return nodes[Math.abs(Number(BigInt(key) % BigInt(nodes.length)))]!;
     const value = Number(key);
-    if (value === (value | 0)) return nodes[placeOfInteger(distribution, value)]!;
-    const wide = BigInt(key.trim());
-    const place = method === 'modulo' ? Number(wide % BigInt(nodes.length)) : hashInt8(wide);
-    return nodes[Math.abs(place) % nodes.length]!;
+    return nodeOfHash(
+      distribution,
+      value === (value | 0) ? hashInt4(value) : hashInt8(BigInt(key)),
+    );
   }
   if (family === 'uuid') {
     const digits = key.replaceAll(/[-{}]/g, '');
-    return UUID.test(digits) ? nodes[hashBytes(Buffer.from(digits, 'hex')) % nodes.length]! : null;
+    return UUID.test(digits)
+      ? nodeOfHash(distribution, hashBytes(Buffer.from(digits, 'hex')))
+      : null;
   }
+  // Citus accepts further types, whose hash functions the coordinator does not have.
+  if (family === null) return null;
   const stored = key.length > length ? [...key].slice(0, length).join('') : key;
-  return nodes[hashBytes(Buffer.from(stored)) % nodes.length]!;
+  return nodeOfHash(distribution, hashBytes(Buffer.from(stored)));
 }
+
+const nodeOfHash = ({ nodes, shards }: Distribution, hash: number): string =>
+  shards?.findLast(({ from }) => from <= (hash | 0))?.node ?? nodes[hash % nodes.length]!;
 
 /** Returns the index in `nodes` for a key that is an integer of 32 bits. */
 export const placeOfInteger = ({ method, nodes }: Distribution, key: number): number =>

@@ -25,9 +25,18 @@ select current_database()::text as database, pcrelid::regclass::text as name, pc
 from pg_catalog.pgxc_class join pg_catalog.pg_class on oid = pcrelid order by 2`;
 const LOCK_NOT_AVAILABLE = '55P03';
 
-/** Returns the distributed tables of a database. Throws `unsafe` if they cannot be read. */
-export function tablesOf(gtm: Connect, database: string): Promise<PlacedTable[]> {
-  return within(gtm(database), (sql) => sql.query<PlacedTable>(PLACED)).catch((cause: Error) => {
+/**
+ * Returns the distributed tables of a database. Throws `unsafe` if they cannot be read.
+ * @param isSharded whether the session's database can have such tables
+ */
+export function tablesOf(
+  gtm: Connect,
+  database: string,
+  isSharded: (sql: Sql) => Promise<boolean> = async () => true,
+): Promise<PlacedTable[]> {
+  return within(gtm(database), async (sql) =>
+    (await isSharded(sql)) ? sql.query<PlacedTable>(PLACED) : [],
+  ).catch((cause: Error) => {
     throw new PgorbitError(
       'unsafe',
       `could not determine the datanodes of the tables in database ${database}: ${cause.message}`,
@@ -61,6 +70,26 @@ export async function holdDefinitions(gtm: Sql): Promise<string[]> {
   return rows.map(({ name }) => name);
 }
 
+/** Makes sure that a database needs none of these datanodes. Throws `unsafe` otherwise. */
+export type Release = (gtm: Connect, database: string, removed: readonly string[]) => Promise<void>;
+
+export const requireUnused: Release = async (gtm, database, removed) =>
+  refuseUsed(await tablesOf(gtm, database), removed);
+
+export function refuseUsed(tables: readonly PlacedTable[], removed: readonly string[]): void {
+  for (const { database, name, nodes } of tables) {
+    const used = nodes.find((node) => removed.includes(node));
+    if (used !== undefined)
+      throw new PgorbitError(
+        'unsafe',
+        `table ${name} of database ${database} still uses datanode ${used}`,
+        {
+          hint: `\`pgorbit remove ${used}\` moves the rows away, and then removes the datanode`,
+        },
+      );
+  }
+}
+
 /**
  * Replaces the list of datanodes. Afterwards, no table is or can be stored on one of `removed`.
  * @throws `unsafe` if a table uses one of them, and `locked`
@@ -69,21 +98,12 @@ export function listDatanodes(
   gtm: Connect,
   datanodes: readonly string[],
   removed: readonly string[],
+  release: Release,
 ): Promise<void> {
   return within(gtm('postgres'), async (sql) => {
     await holdDefinitions(sql);
     for (const database of removed.length === 0 ? [] : await databasesOf(gtm, true))
-      for (const { name, nodes } of await tablesOf(gtm, database)) {
-        const used = nodes.find((node) => removed.includes(node));
-        if (used !== undefined)
-          throw new PgorbitError(
-            'unsafe',
-            `table ${name} of database ${database} still uses datanode ${used}`,
-            {
-              hint: `\`pgorbit remove ${used}\` moves the rows away, and then removes the datanode`,
-            },
-          );
-      }
+      await release(gtm, database, removed);
     await confirmLocks(sql);
     await sql.query('delete from pg_catalog.pgxc_datanode');
     await sql.query('insert into pg_catalog.pgxc_datanode select unnest($1::name[])', [datanodes]);

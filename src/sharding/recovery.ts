@@ -16,13 +16,13 @@ interface Prepared {
   gid: string;
   owner: string;
   database: string;
-  /** Whether it has been prepared for longer than PATIENCE_S. */
-  old: boolean;
+  /** How long it has been prepared. */
+  seconds: number;
 }
 
 const PREPARED = `
-select gid, owner::text, database::text, prepared < now() - make_interval(secs => ${PATIENCE_S}) as old
-from pg_catalog.pg_prepared_xacts where starts_with(gid, '${GID_PREFIX}')`;
+select gid, owner::text, database::text, extract(epoch from now() - prepared)::float8 as seconds
+from pg_catalog.pg_prepared_xacts where starts_with(gid, $1)`;
 
 /** Records a rollback if no outcome is recorded, and returns whether to commit. */
 const DECIDE = `
@@ -54,7 +54,7 @@ export async function finishTransactions(
   await Promise.all(
     datanodes.map(async (datanode) => {
       for (const one of (await preparedOn(datanode).catch(note)) ?? [])
-        if (one.old) await finish(datanode, one).catch(note);
+        if (one.seconds > PATIENCE_S) await finish(datanode, one).catch(note);
     }),
   );
   if (errors.length > 0) throw errors[0];
@@ -62,12 +62,14 @@ export async function finishTransactions(
 }
 
 /** Returns the distributed transactions that are prepared on a datanode. */
-export const preparedOn = async (datanode: Connect): Promise<Prepared[]> =>
-  within(datanode('postgres'), (sql) => sql.query<Prepared>(PREPARED));
+export const preparedOn = async (datanode: Connect, prefix = GID_PREFIX): Promise<Prepared[]> =>
+  within(datanode('postgres'), (sql) => sql.query<Prepared>(PREPARED, [prefix]));
 
 /** Deletes old outcomes that no datanode needs any more. Throws if a datanode does not answer. */
 export async function forgetOutcomes(gtm: Connect, datanodes: readonly Connect[]): Promise<void> {
-  const waiting = (await Promise.all(datanodes.map(preparedOn))).flat().map(({ gid }) => gid);
+  const waiting = (await Promise.all(datanodes.map((one) => preparedOn(one))))
+    .flat()
+    .map(({ gid }) => gid);
   // A session in template1 would keep CREATE DATABASE from copying it.
   for (const name of (await databasesOf(gtm)).filter((one) => one !== 'template1'))
     await within(gtm(name), (sql) =>

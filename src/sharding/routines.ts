@@ -81,6 +81,13 @@ export class Routines {
     return [...reached];
   }
 
+  /** Returns the source code of these functions, and of all that they call. */
+  codeOf(names: Iterable<string>): string {
+    return this.reachedFrom(names)
+      .flatMap((name) => this.named(name).map(({ body }) => body))
+      .join(' ');
+  }
+
   /** Whether a function is no aggregate, and has the same result on every node. */
   isPortable(name: string): boolean {
     const own = this.named(name);

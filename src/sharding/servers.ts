@@ -4,6 +4,25 @@ import type { Sql } from '../engine/sql.ts';
 /** Opens a session in a database. The caller closes it. */
 export type Connect = (database: string) => Sql;
 
+/** The primary of the gtm or of a datanode. */
+export interface Primary {
+  /** The name of its group. */
+  name: string;
+  /** Changes with each failover. */
+  term: number;
+  address: string;
+  port: number;
+  connect: Connect;
+}
+
+export interface Shards {
+  gtm: Primary;
+  /** The datanodes that have a primary at present. */
+  datanodes: readonly Primary[];
+  /** The names of all datanodes. */
+  listed: readonly string[];
+}
+
 export async function within<T>(sql: Sql, work: (sql: Sql) => Promise<T>): Promise<T> {
   try {
     return await work(sql);

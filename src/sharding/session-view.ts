@@ -4,6 +4,7 @@
  * statement that may have changed them.
  */
 import { quoteLiteral } from '../engine/quote.ts';
+import { isOff } from '../engine/settings.ts';
 import { Analyst } from './analysis.ts';
 import type { DefinitionChange } from './context.ts';
 import type { Database } from './database.ts';
@@ -16,13 +17,16 @@ import { MAP_SETTING } from './datanode.sql.ts';
 /**
  * pg_settings has neither custom settings, such as `app.tenant`, nor the role, so they are read by
  * name. The role comes last, because other settings may need the privileges of the login role.
+ * A time zone from the client's login is included for citus/settings.ts.
  */
 const readSession = (custom: Iterable<string>): string => `
 select pg_catalog.pg_backend_pid(), pg_catalog.to_json(pg_catalog.current_schemas(false)), pg_catalog.pgxc_temporary(),
   pg_catalog.current_setting('default_transaction_isolation'), pg_catalog.current_setting('default_transaction_read_only'),
-  pg_catalog.current_setting('extra_float_digits'), pg_catalog.json_object_agg(name, setting)
+  pg_catalog.current_setting('extra_float_digits'), pg_catalog.current_setting('pgorbit.consistent_reads', true),
+  pg_catalog.json_object_agg(name, setting)
 from (
-  select name, setting from pg_catalog.pg_settings where source operator(pg_catalog.=) 'session'
+  select name, setting from pg_catalog.pg_settings where (source operator(pg_catalog.=) 'session'
+      or source operator(pg_catalog.=) 'client' and name operator(pg_catalog.=) 'TimeZone')
     and name operator(pg_catalog.!~) '^transaction_(isolation|read_only|deferrable)'
   union all
   select name, pg_catalog.current_setting(name, true)
@@ -32,6 +36,8 @@ from (
 const CUSTOM_SETTING = /[a-z_]\w*(?:\.[a-z_][\w$]*)+/gi;
 
 export class SessionView {
+  /** The setting pgorbit.consistent_reads, which matters only with Citus. */
+  readsConsistently = false;
   readonly #database: Database;
   readonly #transaction: Transaction;
   #path: SearchPath = { schemas: [], temporary: new Map() };
@@ -44,6 +50,7 @@ export class SessionView {
   #isProvisional = false;
   /** The definitions as the open transaction has changed them; null if it has changed none. */
   #uncommitted: Tables | null = null;
+  #hasDefined = false;
   #hasRenamed = false;
   /** The database's definitions when the session was last read. */
   #shared: Tables | null = null;
@@ -98,10 +105,17 @@ export class SessionView {
     this.#isStale ||= this.#isProvisional;
   }
 
-  async definitionsChanged({ renames, isLast }: DefinitionChange): Promise<void> {
-    this.#uncommitted ??= this.#database.tables;
+  /** Has all coordinators read the definitions again when the transaction has ended. */
+  announceAtEnd(renames: boolean): void {
+    this.#hasDefined = true;
     this.#hasRenamed ||= renames;
     this.changed();
+  }
+
+  /** Like announceAtEnd(), but the transaction's own statements are analysed with its changes. */
+  async definitionsChanged({ renames, isLast }: DefinitionChange): Promise<void> {
+    this.#uncommitted ??= this.#database.tables;
+    this.announceAtEnd(renames);
     if (!isLast) await this.refresh();
   }
 
@@ -122,9 +136,9 @@ export class SessionView {
     const { backend: gtm } = await transaction.reach(GTM);
     await this.#database.ready();
     if (transaction.status === 'I') {
-      if (this.#uncommitted !== null) await this.#database.announce(this.#hasRenamed);
+      if (this.#hasDefined) await this.#database.announce(this.#hasRenamed);
       this.#uncommitted = null;
-      this.#isProvisional = this.#hasRenamed = false;
+      this.#isProvisional = this.#hasDefined = this.#hasRenamed = false;
     }
     const shared = this.#database.tables;
     if (this.#uncommitted !== null)
@@ -132,9 +146,8 @@ export class SessionView {
         gtm,
         this.#hasRenamed ? null : this.#uncommitted,
       );
-    const [[pid, schemas, temporary, isolation, readOnly, digits, json] = []] = await gtm.run(
-      readSession(this.#customSettings),
-    );
+    const [[pid, schemas, temporary, isolation, readOnly, digits, consistent, json] = []] =
+      await gtm.run(readSession(this.#customSettings));
     const settings = JSON.parse(json!) as Record<string, string>;
     for (const name of this.#customSettings)
       if (!(name in settings)) this.#customSettings.delete(name);
@@ -148,6 +161,7 @@ export class SessionView {
     transaction.inexactStyle = isExact(style) ? null : style;
     this.#hasStandardStrings = gtm.parameters.get('standard_conforming_strings') === 'on';
     this.#usesUtf8 = /^(?:UTF8|UNICODE|SQL_ASCII)$/.test(gtm.parameters.get('client_encoding')!);
+    this.readsConsistently = !isOff(consistent || 'off');
     this.#analyst = null;
     this.#shared = shared;
     this.#isStale = false;

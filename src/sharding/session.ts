@@ -14,7 +14,7 @@ import { ClientStream, type Message } from './client-stream.ts';
 import type { Context } from './context.ts';
 import type { Database } from './database.ts';
 import { DEADLOCK, type Waiting } from './deadlocks.ts';
-import { Executor } from './executor.ts';
+import type { Engine, Executor } from './executor.ts';
 import { ExtendedProtocol, nextStep } from './extended-protocol.ts';
 import { Line, Lost, type LineOwner } from './line.ts';
 import { encode, NOTHING, simpleRequest } from './request.ts';
@@ -29,6 +29,7 @@ export interface SessionOptions {
   barrier: Barrier;
   database: Database;
   datanodeLock: DatanodeLock;
+  engine: Engine;
 }
 
 const ready = (status: string): Buffer => message('Z', Buffer.from(status));
@@ -53,7 +54,7 @@ export class Session implements Waiting {
   #hasCopied = false;
   #names = 0;
 
-  constructor({ client, nodes, barrier, database, datanodeLock }: SessionOptions) {
+  constructor({ client, nodes, barrier, database, datanodeLock, engine }: SessionOptions) {
     this.#datanodeLock = datanodeLock;
     const owner: LineOwner = {
       write: (bytes) => {
@@ -98,7 +99,7 @@ export class Session implements Waiting {
       sessionChanged: () => view.changed(),
       newName: () => `pgorbit_${(this.#names += 1)}`,
     };
-    this.#executor = new Executor(context, view);
+    this.#executor = engine.executor(context, view);
     this.#protocol = new ExtendedProtocol(context, this.#executor);
   }
 
@@ -167,7 +168,7 @@ export class Session implements Waiting {
         }
         if (endsRequest && this.#transaction.isImplicit) await this.#transaction.commit();
       } catch (error) {
-        end = errorResponse(await this.#failed(error));
+        end = errorResponse(await this.#failed(this.#executor.explain(error)));
         hasFailed = true;
         endsRequest &&= type !== 'S' || !this.#hasCopied;
       }
@@ -220,6 +221,7 @@ export class Session implements Waiting {
   /** libpq sends FunctionCall messages for large objects, which are stored on the gtm. */
   async #functionCall(call: Message): Promise<Buffer> {
     this.#transaction.refuseIfFailed();
+    await this.#executor.prepareTransaction(true);
     const line = await this.#transaction.on(GTM, true);
     return line.pass({ bytes: encode(call), dues: ['query'] });
   }

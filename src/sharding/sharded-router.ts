@@ -48,6 +48,7 @@ export class ShardedRouter {
         return group?.writes !== 'open' || (state !== 'running' && state !== 'unknown');
       },
       isShared: config.isShared === true,
+      citus: config.usesCitus && { waitMs: config.waitMs },
       isEventual: config.consistency === 'eventual',
     });
   }

@@ -1,10 +1,12 @@
 /** Tests a coordinator with real PostgreSQL servers, without agents. */
 import { join } from 'node:path';
 import type { Client } from 'pg';
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { failure, value } from '../router/testing/test-router.ts';
 import { command, suiteVersions, TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
-import { nodeOf } from './distribution.ts';
+import { asOwner } from './citus/membership.ts';
+import { CitusUpkeep } from './citus/upkeep.ts';
+import { describeEngines } from './testing/engines.ts';
 import { finishTransactions } from './recovery.ts';
 import { TestShards } from './testing/test-shards.ts';
 import { gidOf, GTM } from './transaction.ts';
@@ -12,6 +14,8 @@ import type { Connect } from './servers.ts';
 
 const NODES = ['dn1', 'dn2', 'dn3'];
 const ACCOUNTS = 60;
+/** With Citus, a session has to ask for consistent reads. */
+const CONSISTENT = { options: '-c pgorbit.consistent_reads=on' };
 
 const SHOP = `
 create schema sales;
@@ -34,11 +38,16 @@ insert into sales.lines select id, n from sales.orders, generate_series(1, 2) n;
 insert into events select i, i from generate_series(1, 99) i;
 select lo_from_bytea(4711, 'large object')`;
 
-describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version) => {
+describeEngines(suiteVersions(15), (engine, version) => {
+  const isCitus = engine === 'citus';
   let shards: TestShards;
   let client: Client;
   beforeAll(async () => {
-    shards = await TestShards.start(version, { isShared: true });
+    shards = await TestShards.start(version, {
+      engine,
+      isShared: true,
+      settings: { 'citus.shard_count': 6 },
+    });
     client = await shards.connect();
   });
   afterAll(() => shards?.stop());
@@ -50,12 +59,23 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
     await client.query("insert into r values (1, 'one'), (2, 'two')");
   });
 
-  const countsOn = async (table: string): Promise<number[]> =>
+  /** Returns the number of rows on each datanode. With Citus, they are in the table's shards. */
+  const countsOn = async (table: string, where = 'true'): Promise<number[]> =>
     Promise.all(
-      NODES.map(async (node) =>
-        Number(await shards.servers.get(node)!.value(`select count(*) from ${table}`)),
-      ),
+      NODES.map(async (node) => {
+        const server = shards.servers.get(node)!;
+        return Number(
+          await server.value(
+            `select count(*) from ${await storedOn(server, table)} where ${where}`,
+          ),
+        );
+      }),
     );
+  const storedOn = async (server: TestPostgres, table: string): Promise<string> =>
+    isCitus
+      ? server.value(`select '(' || string_agg('table ' || shard_name, ' union all ') || ') as stored'
+          from citus_shards where table_name = '${table}'::regclass and nodeport = ${server.port}`)
+      : table;
   const total = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0);
 
   it('distributes rows as Postgres-XC does, and moves them when the distribution changes', async () => {
@@ -64,10 +84,14 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
     expect(Math.min(...counts)).toBeGreaterThan(10);
     expect(await countsOn('r')).toEqual([2, 2, 2]);
     await client.query('alter table t distribute by modulo(id)');
-    expect(await countsOn('t')).toEqual([30, 30, 30]);
-    await client.query('alter table t delete node (dn3)');
-    expect(await countsOn('t')).toEqual([45, 45, 0]);
-    await client.query('alter table t distribute by replication, add node (dn3)');
+    expect(await countsOn('t')).toEqual(isCitus ? counts : [30, 30, 30]);
+    const without = await failure(client.query('alter table t delete node (dn3)'));
+    expect([without, await countsOn('t')]).toEqual(
+      isCitus ? ['0A000', counts] : [undefined, [45, 45, 0]],
+    );
+    await client.query(
+      `alter table t distribute by replication${isCitus ? '' : ', add node (dn3)'}`,
+    );
     expect(await countsOn('t')).toEqual([90, 90, 90]);
     expect(await value(client, 'select count(*)::int from t')).toBe(90);
     expect(
@@ -81,9 +105,17 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
 
   it.each([
     ['a column that is not there', 'create table x (a int) distribute by hash(b)', '42703'],
-    ['a type without hashes', 'create table x (a point) distribute by hash(a)', '0A000'],
-    ['an unknown datanode', 'create table x (a int) distribute by hash(a) to node (dn9)', '42704'],
-    ['an unknown group', 'create table x (a int) to group g', '42704'],
+    [
+      'a type without hashes',
+      'create table x (a point) distribute by hash(a)',
+      isCitus ? '42704' : '0A000',
+    ],
+    [
+      'an unknown datanode',
+      'create table x (a int) distribute by hash(a) to node (dn9)',
+      isCitus ? '0A000' : '42704',
+    ],
+    ['an unknown group', 'create table x (a int) to group g', isCitus ? '0A000' : '42704'],
     ['a new node', 'create node dn9 with (type = datanode)', '0A000'],
     [
       'a unique key without the distribution column',
@@ -96,10 +128,10 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
       '0A000',
     ],
     ['a new value of the distribution column', 'update t set id = 5 where id = 6', '0A000'],
-    ['no datanode', 'alter table t delete node (dn1, dn2, dn3)', '22023'],
+    ['no datanode', 'alter table t delete node (dn1, dn2, dn3)', isCitus ? '0A000' : '22023'],
     ['a duplicate', 'insert into t values (5)', '23505'],
     ['a syntax error', 'selec 1', '42601'],
-    ['an error on one datanode', 'update t set name = (1 / (id - 5))::text', '22012'],
+    ['an error on one datanode', 'update t set name = chr(65 + 1 / (id - 5))', '22012'],
   ])('refuses %s, and changes no node', async (_, sql, code) => {
     expect(await failure(client.query(sql))).toBe(code);
     expect(await value(client, "select count(*)::int from pg_class where relname = 'x'")).toBe(0);
@@ -108,16 +140,19 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
     expect(await value(client, "select count(*)::int from t where name like 'n%'")).toBe(90);
   });
 
-  it('refuses functions that would read only a part of the rows', async () => {
+  it('never lets a function read only a part of the rows', async () => {
     await client.query(
       "create or replace function readers() returns bigint language sql as 'select count(*) from t'",
     );
-    expect(await failure(client.query('select readers()'))).toBe('0A000');
+    const found = value(client, 'select readers()');
+    expect(await (isCitus ? found : failure(found))).toBe(isCitus ? '90' : '0A000');
     await client.query('drop function readers');
   });
 
   it('has sequences, savepoints, cursors, views and prepared statements', async () => {
-    await client.query('create table s (id serial primary key, name text not null)');
+    await client.query(
+      'create table s (id serial primary key, name text not null) distribute by hash (id)',
+    );
     const { rows } = await client.query("insert into s (name) values ('a'), ('b') returning id");
     expect(rows.map(({ id }: { id: number }) => id).sort()).toEqual([1, 2]);
     expect(await value(client, 'insert into s (name) values ($1) returning id', ['c'])).toBe(3);
@@ -145,28 +180,35 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
     const session = await shards.connect({ application_name: 'without connections' });
     // The session is now connected to the datanode of this row only.
     await session.query('select from t where id = 5');
-    expect(await failure(session.query('update t set name = (1 / (id - 5))::text'))).toBe('22012');
+    expect(await failure(session.query('update t set name = chr(65 + 1 / (id - 5))'))).toBe(
+      '22012',
+    );
     expect(await value(session, "select count(*)::int from t where name like 'n%'")).toBe(90);
     await session.end();
   });
 
   it('has the functions of Citus', async () => {
+    const undistribute = isCitus ? "select undistribute_table('t')" : '';
+    await client.query(undistribute);
     await client.query("select create_reference_table('t')");
     expect(await countsOn('t')).toEqual([90, 90, 90]);
+    await client.query(undistribute);
     await client.query("select create_distributed_table($1, distribution_column => 'id')", ['t']);
     expect(total(await countsOn('t'))).toBe(90);
+    await client.query(undistribute);
     expect(await failure(client.query("select create_distributed_table('t', 'x')"))).toBe('42703');
   });
 
-  it('explains where statements run', async () => {
-    const plan = (sql: string): Promise<unknown> => value(client, `explain ${sql}`);
-    expect(await plan('select * from t where id = 1')).toMatch(/^On dn\d:/);
-    expect(await plan('select * from t')).toBe('Append on the coordinator');
-    expect(await plan('(analyze) select count(*) from t')).toBe('Merge on the gtm');
-    expect(await plan('select count(distinct name) from t')).toMatch(/^Run on the gtm/);
-    expect(await plan('delete from t')).toMatch(/^On each of dn1, dn2, dn3/);
-    expect(total(await countsOn('t'))).toBe(90);
-  });
+  if (!isCitus)
+    it('explains where statements run', async () => {
+      const plan = (sql: string): Promise<unknown> => value(client, `explain ${sql}`);
+      expect(await plan('select * from t where id = 1')).toMatch(/^On dn\d:/);
+      expect(await plan('select * from t')).toBe('Append on the coordinator');
+      expect(await plan('(analyze) select count(*) from t')).toBe('Merge on the gtm');
+      expect(await plan('select count(distinct name) from t')).toMatch(/^Run on the gtm/);
+      expect(await plan('delete from t')).toMatch(/^On each of dn1, dn2, dn3/);
+      expect(total(await countsOn('t'))).toBe(90);
+    });
 
   it('keeps the copies of a replicated table equal under concurrent changes', async () => {
     await Promise.all(
@@ -174,13 +216,17 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
         const writer = await shards.connect();
         for (let i = 0; i < 10; i += 1) {
           await writer.query(`insert into r values (${n * 100 + i}, random())`);
-          await writer.query('update r set label = md5(label || now())');
+          await writer.query('update r set label = md5(label || now()::text)');
         }
         await writer.end();
       }),
     );
-    const digest = "select md5(string_agg(label, '' order by id)) from r";
-    const copies = await Promise.all(NODES.map((node) => shards.servers.get(node)!.value(digest)));
+    const digest = "select md5(string_agg(label, '' order by id)) from";
+    const copies = await Promise.all(
+      NODES.map((node) => shards.servers.get(node)!).map(async (server) =>
+        server.value(`${digest} ${await storedOn(server, 'r')}`),
+      ),
+    );
     expect(new Set(copies).size).toBe(1);
   });
 
@@ -213,7 +259,15 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
         `postgresql://postgres@127.0.0.1:${single.port}/${name}`;
       const sharded = shards.uri.replace(/postgres$/, 'shop');
       const move = async (from: string, to: string): Promise<void> => {
-        await tool('pg_dump', '-Fc', '-f', join(single.dir, 'dump'), from);
+        await tool(
+          'pg_dump',
+          '--extension=plpgsql',
+          '--blobs',
+          '-Fc',
+          '-f',
+          join(single.dir, 'dump'),
+          from,
+        );
         await tool(
           'pg_restore',
           '--no-owner',
@@ -232,12 +286,14 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
         await tool('psql', '-c', SHOP, '-c', 'create database again', plain('postgres'));
         await shards.createDatabase('shop');
         await move(plain('postgres'), sharded);
-        const counts =
-          "execute direct on (dn1, dn2, dn3) 'select count(*) > 50 and count(*) < 150 from sales.orders'";
-        expect(await tool('psql', '-Atc', counts, sharded)).toBe('t\nt\nt\n');
+        const counts = isCitus
+          ? `begin; alter table events distribute by hash (id); commit;
+            select sum(result::int) > 10 from run_command_on_placements('events', 'select count(*) from %s') group by nodeport`
+          : "execute direct on (dn1, dn2, dn3) 'select count(*) > 50 and count(*) < 150 from sales.orders'";
+        expect(await tool('psql', '-Atqc', counts, sharded)).toBe('t\nt\nt\n');
         await move(sharded, plain('again'));
         expect(await linesOf(plain('again'))).toEqual(await linesOf(plain('postgres')));
-        await client.query('drop database shop');
+        await client.query(`drop database shop${isCitus ? ' (force)' : ''}`);
       } finally {
         await single.destroy();
       }
@@ -248,42 +304,142 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
     expect(await failure(shards.connect({ user: 'stranger' }))).toBe('28000');
   });
 
-  it('finishes the transactions of a coordinator that stopped during their commit', async () => {
-    const gid = (name: string): string => (name === 'decided' ? gidOf(name) : `pgorbit_${name}`);
-    for (const [node, name] of [
-      ['dn1', 'decided'],
-      ['dn2', 'decided'],
-      // Any user can choose such a name.
-      ['dn3', "it''s forgotten"],
-    ] as const) {
-      const session = await shards.servers.get(node)!.connect();
-      await session.query(`begin; insert into t values (${1000 + NODES.indexOf(node)}, 'left')`);
-      await session.query(`prepare transaction '${gid(name)}'`);
-      await session.end();
-    }
-    const gtm = await shards.servers.get(GTM)!.connect();
-    // The identifier, which everybody can see, is not enough to decide.
-    await gtm.query(`select pgxc_settle('${gid('decided')}')`);
-    await gtm.query("select pgxc_commit('decided')");
-    await gtm.end();
-    const connect =
-      (node: string): Connect =>
-      () =>
-        shards.sqlOf(node);
-    let finished = 0;
-    await expect
-      .poll(async () => (finished += await finishTransactions(connect(GTM), NODES.map(connect))))
-      .toBe(3);
-    expect(total(await countsOn("t where name = 'left'"))).toBe(2);
-    const { rows } = await client.query('select commits from pgxc_recovered_xacts order by 1');
-    expect(rows).toEqual([{ commits: false }, { commits: true }]);
+  if (!isCitus)
+    it('finishes the transactions of a coordinator that stopped during their commit', async () => {
+      const gid = (name: string): string => (name === 'decided' ? gidOf(name) : `pgorbit_${name}`);
+      for (const [node, name] of [
+        ['dn1', 'decided'],
+        ['dn2', 'decided'],
+        // Any user can choose such a name.
+        ['dn3', "it''s forgotten"],
+      ] as const) {
+        const session = await shards.servers.get(node)!.connect();
+        await session.query(`begin; insert into t values (${1000 + NODES.indexOf(node)}, 'left')`);
+        await session.query(`prepare transaction '${gid(name)}'`);
+        await session.end();
+      }
+      const gtm = await shards.servers.get(GTM)!.connect();
+      // The identifier, which everybody can see, is not enough to decide.
+      await gtm.query(`select pgxc_settle('${gid('decided')}')`);
+      await gtm.query("select pgxc_commit('decided')");
+      await gtm.end();
+      const connect =
+        (node: string): Connect =>
+        () =>
+          shards.sqlOf(node);
+      let finished = 0;
+      await expect
+        .poll(async () => (finished += await finishTransactions(connect(GTM), NODES.map(connect))))
+        .toBe(3);
+      expect(total(await countsOn('t', "name = 'left'"))).toBe(2);
+      const { rows } = await client.query('select commits from pgxc_recovered_xacts order by 1');
+      expect(rows).toEqual([{ commits: false }, { commits: true }]);
+    });
+
+  const portOf = (id: number): Promise<unknown> =>
+    value(client, `select current_setting('port') from t where id = ${id}`);
+  const keyOnOtherNodeThan = async (id: number, other = id + 1): Promise<number> =>
+    (await portOf(id)) === (await portOf(other)) ? keyOnOtherNodeThan(id, other + 1) : other;
+
+  if (isCitus)
+    it('sends a statement for one key directly to the datanode that has the key', async () => {
+      for (const [type, key] of [
+        ['int8', 'i * 987654321987'],
+        ['text', "'ä' || i"],
+        ['uuid', 'md5(i::text)'],
+      ]) {
+        await client.query(
+          `create table k as select (${key})::${type} as id from generate_series(-10, 10) i distribute by hash (id)`,
+        );
+        // A statement that another node forwards would run in a session of Citus.
+        const sql = "select current_setting('application_name') from k where id = $1";
+        for (const { id } of (await client.query<{ id: string }>('table k')).rows)
+          expect(await value(client, sql, [id])).toMatch(/^pgorbit/);
+        await client.query('drop table k');
+      }
+    });
+
+  if (isCitus)
+    it('finds rows that have moved without the knowledge of the coordinator', async () => {
+      await shards.servers.get(GTM)!.value("select undistribute_table('t')");
+      expect(await value(client, 'select name from t where id = $1', [7])).toBe('n7');
+    });
+
+  it('commits nothing of a transaction whose commit fails on a datanode that it has read before', async () => {
+    const sql = 'select from t where id = 2; insert into t values (1000)';
+    const columns = '(id int unique deferrable initially deferred)';
+    await client.query(`create table d ${columns} distribute by hash (id)`);
+    const consistent = await shards.connect(CONSISTENT);
+    for (const session of [client, consistent])
+      for (let id = 1; id < 7; id += 1)
+        expect(
+          await failure(
+            session.query(
+              `begin; ${sql}; insert into d values (${id}); insert into d values (${id}); commit`,
+            ),
+          ),
+        ).toBe('23505');
+    expect(await value(client, 'select count(*) from t')).toBe('90');
+    await client.query('drop table d');
   });
+
+  it('reports a deferred constraint that fails at the commit', async () => {
+    await client.query(
+      `create table d (id int references t deferrable initially deferred, other int references r) distribute by hash (id)`,
+    );
+    expect(await failure(client.query('begin; insert into d values (1000); commit'))).toBe('23503');
+    await client.query('drop table d');
+  });
+
+  if (isCitus)
+    it('finishes transactions in doubt, and lets consistent reads wait for that', async () => {
+      const gtm = shards.servers.get(GTM)!;
+      for (const [i, node] of NODES.entries()) {
+        const server = shards.servers.get(node)!;
+        const id = await server.value(`select min(id) from ${await storedOn(server, 't')}`);
+        const gid = `citus_0_1_99999${i}_1`;
+        const session = await server.connect();
+        const shard = await server.value(`select get_shard_id_for_distribution_column('t', ${id})`);
+        await session.query(`set citus.enable_manual_changes_to_shards = on;
+        begin; delete from t_${shard} where id = ${id}; prepare transaction '${gid}'`);
+        await session.end();
+        if (node !== 'dn3')
+          await gtm.value(
+            `insert into pg_dist_transaction select groupid, '${gid}', '0' from pg_dist_node where noderack = '${node}' returning 1`,
+          );
+      }
+      const reader = await shards.connect(CONSISTENT);
+      const count = value(reader, 'select count(*)::int from t');
+      await expect
+        .poll(async () => {
+          await new CitusUpkeep().followPrimaries(shards.primaries);
+          return (await client.query("execute direct on (dn1, dn2, dn3) 'table pg_prepared_xacts'"))
+            .rows;
+        })
+        .toEqual([]);
+      expect(await count).toBe(88);
+      const records = (): Promise<string> => gtm.value('select exists (table pg_dist_transaction)');
+      expect(await records()).toBe('true');
+      await new CitusUpkeep().tidyUp(shards.primaries);
+      expect(await records()).toBe('false');
+      expect(await failure(client.query('set pgorbit.consistent_reads = on; table t'))).toBe(
+        '25001',
+      );
+    });
+
+  if (isCitus)
+    it("keeps the settings of a database away from Citus's own sessions", async () => {
+      await client.query('alter database postgres set search_path = public, pg_catalog');
+      const paths = await asOwner(shards.sqlOf(GTM), (sql) =>
+        sql.query("select distinct result from run_command_on_all_nodes('show search_path')"),
+      );
+      await client.query('alter database postgres reset search_path');
+      expect(paths).toEqual([{ result: 'pg_catalog, pg_temp' }]);
+    });
 
   it('ends a deadlock between datanodes', async () => {
     const [a, b] = await Promise.all([shards.connect(), shards.connect()]);
-    const nodeOfId = (id: number): string | null =>
-      nodeOf({ method: 'hash', column: 'id', family: 'integer', nodes: NODES }, String(id));
-    const other = [2, 3, 4, 5, 6].find((id) => nodeOfId(id) !== nodeOfId(1))!;
+    const other = await keyOnOtherNodeThan(1);
     const update = (session: Client, id: number): Promise<unknown> =>
       session.query(`update t set name = 'x' where id = ${id}`);
     try {
@@ -321,7 +477,7 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
     const writers = await Promise.all(
       [1, 2, 3, 4].map((i) => shards.connect({ port: ports[i % ports.length]! })),
     );
-    const reader = await shards.connect({ port: ports[0]! });
+    const reader = await shards.connect({ ...CONSISTENT, port: ports[0]! });
     let open = true;
     const writing = writers.map(async (writer, seed) => {
       for (let i = 0; open; i += 1) {
@@ -354,7 +510,9 @@ describe.each(suiteVersions(15))('a sharded cluster of PostgreSQL %i', (version)
     expect(await wrongSums(ports)).toBe(0);
     expect(await wrongSums(ports, 'read committed')).toBe(0);
     expect(await wrongSums(ports, 'repeatable read')).toBe(0);
-    const withoutBarrier = await shards.addCoordinator({ isEventual: true });
+    const withoutBarrier = isCitus
+      ? shards.servers.get(GTM)!.port
+      : await shards.addCoordinator({ isEventual: true });
     await expect.poll(() => wrongSums([withoutBarrier])).toBeGreaterThan(0);
   });
 });

@@ -6,7 +6,7 @@ import type { Context } from './context.ts';
 import { exactly } from './exact-text.ts';
 import { ALL_AS_TEXT, type Description, type Wanted } from './exchange.ts';
 import { insert } from './insert.ts';
-import { CHANGES, inspect, notSupported } from './inspect.ts';
+import { CHANGES, inspect, notSupported, type Scope } from './inspect.ts';
 import { headingOf, planQuery, select } from './select.ts';
 import { SqlText, type Replacement } from './sql-text.ts';
 import type { Relation } from './tables.ts';
@@ -81,26 +81,11 @@ async function withTime(text: string, statement: Node, context: Context): Promis
   return sql.with(calls.map((call, i) => sql.replacement(...call, values[i]!)));
 }
 
-/** Types whose text may not be exact (exact-text.ts). */
-const INEXACT =
-  /^(?:real|double|timestamp.* with time|tstz|point|line|lseg|box|path|polygon|circle)/;
-
-/**
- * Executes the WITH queries one by one, up to the last one that changes rows.
- * @returns the statement with their results in place of these queries
- */
-async function runWithQueries(text: string, statement: Node, context: Context): Promise<string> {
-  const sql = new SqlText(text);
-  const scope = context.analyst();
+/** In PostgreSQL, the rest of a statement does not see the changes of a WITH query. Here it would. */
+export function refuseSeenChanges(sql: SqlText, statement: Node, scope: Scope): void {
   const { relations } = inspect(statement, scope);
-  const queries = withQueriesOf(statement);
-  const last = queries.findLastIndex(({ ctequery }) => CHANGES.has(kindOf(ctequery!)));
-  const replacements: Replacement[] = [];
-  const results: string[] = [];
-  for (const { location, ctequery } of queries.slice(0, last + 1)) {
-    const open = sql.find(sql.find(sql.at(location), 'as'), '(');
-    const close = sql.find(open, ')');
-    // In PostgreSQL, the rest of the statement would not see the changes of this query.
+  for (const { location, ctequery } of withQueriesOf(statement)) {
+    const close = sql.find(sql.find(sql.find(sql.at(location), 'as'), '('), ')');
     const changed = inspect(ctequery, scope).targets.flatMap((one) =>
       scope.tables.changedWith(one),
     );
@@ -112,10 +97,36 @@ async function runWithQueries(text: string, statement: Node, context: Context): 
           scope.tables.changedWith(one).some(({ name }) => changed.some((c) => c.name === name))) &&
         sql.word(sql.at(node.location) - 1) !== 'into',
     );
-    if (isSeen || sql.word(1) === 'recursive' || withQueriesOf(ctequery!).length > 0)
+    if (isSeen)
+      throw notSupported(
+        'a statement cannot read a distributed table that one of its WITH queries changes',
+        'Use two statements in a transaction.',
+      );
+  }
+}
+
+/** Types whose text may not be exact (exact-text.ts). */
+const INEXACT =
+  /^(?:real|double|timestamp.* with time|tstz|point|line|lseg|box|path|polygon|circle)/;
+
+/**
+ * Executes the WITH queries one by one, up to the last one that changes rows.
+ * @returns the statement with their results in place of these queries
+ */
+async function runWithQueries(text: string, statement: Node, context: Context): Promise<string> {
+  const sql = new SqlText(text);
+  refuseSeenChanges(sql, statement, context.analyst());
+  const queries = withQueriesOf(statement);
+  const last = queries.findLastIndex(({ ctequery }) => CHANGES.has(kindOf(ctequery!)));
+  const replacements: Replacement[] = [];
+  const results: string[] = [];
+  for (const { location, ctequery } of queries.slice(0, last + 1)) {
+    const open = sql.find(sql.find(sql.at(location), 'as'), '(');
+    const close = sql.find(open, ')');
+    if (sql.word(1) === 'recursive' || withQueriesOf(ctequery!).length > 0)
       throw notSupported(
         'this data-modifying WITH query is not supported for distributed tables',
-        'WITH must be neither recursive nor nested, and the rest of the statement must not read the changed table.',
+        'WITH must be neither recursive nor nested.',
       );
     const query = `${results.length > 0 ? `with ${results.join(', ')}` : ''} ${sql.slice(open + 1, close)}`;
     const columns = await headingOf(query, context);

@@ -85,6 +85,7 @@ interface RelationRow extends Omit<Relation, 'kind' | 'distribution'> {
   method: string | null;
   key: string | null;
   nodes: string[] | null;
+  shards: Distribution['shards'] | null;
 }
 
 /** The result of pgxc_definitions(). */
@@ -118,6 +119,8 @@ export class Tables {
   /** The version of the map, which increases whenever rows have moved between datanodes. */
   readonly map: number;
   readonly routines: Routines;
+  /** The datanodes on which at least one table is stored. */
+  readonly datanodes: readonly string[];
   readonly #builtIn: BuiltIn;
   readonly #byVersion = new Map<number, Relation | Routine>();
   readonly #byName = new Map<string, Relation[]>();
@@ -141,6 +144,7 @@ export class Tables {
       if ('body' in one) all.push(one);
       else this.#byName.set(one.name, [...this.#named(one.name), one]);
     }
+    this.datanodes = [...new Set(this.relations.flatMap((one) => one.distribution?.nodes ?? []))];
     this.routines = new Routines(all, builtIn, (name) =>
       this.#named(name).some(({ kind, schema }) => kind !== 'local' && schema !== 'pgorbit'),
     );
@@ -191,7 +195,7 @@ export class Tables {
   }
 }
 
-function relationOf({ kind, method: locator, key, nodes, ...row }: RelationRow): Relation {
+function relationOf({ kind, method: locator, key, nodes, shards, ...row }: RelationRow): Relation {
   const method = METHODS.get(locator ?? '');
   const type = row.columns.find(({ name }) => name === key)?.type ?? '';
   const length = Number(/\d+/.exec(type)?.[0] ?? Infinity);
@@ -201,6 +205,13 @@ function relationOf({ kind, method: locator, key, nodes, ...row }: RelationRow):
     distribution:
       method === undefined
         ? null
-        : { method, column: key, family: familyOf(type), length, nodes: nodes ?? [] },
+        : {
+            method,
+            column: key,
+            family: familyOf(type),
+            length,
+            nodes: nodes ?? [],
+            ...(shards && { shards }),
+          },
   };
 }

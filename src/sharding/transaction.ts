@@ -9,7 +9,9 @@ import type { Backend, TransactionStatus } from '../router/backend.ts';
 import { restoreState, NO_STATE, type SessionState } from '../router/session-state.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { sleep } from '../system/lifecycle.ts';
+import { parseError, type ServerError } from '../wire/backend.ts';
 import { UpstreamError } from '../wire/client.ts';
+import { query } from '../wire/frontend.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Barrier } from './barrier.ts';
 import { quoteIdent } from '../engine/quote.ts';
@@ -51,6 +53,11 @@ export const isConnectionLost = (error: unknown): boolean =>
 export const rolledBack = (): ClientError =>
   new ClientError('40001', 'the transaction was rolled back because a server has stopped');
 
+export const unavailable = (node: string): ClientError =>
+  new ClientError('57P03', `datanode "${node}" is not available`, {
+    hint: '"pgorbit status" shows why it has no primary.',
+  });
+
 /**
  * Like Promise.all(), but waits for all nodes before it throws the first error. Otherwise a slow
  * node could get its statement after the transaction has been rolled back, and commit it.
@@ -66,7 +73,7 @@ export async function onAll<T extends readonly unknown[] | []>(
   }
 }
 
-function unknownIfLost(error: unknown): never {
+export function unknownIfLost(error: unknown): never {
   if (!isConnectionLost(error)) throw error;
   throw new ClientError('08007', 'a server has stopped before it confirmed the commit', {
     detail: 'The transaction may have been committed.',
@@ -77,6 +84,8 @@ export class Transaction {
   status: TransactionStatus = 'I';
   /** The session's settings on the gtm. Its connections to datanodes get the same settings. */
   state: SessionState = NO_STATE;
+  /** The settings of its connections to datanodes, unless the session has other values. */
+  datanodeDefaults: Record<string, string> = {};
   /** The ID of the session's process on the gtm, which identifies it among all coordinators. */
   sessionId = '';
   /** Whether the connection to the gtm has been replaced since the last call of useSession(). */
@@ -89,6 +98,10 @@ export class Transaction {
   modes = '';
   /** The client's portals that are open on a node, with the names that they have there. */
   readonly portals = new Map<string, { node: string; portal: string }>();
+  /** Statements that a commit on one node sends first, each with its semicolon. */
+  beforeCommit = '';
+  /** The notices of a commit on one node that has failed. Whoever reports the error resets it. */
+  failedCommit: ServerError[] | null = null;
   readonly #nodes: Nodes;
   readonly #barrier: Barrier;
   readonly #newLine: (node: string, backend: Backend) => Line;
@@ -179,7 +192,11 @@ export class Transaction {
 
   async #applyState(backend: Backend): Promise<void> {
     const { state } = this;
-    const settings = { ...state.settings, application_name: SESSION_NAME + this.sessionId };
+    const settings = {
+      ...this.datanodeDefaults,
+      ...state.settings,
+      application_name: SESSION_NAME + this.sessionId,
+    };
     backend.state = null;
     await Promise.all([
       backend.run('reset session authorization; reset role; reset all'),
@@ -360,7 +377,7 @@ export class Transaction {
         if (backend.status === 'E' || (backend.closed && only !== undefined)) throw rolledBack();
       if (writers.length > 1) await this.#commitInTwoPhases(writers);
       else if (only !== undefined)
-        await this.#barrier.run('commit', () => only.backend.run('commit').catch(unknownIfLost));
+        await this.#barrier.run('commit', () => this.#commitOn(only.backend));
       // The nodes that have only been read keep their locks until the changes are visible.
       const readers = [...this.#joined].filter(({ backend }) => backend.status !== 'I');
       if (readers.length > 0)
@@ -378,9 +395,21 @@ export class Transaction {
     this.#end();
   }
 
+  async #commitOn(backend: Backend): Promise<void> {
+    const notices: ServerError[] = [];
+    try {
+      await backend.exchange(query(`${this.beforeCommit}commit`), (type, bytes) => {
+        if (type === 'N') notices.push(parseError(bytes.subarray(5)));
+      });
+    } catch (error) {
+      this.failedCommit = notices;
+      unknownIfLost(error);
+    }
+  }
+
   #end(): void {
     this.status = 'I';
-    this.modes = '';
+    this.modes = this.beforeCommit = '';
     this.isExplicit = this.#isCommitting = false;
     // If the transaction has changed settings for good, the session reads them from the gtm next.
     this.state = this.#stateBefore ?? this.state;

@@ -221,6 +221,8 @@ export class ClientConnection {
     );
     let scram: ScramClient | null = null;
     let proven = options.keys === undefined && (options.password ?? '') === '';
+    // A server that accepts a client certificate asks for no password.
+    proven ||= options.tls?.cert !== undefined;
     const password = (): string => {
       if (options.password === undefined)
         throw new PgorbitError(

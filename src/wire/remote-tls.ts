@@ -8,9 +8,12 @@ import { isIPv4 } from 'node:net';
  * How a client verifies a server on another machine. With `ca`, the server's certificate must be
  * issued by one of these authorities (PEM) for the address that the client connects to. With
  * `rejectUnauthorized: false`, any certificate is accepted, because the user has installed
- * certificates that pgorbit cannot verify.
+ * certificates that pgorbit cannot verify. `cert` and `key` are a client certificate.
  */
-export type RemoteTls = { ca: string } | { rejectUnauthorized: false };
+export type RemoteTls = ({ ca: string } | { rejectUnauthorized: false }) & {
+  cert?: string;
+  key?: string;
+};
 
 /** Whether `host` is the directory of a Unix socket or a loopback address. */
 export const isLocal = (host: string): boolean =>

@@ -191,6 +191,7 @@ async function start(
       primary_slot_name: '',
       synchronous_standby_names: '',
       max_logical_replication_workers: '0',
+      'citus.node_conninfo': 'sslmode=disable',
       autovacuum: 'off',
       ssl: 'off',
       logging_collector: 'off',

@@ -1,10 +1,14 @@
-import { rebalance, type Move } from '../../control/shards/rebalance.ts';
+import { rebalance } from '../../control/shards/rebalance.ts';
+import type { Move } from '../../control/shards/servers.ts';
 import type { Define } from '../command.ts';
 import { renderTable, type Column } from '../print/table.ts';
 
 const COLUMNS: Column<Move>[] = [
   { title: 'database', value: ({ database }) => database },
-  { title: 'table', value: ({ table }) => table },
+  {
+    title: 'table',
+    value: ({ table, shard }) => (shard === undefined ? table : `${table}, shard ${shard}`),
+  },
   { title: 'from', value: ({ from }) => from.join(', ') },
   { title: 'to', value: ({ to }) => to.join(', ') },
 ];

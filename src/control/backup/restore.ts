@@ -123,6 +123,7 @@ export async function restoreAs(control: Control, request: RestoreRequest): Prom
         control,
         cluster,
         datanodes.map(({ group }) => group),
+        spec.engine.needsCitus === true,
       );
     return outcome;
   } catch (error) {

@@ -93,6 +93,7 @@ export function restoredManifest({
     datanodes.length === 0
       ? restoredGroup(info, 'n1', port)
       : `${restoredGroup(info, 'n1', null)}    sharding:
+      engine: ${info.sharded?.engine ?? 'postgres'}
       datanodes: [${datanodes.map(({ group }) => group).join(', ')}]
       coordinators:
         co1: { host: h1${port === null ? '' : `, port: ${port}`} }

@@ -7,8 +7,9 @@ import { randomBytes } from 'node:crypto';
 import type { BackupEnd } from '../../backup/take.ts';
 import type { Gtm } from '../../decide/cluster/shards.ts';
 import type { Sql } from '../../engine/sql.ts';
+import { citusDatabases, hasCitus } from '../../sharding/citus/membership.ts';
 import { holdDefinitions } from '../../sharding/membership.ts';
-import { areListed, confirmLocks, databasesOf } from '../../sharding/servers.ts';
+import { areListed, confirmLocks, databasesOf, type Connect } from '../../sharding/servers.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { parseLsn, segmentName, segmentStart } from '../../system/lsn.ts';
 import type { StoredBackup } from '../backup/stored.ts';
@@ -18,6 +19,7 @@ import { Interrupted, type Control, type Progress } from '../control.ts';
 import { reachShards, type ShardServers } from './servers.ts';
 
 const ATTEMPTS = 20;
+const BACKUP_ATTEMPTS = 3;
 const SLOW = { timeoutMs: 120_000 };
 const PIECE_BYTES = 1024 * 1024;
 
@@ -27,6 +29,7 @@ export async function takeSharded(
   cluster: ClusterState,
   gtm: Gtm,
   request: TakeRequest,
+  attempt = 1,
 ): Promise<StoredBackup[]> {
   if (!['primary', 'replica'].includes(request.source) || request.incremental?.from != null)
     throw new PgorbitError(
@@ -36,7 +39,7 @@ export async function takeSharded(
         hint: 'use --source primary or --source replica, and leave out --from',
       },
     );
-  const { datanodes } = gtm.sharding;
+  const { datanodes, engine } = gtm.sharding;
   const groups = [gtm.name, ...datanodes];
   const servers = await reachShards(control, cluster);
   const primaries = groups.map((group) => servers.primary(group)('postgres'));
@@ -58,7 +61,7 @@ export async function takeSharded(
           signal.throwIfAborted();
           await put(segment, wal);
         }
-        return { sharded: { point, gtm: gtm.name, datanodes } };
+        return { sharded: { point, gtm: gtm.name, datanodes, engine } };
       },
     });
   };
@@ -76,6 +79,11 @@ export async function takeSharded(
   for (const { system, info } of parts) await system.remove(info.label);
   if (control.signal.aborted) throw new Interrupted();
   const cause = failure.signal.reason as Error;
+  // PostgreSQL gives up if Citus removes one of its temporary folders at the wrong moment.
+  if (cause.message.includes('pgsql_job_cache') && attempt < BACKUP_ATTEMPTS) {
+    control.progress.warn(`the backup begins again: ${cause.message}`);
+    return takeSharded(control, cluster, gtm, request, attempt + 1);
+  }
   if (cause instanceof PgorbitError) throw cause;
   throw new PgorbitError('operation-failed', `the backup has failed: ${cause.message}`, {
     hint: 'nothing of it was kept; run it again when `pgorbit status` shows a healthy cluster',
@@ -112,39 +120,87 @@ function meeting<T>(count: number, signal: AbortSignal, work: () => Promise<T>):
 /**
  * Creates a restore point on all nodes, and returns its name. Meanwhile the gtm cannot record the
  * commit of a distributed transaction. One that it has recorded before is at least prepared on all
- * its datanodes, and is committed there after a restore; any other is committed nowhere. The barrier
- * holds back the commits on single datanodes.
+ * its datanodes, and is committed there after a restore; any other is committed nowhere. With the
+ * default engine, the barrier also holds back the commits on single datanodes.
  */
-async function markMoment(servers: ShardServers, { name, sharding }: Gtm): Promise<string> {
-  const gtm = servers.primary(name);
+async function markMoment(servers: ShardServers, gtm: Gtm): Promise<string> {
   for (let attempt = 1; ; attempt += 1) {
-    const coordinator = servers.coordinator(name)('postgres');
-    const definitions = gtm('postgres');
-    let decisions: Sql[] = [];
+    const definitions = servers.primary(gtm.name)('postgres');
+    const sessions = [definitions];
+    const open: Open = (server, database) => sessions[sessions.push(server(database)) - 1]!;
     try {
-      if (!areListed(sharding.datanodes, await holdDefinitions(definitions)))
+      if (!areListed(gtm.sharding.datanodes, await holdDefinitions(definitions)))
         throw new Error('a datanode has been added or removed meanwhile');
-      decisions = (await databasesOf(gtm)).map(gtm);
       // All connections are opened before commits have to wait.
-      await coordinator.query(
-        `execute direct on (${sharding.datanodes.map((node) => `"${node}"`).join(', ')}) 'select'`,
-        [],
-        SLOW,
+      const { decisions, table, mark } = await (gtm.usesCitus ? withCitus : byDefault)(
+        servers,
+        gtm,
+        open,
       );
       for (const sql of decisions) await sql.query("begin; set local lock_timeout = '2s'");
       for (const sql of decisions)
-        await sql.query('lock table pg_catalog.pgxc_transaction in exclusive mode');
+        await sql.query(`lock table pg_catalog.${table} in exclusive mode`);
       const point = `pgorbit_${unique()}`;
-      await coordinator.query(`create barrier '${point}'`);
+      await mark(point);
       for (const sql of [definitions, ...decisions]) await confirmLocks(sql);
       return point;
     } catch (error) {
       if (attempt === ATTEMPTS || !['locked', '55P03', '40001'].includes(errnoOf(error) ?? ''))
         throw error;
     } finally {
-      await Promise.all([coordinator, definitions, ...decisions].map((sql) => sql.close()));
+      await Promise.all(sessions.map((sql) => sql.close()));
     }
   }
+}
+
+/** Opens a session that is closed after the attempt. */
+type Open = (server: Connect, database: string) => Sql;
+
+interface Marking {
+  /** A session in each database that records the commits of distributed transactions in `table`. */
+  decisions: Sql[];
+  table: string;
+  /** Creates the restore point on all nodes. */
+  mark: (point: string) => Promise<unknown>;
+}
+
+async function byDefault(
+  servers: ShardServers,
+  { name, sharding }: Gtm,
+  open: Open,
+): Promise<Marking> {
+  const gtm = servers.primary(name);
+  const coordinator = open(servers.coordinator(name), 'postgres');
+  await coordinator.query(
+    `execute direct on (${sharding.datanodes.map((node) => `"${node}"`).join(', ')}) 'select'`,
+    [],
+    SLOW,
+  );
+  return {
+    decisions: (await databasesOf(gtm)).map((database) => open(gtm, database)),
+    table: 'pgxc_transaction',
+    mark: (point) => coordinator.query(`create barrier '${point}'`),
+  };
+}
+
+/** citus_create_restore_point() would hold back only the commits of one database on one node. */
+async function withCitus(
+  servers: ShardServers,
+  { name, sharding }: Gtm,
+  open: Open,
+): Promise<Marking> {
+  const [decisions, nodes]: [Sql[], Sql[]] = [[], []];
+  for (const server of [name, ...sharding.datanodes].map((group) => servers.primary(group))) {
+    const all = (await citusDatabases(server)).map((database) => open(server, database.name));
+    nodes.push(all[0]!);
+    for (const sql of all) if (await hasCitus(sql)) decisions.push(sql);
+  }
+  return {
+    decisions,
+    table: 'pg_dist_transaction',
+    mark: (point) =>
+      Promise.all(nodes.map((sql) => sql.query('select pg_create_restore_point($1)', [point]))),
+  };
 }
 
 /** Completes the primary's current WAL segment, and reads all segments from the backup's end on. */

@@ -59,7 +59,11 @@ function measure(datanode: Connect): Promise<Load> {
     const first = await look();
     const total = { rows: 0, bytes: 0 };
     for (const database of await databasesOf(datanode)) {
-      const [found] = await within(datanode(database), (one) => one.query<typeof total>(CONTENTS));
+      const [found] = await within(datanode(database), async (one) => {
+        // By default, Citus hides the tables that have the rows.
+        await one.query("set citus.show_shards_for_app_name_prefixes = '*'");
+        return one.query<typeof total>(CONTENTS);
+      });
       total.rows += found!.rows;
       total.bytes += found!.bytes;
     }

@@ -5,6 +5,7 @@
 import { chooseGtm, datanodeChanges } from '../../decide/cluster/shards.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
+import { hasCitus } from '../../sharding/citus/membership.ts';
 import { tablesOf, type PlacedTable } from '../../sharding/membership.ts';
 import { databasesOf, within, type Connect } from '../../sharding/servers.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
@@ -12,14 +13,8 @@ import { Lifecycle } from '../../system/lifecycle.ts';
 import { withCluster, type Cluster } from '../cluster.ts';
 import { Interrupted, type Control } from '../control.ts';
 import { COPY_TIMEOUT_MS } from '../operate.ts';
-import { reachShards, type ShardServers } from './servers.ts';
-
-export interface Move {
-  database: string;
-  table: string;
-  from: string[];
-  to: string[];
-}
+import { moveShards, planShards } from './citus.ts';
+import { reachShards, type Move, type ShardServers } from './servers.ts';
 
 export interface RebalanceRequest {
   group: string | undefined;
@@ -41,19 +36,32 @@ where command = 'COPY FROM' and datname = current_database()`;
 /** Distributes tables over all datanodes. */
 export function rebalance(control: Control, request: RebalanceRequest): Promise<Move[]> {
   return withCluster(control, async (cluster) => {
-    const { name: gtm, sharding } = chooseGtm((await cluster.document()).spec, request.group);
+    const {
+      name: gtm,
+      sharding,
+      usesCitus,
+    } = chooseGtm((await cluster.document()).spec, request.group);
     const servers = await reachShards(control, cluster);
     const primary = servers.primary(gtm);
     const only = request.database ?? (request.tables.length === 0 ? null : 'postgres');
     const moves: Move[] = [];
     for (const database of only === null ? await databasesOf(primary) : [only]) {
-      const tables = await tablesOf(primary, database);
+      const tables = await tablesOf(primary, database, usesCitus && hasCitus);
       const chosen = await Promise.all(
         request.tables.map((name) => findTable(primary, database, tables, name)),
       );
-      moves.push(...movesOf(chosen.length === 0 ? tables : chosen, () => sharding.datanodes));
+      if (usesCitus)
+        moves.push(
+          ...(await planShards(
+            primary,
+            database,
+            chosen.map(({ name }) => name),
+            [],
+          )),
+        );
+      else moves.push(...movesOf(chosen.length === 0 ? tables : chosen, () => sharding.datanodes));
     }
-    if (!request.dryRun) await moveTables(control, servers, gtm, moves);
+    if (!request.dryRun) await (usesCitus ? moveShards : moveTables)(control, servers, gtm, moves);
     return moves;
   });
 }
@@ -71,6 +79,14 @@ export async function drainDatanodes(
     const primary = servers.primary(gtm.name);
     const staying = gtm.sharding.datanodes.filter((name) => !added.includes(name));
     const databases = await databasesOf(primary, true);
+    if (gtm.usesCitus) {
+      const moves: Move[] = [];
+      for (const database of databases)
+        if ((await tablesOf(primary, database, hasCitus)).length > 0)
+          moves.push(...(await planShards(primary, database, [], removed)));
+      await moveShards(control, servers, gtm.name, moves);
+      continue;
+    }
     // Moving a table can add datanodes to the replicated tables that it references.
     for (const replicated of [false, true]) {
       const tables: PlacedTable[] = [];

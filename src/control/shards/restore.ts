@@ -1,4 +1,5 @@
 /** Completes the restore of a sharded cluster. */
+import { CITUS_GID } from '../../sharding/citus/upkeep.ts';
 import { preparedOn } from '../../sharding/recovery.ts';
 import { withCluster } from '../cluster.ts';
 import { Deadline, type Control } from '../control.ts';
@@ -9,6 +10,7 @@ export function awaitTransactions(
   control: Control,
   name: string,
   datanodes: readonly string[],
+  usesCitus: boolean,
 ): Promise<void> {
   control.progress.step('finish distributed transactions');
   return withCluster(
@@ -17,7 +19,9 @@ export function awaitTransactions(
       const servers = await reachShards(control, cluster);
       const deadline = new Deadline(control, 120_000);
       for (const node of datanodes)
-        while ((await preparedOn(servers.primary(node))).length > 0)
+        while (
+          (await preparedOn(servers.primary(node), usesCitus ? CITUS_GID : undefined)).length > 0
+        )
           await deadline.rest(200, () => ({
             message: `the cluster has been restored, but ${node} still has prepared transactions`,
             hint: 'the agent keeps trying to finish them, and its log says why it cannot',

@@ -10,6 +10,16 @@ import { coordinatorOf, type Place } from '../uri.ts';
 
 const CONNECT_MS = 15_000;
 
+/** Rows that move from some datanodes to others. */
+export interface Move {
+  database: string;
+  table: string;
+  /** With Citus, the number of the shard that moves. Those of co-located tables move with it. */
+  shard?: string;
+  from: string[];
+  to: string[];
+}
+
 export interface ShardServers {
   /** Throws `operation-failed` if the group has no running primary. */
   primary(group: string): Connect;

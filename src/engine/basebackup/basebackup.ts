@@ -162,6 +162,7 @@ async function beginBackup(options: BaseBackupOptions, client: ReplicationClient
     await client.command(
       `CREATE_REPLICATION_SLOT "copy_${randomBytes(6).toString('hex')}" TEMPORARY PHYSICAL ( RESERVE_WAL )`,
     );
+  const major = Number.parseInt(client.parameters.get('server_version') ?? '', 10);
   const { parentManifest } = options;
   if (parentManifest !== undefined) await client.copyIn('UPLOAD_MANIFEST', parentManifest);
   const answer = await client.command(
@@ -169,7 +170,9 @@ async function beginBackup(options: BaseBackupOptions, client: ReplicationClient
       ...options,
       checksums: CHECKSUMS,
       incremental: parentManifest !== undefined,
-      major: Number.parseInt(client.parameters.get('server_version') ?? '', 10),
+      major,
+      // Before 17, PostgreSQL takes Citus's temporary files in base/ for damaged tables, and fails.
+      skipsPageChecksums: major < 17 && (await hasLoadedCitus(client)),
     }),
   );
   if (answer.kind !== 'copy-out')
@@ -179,6 +182,12 @@ async function beginBackup(options: BaseBackupOptions, client: ReplicationClient
       { hint: `is this a PostgreSQL server of version ${SUPPORTED}?` },
     );
   return parseBegin(answer.rows);
+}
+
+/** Asking for the setting by name would leave an error in the log of a server without Citus. */
+async function hasLoadedCitus(client: ReplicationClient): Promise<boolean> {
+  const answer = await client.command('SHOW ALL');
+  return 'rows' in answer && answer.rows.flat().includes('citus.version');
 }
 
 interface Copied {

@@ -22,6 +22,8 @@ export interface CommandOptions {
   incremental: boolean;
   /** The server's major version. */
   major: number;
+  /** Keeps the server from verifying the checksums of data pages. */
+  skipsPageChecksums?: boolean;
 }
 
 /**
@@ -44,6 +46,7 @@ export function baseBackupCommand(options: CommandOptions): string {
   // path is too long for tar. But with it, PostgreSQL 15 leaves out tablespaces that are inside the
   // data directory.
   if (options.major > 15) list.push('TABLESPACE_MAP');
+  if (options.skipsPageChecksums) list.push('VERIFY_CHECKSUMS false');
   if (options.incremental) list.push('INCREMENTAL');
   if (options.rate !== null) {
     const kilobytes = Math.max(RATE.least, Math.round(options.rate / 1024));

@@ -66,12 +66,13 @@ const NEVER_COPIED = new Set([
 
 /**
  * Whether the target must not have this file even if the source has it. These are the exclusions of
- * pg_rewind, and temporary relations.
+ * pg_rewind, temporary relations, and the temporary files of Citus.
  */
 export function isExcluded(path: string): boolean {
   const name = path.slice(path.lastIndexOf('/') + 1);
   return (
     path.includes('/pgsql_tmp') ||
+    path.startsWith('base/pgsql_job_cache/') ||
     TEMPORARY_RELATION.test(path) ||
     name.startsWith('pg_internal.init') ||
     NEVER_COPIED.has(name) ||

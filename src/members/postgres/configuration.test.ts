@@ -20,6 +20,8 @@ const input = (patch: Partial<ConfigurationInput> = {}): ConfigurationInput => (
   goal: follow,
   replication: { user: 'rep', password: "it's\\" },
   files: {
+    nodeCertificate: '/home/node.crt',
+    nodeKey: '/home/node.key',
     passfile: '/home/replication.pass',
     authorities: '/home/root.crt',
     certificate: '/home/server.crt',

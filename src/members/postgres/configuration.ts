@@ -5,7 +5,7 @@
 import { renderConfig } from '../../engine/config.ts';
 import type { ControlData } from '../../engine/control.ts';
 import { hasRequireAuth, needsCertificate, serverTls } from '../../engine/server-tls.ts';
-import { DEFAULT_SETTINGS, volumeSettings } from '../../engine/settings.ts';
+import { citusSettingsFor, DEFAULT_SETTINGS, volumeSettings } from '../../engine/settings.ts';
 import type { Endpoint, Goal } from '../../model/record.ts';
 import type { Account, DriverName } from '../../model/spec.ts';
 
@@ -17,6 +17,9 @@ export interface CredentialFiles {
   authorities: string;
   certificate: string;
   key: string;
+  /** What the nodes of Citus show to each other. */
+  nodeCertificate: string;
+  nodeKey: string;
 }
 
 export interface ConfigurationInput {
@@ -43,6 +46,8 @@ export interface ConfigurationInput {
    * primary.
    */
   limits: ControlData['limits'] | null;
+  /** Set for a node of Citus, which also connects to its own address. */
+  citus?: { address: string } | undefined;
 }
 
 /**
@@ -71,6 +76,7 @@ export function configurationOf(input: ConfigurationInput): string {
   const own: Record<string, string> = {
     ...DEFAULT_SETTINGS(input.major),
     ...volumeSettings(input.driver),
+    ...(input.citus && citusSettingsFor(input.major)),
   };
   for (const name of Object.keys(own)) if (own[name] === '') delete own[name];
   own['cluster_name'] = input.member;
@@ -83,6 +89,19 @@ export function configurationOf(input: ConfigurationInput): string {
     own['ssl'] = 'on';
     own['ssl_cert_file'] = input.files.certificate;
     own['ssl_key_file'] = input.files.key;
+  }
+  if (input.citus !== undefined) {
+    const { nodeCertificate: sslcert, nodeKey: sslkey } = input.files;
+    own['ssl_ca_file'] = sslcert;
+    own['citus.local_hostname'] = input.citus.address;
+    // tcp_user_timeout covers data that are never acknowledged, which keepalives do not.
+    own['citus.node_conninfo'] = connectionString({
+      ...sslMode(input),
+      sslcert,
+      sslkey,
+      ...KEEPALIVES,
+      tcp_user_timeout: '30000',
+    });
   }
   // This is PostgreSQL's default. It is written here to override a line in postgresql.conf.
   if (input.quorum) own['synchronous_commit'] = 'on';
@@ -140,7 +159,7 @@ function sslMode({ settings, files }: ConfigurationInput): Record<string, string
  * read this setting.
  */
 function conninfo(input: ConfigurationInput, upstream: Endpoint, name: string): string {
-  const parts = {
+  return connectionString({
     host: upstream.address,
     port: String(upstream.port),
     user: input.replication.user,
@@ -154,11 +173,14 @@ function conninfo(input: ConfigurationInput, upstream: Endpoint, name: string): 
     // The synchronization of logical slots needs a database to connect to.
     ...(keepsLogicalSlots(input) ? { dbname: 'postgres' } : {}),
     connect_timeout: '2',
-    // These notice within seconds that the upstream has disappeared without closing the connection.
-    keepalives_idle: '2',
-    keepalives_interval: '1',
-    keepalives_count: '3',
-  };
+    ...KEEPALIVES,
+  });
+}
+
+/** These notice within seconds that a server has disappeared without closing the connection. */
+const KEEPALIVES = { keepalives_idle: '2', keepalives_interval: '1', keepalives_count: '3' };
+
+function connectionString(parts: Record<string, string>): string {
   return Object.entries(parts)
     .map(([key, value]) => `${key}='${value.replaceAll('\\', '\\\\').replaceAll("'", "\\'")}'`)
     .join(' ');

@@ -5,6 +5,7 @@
  */
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { nodeCertificate } from '../../engine/node-certificate.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
 import type { OsUser } from '../../system/os-user.ts';
 import type { RemoteTls } from '../../wire/remote-tls.ts';
@@ -29,13 +30,17 @@ export const credentialFiles = (home: string): CredentialFiles => ({
   authorities: join(home, 'root.crt'),
   certificate: join(home, 'server.crt'),
   key: join(home, 'server.key'),
+  nodeCertificate: join(home, 'node.crt'),
+  nodeKey: join(home, 'node.key'),
 });
 
 /** The contents of those files. Files that are not needed are omitted. */
 export function ownCredentials({ environment, orders }: Member): Partial<CredentialFiles> {
   const { user, password } = environment.secrets.replication;
   const escape = (text: string): string => text.replaceAll(/[\\:]/g, '\\$&');
+  const node = orders.spec.usesCitus && nodeCertificate(environment.secrets);
   return {
+    ...(node && { nodeKey: node.key, nodeCertificate: node.cert }),
     // libpq's format ("The Password File"). The entry applies to every server.
     passfile: `*:*:*:${escape(user)}:${escape(password)}\n`,
     ...(orders.tls === undefined ? {} : { authorities: orders.tls.ca }),

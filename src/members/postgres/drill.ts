@@ -42,6 +42,7 @@ const APART: Record<string, string> = {
   primary_conninfo: '',
   primary_slot_name: '',
   synchronous_standby_names: '',
+  'citus.node_conninfo': 'sslmode=disable',
   archive_mode: 'off',
   ssl: 'off',
   max_logical_replication_workers: '0',

@@ -36,6 +36,7 @@ export function ownSettings(
       .filter(({ role }) => role === 'primary' || role === 'replica')
       .map(({ name }) => slotName(name)),
     limits,
+    citus: orders.spec.usesCitus && { address: orders.record.address },
   });
 }
 
@@ -55,6 +56,8 @@ export const ownAccess = ({
     }),
     memberAddresses: orders.addresses,
     clients: ['all'],
+    // PostgreSQL reports a rule for TLS as an error until the server has its certificate.
+    citus: orders.spec.usesCitus && orders.tls?.server != null,
     tls: orders.tls?.required === true,
   }),
   ident: renderIdent(orders.spec.ident ?? []),

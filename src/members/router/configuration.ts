@@ -1,4 +1,5 @@
 /** The configuration of a group's router on one host, from the cluster's documents. Pure. */
+import { nodeCertificate } from '../../engine/node-certificate.ts';
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
 import { ROUTER } from '../../manifest/defaults.ts';
 import {
@@ -56,6 +57,7 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
   const isRemote = !isLocal(host.address);
   const usesTls = isRemote && serverTls(group.settings) !== 'off';
   if (usesTls && certificate === null) return null;
+  const remoteTls = remoteTlsOf(serverTls(group.settings), ca) ?? null;
   return {
     group: name,
     ...(group.sharding === undefined
@@ -63,6 +65,7 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
       : {
           datanodes: group.sharding.datanodes.filter(input.hasDefinitions),
           isShared: coordinatorsOf(group).length > 1,
+          ...(group.usesCitus && { usesCitus: true }),
         }),
     account: secrets.monitor,
     endpoints: ROUTER_ENDPOINTS.flatMap((endpoint) => {
@@ -85,7 +88,8 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
       ...(group.hba ?? []),
       'host replication all all reject',
     ],
-    remoteTls: remoteTlsOf(serverTls(group.settings), ca) ?? null,
+    // A node of Citus demands the nodes' certificate of all hosts of the cluster.
+    remoteTls: remoteTls && { ...remoteTls, ...(group.usesCitus && nodeCertificate(secrets)) },
     version,
   };
 }

@@ -2,7 +2,23 @@
  * Scripts whose statements have to give the same results on a sharded cluster as on one server.
  * Each line is one request. A line that begins with `!` has to fail on both, and one that begins
  * with `?` is run only on the cluster, which has to refuse it. `<<` is followed by parameters.
+ * A comment at the end of a line says where Citus differs from the default engine. One line
+ * is skipped there: with Citus, the reader of a view needs privileges on its tables.
  */
+import type { ShardingSettings } from '../../model/spec.ts';
+
+/** Returns the lines of a script, with the marks that apply to an engine. */
+export const linesFor = (engine: ShardingSettings['engine'], script: string): string[] =>
+  script
+    .trim()
+    .split('\n')
+    .flatMap((whole) => {
+      const [line = '', citus] = whole.split(' -- Citus ');
+      if (engine !== 'citus' || citus === undefined) return line;
+      if (citus === 'skips') return [];
+      return `${{ refuses: '? ', fails: '! ', accepts: '' }[citus]}${line.replace(/^[!?] /, '')}`;
+    });
+
 const TABLES = `
 create table t (id int primary key, v int, name text) distribute by hash (id)
 insert into t select i, i % 7, 'n' || i from generate_series(1, 40) i
@@ -19,7 +35,7 @@ select count(*) from t
 begin
 set transaction isolation level repeatable read, read only
 select count(*), current_setting('transaction_isolation') from t where id = 7
-select a.id from t a join t b on a.v = b.id
+with b as materialized (table t) select a.id from t a join b on a.v = b.id
 commit and chain
 ! delete from t where id = 7
 ! select 1
@@ -28,20 +44,22 @@ begin; savepoint a; delete from t where id = 8; savepoint b; delete from t where
 ! insert into t values (10), (100), (101)
 rollback to a; delete from t where id = 11; commit
 set default_transaction_isolation = 'repeatable read'
-update t set v = 9 where id = 12 returning current_setting('transaction_isolation')
+update t set v = 9 where id = 12 returning current_setting('transaction_isolation') -- Citus refuses
 table t`,
 
   'settings and privileges': `${TABLES}
-create role tenant; grant usage on schema script to tenant; grant select, insert on t to tenant
+create role tenant login; grant usage on schema script to tenant; grant select, insert on t to tenant
 alter table t enable row level security; create policy own on t using (v = current_setting('app.v')::int)
 create view labels as select label from r; create view odd as select id from t where id % 2 = 1; grant select on labels, odd to tenant
 create table g (id int generated always as identity, v int); grant insert on g to tenant
 begin; select count(*) from t; set local role tenant
 select set_config($1, $2, true) << ["app.v", "3"]
 select id from t
-insert into t select i, 3 from generate_series(100, 1200) i
+savepoint bulk
+insert into t select i, 3 from generate_series(100, 1200) i -- Citus refuses
+rollback to bulk; insert into t values (100, 3), (101, 3)
 savepoint a; set local app.v = 4; select count(*) from t; rollback to a; select count(*) from t
-select count(*) from labels, odd
+select count(*) from labels, odd -- Citus skips
 insert into g (v) values (1), (2)
 commit
 select count(*) from t
@@ -53,7 +71,7 @@ table g
 ! insert into g values (5, 5)`,
 
   queries: `${TABLES}
-select a.*, count(*) from t a join t b on b.v = a.id group by a.id
+select a.*, count(*) from t a join t b on b.v = a.id group by a.id -- Citus refuses
 select v::text, id from t order by v desc, id limit 3 offset 2
 select id::float(10) from t where id = 0
 select id from t where id = - -5 or false
@@ -61,9 +79,12 @@ select id from t where id = - -5
 select id from t where id = 1e1
 select name from t where name = $1 or v = $2 << ["n1", 3]
 select id, rank() over (partition by v order by id) from only t
-select count(*) from t a cross join t b left join t c on c.id = a.id and c.id = b.id
-select id from t where v = 3 for update of t
-select row_to_json(a) from t a join t b on a.v = b.id
+select count(*) from t a cross join t b left join t c on c.id = a.id and c.id = b.id -- Citus refuses
+select b.id, count(*) from t a left join t b on b.id = a.id and b.v = 1 group by 1 -- Citus refuses
+with j as materialized (select b.id from t a left join t b on b.id = a.id and b.v = 1) select id, count(*) from j group by 1
+select a.id, b.id, count(*) from t a left join t b on b.id = a.id and b.v = 1 group by 1, 2
+select id from t where v = 3 for update of t -- Citus refuses
+select row_to_json(a) from t a join t b on a.v = b.id -- Citus refuses
 create table big as select i, repeat(E'"x\\\\\\t\\n\\r', 20) || i as pad, array[i, null] as list from generate_series(1, 4000) i
 select count(distinct pad), md5(string_agg(pad || list::text, '' order by i)) from big
 begin read only; select md5(string_agg(pad || list::text, '' order by i)) from big; commit
@@ -72,9 +93,14 @@ execute p(2)
 declare c cursor with hold for select id from t order by 1
 fetch 2 from c
 ! select nothing from t
+create table times as select id, to_timestamp(id * 5000) as at from t distribute by hash (id)
+set timezone = 'America/Lima'
+select extract(hour from at), count(*) from times group by 1
+select at::text from times where id = 3
+begin; savepoint a; set timezone = 'Asia/Tokyo'; select max(at::text) from times; rollback to a; select max(at::text) from times; commit
 set datestyle = sql; set timezone = 'Asia/Shanghai'; set extra_float_digits = -3
-create table exact as select id, 1 / 3::float8 as f, timestamptz '2026-01-01' as at from t
-select max(f) = 1 / 3::float8, extract(epoch from max(at)) from exact; select max(at::text) from exact`,
+create table exact as select id, 1 / 3::float8 as f, timestamptz '2026-01-01' as at from t -- Citus refuses
+select max(f) = 1 / 3::float8, extract(epoch from max(at)) from exact; select max(at::text) from exact -- Citus refuses`,
 
   changes: `${TABLES}
 create table s (id serial primary key, code varchar(3), n numeric(4,1) default 1.25)
@@ -110,22 +136,25 @@ table kept`,
 create function twice(t int) returns int language plpgsql as 'begin return t * 2; end'
 select twice(id) from t
 create function total() returns bigint language sql as 'select count(*) from t'
+create function login() returns text language sql as $$ select set_config('app.who', max(name), false) from t $$; set app.who = 'n1'
+? select login() -- Citus accepts
+select id from t where name = current_setting('app.who')
 create view hidden as select total()
-? table hidden
-? do $$ begin delete from t; end $$
+? table hidden -- Citus accepts
+? do $$ begin delete from t; end $$ -- Citus accepts
 create function dynamic() returns int language plpgsql as $$ declare n int; begin execute 'select 1' into n; return n; end $$
-? select dynamic()
+? select dynamic() -- Citus accepts
 comment on function dynamic is 'pgorbit: uses no tables'
 select dynamic()
 create function stamp() returns trigger language plpgsql as $$ begin new.name := 'changed'; return new; end $$
-create trigger stamp before update on t for each row execute function stamp()
+create trigger stamp before update on t for each row execute function stamp() -- Citus refuses
 update t set v = 1 where v = 2 returning *
 create or replace function stamp() returns trigger language plpgsql as $$ begin new.id := -new.id; return new; end $$
-? update t set v = 1
+? update t set v = 1 -- Citus accepts
 create or replace function stamp() returns trigger language plpgsql as $$ begin delete from r; return new; end $$
-? update t set v = 1 where id = 1
-truncate t; create trigger emptied after truncate on t execute function stamp()
-? truncate t`,
+? update t set v = 1 where id = 1 -- Citus accepts
+truncate t; create trigger emptied after truncate on t execute function stamp() -- Citus refuses
+? truncate t -- Citus accepts`,
 
   migrations: `
 create table users (name text, id int not null, email text); create table posts (id int primary key, author int)
@@ -142,7 +171,7 @@ alter table posts alter id type text using 'p' || id
 select * from posts where id = 'p1'; select * from posts where id = 'p2'; select * from posts where id = 'p3'
 delete from users where id < 10
 create index concurrently on posts (writer)
-? create unique index concurrently on posts (writer)
+? create unique index concurrently on posts (writer) -- Citus fails
 create table log (id int, day int) partition by range (day); create table log1 (day int, id int)
 insert into log1 select i, i * 3 from generate_series(1, 9) i
 alter table log attach partition log1 for values from (0) to (10)

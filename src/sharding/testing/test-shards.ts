@@ -1,4 +1,6 @@
 /** A sharded cluster of real servers, without agents, and a coordinator. */
+import { readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { Client, type ClientConfig } from 'pg';
 import { SqlSession, type Sql } from '../../engine/sql.ts';
 import { loadParser } from '../../router/statement.ts';
@@ -9,10 +11,15 @@ import { Servers } from '../../router/servers.ts';
 import { Users } from '../../router/users.ts';
 import { TestPostgres } from '../../wal/testing/postgres.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
-import { SET_UP_CATALOG } from '../catalog.sql.ts';
+import { SET_UP_CATALOG, SET_UP_GTM } from '../catalog.sql.ts';
 import { Coordinator, type CoordinatorOptions } from '../coordinator.ts';
 import { GTM } from '../transaction.ts';
 import { SET_UP_DATANODE } from '../datanode.sql.ts';
+import { citusSettingsFor, withCitus } from '../../engine/settings.ts';
+import type { ShardingSettings } from '../../model/spec.ts';
+import { register } from '../citus/membership.ts';
+import { within, type Primary, type Shards } from '../servers.ts';
+import { requireCitus } from './find-citus.ts';
 
 const PASSWORD = 'secret';
 const SETTINGS = {
@@ -21,6 +28,8 @@ const SETTINGS = {
   shared_buffers: '32MB',
   fsync: 'off',
 };
+/** Without agents there are no certificates, so the nodes of Citus trust all TCP connections. */
+const CITUS = withCitus({ 'citus.node_conninfo': 'sslmode=disable', max_connections: '150' });
 
 export type CoordinatorChoices = Partial<Pick<CoordinatorOptions, 'isShared' | 'isEventual'>>;
 
@@ -30,11 +39,13 @@ export class TestShards {
   readonly #coordinators: Coordinator[] = [];
   readonly #verifier = formatVerifier(makeVerifier(PASSWORD));
   readonly #clients: Client[] = [];
+  #usesCitus = false;
   port = 0;
 
   static async start(
     version: number,
     options: CoordinatorChoices & {
+      engine?: ShardingSettings['engine'];
       datanodes?: string[];
       settings?: Record<string, string | number>;
     } = {},
@@ -42,11 +53,18 @@ export class TestShards {
     const { datanodes = ['dn1', 'dn2', 'dn3'] } = options;
     await loadParser();
     const shards = new TestShards();
+    const citus = options.engine === 'citus' ? await requireCitus() : null;
+    shards.#usesCitus = citus !== null;
     try {
       await Promise.all(
         [GTM, ...datanodes].map(async (name) => {
           const server = await TestPostgres.create(version, {
-            settings: { ...SETTINGS, ...options.settings },
+            bin: citus?.bin,
+            settings: {
+              ...SETTINGS,
+              ...(citus && { ...CITUS, ...citusSettingsFor(version) }),
+              ...options.settings,
+            },
           });
           shards.servers.set(name, server);
         }),
@@ -61,13 +79,17 @@ export class TestShards {
   }
 
   async #begin(): Promise<void> {
-    for (const [name, server] of this.servers) {
+    for (const server of this.servers.values()) {
       const admin = await server.connect();
       await admin.query(`create role ann superuser login password '${this.#verifier}'`);
-      await admin.query(name === GTM ? SET_UP_CATALOG : SET_UP_DATANODE);
       await admin.end();
       await server.requirePasswords();
+      if (!this.#usesCitus) continue;
+      const file = join(server.data, 'pg_hba.conf');
+      await writeFile(file, `host all all 127.0.0.1/32 trust\n${await readFile(file, 'utf8')}`);
+      await server.value('select pg_reload_conf()');
     }
+    await this.#setUp('postgres');
   }
 
   /** @returns the port of the new coordinator */
@@ -98,6 +120,7 @@ export class TestShards {
       sessions: 100,
       isShared,
       isEventual,
+      citus: this.#usesCitus ? { waitMs: 20_000 } : undefined,
       access: new AccessRules(['host all stranger all reject'], async () => false),
       connect: (node, database) =>
         pools
@@ -133,10 +156,28 @@ export class TestShards {
   /** Creates a database with the catalogs that an agent would add. */
   async createDatabase(name: string): Promise<void> {
     await (await this.connect()).query(`create database ${name}`);
-    for (const node of this.servers.keys()) {
-      const sql = this.sqlOf(node, name);
-      await sql.query(node === GTM ? SET_UP_CATALOG : SET_UP_DATANODE).finally(() => sql.close());
-    }
+    await this.#setUp(name);
+  }
+
+  async #setUp(database: string): Promise<void> {
+    const run = (node: string, text: string): Promise<unknown> =>
+      within(this.sqlOf(node, database), (sql) => sql.query(text, [], { timeoutMs: 60_000 }));
+    const { gtm, datanodes, listed } = this.primaries;
+    await run(GTM, this.#usesCitus ? SET_UP_GTM : SET_UP_CATALOG);
+    if (this.#usesCitus) await register(database, gtm, datanodes, listed);
+    else for (const node of listed) await run(node, SET_UP_DATANODE);
+  }
+
+  get primaries(): Shards {
+    const listed = [...this.servers.keys()].filter((name) => name !== GTM).sort();
+    const primary = (name: string): Primary => ({
+      name,
+      term: 1,
+      address: '127.0.0.1',
+      port: this.servers.get(name)!.port,
+      connect: (database) => this.sqlOf(name, database),
+    });
+    return { gtm: primary(GTM), datanodes: listed.map(primary), listed };
   }
 
   /** A superuser's session on one server. */

@@ -82,22 +82,29 @@ export class TestPostgres {
   readonly version: number;
   readonly dir: string;
   readonly data: string;
+  bin: string;
   port = 0;
   readonly #clients = new Set<Client>();
 
   private constructor(version: number, dir: string) {
     this.version = version;
+    this.bin = VERSIONS[version]!;
     this.dir = dir;
     this.data = join(dir, 'data');
   }
 
   static async create(
     version: number,
-    options: { segmentMegabytes?: number; settings?: Record<string, string | number> } = {},
+    options: {
+      bin?: string | undefined;
+      segmentMegabytes?: number;
+      settings?: Record<string, string | number>;
+    } = {},
   ): Promise<TestPostgres> {
     const server = new TestPostgres(version, makeDir());
+    server.bin = options.bin ?? server.bin;
     const { segmentMegabytes = 16 } = options;
-    await fromTemplate(`${version}-${segmentMegabytes}`, server.data, () =>
+    await fromTemplate(`${server.bin.replaceAll('/', '-')}-${segmentMegabytes}`, server.data, () =>
       command(join(server.bin, 'initdb'), [
         '-D',
         server.data,
@@ -127,9 +134,6 @@ export class TestPostgres {
     return server;
   }
 
-  get bin(): string {
-    return VERSIONS[this.version]!;
-  }
   get walDir(): string {
     return join(this.data, 'pg_wal');
   }

@@ -1,7 +1,7 @@
 /** Installs the views in every database of a group. This is run by the primary's agent. */
 import type { Sql } from '../../../engine/sql.ts';
 import { PgorbitError } from '../../../system/errors.ts';
-import { SET_UP_CATALOG, SET_UP_NODES } from '../../../sharding/catalog.sql.ts';
+import { SET_UP_CATALOG, SET_UP_GTM, SET_UP_NODES } from '../../../sharding/catalog.sql.ts';
 import {
   identityOf,
   installSql,
@@ -99,7 +99,7 @@ function complete({ objects }: Present): boolean {
 export async function installViews(
   connect: (database: string) => Sql,
   known: Set<number> = new Set(),
-  group: Pick<GroupSpec, 'sharding' | 'isDatanode'> = {},
+  group: Pick<GroupSpec, 'sharding' | 'isDatanode' | 'usesCitus'> = {},
 ): Promise<InstallFailure[]> {
   const databases = await within(connect('postgres'), (sql) =>
     sql.query<{ oid: number; name: string; open: boolean | null }>(
@@ -114,14 +114,16 @@ export async function installViews(
   }
   const failures: InstallFailure[] = [];
   for (const { oid, name, open } of databases) {
-    // After REVOKE CONNECT FROM PUBLIC, SET_UP_CATALOG lets the coordinators in again.
+    // After REVOKE CONNECT FROM PUBLIC, SET_UP_GTM lets the coordinators in again.
     if (known.has(oid) && !(group.sharding && open === false)) continue;
     try {
       await within(connect(name), async (sql) => {
         await install(sql, name);
         // A datanode that is added later copies these functions from the gtm.
-        if (group.isDatanode || group.sharding) await sql.query(SET_UP_DATANODE);
-        if (group.sharding) await sql.query(`${SET_UP_CATALOG}${SET_UP_NODES}`);
+        if ((group.isDatanode || group.sharding) && !group.usesCitus)
+          await sql.query(SET_UP_DATANODE);
+        if (group.sharding)
+          await sql.query((group.usesCitus ? SET_UP_GTM : SET_UP_CATALOG) + SET_UP_NODES);
       });
       known.add(oid);
     } catch (error) {

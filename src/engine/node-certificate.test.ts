@@ -1,0 +1,14 @@
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { expect, it } from 'vitest';
+import { nodeCertificate } from './node-certificate.ts';
+
+const derivedFrom = (password: string) => nodeCertificate({ agent: { user: 'agent', password } });
+
+it('is the same on all hosts, is signed by its own key, and changes with the password', () => {
+  const { cert, key } = derivedFrom('one');
+  const parsed = new X509Certificate(cert);
+  expect(derivedFrom('one')).toEqual({ cert, key });
+  expect(parsed.checkPrivateKey(createPrivateKey(key))).toBe(true);
+  expect(parsed.verify(parsed.publicKey)).toBe(true);
+  expect(new X509Certificate(derivedFrom('two').cert).verify(parsed.publicKey)).toBe(false);
+});

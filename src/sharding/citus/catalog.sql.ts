@@ -1,0 +1,88 @@
+/** Postgres-XC's catalogs as views of Citus's, and the functions that coordinators call on the gtm. */
+import { markAsBuiltIn } from '../catalog.sql.ts';
+import { READING_FUNCTIONS } from '../definitions.sql.ts';
+
+/**
+ * Creates them in a database that has the extension. A superuser has to execute it. Citus does not
+ * use the column `noderack` of pg_dist_node, so pgorbit keeps the name of the node's group there.
+ */
+export const SET_UP_CITUS_CATALOG = `
+set local allow_system_table_mods = on;
+
+create or replace view pg_catalog.pgxc_class as
+  select logicalrelid::oid as pcrelid,
+    case when partmethod = 'h' then 'H' when repmodel = 't' then 'R' else 'N' end::"char" as pclocatortype,
+    coalesce(substring(partkey from ':varattno ([0-9]+)')::int2, '0') as pcattnum, pcnodes, pcshards
+  from pg_dist_partition join (
+    select logicalrelid, array_agg(distinct noderack::name) as pcnodes,
+      jsonb_agg(jsonb_build_object('from', shardminvalue::int8, 'node', noderack) order by shardminvalue::int8)
+        filter (where partmethod = 'h') as pcshards
+    from pg_dist_partition join pg_dist_shard using (logicalrelid)
+    join pg_dist_placement using (shardid) join pg_dist_node using (groupid)
+    where groupid <> 0 group by logicalrelid) as shards using (logicalrelid);
+
+-- An outdated map of the rows does no harm with Citus, so its version never changes.
+create or replace view pg_catalog.pgxc_map as select 0::int8 as version;
+grant select on pg_catalog.pgxc_class, pg_catalog.pgxc_map to public;
+${markAsBuiltIn(['pgxc_class', 'pgxc_map'])}
+
+create or replace function pg_catalog.pgxc_distribute(relation regclass, method "char", key name) returns void
+language plpgsql set search_path = pg_catalog, pg_temp as $$
+declare
+  -- undistribute_table() gives the table a new OID.
+  qualified text = relation;
+  hasRows bool;
+  old record;
+begin
+  select pclocatortype, attname into old from pgxc_class
+    left join pg_attribute on attrelid = pcrelid and attnum = pcattnum where pcrelid = relation;
+  if (old.pclocatortype, old.attname) is not distinct from (method, key) then
+    return;
+  end if;
+  -- alter_distributed_table() would drop foreign keys. undistribute_table() reports an error instead.
+  if old.pclocatortype = 'H' and method = 'H'
+    and not exists (select from pg_constraint where contype = 'f' and relation in (conrelid, confrelid)) then
+    perform alter_distributed_table(relation, key);
+    return;
+  elsif old.pclocatortype is not null then
+    perform undistribute_table(relation);
+  end if;
+  execute format('select exists (select from %s)', qualified) into hasRows;
+  if method = 'R' then
+    perform create_reference_table(qualified);
+  else
+    perform create_distributed_table(qualified, key, colocate_with => case method when 'H' then 'default' else 'none' end);
+  end if;
+  if hasRows and not exists (select from pg_constraint where confrelid = qualified::regclass) then
+    perform truncate_local_data_after_distributing_table(qualified);
+  end if;
+end $$;
+
+-- A commit in two phases keeps a lock on this table from before its first PREPARE TRANSACTION until
+-- after its last COMMIT PREPARED (LogTransactionRecord() in Citus's transaction_recovery.c).
+create or replace function pg_catalog.pgxc_hold_commits() returns void
+language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  if session_user <> 'pgorbit_monitor' and not (select rolsuper from pg_roles where rolname = session_user) then
+    raise insufficient_privilege using message = 'only coordinators can hold commits back';
+  end if;
+  lock pg_dist_transaction in share mode;
+end $$;
+
+create or replace function pg_catalog.pgxc_use_two_phases() returns void language plpgsql as $$
+begin
+  if not pg_catalog.current_setting('transaction_read_only')::pg_catalog.bool then
+    delete from information_schema.pgxc_two_phases;
+  end if;
+end $$;
+${READING_FUNCTIONS}`;
+
+/**
+ * Citus commits in two phases after any write to a shard on the gtm itself, even if it has changed
+ * no row (ExecuteLocalTaskListExtended() in its local_executor.c). This empty table is such a shard.
+ * Citus cannot copy tables of pg_catalog to other nodes, and pg_dump leaves this schema out as well.
+ */
+export const SET_UP_TWO_PHASES = `
+create unlogged table information_schema.pgxc_two_phases ();
+grant delete on information_schema.pgxc_two_phases to public;
+select pg_catalog.citus_add_local_table_to_metadata('information_schema.pgxc_two_phases')`;

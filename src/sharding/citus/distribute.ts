@@ -1,0 +1,97 @@
+/** Translates the statements of Postgres-XC that work differently with Citus. */
+import type { IntoClause, RangeVar } from 'libpg-query';
+import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
+import { commandComplete, noticeResponse } from '../../wire/backend.ts';
+import { runOn } from '../answers.ts';
+import { runClusterCommand } from '../cluster.ts';
+import type { Context } from '../context.ts';
+import { ALL_AS_TEXT } from '../exchange.ts';
+import { notSupported } from '../inspect.ts';
+import { literal } from '../parameter.ts';
+import type { Request } from '../request.ts';
+import { readClusterCommand, type DistributionClause } from '../syntax.ts';
+import { LOCATORS } from '../tables.ts';
+import { GTM } from '../transaction.ts';
+import { parseStatement } from '../tree.ts';
+
+const NOTICES: Record<string, string | undefined> = {
+  modulo: 'Citus does not distribute by MODULO, so the table is distributed by HASH',
+  roundrobin: 'Citus does not distribute by ROUNDROBIN, so the table is stored on one datanode',
+};
+
+const noChoiceOfNodes = (): Error =>
+  notSupported(
+    'the datanodes of a table cannot be chosen with Citus',
+    'Citus uses all datanodes. "pgorbit rebalance" moves shards to new ones.',
+  );
+
+/** Like runClusterCommand(). */
+export async function runCitusCommand(request: Request, context: Context): Promise<Buffer> {
+  const command = readClusterCommand(request.text)!;
+  const { transaction } = context;
+  if (command.kind === 'node' || command.kind === 'execute-direct')
+    return runClusterCommand(request, context);
+  if (command.kind === 'group') throw noChoiceOfNodes();
+  context.write(request.opening(null));
+  if (command.kind === 'barrier') {
+    await onGtm(
+      `select pg_catalog.citus_create_restore_point(${quoteLiteral(command.name)})`,
+      context,
+    );
+    return commandComplete('BARRIER');
+  }
+  const { clause } = command;
+  const changesNodes = 'add' in command && command.add.length + command.remove.length > 0;
+  if (changesNodes || (clause.nodes ?? clause.group) !== null) throw noChoiceOfNodes();
+  return transaction.within(async () => {
+    // After commands on several connections to a node, Citus refuses foreign keys to replicated tables.
+    await onGtm('set local citus.multi_shard_modify_mode = sequential', context);
+    if (command.kind === 'create-table') return createTable(command.sql, clause, context);
+    await distribute(command.table, clause, context);
+    return commandComplete('ALTER TABLE');
+  });
+}
+
+const onGtm = async (sql: string, { transaction }: Context): Promise<(string | null)[]> =>
+  (await (await transaction.on(GTM, true)).backend.run(sql)).flat();
+
+async function createTable(
+  sql: string,
+  clause: DistributionClause,
+  context: Context,
+): Promise<Buffer> {
+  let wasSkipped = false;
+  const write = (notice: Buffer): boolean => {
+    // IF NOT EXISTS reports the SQLSTATE duplicate_table as a notice.
+    wasSkipped ||= notice.includes('\0C42P07\0');
+    return context.write(notice);
+  };
+  // Otherwise Citus refuses a new table that references both a replicated and a distributed one.
+  const setting = 'set local citus.enable_local_reference_table_foreign_keys';
+  await onGtm(`${setting} = off`, context);
+  const end = await runOn(GTM, sql, ALL_AS_TEXT, { ...context, write }, true);
+  await onGtm(`${setting} to default`, context);
+  if (wasSkipped) return end;
+  const [statement] = Object.values(parseStatement(sql)) as [
+    { relation?: RangeVar; into?: IntoClause },
+  ];
+  const { schemaname, relname } = statement.relation ?? statement.into!.rel!;
+  const schema = schemaname ?? context.analyst().path.schemas[0]!;
+  await distribute(`${quoteIdent(schema)}.${quoteIdent(relname!)}`, clause, context);
+  return end;
+}
+
+async function distribute(
+  table: string,
+  { method, column }: DistributionClause,
+  context: Context,
+): Promise<void> {
+  const locator = LOCATORS[method === 'modulo' ? 'hash' : method!];
+  await onGtm(
+    `select pg_catalog.pgxc_distribute(${quoteLiteral(table)}, '${locator}', ${literal(column)})`,
+    context,
+  );
+  const message = NOTICES[method!];
+  if (message !== undefined)
+    context.write(noticeResponse({ severity: 'NOTICE', code: '00000', message }));
+}

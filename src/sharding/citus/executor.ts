@@ -1,0 +1,245 @@
+/**
+ * Executes a session's statements with Citus. They run on the gtm, which is Citus's coordinator. A
+ * statement for one key outside a transaction block goes directly to the datanode that has the key.
+ * That only saves time, because every node of Citus finds all rows.
+ */
+import type { SessionState } from '../../router/session-state.ts';
+import { PARSED_BYTES, traitsOf, type Traits } from '../../router/statement.ts';
+import { noticeResponse } from '../../wire/backend.ts';
+import { UpstreamError } from '../../wire/client.ts';
+import { ClientError } from '../../wire/server.ts';
+import type { Context } from '../context.ts';
+import { Executor, type Engine, type Statement } from '../executor.ts';
+import { isOldMap } from '../old-map.ts';
+import type { Request } from '../request.ts';
+import type { SessionView } from '../session-view.ts';
+import { GTM } from '../transaction.ts';
+import { runCitusCommand } from './distribute.ts';
+import { Gate, type GateOptions } from './gate.ts';
+import { Snapshots } from './snapshot.ts';
+import { notSupported } from '../inspect.ts';
+import { SqlText } from '../sql-text.ts';
+import { refuseWrongAnswers } from './wrong-answers.ts';
+import { hasLostNode, outcomeUnknown, translate } from './errors.ts';
+import { hasSettingsToPassOn, passOnSettings } from './settings.ts';
+
+export function citusEngine(options: GateOptions): Engine {
+  const gate = new Gate(options);
+  const snapshots = new Snapshots(options, gate);
+  return {
+    ready: (gtm) => gate.awaitSetUp(gtm),
+    executor: (context, view) => new CitusExecutor(context, view, gate, snapshots),
+    close: () => {
+      snapshots.close();
+      return gate.close();
+    },
+  };
+}
+
+/** The functions of Citus that change where rows are stored. */
+const PLACES_ROWS =
+  /distribute|^create_reference_table$|_shard_placement$|rebalance|drain_node|split_shard|isolate_tenant/;
+/** The SQLSTATE classes with which a datanode refuses a role or an object that only the gtm has. */
+const ONLY_ON_GTM = /^(?:0A|28|3D|3F|42|22023)/;
+/** CALL and DO are left out, because they could not commit within a transaction block. */
+const USES_ROWS =
+  /^(?:\(|select|with|table|values|insert|update|delete|merge|copy|explain|execute|declare)$/;
+/** Source code that may change settings. The SET of most UPDATE statements does not count. */
+const SETS = /set_config|\breset\s|\bset(?<!\bupdate\s+\S*\s*set)\s/i;
+const USE_TWO_PHASES = 'select pg_catalog.pgxc_use_two_phases();';
+const STAYS_ON_GTM = /^\s*create\s+(?:unlogged\s+)?table\s(?!\s*if\s|[^]*\bpartition\s+of\b)/i;
+const NOT_DISTRIBUTED = noticeResponse({
+  severity: 'NOTICE',
+  code: '00000',
+  message: 'the table is not distributed, so its rows are stored on the gtm',
+  hint: 'Use ALTER TABLE with DISTRIBUTE BY, or create_distributed_table().',
+});
+
+class CitusExecutor extends Executor {
+  readonly #gate: Gate;
+  readonly #snapshots: Snapshots;
+  /** Whether the open transaction has consistent snapshots. */
+  #isConsistent = false;
+  /** The settings that the open transaction has passed on to the datanodes; null if none. */
+  #passedOn: SessionState | null = null;
+  /** The first node on which the open transaction has written; null if none. */
+  #writer: string | null = null;
+
+  constructor(context: Context, view: SessionView, gate: Gate, snapshots: Snapshots) {
+    super(context, view);
+    this.#gate = gate;
+    this.#snapshots = snapshots;
+    // On a datanode, Citus executes prepared statements faster without generic plans.
+    context.transaction.datanodeDefaults = { plan_cache_mode: 'force_custom_plan' };
+  }
+
+  override explain(error: unknown): unknown {
+    const { transaction } = this.context;
+    const { failedCommit } = transaction;
+    transaction.failedCommit = null;
+    return error instanceof UpstreamError
+      ? new UpstreamError(GTM, translate(error.error, failedCommit))
+      : error;
+  }
+
+  /** Gives the open transaction its snapshots and its settings on the datanodes, if it needs them. */
+  override async prepareTransaction(writesOnGtm: boolean): Promise<void> {
+    const { transaction, database } = this.context;
+    if (transaction.status !== 'T') return;
+    if (!transaction.has(GTM)) {
+      this.#passedOn = this.#writer = null;
+      this.#isConsistent = this.view.readsConsistently;
+      if (this.#isConsistent) await this.#snapshots.take(transaction, database.tables.datanodes);
+    }
+    if (writesOnGtm) this.#noteWrite(GTM);
+    const { state } = transaction;
+    if (this.#passedOn === null ? !hasSettingsToPassOn(state) : this.#passedOn === state) return;
+    await passOnSettings(transaction);
+    this.#passedOn = state;
+  }
+
+  protected async execute(request: Request, statement: Statement): Promise<Buffer> {
+    const { context, view } = this;
+    const { transaction } = context;
+    this.#checkSupported(request, statement);
+    const isLocal = statement.kind === 'gtm' || readsOnlyCopies(statement);
+    const owner = isLocal ? null : view.analyst.route(statement, request);
+    const nodes = owner === null ? this.#datanodesFor(request, statement, isLocal) : [owner];
+    if (!this.#gate.isOpen(nodes, transaction.has(GTM))) await this.#gate.pass(nodes);
+    const writes = this.#mayWrite(request, statement);
+    if (transaction.status !== 'I') {
+      await this.prepareTransaction(false);
+      if (view.readsConsistently && !this.#isConsistent && nodes.length > 0)
+        throw new ClientError(
+          '25001',
+          'pgorbit.consistent_reads must be set before the transaction begins',
+        );
+      if (writes) this.#noteWrite(isLocal ? GTM : owner);
+      return this.#onGtm(request, statement);
+    }
+    try {
+      return await (owner !== null && this.#mayGoDirectly(statement)
+        ? this.#onDatanode(owner, request, statement)
+        : this.#aloneOnGtm(request, statement, writes && owner === null));
+    } catch (error) {
+      // Outside a transaction block, the datanode may have committed before it was lost.
+      const isUnknown = writes && error instanceof UpstreamError && hasLostNode(error.error);
+      throw isUnknown ? new UpstreamError(GTM, outcomeUnknown(error.error)) : error;
+    }
+  }
+
+  /** Refuses statements to which Citus would give wrong answers. */
+  #checkSupported({ text }: Request, { kind }: Statement): void {
+    if (kind !== 'gtm' && this.context.transaction.inexactStyle !== null)
+      throw notSupported(
+        'Citus would change values with this DateStyle or extra_float_digits',
+        'Set DateStyle to ISO, and extra_float_digits to 1 or more.',
+      );
+    if (kind === 'planned') refuseWrongAnswers(text, this.view.analyst);
+  }
+
+  /** Returns the datanodes that a statement may need. DDL also needs those that have no shards yet. */
+  #datanodesFor({ text }: Request, { kind }: Statement, isLocal: boolean): readonly string[] {
+    const { database } = this.context;
+    if (kind === 'cluster' && /^\s*execute\b/i.test(text)) return [];
+    if (kind === 'define' || kind === 'maintain' || kind === 'cluster' || placesRows(text))
+      return database.datanodes;
+    return isLocal ? [] : database.tables.datanodes;
+  }
+
+  #mayWrite({ text }: Request, statement: Statement): boolean {
+    if (statement.kind === 'routed') return statement.writes;
+    const { reads, functions } = traitsIn(text);
+    const { routines } = this.view.analyst.tables;
+    return (
+      (statement.kind === 'gtm' ? statement.writes : !reads) ||
+      functions.some((name) => routines.named(name).length > 0)
+    );
+  }
+
+  /**
+   * Citus commits in one phase if a transaction writes on a second datanode that it has read before,
+   * or on one datanode and the gtm. A failure could then leave a half of the transaction.
+   * @param node null if the statement may write on any node
+   */
+  #noteWrite(node: string | null): void {
+    this.#writer ??= node;
+    if (node === null || node !== this.#writer)
+      this.context.transaction.beforeCommit = USE_TWO_PHASES;
+  }
+
+  /** Two shards on one datanode may be committed at different moments, which consistent reads must not see. */
+  #mayGoDirectly(statement: Statement): boolean {
+    return (
+      statement.kind === 'routed' &&
+      !statement.hasUserTypes &&
+      (statement.pins.length === 1 || !this.view.readsConsistently)
+    );
+  }
+
+  async #onDatanode(node: string, request: Request, statement: Statement): Promise<Buffer> {
+    this.answer.begin();
+    try {
+      return await this.forward(node, request, true);
+    } catch (error) {
+      const isRefused =
+        isOldMap(error) || (error instanceof UpstreamError && ONLY_ON_GTM.test(error.state));
+      const rest = isRefused ? this.answer.rest(request) : null;
+      if (rest === null) throw error;
+      return this.#aloneOnGtm(rest, statement, false);
+    }
+  }
+
+  /** Executes a statement outside the client's transaction blocks, in a block of its own if necessary. */
+  #aloneOnGtm(request: Request, statement: Statement, writesAnywhere: boolean): Promise<Buffer> {
+    const { transaction } = this.context;
+    const needsBlock =
+      writesAnywhere || this.view.readsConsistently || hasSettingsToPassOn(transaction.state);
+    return needsBlock && usesRows(request, statement)
+      ? transaction.within(() => this.execute(request, statement))
+      : this.#onGtm(request, statement);
+  }
+
+  async #onGtm(request: Request, statement: Statement): Promise<Buffer> {
+    const { context, view } = this;
+    const { text } = request;
+    const { kind } = statement;
+    if (kind === 'routed') return this.forward(GTM, request, true);
+    if (kind === 'define' || kind === 'cluster' || placesRows(text))
+      view.announceAtEnd(/\b(?:rename|schema)\b/i.test(text));
+    if (kind === 'cluster') return runCitusCommand(request, context);
+    const { functions, leavesState } = traitsIn(text);
+    const code = view.analyst.tables.routines.codeOf(functions);
+    if (kind !== 'gtm' && (leavesState || SETS.test(code))) this.noteSettings(request, code);
+    // The gtm has rows of its own, so a commit that it has not confirmed must never count as done.
+    const end = await (kind === 'gtm'
+      ? this.onGtm(request, { ...statement, writes: true })
+      : this.forward(GTM, request, true));
+    // The gtm has found a table that the coordinator does not know, such as one made by a function.
+    if (kind === 'refused' && statement.error.report('ERROR').code === '42P01')
+      view.announceAtEnd(false);
+    return kind === 'define' && STAYS_ON_GTM.test(text)
+      ? Buffer.concat([NOT_DISTRIBUTED, end])
+      : end;
+  }
+}
+
+/** The gtm has a copy of each replicated table, too. */
+const readsOnlyCopies = (statement: Statement): boolean =>
+  statement.kind === 'routed' && statement.pins.length === 0;
+
+const traitsIn = (text: string): Traits => traitsOf(text.length > PARSED_BYTES ? null : text);
+
+const placesRows = (text: string): boolean =>
+  traitsIn(text).functions.some((name) => PLACES_ROWS.test(name));
+
+/** Whether a statement may use the rows of distributed tables, and can run in a transaction block. */
+function usesRows({ text }: Request, { kind }: Statement): boolean {
+  const sql = new SqlText(text.slice(0, PARSED_BYTES));
+  if (sql.word(0) === 'create')
+    return /^(?:\(|select|with|table|execute)$/.test(sql.word(sql.find(0, 'as') + 1));
+  return (
+    sql.word(0) === 'refresh' ||
+    (kind !== 'gtm' && kind !== 'cluster' && USES_ROWS.test(sql.word(0)) && !placesRows(text))
+  );
+}

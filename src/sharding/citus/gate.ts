@@ -1,0 +1,134 @@
+/**
+ * Holds statements back while Citus cannot use a datanode. The gate keeps a connection to each
+ * primary, and closes when that connection ends. It opens again when Citus knows the new primary,
+ * and the transactions that were in doubt there have ended (upkeep.ts).
+ */
+import { quoteLiteral } from '../../engine/quote.ts';
+import type { Backend } from '../../router/backend.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { ClientError } from '../../wire/server.ts';
+import { GTM, isConnectionLost, onAll, unavailable } from '../transaction.ts';
+import { CITUS_GID } from './upkeep.ts';
+
+export interface GateOptions {
+  database: string;
+  /** Connects to the primary of a node with pgorbit's own account, and waits while there is none. */
+  connect: (node: string, database: string) => Promise<Backend>;
+  datanodes: () => readonly string[];
+  /** How long a statement waits, ms. */
+  waitMs: number;
+}
+
+const POLL_MS = 20;
+/** How long the login to a new database waits for its agent, ms. */
+const SET_UP_MS = 25_000;
+
+export class Gate {
+  readonly #options: GateOptions;
+  readonly #connections = new Map<string, Promise<Backend>>();
+  /** For each datanode that has been checked, the connections to it and to the gtm at that time. */
+  readonly #checked = new Map<string, readonly [datanode: Backend, gtm: Backend]>();
+  readonly #checking = new Map<string, Promise<void>>();
+  #isSetUp = false;
+  #isClosed = false;
+
+  constructor(options: GateOptions) {
+    this.#options = options;
+  }
+
+  /** Waits until the agent has installed Citus in the database. Throws ClientError. */
+  async awaitSetUp(gtm: Backend): Promise<void> {
+    const end = performance.now() + SET_UP_MS;
+    while (!this.#isSetUp) {
+      const [[catalog, isTemplate] = []] = await gtm.run(
+        `select pg_catalog.to_regclass('pg_catalog.pgxc_class'), datistemplate from pg_catalog.pg_database
+        where datname operator(pg_catalog.=) pg_catalog.current_database()`,
+      );
+      if (catalog !== null) this.#isSetUp = true;
+      else if (isTemplate === 'f' && performance.now() < end) await sleep(5 * POLL_MS);
+      else
+        throw new ClientError(
+          '55000',
+          `Citus is not installed in database "${this.#options.database}"`,
+          {
+            hint: 'Templates never get Citus. For another database, "pgorbit events" shows the reason.',
+          },
+        );
+    }
+  }
+
+  /** @param hasBegun whether the transaction has begun. It may go on while a switchover waits. */
+  isOpen(nodes: readonly string[], hasBegun = false): boolean {
+    return nodes.every((node) =>
+      this.#checked.get(node)?.every(({ closed, retired }) => !closed && (hasBegun || !retired)),
+    );
+  }
+
+  /** Waits until Citus can use these datanodes. Throws ClientError 57P03. */
+  async pass(nodes: readonly string[]): Promise<void> {
+    for (const node of nodes)
+      if (!this.isOpen([node]) && !this.#checking.has(node))
+        this.#checking.set(
+          node,
+          this.#check(node).finally(() => this.#checking.delete(node)),
+        );
+    await onAll(nodes.map((node) => this.#checking.get(node)));
+  }
+
+  /** Returns Citus's transactions that are prepared on a datanode, in this database. */
+  async preparedOn(node: string): Promise<string[]> {
+    const rows = await (
+      await this.#reach(node)
+    ).run(
+      `select gid from pg_catalog.pg_prepared_xacts
+      where starts_with(gid, '${CITUS_GID}') and database = ${quoteLiteral(this.#options.database)}`,
+    );
+    return rows.map(([gid]) => gid!);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    for (const one of await Promise.allSettled(this.#connections.values()))
+      if (one.status === 'fulfilled') one.value.close();
+  }
+
+  async #check(node: string): Promise<void> {
+    const end = performance.now() + this.#options.waitMs;
+    let inDoubt: string[] | null = null;
+    for (; this.#options.datanodes().includes(node); await sleep(POLL_MS)) {
+      try {
+        const [datanode, gtm] = await onAll([this.#reach(node), this.#reach(GTM)]);
+        const prepared = await this.preparedOn(node);
+        inDoubt = prepared.filter((gid) => inDoubt?.includes(gid) ?? true);
+        const actual = await datanode.run(
+          "select current_setting('listen_addresses'), current_setting('port')",
+        );
+        const known = await gtm.run(
+          `select nodename, nodeport from pg_dist_node where noderack = ${quoteLiteral(node)}`,
+        );
+        if (inDoubt.length === 0 && actual.join() === known.join())
+          return void this.#checked.set(node, [datanode, gtm]);
+      } catch (error) {
+        if (!isConnectionLost(error) && !(error instanceof ClientError)) throw error;
+        inDoubt = null;
+      }
+      if (this.#isClosed || performance.now() > end) throw unavailable(node);
+    }
+  }
+
+  #reach(node: string): Promise<Backend> {
+    const { connect, database } = this.#options;
+    const open = (): Promise<Backend> => connect(node, node === GTM ? database : 'postgres');
+    const reuse = (backend: Backend): Backend | Promise<Backend> => {
+      if (!backend.closed && !backend.retired) return backend;
+      backend.close();
+      return open();
+    };
+    const next = this.#connections.get(node)?.then(reuse) ?? open();
+    this.#connections.set(node, next);
+    return next.catch((error: unknown) => {
+      if (this.#connections.get(node) === next) this.#connections.delete(node);
+      throw error;
+    });
+  }
+}

@@ -1,0 +1,125 @@
+/**
+ * Makes the groups of a sharded cluster the nodes of Citus: the gtm becomes its coordinator, and the
+ * datanodes become its workers. Citus keeps a separate list of nodes in each database.
+ */
+import { OWN_SETTINGS, type Sql } from '../../engine/sql.ts';
+import { CHANNEL } from '../database.ts';
+import { holdDefinitions, refuseUsed, tablesOf } from '../membership.ts';
+import { areListed, confirmLocks, within, type Connect, type Primary } from '../servers.ts';
+import { SET_UP_CITUS_CATALOG, SET_UP_TWO_PHASES } from './catalog.sql.ts';
+
+/**
+ * The superuser that owns the extension, in whose name Citus does its own work on other nodes. It
+ * has no password, and can log in only with the nodes' certificate (engine/node-certificate.ts).
+ */
+const OWNER = 'pgorbit_citus';
+/** Adding a node copies all definitions to it. */
+const SLOW = { timeoutMs: 3_600_000 };
+
+/** These override ALTER DATABASE, by which its owner could make Citus's sessions call any function. */
+const OWNER_SETTINGS = [...OWN_SETTINGS, 'synchronous_commit=on'];
+
+const INSTALL = `
+do $$ begin
+  if to_regrole('${OWNER}') is null then
+    create role ${OWNER} superuser login;
+    ${OWNER_SETTINGS.map((setting) => `alter role ${OWNER} set ${setting};`).join('\n')}
+  end if;
+end $$;
+set local role ${OWNER};
+create extension if not exists citus`;
+
+/** Runs `work` in a session in which Citus reaches the other nodes, and closes the session. */
+export const asOwner = <T>(session: Sql, work: (sql: Sql) => Promise<T>): Promise<T> =>
+  within(session, async (sql) => {
+    await sql.query(`set role ${OWNER}; set citus.enable_ddl_propagation = on`);
+    return work(sql);
+  });
+
+/**
+ * Returns the databases that are to have Citus. `postgres` comes first, because adding a node there
+ * creates the other databases on it. Templates are left out: Citus keeps a session in each of its
+ * databases, which would keep CREATE DATABASE from copying them.
+ */
+export const citusDatabases = (gtm: Connect): Promise<{ oid: number; name: string }[]> =>
+  within(gtm('postgres'), (sql) =>
+    sql.query(`select oid, datname::text as name from pg_catalog.pg_database
+      where datallowconn and not datistemplate and datconnlimit <> -2 order by datname <> 'postgres', oid`),
+  );
+
+export const hasCitus = async (sql: Sql): Promise<boolean> =>
+  (await sql.query("select from pg_catalog.pg_extension where extname = 'citus'")).length > 0;
+
+/** Returns the names of the groups that are nodes of Citus in the session's database. */
+export async function registeredIn(sql: Sql): Promise<string[]> {
+  if (!(await hasCitus(sql))) return [];
+  const rows = await sql.query<{ noderack: string }>(
+    'select noderack from pg_catalog.pg_dist_node',
+  );
+  return rows.map(({ noderack }) => noderack);
+}
+
+/**
+ * Installs Citus in a database, and adds the nodes that it does not know yet.
+ * @param listed the names of all datanodes, including those that have no primary at present
+ * @returns whether Citus now knows all of them
+ */
+export async function register(
+  database: string,
+  gtm: Primary,
+  datanodes: readonly Primary[],
+  listed: readonly string[],
+): Promise<boolean> {
+  const known = await within(gtm.connect(database), async (sql) => {
+    await sql.query(`${INSTALL}; ${SET_UP_CITUS_CATALOG}`, [], SLOW);
+    return new Set(await registeredIn(sql));
+  });
+  for (const node of [gtm, ...datanodes].filter(({ name }) => !known.has(name)))
+    await within(gtm.connect('postgres'), async (list) => {
+      // A datanode that is about to be deleted must not be added again (listDatanodes()).
+      if (!areListed(listed, await holdDefinitions(list))) return;
+      await within(node.connect(database), (sql) => sql.query(INSTALL, [], SLOW));
+      await asOwner(gtm.connect(database), async (sql) => {
+        await sql.query('begin');
+        await addNode(sql, node, node === gtm);
+        await confirmLocks(list);
+        await confirmLocks(sql);
+        await sql.query('commit', [], SLOW);
+      });
+      known.add(node.name);
+    });
+  return listed.every((name) => known.has(name));
+}
+
+async function addNode(sql: Sql, { name, address, port }: Primary, isGtm: boolean): Promise<void> {
+  const call = (routine: string): Promise<unknown> =>
+    sql.query(`select pg_catalog.${routine}($1, $2)`, [address, port], SLOW);
+  await call(isGtm ? 'citus_set_coordinator_host' : 'citus_add_inactive_node');
+  await sql.query(
+    'update pg_catalog.pg_dist_node set noderack = $3, shouldhaveshards = groupid <> 0 where (nodename, nodeport) = ($1, $2)',
+    [address, port, name],
+  );
+  await (isGtm ? sql.query(SET_UP_TWO_PHASES, [], SLOW) : call('citus_activate_node'));
+}
+
+/** Removes datanodes from a database's list. Citus refuses one that has the only copy of a shard. */
+export async function unregister(
+  gtm: Connect,
+  database: string,
+  names: readonly string[],
+): Promise<void> {
+  const tables = await tablesOf(gtm, database, hasCitus);
+  refuseUsed(
+    tables.filter(({ isReplicated }) => !isReplicated),
+    names,
+  );
+  await asOwner(gtm(database), async (sql) => {
+    for (const name of (await registeredIn(sql)).filter((one) => names.includes(one)))
+      await sql.query(
+        'select pg_catalog.citus_remove_node(nodename, nodeport) from pg_catalog.pg_dist_node where noderack = $1',
+        [name],
+        { timeoutMs: 30_000 },
+      );
+    await sql.query(`notify ${CHANNEL}`);
+  });
+}

@@ -1,0 +1,29 @@
+/**
+ * Citus executes a statement on datanodes without the settings of the session. Results would then
+ * depend on whether a statement goes to a datanode directly, so the coordinator has Citus pass on
+ * the time zone and custom settings such as `app.tenant`. That works only within a transaction block.
+ */
+import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
+import type { SessionState } from '../../router/session-state.ts';
+import { GTM, onAll, type Transaction } from '../transaction.ts';
+
+const PASSED_ON = /^TimeZone$|^(?!citus\.|pgorbit\.).*\./;
+const PROPAGATE = 'set local citus.propagate_set_commands';
+
+export const hasSettingsToPassOn = ({ settings }: SessionState): boolean =>
+  Object.keys(settings).some((name) => PASSED_ON.test(name));
+
+/** Puts these settings in force on all datanodes that the open transaction uses, now or later. */
+export async function passOnSettings(transaction: Transaction): Promise<void> {
+  const { backend } = await transaction.on(GTM);
+  const commands = Object.entries({
+    ...transaction.state.settings,
+    TimeZone: backend.parameters.get('TimeZone')!,
+  })
+    .filter(([name]) => PASSED_ON.test(name))
+    .map(([name, value]) => `set local ${quoteIdent(name)} = ${quoteLiteral(value)}`);
+  // Citus passes on the whole text of a request, so each command is a request of its own.
+  await onAll(
+    [`${PROPAGATE} = local`, ...commands, `${PROPAGATE} to default`].map((sql) => backend.run(sql)),
+  );
+}

@@ -1,0 +1,165 @@
+/** What the agent of the gtm's primary does for Citus: it adds nodes, and follows their failovers. */
+import type { Sql } from '../../engine/sql.ts';
+import { allEnded } from '../../system/all-ended.ts';
+import { preparedOn } from '../recovery.ts';
+import { within, type Primary, type Shards } from '../servers.ts';
+import { asOwner, citusDatabases, hasCitus, register, registeredIn } from './membership.ts';
+
+/** Citus's prepared transactions begin with this, and with the number of the node that began them. */
+export const CITUS_GID = 'citus_';
+const OF_GTM = `${CITUS_GID}0_`;
+/** Under load, some transactions are always between their two phases, but rarely for longer. */
+const PATIENCE_S = 0.1;
+
+export class CitusUpkeep {
+  /** By the OID of a database: the nodes that it is known to have, and their addresses. */
+  readonly #registered = new Map<number, string>();
+  #followed = new Map<number, string>();
+
+  /** Sets up new databases and new datanodes. One database that fails does not stop the others. */
+  async addNodes({ gtm, datanodes, listed }: Shards): Promise<void> {
+    const wanted = JSON.stringify([gtm, datanodes, listed]);
+    const errors: unknown[] = [];
+    for (const { oid, name } of await citusDatabases(gtm.connect)) {
+      if (this.#registered.get(oid) === wanted) continue;
+      try {
+        if (await register(name, gtm, datanodes, listed)) this.#registered.set(oid, wanted);
+      } catch (error) {
+        errors.push(error);
+      }
+      // A new node may have had a failover meanwhile.
+      this.#followed = new Map();
+    }
+    if (errors.length > 0) throw errors[0];
+  }
+
+  /**
+   * Tells all nodes where the primaries are, and finishes the transactions that are in doubt.
+   * @returns whether there was nothing to do. Otherwise it should soon be called again: Citus leaves
+   * a transaction alone until its session has noticed the failure.
+   */
+  async followPrimaries(shards: Shards): Promise<boolean> {
+    const nodes = [shards.gtm, ...shards.datanodes];
+    const wanted = JSON.stringify(nodes);
+    const followed = this.#followed;
+    const outdated = (await citusDatabases(shards.gtm.connect)).filter(
+      ({ oid }) => followed.get(oid) !== wanted,
+    );
+    let inDoubt: number;
+    try {
+      await allEnded(
+        outdated.map(async ({ oid, name }) => {
+          await allEnded(
+            nodes.map(({ connect }) => within(connect(name), (sql) => setAddresses(sql, nodes))),
+          );
+          followed.set(oid, wanted);
+        }),
+      );
+    } finally {
+      inDoubt = await finishTransactions(shards);
+    }
+    return outdated.length + inDoubt === 0;
+  }
+
+  /** Has Citus delete the records of finished transactions. The next rounds check everything again. */
+  async tidyUp({ gtm, datanodes }: Shards): Promise<void> {
+    this.#followed = new Map();
+    for (const { oid, name } of await citusDatabases(gtm.connect)) {
+      const isComplete = await within(
+        gtm.connect(name),
+        async (sql) => (await registeredIn(sql)).length > datanodes.length,
+      );
+      if (!isComplete) this.#registered.delete(oid);
+      else for (const node of [gtm, ...datanodes]) await forget(node, name);
+    }
+  }
+}
+
+const MOVED = `
+from unnest($1::text[], $2::text[], $3::int[]) as wanted(name, address, port)
+where noderack = name and (nodename, nodeport) <> (address, port)`;
+
+/**
+ * Does what citus_update_node() does, on one node. That function waits for all writers of the node,
+ * which may themselves wait for transactions in doubt, and it informs the other nodes only later.
+ * Its locks are not needed here, because the former primary can no longer commit.
+ */
+async function setAddresses(sql: Sql, nodes: readonly Primary[]): Promise<void> {
+  if (!(await hasCitus(sql))) return;
+  const wanted = (['name', 'address', 'port'] as const).map((key) =>
+    nodes.map((node) => node[key]),
+  );
+  // Reading needs no lock that a schema change or a move of shards would hold back.
+  const moved = await sql.query(
+    `select from pg_catalog.pg_dist_node where exists (select ${MOVED})`,
+    wanted,
+  );
+  if (moved.length === 0) return;
+  await sql.query("begin; set local lock_timeout = '2s'");
+  // Addresses are unique, and in a restored cluster one node may get the former address of another.
+  await sql.query(`update pg_catalog.pg_dist_node set nodeport = -nodeid ${MOVED}`, wanted);
+  await sql.query(
+    `update pg_catalog.pg_dist_node set nodename = address, nodeport = port ${MOVED}`,
+    wanted,
+  );
+  await sql.query('commit');
+}
+
+/** @returns the number of transactions that were in doubt */
+async function finishTransactions({ gtm, datanodes }: Shards): Promise<number> {
+  const nodes = [gtm, ...datanodes];
+  const answers = await Promise.allSettled(
+    nodes.map(({ connect }) => preparedOn(connect, CITUS_GID)),
+  );
+  // A node that is down must not keep the transactions on the others from being finished.
+  const inDoubt = answers
+    .flatMap((one) => (one.status === 'fulfilled' ? one.value : []))
+    .filter(({ seconds }) => seconds > PATIENCE_S);
+  const origins = inDoubt.every(({ gid }) => gid.startsWith(OF_GTM)) ? [gtm] : nodes;
+  const databases = new Set(inDoubt.map(({ database }) => database));
+  await allEnded([...databases].flatMap((name) => origins.map((node) => recover(node, name))));
+  return inDoubt.length;
+}
+
+/** In a quorum group, only the present primary can commit this. */
+const PROVE_PRIMARY = "select pg_catalog.pg_logical_emit_message(true, 'pgorbit', '')";
+const LIMIT = { timeoutMs: 30_000 };
+
+/**
+ * Has a node finish the transactions that it has begun. It rolls back those whose commit it has not
+ * recorded, so a former primary would damage the transactions of its successor. For this reason
+ * Citus's own periodic recovery is switched off.
+ *
+ * Citus also deletes the records of transactions that it does not find. The session's transaction is
+ * left open, so that this takes effect only if the caller commits it.
+ */
+async function runRecovery(sql: Sql): Promise<void> {
+  await sql.query(
+    `set synchronous_commit = on; set statement_timeout = ${LIMIT.timeoutMs}; ${PROVE_PRIMARY}`,
+  );
+  await sql.query('begin; select pg_catalog.recover_prepared_transactions()', [], LIMIT);
+}
+
+const recover = ({ connect }: Primary, database: string): Promise<void> =>
+  asOwner(connect(database), runRecovery);
+
+/**
+ * Deletes the records of finished transactions. A former primary may lack a transaction that is still
+ * prepared on its successor, so all nodes that Citus asks have to be primaries, before and afterwards.
+ */
+function forget({ connect }: Primary, database: string): Promise<void> {
+  return asOwner(connect(database), async (sql) => {
+    const areAllPrimaries = async (): Promise<boolean> =>
+      (
+        await sql.query(
+          'select from pg_catalog.run_command_on_all_nodes($1) where not success',
+          [PROVE_PRIMARY],
+          LIMIT,
+        )
+      ).length === 0;
+    const records = await sql.query('select from pg_catalog.pg_dist_transaction limit 1');
+    if (records.length === 0 || !(await areAllPrimaries())) return;
+    await runRecovery(sql);
+    if (await areAllPrimaries()) await sql.query('commit');
+  });
+}

@@ -1,0 +1,56 @@
+/** Refuses statements to which Citus 13 and 14 are known to give wrong answers without an error. */
+import type { Node, ResTarget, SelectStmt } from 'libpg-query';
+import { inspect, notSupported, type Scope } from '../inspect.ts';
+import { isKey, levelOf, sourceOf } from '../pins.ts';
+import { SqlText } from '../sql-text.ts';
+import { refuseSeenChanges } from '../statement.ts';
+import { lastName, parseStatement, walk, type Uses } from '../tree.ts';
+
+/** Other statements need not be parsed. */
+const SUSPECT = /\b(?:with|left|right|full)\b/i;
+
+/** @param text a statement on several shards. @throws ClientError 0A000 */
+export function refuseWrongAnswers(text: string, scope: Scope): void {
+  if (!SUSPECT.test(text)) return;
+  const statement = parseStatement(text);
+  refuseSeenChanges(new SqlText(text), statement, scope);
+  const { relations } = inspect(statement, scope);
+  walk([statement], (_, fields) => {
+    if ('fromClause' in fields) refuseNullGroups(fields as SelectStmt, relations);
+  });
+}
+
+/**
+ * Citus lets each shard finish the groups of a query that groups by a distribution column. But if an
+ * outer join can set this column to null, each shard has a part of the group for null.
+ */
+function refuseNullGroups(select: SelectStmt, relations: Uses['relations']): void {
+  const level = levelOf(select.fromClause, undefined, undefined, relations);
+  if (level.sources.filter(({ relation }) => relation.distribution?.method === 'hash').length < 2)
+    return;
+  const targets = (select.targetList ?? []).map(
+    (one) => (one as { ResTarget: ResTarget }).ResTarget,
+  );
+  /** GROUP BY can also name an output column, by its position or by its name. */
+  const meaningsOf = (item: Node): (Node | undefined)[] => {
+    if ('A_Const' in item) return [targets[(item.A_Const.ival?.ival ?? 0) - 1]?.val];
+    const name =
+      'ColumnRef' in item && item.ColumnRef.fields?.length === 1 && lastName(item.ColumnRef.fields);
+    return [item, targets.find((one) => one.name === name)?.val];
+  };
+  const groupings = [(select.groupClause ?? []).flatMap(meaningsOf)];
+  walk([select.targetList, select.windowClause], (kind, { partitionClause }) => {
+    if (partitionClause !== undefined) groupings.push(partitionClause as Node[]);
+    return kind !== 'SelectStmt';
+  });
+  for (const items of groupings) {
+    const keys = items
+      .flatMap((item) => (item && 'ColumnRef' in item && sourceOf(item.ColumnRef, level)) || [])
+      .filter(isKey);
+    if (keys.length > 0 && keys.every(({ source }) => source.nullable))
+      throw notSupported(
+        `Citus cannot group by distribution column "${keys[0]!.column}" if an outer join can set it to null`,
+        'Compute the join in WITH name AS MATERIALIZED (...), and group its result.',
+      );
+  }
+}
