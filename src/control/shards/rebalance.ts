@@ -80,6 +80,8 @@ export async function drainDatanodes(
     const staying = gtm.sharding.datanodes.filter((name) => !added.includes(name));
     const databases = await databasesOf(primary, true);
     if (gtm.usesCitus) {
+      // Citus needs all datanodes for a move. This throws if one is down.
+      for (const node of [...staying, ...removed]) servers.primary(node);
       const moves: Move[] = [];
       for (const database of databases)
         if ((await tablesOf(primary, database, hasCitus)).length > 0)
