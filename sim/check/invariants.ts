@@ -280,7 +280,8 @@ export class Invariants {
     if (this.#world.spec.storage === 'shared') this.alone(server);
     if (this.#mayLose) return;
     for (const other of this.#world.disks.servers) {
-      if (other.open && other.folder.marker.term > term && other.data.wal[at] !== record) {
+      const succeeds = other.open && other.folder.marker.term > term && !this.#strays(other);
+      if (succeeds && other.data.wal[at] !== record) {
         throw this.#violation(
           'lost-commit',
           `${server.member} acknowledges commit ${record.commit}, but ${other.member} already accepts writes without it`,
