@@ -80,12 +80,13 @@ export async function drainDatanodes(
     const staying = gtm.sharding.datanodes.filter((name) => !added.includes(name));
     const databases = await databasesOf(primary, true);
     if (gtm.usesCitus) {
-      // Citus needs all datanodes for a move. This throws if one is down.
-      for (const node of [...staying, ...removed]) servers.primary(node);
       const moves: Move[] = [];
-      for (const database of databases)
-        if ((await tablesOf(primary, database, hasCitus)).length > 0)
-          moves.push(...(await planShards(primary, database, [], removed)));
+      for (const database of databases) {
+        const used = (await tablesOf(primary, database, hasCitus)).flatMap(({ nodes }) => nodes);
+        // Citus needs all of these datanodes for a move. This throws if one of them is down.
+        for (const node of new Set(used)) servers.primary(node);
+        if (used.length > 0) moves.push(...(await planShards(primary, database, [], removed)));
+      }
       await moveShards(control, servers, gtm.name, moves);
       continue;
     }
