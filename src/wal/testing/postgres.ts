@@ -10,7 +10,8 @@ import {
   writeFileSync,
   appendFileSync,
 } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
+import { randomInt } from 'node:crypto';
+import { createServer, type ListenOptions, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -63,13 +64,28 @@ export function makeDir(): string {
   return dir;
 }
 
+/**
+ * Returns a port that stays free while its server is stopped. It is below the ports that the kernel
+ * hands out, and an abstract Unix socket keeps other tests from it until this process exits.
+ */
 export async function freePort(): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return port;
+  for (;;) {
+    const port = randomInt(30_000, 32_768);
+    const reservation = await listening({ path: `\0pgorbit/test-server/${port}` });
+    const probe = reservation && (await listening({ host: '127.0.0.1', port }));
+    if (probe !== null) return new Promise((resolve) => probe.close(() => resolve(port)));
+  }
 }
+
+/** Returns null if the address is in use. */
+const listening = (address: ListenOptions): Promise<Server | null> =>
+  new Promise((resolve, reject) => {
+    const server = createServer().unref();
+    server.once('error', (error: NodeJS.ErrnoException) =>
+      error.code === 'EADDRINUSE' ? resolve(null) : reject(error),
+    );
+    server.listen(address, () => resolve(server));
+  });
 
 export async function command(file: string, args: string[]): Promise<string> {
   // libpq looks for certificates in $HOME, and fails if another user's folder is closed to it.
