@@ -18,7 +18,7 @@ export class CitusUpkeep {
 
   /** Sets up new databases and new datanodes. One database that fails does not stop the others. */
   async addNodes({ gtm, datanodes, listed }: Shards): Promise<void> {
-    const wanted = JSON.stringify([gtm, datanodes, listed]);
+    const wanted = listed.join();
     const errors: unknown[] = [];
     for (const { oid, name } of await citusDatabases(gtm.connect)) {
       if (this.#registered.get(oid) === wanted) continue;
