@@ -154,12 +154,12 @@ async function untilNothingPrepared(client: Client): Promise<number> {
   // The sessions of a killed postmaster go on for a moment.
   await sleep(200);
   const sql = `execute direct on (dn1, dn2, dn3)
-    'select from pg_prepared_xacts where prepared < to_timestamp(${Date.now() / 1000})'`;
-  while ((await client.query(sql).catch(() => null))?.rows.length !== 0) {
-    assert(Date.now() - begun < 60_000, 'transactions stay prepared');
-    await sleep(20);
+    'select gid from pg_prepared_xacts where prepared < to_timestamp(${Date.now() / 1000})'`;
+  for (; ; await sleep(20)) {
+    const left = await client.query(sql).then(({ rows }) => JSON.stringify(rows), String);
+    if (left === '[]') return Date.now() - begun;
+    assert(Date.now() - begun < 60_000, `transactions may still be prepared: ${left}`);
   }
-  return Date.now() - begun;
 }
 
 /** Creates the network, and runs this program again on its first host. */

@@ -111,7 +111,8 @@ export class Session implements Waiting {
   /** Serves the client until it disconnects. */
   async run(): Promise<void> {
     try {
-      await this.#view.refresh();
+      // The client has logged in already, so its session has to survive a failover of the gtm.
+      await this.#view.refresh().catch(() => this.#view.refresh());
       await this.#serve();
       this.#client.end(NOTHING);
     } catch (error) {

@@ -248,6 +248,18 @@ describeEngines(suiteVersions(15), (engine, version) => {
     await session.end();
   });
 
+  it('keeps a session that loses its connection to the gtm right after the login', async () => {
+    const gtm = await shards.servers.get(GTM)!.connect();
+    // A new session first reads its settings, and now has to wait for that.
+    await gtm.query('begin; lock pg_settings');
+    const session = await shards.connect({ application_name: 'new' });
+    const end =
+      "select count(pg_terminate_backend(pid, 10000)) from pg_stat_activity where application_name = 'new' and wait_event_type = 'Lock'";
+    await expect.poll(() => shards.servers.get(GTM)!.value(end)).toBe('1');
+    await gtm.end();
+    expect(await value(session, 'select count(*)::int from t')).toBe(90);
+  });
+
   // pg_dump cannot dump a newer server, and the embedded PostgreSQL has no client programs.
   it.runIf(version === 15)(
     'restores the dump of one server, and dumps the same again',
