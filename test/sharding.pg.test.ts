@@ -5,6 +5,7 @@ import { nodeCertificate } from '../src/engine/node-certificate.ts';
 import { describeEngines } from '../src/sharding/testing/engines.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
 import { TestCluster } from './support/cluster.ts';
+import { describeLeftovers } from './support/leftovers.ts';
 import { quorumManifest } from './support/manifest.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
 import { audit, BANK, runAt, Transfers } from './support/transfers.ts';
@@ -111,4 +112,9 @@ describeEngines([EMBEDDED_18], (engine, version) => {
         await expect(client.connect()).rejects.toThrow(message);
       }
     });
+
+  test('destroy leaves nothing behind, not even the mount of a coordinator', async () => {
+    await cluster.must('destroy', '--yes');
+    expect(describeLeftovers(await cluster.leftovers())).toBe('');
+  });
 });

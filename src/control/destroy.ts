@@ -14,6 +14,7 @@ import { postgresOsUser, type OsUser } from '../system/os-user.ts';
 import { reach, release } from '../system/reach.ts';
 import { exists } from '../system/durable.ts';
 import { removeTree } from '../system/files.ts';
+import { routersDir } from '../members/router/runner.ts';
 import { feedFolder } from '../topology/lines.ts';
 import { errnoOf, PgorbitError, toReport } from '../system/errors.ts';
 import type { ClusterSpec } from '../model/spec.ts';
@@ -109,6 +110,7 @@ export async function destroyCluster(control: Control, cluster: string): Promise
   const hosts = (await names(clusterDir(home, cluster))).flatMap((host) => [
     join(hostDir(home, cluster, host), 'members'),
     feedFolder(home, cluster, host),
+    routersDir(home, cluster, host),
   ]);
   for (const path of [...volumes, ...hosts, clusterDir(home, cluster)])
     if (await exists(path)) await release(path, user);

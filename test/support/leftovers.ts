@@ -201,13 +201,21 @@ async function mountsOf(folder: string, loops: readonly string[]): Promise<strin
   const lines = (await readFile('/proc/self/mountinfo', 'utf8'))
     .split('\n')
     .filter((line) => line !== '');
+  // A bind mount of a folder on a tmpfs does not show where the tmpfs is mounted, only its device.
+  const disks = new Set(
+    lines
+      .filter((line) => line.includes(' - tmpfs '))
+      .map((line) => line.split(' '))
+      .filter(([, , , root, point = '']) => root === '/' && isBelow(point, folder))
+      .map(([, , device]) => device),
+  );
   const points = lines.flatMap((line) => {
     const [head = '', tail = ''] = line.split(' - ');
-    const [, , , root = '', point = ''] = head.split(' ');
+    const [, , device, root = '', point = ''] = head.split(' ');
     const source = tail.split(' ')[1] ?? '';
     const ours =
       isBelow(point, folder) ||
-      (point.startsWith(RUN) && isBelow(root, folder)) ||
+      (point.startsWith(RUN) && (isBelow(root, folder) || disks.has(device))) ||
       loops.includes(source);
     return ours ? [point] : [];
   });
