@@ -13,12 +13,12 @@ if (env['SEED'] === 'random') {
 
 const everywhere = '{src,test,sim,chaos,bench}';
 
-/** Tests with real servers use about 0.4 cores each: they wait for disks and timers. */
+/** Tests with real servers use less than half a core each: they wait for disks and timers. */
 const servers = {
   expect: { poll: { timeout: 60_000 } },
   testTimeout: 180_000,
   hookTimeout: 180_000,
-  maxWorkers: 5,
+  maxWorkers: 4,
   sequence: { groupOrder: 1 },
 };
 

@@ -13,7 +13,7 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { Client, type ClientConfig, type Submittable } from 'pg';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
 import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { drop } from './support/connect.ts';
@@ -35,6 +35,13 @@ beforeAll(async () => {
   await cluster.waitHealthy({ members: 3 });
 });
 afterAll(() => cluster?.destroy());
+// The tests expect n1 as the primary. On a busy machine, an earlier mishap can end in a failover.
+beforeEach(async () => {
+  if ((await cluster.group()).primary === 'n1') return;
+  console.warn(`n1 is no longer the primary:\n${await cluster.story()}`);
+  await cluster.must('switchover', '--to', 'n1');
+  await cluster.waitHealthy({ members: 3 });
+});
 
 async function dataOf(member: string): Promise<{ data: string; programs: string; user: object }> {
   const { pid } = await cluster.member(member);
