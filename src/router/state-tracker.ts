@@ -20,7 +20,7 @@ export class StateTracker {
   reading: Promise<void> | null = null;
   /** Whether `state` was certainly outdated when these queries began. */
   #wasStale = false;
-  /** A reason for `state.tie` that the server can't tell. */
+  /** Why the session needs its connection, if no query would reveal it: for example, setseed(). */
   #tie: string | null = null;
   /** The session's latest value of Backend.traces. */
   #traces: symbol | null = null;
@@ -88,14 +88,14 @@ export class StateTracker {
     this.#defines = false;
   }
 
-  /** Removes the traces of other sessions, and outdated ones of this one, which currval() would show. */
+  /** Resets the connection, so that currval() returns neither another session's value nor an old one. */
   clean(backend: Backend): void {
     if (backend.traces !== null && backend.traces !== this.#traces) removeTraces(backend);
   }
 
   /**
    * Takes the next step towards `isCurrent`.
-   * @param rests whether the client has sent nothing since: no query may get into its transaction
+   * @param rests whether the client is still idle, so that no lookup runs inside its transaction
    */
   update(backend: Backend, rests: () => boolean): Promise<void> {
     if (this.reading !== null) return this.reading;

@@ -1,7 +1,7 @@
 /**
  * Executes a session's statements with Citus. They run on the gtm, which is Citus's coordinator. A
  * statement for one key outside a transaction block goes directly to the datanode that has the key.
- * That only saves time, because every node of Citus finds all rows.
+ * This is only an optimization: any node of Citus can query any shard.
  */
 import type { SessionState } from '../../router/session-state.ts';
 import { PARSED_BYTES, traitsOf, type Traits } from '../../router/statement.ts';
@@ -215,7 +215,7 @@ class CitusExecutor extends Executor {
     const end = await (kind === 'gtm'
       ? this.onGtm(request, { ...statement, writes: true })
       : this.forward(GTM, request, true));
-    // The gtm has found a table that the coordinator does not know, such as one made by a function.
+    // The statement has succeeded, so the cached definitions lack a table. A function may have made it.
     if (kind === 'refused' && statement.error.report('ERROR').code === '42P01')
       view.announceAtEnd(false);
     return kind === 'define' && STAYS_ON_GTM.test(text)

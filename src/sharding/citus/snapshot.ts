@@ -1,5 +1,5 @@
 /**
- * Gives a transaction snapshots on all datanodes that contain the same distributed transactions.
+ * Takes a snapshot on each datanode, so that a distributed transaction is visible in all or in none.
  * Citus has no such snapshots, so the coordinator holds its commits back while they are taken.
  */
 import type { Backend } from '../../router/backend.ts';

@@ -8,7 +8,7 @@ import { asOwner, citusDatabases, hasCitus, register, registeredIn } from './mem
 /** Citus's prepared transactions begin with this, and with the number of the node that began them. */
 export const CITUS_GID = 'citus_';
 const OF_GTM = `${CITUS_GID}0_`;
-/** Under load, some transactions are always between their two phases, but rarely for longer. */
+/** A normal commit rarely stays prepared for longer than this many seconds. */
 const PATIENCE_S = 0.1;
 
 export class CitusUpkeep {

@@ -51,7 +51,7 @@ interface Clients {
   running: number;
 }
 
-/** A statement is waited for if it is younger than $1 ms, and its transaction older than $2 ms. */
+/** Counts statements that have run for less than $1 ms, in transactions begun over $2 ms ago. */
 const CLIENTS = `select pg_catalog.count(*)::int as sessions, pg_catalog.count(*) filter (
     where state in ('active', 'fastpath function call')
       and query_start > pg_catalog.now() - $1 * interval '1 ms'
