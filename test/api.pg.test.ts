@@ -1,11 +1,12 @@
 /** Changes a cluster only through the agents' API, as a script or a web console would. */
-import { readdirSync } from 'node:fs';
+import { readdirSync, lchownSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCluster } from './support/cluster.ts';
 import { sharedManifest } from './support/manifest.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
 import { errorOf } from '../src/system/testing/fixtures.ts';
+import { postgresOsUser } from '../src/system/os-user.ts';
 
 let cluster: TestCluster;
 beforeAll(async () => {
@@ -94,3 +95,19 @@ test('takes and lists backups, and removes a backup whose caller disconnects', a
     sound: true,
   });
 });
+
+test.skipIf(process.getuid?.() !== 0)(
+  "follows no link of PostgreSQL's account to a repository (needs root)",
+  async () => {
+    const { uid, gid } = (await postgresOsUser())!;
+    const victim = join(cluster.folder, 'victim');
+    const repository = join(cluster.folder, 'planted');
+    mkdirSync(victim, 0o700);
+    symlinkSync(victim, repository);
+    lchownSync(repository, uid, gid);
+    for (const call of ['POST /v1/backup', 'GET /v1/backups'] as const)
+      await expect(cluster.call(call, { repository })).rejects.toMatchObject({ code: 'unsafe' });
+    expect(await cluster.cli('backup', '--to', repository)).toMatchObject({ code: 3 });
+    expect(readdirSync(victim)).toEqual([]);
+  },
+);

@@ -1,11 +1,14 @@
 /** Opens a repository by its name: a folder, or `s3://BUCKET/PREFIX`. */
-import { join, resolve } from 'node:path';
+import { lstat, readlink, stat } from 'node:fs/promises';
+import { isAbsolute, join, resolve } from 'node:path';
 import { exists } from '../system/durable.ts';
 import { PgorbitError } from '../system/errors.ts';
-import { openRepository } from './repository.ts';
+import { openRepository, noBackupsIn } from './repository.ts';
 import { S3Store } from './s3/s3-store.ts';
 import { isS3, s3Settings, type S3Options } from './s3/settings.ts';
 import type { Store } from './store.ts';
+import { postgresOsUser, type OsUser } from '../system/os-user.ts';
+import { explainStore, FolderStore } from './folder-store.ts';
 
 export interface OpenOptions {
   /** Whether to create a repository if the place is empty or missing. */
@@ -18,7 +21,7 @@ export interface OpenOptions {
   signal: AbortSignal;
 }
 
-/** Throws PgorbitError `usage`, `not-ours`, `no-such-backup`, and the errors of an S3 store. */
+/** Throws `usage`, `unsafe`, `not-ours`, `no-such-backup`, and the errors of an S3 store. */
 export async function openNamed(
   where: string,
   { make, cwd, s3, env, signal }: OpenOptions,
@@ -36,7 +39,48 @@ export async function openNamed(
     throw new PgorbitError('usage', `${where} is neither a folder nor an S3 store`, {
       hint: 'backups go to folders and to s3://BUCKET/PREFIX; mount another store, and name the folder',
     });
-  return openRepository(resolve(cwd, where), { make });
+  const folder = resolve(cwd, where);
+  const user = await postgresOsUser();
+  if (user !== null)
+    await requireProtected(folder, user, make).catch((error: unknown) => {
+      throw explainStore(error, folder);
+    });
+  return openRepository(folder, { make });
+}
+
+/** In a folder with this mode bit, such as /tmp, nobody can replace the entries of other users. */
+const STICKY = 0o1000;
+
+/**
+ * Throws `unsafe` if `user` could redirect the path or put links into the folder, which root would
+ * follow. The path is walked from the top, so that `user` can't change a part that has passed.
+ * With `make`, a missing folder is created before it is checked, because `user` might be faster.
+ */
+async function requireProtected(folder: string, user: OsUser, make: boolean): Promise<void> {
+  const names = folder.split('/');
+  for (let at = '/'; names.length > 0;) {
+    const next = join(at, names.shift()!);
+    if (!(await exists(next))) {
+      if (!make) throw noBackupsIn(folder);
+      await new FolderStore(next).makeFolder('.');
+    }
+    const found = await lstat(next);
+    const mayWrite =
+      found.isDirectory() && (found.mode & (found.gid === user.gid ? 0o020 : 0o002)) !== 0;
+    if (found.uid === user.uid || (mayWrite && (names.length === 0 || (found.mode & STICKY) === 0)))
+      throw new PgorbitError(
+        'unsafe',
+        `root does not use ${folder} as a repository, because PostgreSQL's account ${user.name} can change ${next}`,
+        { hint: `name a folder that only root can change, or run pgorbit as ${user.name}` },
+      );
+    if (found.isSymbolicLink()) {
+      // This fails for a circle of links, and for a link to a disk that is not mounted.
+      await stat(next);
+      const target = await readlink(next);
+      names.unshift(...target.split('/'));
+      if (isAbsolute(target)) at = '/';
+    } else at = next;
+  }
 }
 
 /**

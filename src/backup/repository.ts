@@ -52,16 +52,18 @@ export async function openRepository(
       `${store.where} is not a backup repository, and it is not empty (${names.slice(0, 3).join(', ')})`,
       { hint: 'name an empty folder, or one that does not exist' },
     );
-  if (options.make !== true)
-    throw new PgorbitError('no-such-backup', `${store.where} holds no backups`, {
-      hint: '`pgorbit backup --to REPOSITORY` takes the first',
-    });
+  if (options.make !== true) throw noBackupsIn(store.where);
   await store.put(
     MARK,
     Buffer.from(`${JSON.stringify({ format: 1, what: 'backups made by pgorbit' })}\n`),
   );
   return store;
 }
+
+export const noBackupsIn = (where: string): PgorbitError =>
+  new PgorbitError('no-such-backup', `${where} holds no backups`, {
+    hint: '`pgorbit backup --to REPOSITORY` takes the first',
+  });
 
 function parse(text: Buffer): object {
   try {

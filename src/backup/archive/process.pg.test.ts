@@ -10,17 +10,18 @@ import { TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
 import { openRepository, SystemFolder } from '../repository.ts';
 import { takeBackup } from '../take.ts';
 import { SLOT, archivedBy, archiverOf, startedIn } from '../testing/archiver.ts';
-import { scratch, takeOptions } from '../testing/server.ts';
+import { takeOptions } from '../testing/server.ts';
 import { chainOf, verifyStored } from '../verify.ts';
 import { configFile, logFile, type ArchiverFile, type ArchiverStatus } from './files.ts';
 import { adoptArchiver, startArchiver } from './process.ts';
-import { cleanUpIn, smallDisk } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, smallDisk, temporaryFolder } from '../../system/testing/fixtures.ts';
 
 describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
+  const to = join(temporaryFolder(afterAll), 'repository');
   const cleanup = cleanUpIn(afterAll);
   const undo = cleanUpIn(afterEach);
   let server: TestPostgres;
-  let to: string;
+
   let config: ArchiverFile;
   let dir: string;
 
@@ -31,7 +32,6 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     });
     cleanup.push(() => server.destroy());
     await server.dropTemplates();
-    to = join(scratch(cleanup), 'repository');
     config = await archiverOf(server, to);
     dir = await started();
   });

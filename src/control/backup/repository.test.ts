@@ -1,10 +1,12 @@
-import { chmodSync, writeFileSync } from 'node:fs';
+import { chmodSync, writeFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { TestS3 } from '../../backup/testing/s3-server.ts';
 import type { Control } from '../control.ts';
 import { repositoryOf } from './repository.ts';
 import { cleanUpIn, errorOf, errorWith, temporaryFolder } from '../../system/testing/fixtures.ts';
+import { execSync } from 'node:child_process';
+import { postgresOsUser } from '../../system/os-user.ts';
 
 const cleanup = cleanUpIn(afterEach);
 let cwd: string;
@@ -75,5 +77,29 @@ describe('repositoryOf', () => {
     expect(await errorOf(repositoryOf(control({}), '--from', named, options))).toEqual(
       errorWith('usage', message),
     );
+  });
+});
+
+describe.skipIf(process.getuid?.() !== 0)('the repository a/r (needs root)', () => {
+  async function openAfter(script: string): Promise<unknown> {
+    const { uid, gid } = (await postgresOsUser())!;
+    execSync(`U=${uid} G=${gid}; mkdir a target; ${script}`, { cwd });
+    return repositoryOf(control({}), '--to', 'a/r', {}, true);
+  }
+
+  it.each([
+    ['owns it', 'mkdir a/r; chown $U a/r'],
+    ['owns its parent', 'chown $U a'],
+    ['may write to its parent by its group', 'chgrp $G a; chmod 775 a'],
+    ['may add files to it', 'mkdir -m 1777 a/r'],
+    ['owns a link in the middle of a chain', 'ln -s ../b a/r; ln -s target b; chown -h $U b'],
+  ])("is refused if PostgreSQL's account %s", async (_what, script) => {
+    await expect(openAfter(script)).rejects.toMatchObject({ code: 'unsafe' });
+    expect(readdirSync(cwd, { recursive: true }).join()).not.toContain('pgorbit-backups');
+  });
+
+  it("may be root's link in a folder like /tmp", async () => {
+    await openAfter('chmod 1777 a; ln -s ../target a/r');
+    expect(readdirSync(join(cwd, 'target'))).toEqual(['pgorbit-backups.json']);
   });
 });

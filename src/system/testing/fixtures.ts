@@ -60,7 +60,14 @@ export async function listenOnLoopback(server: Server): Promise<number> {
 /** Mounts a file system of this size until the current test ends. Needs root. */
 export function smallDisk(megabytes: number): string {
   const folder = temporaryFolder();
-  execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${megabytes}m`, 'pgorbit-test', folder]);
+  execFileSync('mount', [
+    '-t',
+    'tmpfs',
+    '-o',
+    `size=${megabytes}m,mode=755`,
+    'pgorbit-test',
+    folder,
+  ]);
   onTestFinished(() => void execFileSync('umount', ['-l', folder]));
   return folder;
 }
