@@ -60,9 +60,9 @@ describe('docs/cli.md', () => {
   });
 
   it('has every command of `volume`', () => {
-    const defined = [
-      ...text('src/cli/commands/volume.ts').matchAll(/sub\(command, '([a-z]+)'/g),
-    ].map((match) => match[1]);
+    const defined = [...text('src/cli/commands/volume.ts').matchAll(/\.sub\('([a-z]+)'/g)].map(
+      (match) => match[1],
+    );
     expect(
       headings
         .filter(([command]) => command === 'volume')

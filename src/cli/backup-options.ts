@@ -1,5 +1,5 @@
 /** Command line options that select a backup repository and the backups in it. */
-import type { Command } from 'commander';
+import type { Command } from './command.ts';
 import type { PlaceOption } from '../control/backup/repository.ts';
 
 /**

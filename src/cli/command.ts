@@ -1,62 +1,58 @@
 /** Defines how a command is declared in commander, and how it is run. */
-import type { Command } from 'commander';
-import { Context, type CommonOptions, type Surroundings } from './context.ts';
+import { Command as Commander } from 'commander';
+import type { Context, CommonOptions } from './context.ts';
 
 /**
  * The function that runs a command, with its operands and options as parsed by commander. Missing
  * operands are undefined.
  */
-export type Work<O> = (
-  context: Context,
-  operands: (string | undefined)[],
-  options: O,
-) => Promise<void>;
-
-export interface Declare {
-  /** Adds the common options, an example for the help text, and the function to `command`. */
-  <O extends object>(command: Command, example: string, work: Work<O>): void;
-}
+type Work<O> = (context: Context, operands: (string | undefined)[], options: O) => Promise<void>;
 
 /** The type of `define`, which each file in commands/ exports. */
-export type Define = (command: Command, declare: Declare) => void;
+export type Define = (command: Command) => void;
 
-/** The context of the running command, which the message after Ctrl-C needs. */
-export interface Running {
-  context: Context | undefined;
-}
+export class Command extends Commander {
+  readonly #begin: (options: CommonOptions) => Context;
 
-export function declareWith(surroundings: Surroundings, running: Running): Declare {
-  return <O extends object>(command: Command, example: string, work: Work<O>): void => {
-    withCommonOptions(command);
-    command.addHelpText(
-      'after',
-      `\nExample${example.includes('\n') ? 's' : ''}:\n${example
-        .split('\n')
-        .map((line) => `  ${line}`)
-        .join('\n')}\n`,
-    );
-    command.action(async () => {
-      const options = command.optsWithGlobals<O & CommonOptions>();
-      const context = new Context(surroundings, options);
-      running.context = context;
-      await work(context, command.processedArgs as (string | undefined)[], options);
+  /** @param begin makes the context for the command that runs */
+  constructor(name: string | undefined, begin: (options: CommonOptions) => Context) {
+    super(name);
+    this.#begin = begin;
+  }
+
+  override createCommand(name?: string): Command {
+    return new Command(name, this.#begin);
+  }
+
+  /** Adds a subcommand, and returns it. */
+  sub(name: string, summary: string): Command {
+    const sentence = `${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`;
+    return this.command(name).summary(summary).description(sentence);
+  }
+
+  /** Adds examples to the help text, one on each line. */
+  example(lines: string): void {
+    const title = lines.includes('\n') ? 'Examples' : 'Example';
+    this.addHelpText('after', `\n${title}:\n${lines.replace(/^/gm, '  ')}\n`);
+  }
+
+  /** Sets the function that runs the command, and adds the common options. */
+  run<O extends object>(work: Work<O>): void {
+    this.commonOptions().action(async () => {
+      const options = this.optsWithGlobals<O & CommonOptions>();
+      await work(this.#begin(options), this.processedArgs as (string | undefined)[], options);
     });
-  };
+  }
+
+  commonOptions(): this {
+    return this.option(
+      '--cluster <name>',
+      'the cluster to use (default: PGORBIT_CLUSTER, or the only one)',
+    )
+      .option('--timeout <span>', 'how long to wait, such as 90s or 5min')
+      .option('--json', 'one JSON document on standard output; messages go to standard error');
+  }
 }
-
-export function withCommonOptions(command: Command): Command {
-  return command
-    .option('--cluster <name>', 'the cluster to use (default: PGORBIT_CLUSTER, or the only one)')
-    .option('--timeout <span>', 'how long to wait, such as 90s or 5min')
-    .option('--json', 'one JSON document on standard output; messages go to standard error');
-}
-
-/** Adds a subcommand. */
-export const sub = (parent: Command, name: string, summary: string): Command =>
-  parent.command(name).summary(summary).description(sentence(summary));
-
-export const sentence = (text: string): string =>
-  `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 
 /** Collects the values of an option that can be given several times. */
 export const collect = (value: string, before: string[] | undefined): string[] => [

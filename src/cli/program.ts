@@ -2,12 +2,12 @@
  * Parses and runs the command line. Only the file of the given command is loaded, so that the
  * program starts quickly.
  */
-import { Command, CommanderError } from 'commander';
+import { CommanderError } from 'commander';
 import { PgorbitError, toReport } from '../system/errors.ts';
-import { declareWith, sentence, withCommonOptions, type Running } from './command.ts';
+import { Command } from './command.ts';
 import { COMMANDS } from './commands/index.ts';
 import { Interrupted } from '../control/control.ts';
-import type { Surroundings } from './context.ts';
+import { type Surroundings, Context, type CommonOptions } from './context.ts';
 import { Output, renderError } from './output.ts';
 import { styleFor } from './print/style.ts';
 import { version } from '../system/version.ts';
@@ -38,22 +38,23 @@ export async function runCommandLine(
   argv: readonly string[],
   surroundings: Surroundings,
 ): Promise<number> {
-  const running: Running = { context: undefined };
+  let context: Context | undefined;
+  const begin = (options: CommonOptions): Context => (context = new Context(surroundings, options));
   try {
-    const program = await buildProgram(argv, surroundings, running);
+    const program = await buildProgram(argv, surroundings, begin);
     await program.parseAsync([...argv], { from: 'user' });
     return surroundings.signal.aborted ? INTERRUPTED : 0;
   } catch (error) {
-    return report(error, argv, surroundings, running);
+    return report(error, argv, surroundings, context);
   }
 }
 
 async function buildProgram(
   argv: readonly string[],
   surroundings: Surroundings,
-  running: Running,
+  begin: (options: CommonOptions) => Context,
 ): Promise<Command> {
-  const program = new Command('pgorbit')
+  const program = new Command('pgorbit', begin)
     .description(
       'Shared-storage clusters of ordinary PostgreSQL: one writer, many readers, one command each.',
     )
@@ -61,7 +62,7 @@ async function buildProgram(
     .version(version(), '-V, --version', 'the version of pgorbit')
     .helpOption('-h, --help', 'this help')
     .addHelpCommand(
-      new Command('help')
+      new Command('help', begin)
         .argument('[command]')
         .summary('the help of a command')
         .description('The help of a command.')
@@ -77,16 +78,11 @@ async function buildProgram(
       outputError: () => undefined,
       writeErr: (text) => void surroundings.stderr.write(text),
     });
-  withCommonOptions(program);
+  program.commonOptions();
   const wanted = commandIn(argv);
-  const declare = declareWith(surroundings, running);
   for (const entry of COMMANDS) {
-    const command = program
-      .command(entry.name)
-      .description(sentence(entry.summary))
-      .summary(entry.summary)
-      .helpGroup(entry.group);
-    if (entry.name === wanted) (await entry.load()).define(command, declare);
+    const command = program.sub(entry.name, entry.summary).helpGroup(entry.group);
+    if (entry.name === wanted) (await entry.load()).define(command);
   }
   program.addHelpText(
     'after',
@@ -105,11 +101,10 @@ function report(
   error: unknown,
   argv: readonly string[],
   surroundings: Surroundings,
-  running: Running,
+  context: Context | undefined,
 ): number {
   const { stderr, stdout, env } = surroundings;
   const style = styleFor(stderr, env);
-  const context = running.context;
   context?.progress.fail();
   if (surroundings.signal.aborted || error instanceof Interrupted) {
     stderr.write(

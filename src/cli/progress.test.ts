@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { Output, renderError } from './output.ts';
 import { PLAIN } from './print/style.ts';
-import { stripStyle } from './print/width.ts';
+import { stripVTControlCharacters } from 'node:util';
 import { TerminalProgress } from './progress.ts';
 
 function recorder(isTTY: boolean): {
@@ -45,19 +45,16 @@ describe('TerminalProgress', () => {
     expect(text()).toContain('wait: n2 is attaching');
     progress.warn('careful');
     progress.done();
-    const shown = stripStyle(text()).split('\n');
+    const shown = stripVTControlCharacters(text()).split('\n');
     expect(shown.at(-2)).toContain('✓ wait (2.0 s)');
     expect(shown.some((line) => line.endsWith('warning: careful'))).toBe(true);
     expect(stopped).toBe(1);
   });
 
-  it('prints only warnings in quiet mode', () => {
+  it('prints a warning on a line of its own', () => {
     const { text, sink } = recorder(false);
-    const progress = new TerminalProgress({ sink, now: () => 0, quiet: true });
-    progress.step('check');
-    progress.note('found');
+    const progress = new TerminalProgress({ sink, now: () => 0 });
     progress.warn('careful');
-    progress.done();
     expect(text()).toBe('warning: careful\n');
   });
 });

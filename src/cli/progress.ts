@@ -17,8 +17,6 @@ export interface ProgressOptions {
   style?: Style;
   /** Returns the time of a monotonic clock, ms. */
   now: () => number;
-  /** Print only warnings. */
-  quiet?: boolean;
   /**
    * Calls `draw` at regular intervals until the returned function is called. If absent, the
    * progress line is not animated.
@@ -49,8 +47,7 @@ export class TerminalProgress implements Progress {
     this.#options = options;
     this.style = options.style ?? PLAIN;
     this.#start = options.now();
-    this.#live =
-      options.sink.isTTY === true && options.tick !== undefined && options.quiet !== true;
+    this.#live = options.sink.isTTY === true && options.tick !== undefined;
   }
 
   step(text: string): void {
@@ -98,7 +95,6 @@ export class TerminalProgress implements Progress {
     if (this.#step !== undefined && this.#live) this.#draw();
   }
 
-  /** Prints a warning, even if `quiet` is set. */
   warn(text: string): void {
     this.#erase();
     this.#options.sink.write(`${this.style.yellow('warning:')} ${text}\n`);
@@ -114,7 +110,7 @@ export class TerminalProgress implements Progress {
   }
 
   #say(line: string): void {
-    if (this.#options.quiet !== true) this.#options.sink.write(`${line}\n`);
+    this.#options.sink.write(`${line}\n`);
   }
 
   #draw(): void {

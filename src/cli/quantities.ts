@@ -66,3 +66,7 @@ export function parseCount(text: string, what: string, min: number, max: number)
     throw new PgorbitError('usage', `${what} is ${value}; it may be ${min} to ${max}`);
   return value;
 }
+
+/** Parsers for commander's option(). */
+export const asPort = (text: string): number => parseCount(text, '--port', 1, 65_535);
+export const asRate = (text: string): number => parseSize(text, '--rate');

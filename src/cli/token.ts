@@ -1,3 +1,4 @@
+import { text as readAll } from 'node:stream/consumers';
 import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { errnoOf, PgorbitError } from '../system/errors.ts';
@@ -18,7 +19,5 @@ export async function readToken(context: Context, text: string): Promise<string>
     return found.trim();
   }
   if (text !== '-') return text;
-  const chunks: Buffer[] = [];
-  for await (const chunk of context.stdin) chunks.push(Buffer.from(chunk as Buffer));
-  return Buffer.concat(chunks).toString('utf8').trim();
+  return (await readAll(context.stdin)).trim();
 }

@@ -1,5 +1,14 @@
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
-import type { CheckSetting } from './settings.ts';
+
+/**
+ * The verdict of the engine on a setting. `reason` is printed after a colon. `major` is null if the
+ * version is not known yet.
+ */
+export type CheckSetting = (
+  name: string,
+  value: string,
+  major: number | null,
+) => { ok: true } | { ok: false; reason: string; instead: string };
 
 export interface CheckInput {
   spec: ClusterSpec;
@@ -8,6 +17,12 @@ export interface CheckInput {
   /** Returns false if the structure at the path, or at one of its parents, is already wrong. */
   isValid: (...path: string[]) => boolean;
   checkSetting: CheckSetting;
+}
+
+export interface GroupInput extends CheckInput {
+  group: GroupSpec;
+  /** The path of the group in the manifest. */
+  at: string[];
 }
 
 /** All members with their paths in the manifest. */

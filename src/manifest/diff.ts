@@ -3,15 +3,12 @@
  * cluster.
  */
 import type {
-  ArchiveSettings,
   ClusterSpec,
   CoordinatorSpec,
   EngineSpec,
   GroupSpec,
   HostSpec,
-  LoggerSettings,
   MemberSpec,
-  RouterSettings,
   VolumeSpec,
 } from '../model/spec.ts';
 import type { Change } from './change.ts';
@@ -47,12 +44,10 @@ export function diffSpecs(
     ];
   }
   if (before.cluster !== after.cluster) {
-    return [
-      change('cluster', before.cluster, null, 'name', before.cluster, after.cluster, 'nothing', {
-        reason: 'a cluster cannot be renamed: folders, slots and certificates contain its name',
-        instead: `restore \`cluster: ${before.cluster}\`; to create another cluster, run \`pgorbit up\` with this manifest while no cluster is selected`,
-      }),
-    ];
+    return fieldsOf('cluster', before.cluster)('name', before.cluster, after.cluster, {
+      reason: 'a cluster cannot be renamed: folders, slots and certificates contain its name',
+      instead: `restore \`cluster: ${before.cluster}\`; to create another cluster, run \`pgorbit up\` with this manifest while no cluster is selected`,
+    });
   }
   const major = running ?? after.engine.version;
   // These groups can be removed, because their rows move to other datanodes first.
@@ -102,12 +97,10 @@ export function diffSpecs(
 /** `standby_of` only matters when a cluster is created, so it may be omitted later. */
 function siteChanges(before: string | undefined, after: string | undefined): Change[] {
   if (after === undefined || before === after) return [];
-  return [
-    change('cluster', after, null, 'standby_of', before ?? 'none', after, 'nothing', {
-      reason: 'only a new cluster can become a standby site: this one has its own data',
-      instead: 'omit `standby_of`, or create another cluster with it',
-    }),
-  ];
+  return fieldsOf('cluster', after)('standby_of', before ?? 'none', after, {
+    reason: 'only a new cluster can become a standby site: this one has its own data',
+    instead: 'omit `standby_of`, or create another cluster with it',
+  });
 }
 
 function wholeGroup(g: GroupSpec): Change[] {
@@ -119,158 +112,88 @@ function wholeGroup(g: GroupSpec): Change[] {
 }
 
 function engineChanges(b: EngineSpec, a: EngineSpec, running: number | null): Change[] {
-  const changes: Change[] = [];
+  const compare = fieldsOf('engine', 'postgres');
   const was = running ?? b.version;
   const will = a.version ?? was;
-  if (will !== was) {
-    changes.push(
-      change(
-        'engine',
-        'postgres',
-        null,
-        'version',
-        b.version === null && running === null ? 'newest' : String(was),
-        String(will),
-        'restart',
-        was === null
-          ? null
-          : {
-              reason: 'PostgreSQL cannot use the data files of another major version',
-              instead: `restore \`version: ${was}\`; to upgrade, create a cluster with version ${will} and move the data with pg_dump or logical replication`,
-            },
-      ),
-    );
-  }
-  if (a.bin !== b.bin)
-    changes.push(
-      change(
-        'engine',
-        'postgres',
-        null,
-        'bin',
-        b.bin ?? 'automatic',
-        a.bin ?? 'automatic',
-        'restart',
-      ),
-    );
-  return changes;
+  const effect =
+    was === null
+      ? 'restart'
+      : {
+          reason: 'PostgreSQL cannot use the data files of another major version',
+          instead: `restore \`version: ${was}\`; to upgrade, create a cluster with version ${will} and move the data with pg_dump or logical replication`,
+        };
+  return [
+    ...compare('version', String(was ?? 'newest'), String(will ?? 'newest'), effect),
+    ...compare('bin', b.bin ?? 'automatic', a.bin ?? 'automatic', 'restart'),
+  ];
 }
 
 function hostChanges(b: HostSpec, a: HostSpec): Change[] {
+  const compare = fieldsOf('host', a.name);
   const instead = 'add a host with another name, add members there, and remove this one';
-  const changes: Change[] = [];
-  if (a.address !== b.address) {
-    changes.push(
-      change('host', a.name, null, 'address', b.address, a.address, 'nothing', {
-        reason: 'agents, members and certificates refer to the host by its address',
-        instead,
-      }),
-    );
-  }
-  if (a.port !== null && a.port !== b.port) {
-    const refused = b.port === null ? null : { reason: 'the other agents use this port', instead };
-    changes.push(
-      change(
-        'host',
-        a.name,
-        null,
-        'port',
-        b.port === null ? 'automatic' : String(b.port),
-        String(a.port),
-        'nothing',
-        refused ?? {
+  const portInUse =
+    b.port === null
+      ? {
           reason: 'the agent already listens on a port that it has chosen',
           instead: 'omit `port`, or specify the one that `pgorbit status` shows',
-        },
-      ),
-    );
-  }
-  return changes;
+        }
+      : { reason: 'the other agents use this port', instead };
+  return [
+    ...compare('address', b.address, a.address, {
+      reason: 'agents, members and certificates refer to the host by its address',
+      instead,
+    }),
+    ...compare('port', portText(b.port), portText(a.port ?? b.port), portInUse),
+  ];
 }
 
 function volumeChanges(b: VolumeSpec, a: VolumeSpec): Change[] {
-  const changes: Change[] = [];
-  const differ = (field: string, from: string, to: string, refused: Refusal | null): void => {
-    changes.push(change('volume', a.name, null, field, from, to, 'nothing', refused));
+  const compare = fieldsOf('volume', a.name);
+  const otherDriver = {
+    reason: 'the members were created with the old driver',
+    instead: `restore \`driver: ${b.driver}\`, or add another volume with the new driver`,
   };
-  if (a.path !== b.path)
-    differ('path', b.path, a.path, {
+  const changes = [
+    ...compare('path', b.path, a.path, {
       reason: 'the data of the members are in the old folder',
       instead: 'restore the old path, or add another volume with the new path',
-    });
-  if (a.driver !== b.driver && a.driver !== 'auto' && b.driver !== 'auto') {
-    differ('driver', b.driver, a.driver, {
-      reason: 'the members were created with the old driver',
-      instead: `restore \`driver: ${b.driver}\`, or add another volume with the new driver`,
-    });
-  } else if (a.driver !== b.driver) differ('driver', b.driver, a.driver, null);
-  if (a.size !== null && a.size !== b.size) {
-    const grows = b.size !== null && a.size > b.size;
-    differ(
-      'size',
-      b.size === null ? 'that of the file system' : formatSize(b.size),
-      formatSize(a.size),
-      grows
-        ? null
-        : b.size === null
-          ? {
-              reason: 'the volume is not an image file, so its size is that of the file system',
-              instead: 'omit `size`',
-            }
-          : {
-              reason: 'a volume can grow, but not shrink',
-              instead: `restore \`size: ${formatSize(b.size)}\``,
-            },
-    );
-  }
-  return changes;
+    }),
+    ...compare(
+      'driver',
+      b.driver,
+      a.driver,
+      a.driver === 'auto' || b.driver === 'auto' ? null : otherDriver,
+    ),
+  ];
+  if (a.size === null) return changes;
+  const from = b.size === null ? 'that of the file system' : formatSize(b.size);
+  const refusal =
+    b.size === null
+      ? {
+          reason: 'the volume is not an image file, so its size is that of the file system',
+          instead: 'omit `size`',
+        }
+      : {
+          reason: 'a volume can grow, but not shrink',
+          instead: `restore \`size: ${formatSize(b.size)}\``,
+        };
+  const grows = b.size !== null && a.size > b.size;
+  return [...changes, ...compare('size', from, formatSize(a.size), grows ? null : refusal)];
 }
 
 function groupChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[] {
+  const compare = fieldsOf('group', a.name);
   const fixed = (field: 'storage' | 'volume', from: string, to: string): Change[] =>
-    from === to
-      ? []
-      : [
-          change('group', a.name, null, field, from, to, 'nothing', {
-            reason: 'the data of the members are stored there',
-            instead: `restore \`${field}: ${from}\`; to move the data, create another group and use pg_dump or logical replication`,
-          }),
-        ];
-  const free = (field: string, from: string, to: string): Change[] =>
-    from === to ? [] : [change('group', a.name, null, field, from, to)];
+    compare(field, from, to, {
+      reason: 'the data of the members are stored there',
+      instead: `restore \`${field}: ${from}\`; to move the data, create another group and use pg_dump or logical replication`,
+    });
+  const wanted = freeFields(a);
   return [
     ...fixed('storage', b.storage, a.storage),
     ...(a.storage === b.storage ? fixed('volume', b.volume ?? 'none', a.volume ?? 'none') : []),
-    ...free('commit', b.commit, a.commit),
-    ...free('failover', b.failover, a.failover),
-    ...free('reclone_above', percent(b.recloneAbove), percent(a.recloneAbove)),
-    ...free('checkpoint', b.checkpoint, a.checkpoint),
-    ...free(
-      'election_timeout',
-      formatDuration(b.electionTimeoutMs),
-      formatDuration(a.electionTimeoutMs),
-    ),
-    ...free('election_delay', formatDuration(b.electionDelayMs), formatDuration(a.electionDelayMs)),
-    ...free('preferred_primary', b.preferredPrimary ?? 'none', a.preferredPrimary ?? 'none'),
-    ...free(
-      'membership_timeout',
-      formatDuration(b.membershipTimeoutMs),
-      formatDuration(a.membershipTimeoutMs),
-    ),
-    ...free('join_lag', formatSize(b.joinLagBytes), formatSize(a.joinLagBytes)),
-    ...free('electable_lag', formatSize(b.electableLagBytes), formatSize(a.electableLagBytes)),
-    ...free('without_majority', b.withoutMajority, a.withoutMajority),
-    ...free('require_tls', String(b.requireTls), String(a.requireTls)),
-    ...loggerFields(b.logger).flatMap(([field, from], i) =>
-      free(`logger.${field}`, from, loggerFields(a.logger)[i]![1]),
-    ),
-    ...archiveChanges(b.archive, a.archive).flatMap(([field, from, to]) =>
-      free(`archive.${field}`, from, to),
-    ),
-    ...free('pg_hba', listText(b.hba), listText(a.hba)),
-    ...free('pg_ident', listText(b.ident), listText(a.ident)),
-    ...routerChanges(b.router, a.router).flatMap(([field, from, to]) =>
-      free(`router.${field}`, from, to),
+    ...Object.entries(freeFields(b)).flatMap(([field, from]) =>
+      compare(field, from, wanted[field] ?? from),
     ),
     ...settingChanges(b, a, major),
     ...pairs(
@@ -306,37 +229,20 @@ function shardingChanges(
   const [was, will] = [from, to].map((names) => names.join(', ') || 'none');
   const place = ({ host, port }: CoordinatorSpec): string =>
     `on ${host}${port === null ? '' : `, port ${port}`}`;
+  const compare = fieldsOf('group', a.name);
   const [had, wanted] = [b.sharding?.engine, a.sharding?.engine];
   if (had !== undefined && wanted !== undefined && had !== wanted)
-    return [
-      change('group', a.name, null, 'sharding.engine', had, wanted, 'nothing', {
-        reason: 'the engine is chosen when a sharded cluster is created',
-        instead: 'create another cluster, and copy the data as docs/guide/citus.md describes',
-      }),
-    ];
+    return compare('sharding.engine', had, wanted, {
+      reason: 'the engine is chosen when a sharded cluster is created',
+      instead: 'create another cluster, and copy the data as docs/guide/citus.md describes',
+    });
   return [
-    ...(was === will
-      ? []
-      : [
-          change(
-            'group',
-            a.name,
-            null,
-            'sharding.datanodes',
-            was!,
-            will!,
-            'nothing',
-            refuseDatanodes(from, to, before, after),
-          ),
-        ]),
+    ...compare('sharding.datanodes', was!, will!, refuseDatanodes(from, to, before, after)),
     ...pairs(
       b.sharding?.coordinators ?? {},
       a.sharding?.coordinators ?? {},
       (c) => [plus('coordinator', c.name, a.name, place(c))],
-      (x, y) =>
-        place(x) === place(y)
-          ? []
-          : [change('coordinator', y.name, a.name, 'runs', place(x), place(y))],
+      (x, y) => fieldsOf('coordinator', y.name, a.name)('runs', place(x), place(y)),
       (c) => [minus('coordinator', c.name, a.name, place(c))],
     ),
   ];
@@ -374,149 +280,95 @@ function refuseDatanodes(
 
 const listText = (lines: string[] = []): string => lines.join('; ') || 'none';
 
-/** The keys of `logger` with their values, formatted as in a manifest. */
-const loggerFields = (logger: LoggerSettings): [field: string, value: string][] => [
-  ['purge', String(logger.purge)],
-  ['purge_every', formatDuration(logger.purgeEveryMs)],
-  ['keep', formatSize(logger.keepBytes)],
-  ['keep_for', formatDuration(logger.keepMs)],
-  ['limit', formatSize(logger.maxBytes)],
-  ['send_timeout', formatDuration(logger.sendTimeoutMs)],
-  ['packet', formatSize(logger.packetBytes)],
-];
+/**
+ * The keys of a group that can always be changed, with their values as in a manifest. An archive or
+ * a router that is absent has only one key, so that adding or removing it is a single change.
+ */
+const freeFields = ({ logger, archive, router, ...g }: GroupSpec): Record<string, string> => ({
+  commit: g.commit,
+  failover: g.failover,
+  reclone_above: percent(g.recloneAbove),
+  checkpoint: g.checkpoint,
+  election_timeout: formatDuration(g.electionTimeoutMs),
+  election_delay: formatDuration(g.electionDelayMs),
+  preferred_primary: g.preferredPrimary ?? 'none',
+  membership_timeout: formatDuration(g.membershipTimeoutMs),
+  join_lag: formatSize(g.joinLagBytes),
+  electable_lag: formatSize(g.electableLagBytes),
+  without_majority: g.withoutMajority,
+  require_tls: String(g.requireTls),
+  'logger.purge': String(logger.purge),
+  'logger.purge_every': formatDuration(logger.purgeEveryMs),
+  'logger.keep': formatSize(logger.keepBytes),
+  'logger.keep_for': formatDuration(logger.keepMs),
+  'logger.limit': formatSize(logger.maxBytes),
+  'logger.send_timeout': formatDuration(logger.sendTimeoutMs),
+  'logger.packet': formatSize(logger.packetBytes),
+  'archive.to': archive?.to ?? 'none',
+  ...(archive && {
+    'archive.source': archive.source ?? 'automatic',
+    'archive.flush': formatDuration(archive.flushMs),
+    'archive.hosts': archive.hosts?.join(', ') ?? 'all',
+  }),
+  pg_hba: listText(g.hba),
+  pg_ident: listText(g.ident),
+  'router.hosts': router ? (router.hosts?.join(', ') ?? 'all') : 'none',
+  ...(router && {
+    'router.rw': portText(router.ports.rw),
+    'router.ro': portText(router.ports.ro),
+    'router.split': portText(router.ports.split),
+    'router.consistency': router.consistency,
+    'router.workers': String(router.workers ?? 1),
+    'router.connections': String(router.connections),
+    'router.clients': String(router.clients),
+    'router.wait': formatDuration(router.waitMs),
+    'router.max_lag': formatDuration(router.maxLagMs),
+    'router.drain': formatDuration(router.drainMs),
+  }),
+});
 
-/** A cluster document from before this key was introduced has none. */
-function archiveChanges(
-  b: ArchiveSettings | null | undefined,
-  a: ArchiveSettings | null,
-): [field: string, from: string, to: string][] {
-  if (!b || a === null) return [['to', b?.to ?? 'none', a?.to ?? 'none']];
-  const fields = (one: ArchiveSettings): [string, string][] => [
-    ['to', one.to],
-    ['source', one.source ?? 'automatic'],
-    ['flush', formatDuration(one.flushMs)],
-    ['hosts', one.hosts?.join(', ') ?? 'all'],
-  ];
-  return fields(b).map(([field, from], i) => [field, from, fields(a)[i]![1]]);
-}
-
-function routerChanges(
-  b: RouterSettings | null | undefined,
-  a: RouterSettings | null | undefined,
-): [field: string, from: string, to: string][] {
-  if (!b || !a) return [['hosts', routerFields(b)[0]![1], routerFields(a)[0]![1]]];
-  return routerFields(b).map(([field, from], i) => [field, from, routerFields(a)[i]![1]]);
-}
-
-const routerFields = (
-  router: RouterSettings | null | undefined,
-): [field: string, value: string][] =>
-  !router
-    ? [['hosts', 'none']]
-    : [
-        ['hosts', router.hosts?.join(', ') ?? 'all'],
-        ...Object.entries(router.ports).map(([endpoint, port]): [string, string] => [
-          endpoint,
-          String(port ?? 'automatic'),
-        ]),
-        ['consistency', router.consistency],
-        ['workers', String(router.workers ?? 1)],
-        ['connections', String(router.connections)],
-        ['clients', String(router.clients)],
-        ['wait', formatDuration(router.waitMs)],
-        ['max_lag', formatDuration(router.maxLagMs)],
-        ['drain', formatDuration(router.drainMs)],
-      ];
+const portText = (port: number | null): string => String(port ?? 'automatic');
 
 function settingChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[] {
   const names = [...new Set([...Object.keys(b.settings), ...Object.keys(a.settings)])];
   return names.flatMap((name) => {
     const from = Object.hasOwn(b.settings, name) ? b.settings[name]! : null;
     const to = Object.hasOwn(a.settings, name) ? a.settings[name]! : null;
-    if (from === to) return [];
-    return [
-      {
-        ...change(
-          'group',
-          a.name,
-          null,
-          name,
-          from,
-          to,
-          needsRestart(name, major) ? 'restart' : 'reload',
-        ),
-        setting: true,
-      },
-    ];
+    const needs = needsRestart(name, major) ? 'restart' : 'reload';
+    const [change] = fieldsOf('group', a.name)(name, from, to, needs);
+    return change === undefined ? [] : [{ ...change, setting: true }];
   });
 }
 
 function memberChanges(group: string, b: MemberSpec, a: MemberSpec): Change[] {
-  const changes: Change[] = [];
-  if (a.host !== b.host) {
-    changes.push(
-      change('member', a.name, group, 'host', b.host, a.host, 'nothing', {
-        reason: 'a member cannot move to another host',
-        instead: `restore \`host: ${b.host}\`, add a member with another name on ${a.host}, and remove ${a.name} once the new member is streaming`,
-      }),
-    );
-  }
-  const stays = (
-    field: 'volume' | 'path',
-    from: string | null,
-    to: string | null,
-    none: string,
-  ): void => {
-    if (from !== to)
-      changes.push(
-        change('member', a.name, group, field, from ?? none, to ?? none, 'nothing', {
-          reason: `the data of ${a.name} are stored there`,
-          instead: `${from === null ? `omit \`${field}\`` : `restore \`${field}: ${from}\``}, add a member with another name in the new place, and remove ${a.name} once the new member is streaming`,
-        }),
-      );
+  const compare = fieldsOf('member', a.name, group);
+  const stays = (field: 'volume' | 'path', from: string | null, to: string | null, none: string) =>
+    compare(field, from ?? none, to ?? none, {
+      reason: `the data of ${a.name} are stored there`,
+      instead: `${from === null ? `omit \`${field}\`` : `restore \`${field}: ${from}\``}, add a member with another name in the new place, and remove ${a.name} once the new member is streaming`,
+    });
+  const otherRole = {
+    reason: `a ${b.role} cannot become a ${a.role}`,
+    instead: `add a ${a.role} with another name, and remove ${a.name}`,
   };
-  stays('volume', b.volume, a.volume, "the group's");
-  stays('path', b.path, a.path, "the agent's home");
-  if (a.source !== b.source)
-    changes.push(
-      change('member', a.name, group, 'source', b.source ?? 'primary', a.source ?? 'primary'),
-    );
-  if (a.rate !== b.rate)
-    changes.push(change('member', a.name, group, 'rate', rateText(b.rate), rateText(a.rate)));
-  if (a.role !== b.role) {
-    const inPlace = elected(a.role) && elected(b.role);
-    changes.push(
-      change(
-        'member',
-        a.name,
-        group,
-        'role',
-        b.role,
-        a.role,
-        inPlace ? 'switchover' : 'nothing',
-        inPlace
-          ? null
-          : {
-              reason: `a ${b.role} cannot become a ${a.role}`,
-              instead: `add a ${a.role} with another name, and remove ${a.name}`,
-            },
-      ),
-    );
-  }
-  // If the manifest no longer names a port, the present one is kept.
-  if (a.port !== null && a.port !== b.port)
-    changes.push(
-      change(
-        'member',
-        a.name,
-        group,
-        'port',
-        b.port === null ? 'automatic' : String(b.port),
-        String(a.port),
-        'restart',
-      ),
-    );
-  return changes;
+  return [
+    ...compare('host', b.host, a.host, {
+      reason: 'a member cannot move to another host',
+      instead: `restore \`host: ${b.host}\`, add a member with another name on ${a.host}, and remove ${a.name} once the new member is streaming`,
+    }),
+    ...stays('volume', b.volume, a.volume, "the group's"),
+    ...stays('path', b.path, a.path, "the agent's home"),
+    ...compare('source', b.source ?? 'primary', a.source ?? 'primary'),
+    ...compare('rate', rateText(b.rate), rateText(a.rate)),
+    ...compare(
+      'role',
+      b.role,
+      a.role,
+      elected(a.role) && elected(b.role) ? 'switchover' : otherRole,
+    ),
+    // If the manifest no longer names a port, the present one is kept.
+    ...compare('port', portText(b.port), portText(a.port ?? b.port), 'restart'),
+  ];
 }
 
 const rateText = (rate: number | null): string =>
@@ -561,28 +413,22 @@ const minus = (
   refused: Refusal | null = null,
 ): Change => ({ ...BARE, op: '-', kind, name, group, detail, refused });
 
-function change(
-  kind: Change['kind'],
-  name: string,
-  group: string | null,
-  field: string,
-  before: string | null,
-  after: string | null,
-  needs: Change['needs'] = 'nothing',
-  refused: Refusal | null = null,
-): Change {
-  return {
-    op: '~',
-    kind,
-    name,
-    group,
-    field,
-    before,
-    after,
-    setting: false,
-    needs: refused ? 'nothing' : needs,
-    detail: null,
-    refused,
+/**
+ * Returns a function that compares one field of an object, and gives no change or one. Its last
+ * argument says what a change needs, or why it is refused.
+ */
+function fieldsOf(kind: Change['kind'], name: string, group: string | null = null) {
+  return (
+    field: string,
+    before: string | null,
+    after: string | null,
+    effect: Change['needs'] | Refusal | null = null,
+  ): Change[] => {
+    const change = { ...plus(kind, name, group, null), op: '~' as const, field, before, after };
+    if (before === after) return [];
+    return [
+      { ...change, ...(typeof effect === 'string' ? { needs: effect } : { refused: effect }) },
+    ];
   };
 }
 

@@ -1,5 +1,6 @@
 /** Formats the errors of a manifest like a compiler. */
 import type { ManifestError } from './problem.ts';
+import { displayWidth } from '../system/width.ts';
 
 /**
  * For each error, prints `file:line:column`, the message and the key, the line of the manifest with
@@ -18,7 +19,7 @@ export function formatErrors(errors: readonly ManifestError[], text: string): st
       const before = line.slice(0, error.column - 1);
       out.push(`  ${String(error.line).padStart(gutter)} | ${line}`);
       out.push(
-        `  ${' '.repeat(gutter)} | ${blank(before)}${'^'.repeat(width(line.slice(error.column - 1, error.column - 1 + error.length)) || 1)}`,
+        `  ${' '.repeat(gutter)} | ${blank(before)}${'^'.repeat(displayWidth(line.slice(error.column - 1, error.column - 1 + error.length)) || 1)}`,
       );
     }
     if (error.expected !== '') out.push(`  ${' '.repeat(gutter)} = help: ${error.expected}`);
@@ -33,21 +34,4 @@ export function formatErrors(errors: readonly ManifestError[], text: string): st
  * both lines in the same way.
  */
 const blank = (text: string): string =>
-  [...text].map((c) => (c === '\t' ? c : ' '.repeat(width(c)))).join('');
-
-/**
- * The number of terminal columns: two for Chinese, Japanese and Korean characters and full-width
- * forms, none for combining marks.
- */
-function width(text: string): number {
-  let columns = 0;
-  for (const c of text)
-    columns += /\p{M}/u.test(c)
-      ? 0
-      : /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6]|[\u{1f300}-\u{1faff}\u{20000}-\u{3fffd}]/u.test(
-            c,
-          )
-        ? 2
-        : 1;
-  return columns;
-}
+  [...text].map((c) => (c === '\t' ? c : ' '.repeat(displayWidth(c)))).join('');

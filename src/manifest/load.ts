@@ -6,12 +6,13 @@ import { normalise } from './normalise.ts';
 import { parse, type Parsed } from './parse.ts';
 import type { ManifestError, Problem } from './problem.ts';
 import type { Manifest } from './schema.ts';
-import { ENGINE_CHECK, type CheckSetting } from './settings.ts';
+import { ENGINE_CHECK } from './settings.ts';
+import type { CheckSetting } from './check-input.ts';
 import { checkStructure } from './structure.ts';
 
 export type { Manifest } from './schema.ts';
 export type { ManifestError } from './problem.ts';
-export type { CheckSetting } from './settings.ts';
+export type { CheckSetting };
 export { formatErrors } from './format.ts';
 
 export interface LoadOptions {

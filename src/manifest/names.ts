@@ -3,7 +3,7 @@
  * application names, and those of settings.
  */
 import type { ClusterSpec } from '../model/spec.ts';
-import { type Problem, valueAt } from './problem.ts';
+import { type Problem, valueAt, inKey } from './problem.ts';
 
 /**
  * Together with a prefix, and with `_` instead of `-`, a name must be a valid slot name. PostgreSQL
@@ -24,12 +24,7 @@ export function checkNames({ spec, raw }: { spec: ClusterSpec; raw: unknown }): 
     if (typeof value !== 'object' || value === null || Array.isArray(value)) return [];
     return Object.keys(value)
       .filter((name) => !pattern.test(name))
-      .map((name) => ({
-        path: [...path, name],
-        at: 'key',
-        message: `\`${name}\` is not a valid name for a ${of}`,
-        expected: rule,
-      }));
+      .map((name) => inKey([...path, name], `\`${name}\` is not a valid name for a ${of}`, rule));
   };
   return [
     ...bad('host', ['hosts'], NAME, NAME_RULE),

@@ -25,6 +25,19 @@ export interface Problem {
   meant?: string | undefined;
 }
 
+export type Problems = Generator<Problem, void, void>;
+
+const problemIn =
+  (at: Problem['at']) =>
+  (path: Problem['path'], message: string, expected: string): Problem => ({
+    path,
+    at,
+    message,
+    expected,
+  });
+export const inKey = problemIn('key');
+export const inValue = problemIn('value');
+
 /** Returns the value at a path of plain data, or undefined. Inherited properties are ignored. */
 export function valueAt(raw: unknown, path: readonly (string | number)[]): unknown {
   let value = raw;

@@ -50,15 +50,17 @@ const portError = (issue: { input?: unknown }): string =>
     ? 'a port from 1024 to 65535; lower ports are reserved for root, and PostgreSQL does not run as root'
     : 'a port from 1024 to 65535';
 
-function port(of: string) {
-  const error = portError;
-  return z
-    .number({ error })
-    .int({ error })
-    .min(PRIVILEGED_PORTS, { error })
-    .max(65535, { error })
-    .describe(of);
-}
+const integer = (least: number, most: number, error: string | typeof portError) =>
+  z.number({ error }).int({ error }).min(least, { error }).max(most, { error });
+
+const port = (of: string) => integer(PRIVILEGED_PORTS, 65535, portError).describe(of);
+
+/** A mapping that can also be written as the single value `short`. */
+const shortOrMapping = <V extends z.ZodType, S extends z.core.$ZodLooseShape>(
+  short: V,
+  expected: string,
+  shape: S,
+) => z.union([short, mapping(expected, shape)], { error: expected });
 
 const path = (expected: string, of: string) =>
   z
@@ -134,95 +136,71 @@ const address = z
   .refine(isAddress, { error: addressError })
   .describe('The IP address or name at which clients and the other hosts reach this host.');
 
-const Host = z
-  .union(
-    [
-      address,
-      mapping('an address, or `{ address, port }`', {
-        address,
-        port: port(
-          "The agent's port. Default: a free port, chosen when the agent starts for the first time.",
-        ).optional(),
-      }),
-    ],
-    { error: 'an address, or `{ address, port }`' },
-  )
-  .describe('A machine that runs one agent. Several hosts may be on the same machine.');
+const Host = shortOrMapping(address, 'an address, or `{ address, port }`', {
+  address,
+  port: port(
+    "The agent's port. Default: a free port, chosen when the agent starts for the first time.",
+  ).optional(),
+}).describe('A machine that runs one agent. Several hosts may be on the same machine.');
 
 const volumePath = path(
   'a folder',
   'The folder, absolute or relative to the manifest. It is created if it does not exist.',
 );
-const Volume = z
-  .union(
-    [
-      volumePath,
-      mapping('a folder, or `{ path, driver, size }`', {
-        path: volumePath,
-        driver: z
-          .enum(['auto', 'btrfs', 'reflink', 'copy'], { error: 'a driver' })
-          .describe(
-            `How members are cloned: btrfs (snapshots), reflink (XFS, OCFS2, NFS 4.2), copy (any file system, slow), or auto (the best one that works). Default ${VOLUME.driver}.`,
-          )
-          .optional(),
-        size: z
-          .string({ error: 'a size with its unit: `10GB`' })
-          .refine((s) => parseSize(s) !== null, { error: 'a size in kB, MB, GB or TB: `10GB`' })
-          .refine((s) => (parseSize(s) ?? SMALLEST_VOLUME) >= SMALLEST_VOLUME, {
-            error: 'at least 512MB, which a new member and its WAL need',
-          })
-          .describe(
-            'Creates the volume in an image file of this size, which is allocated completely. Default: the folder is used as it is.',
-          )
-          .optional(),
-      }),
-    ],
-    { error: 'a folder, or `{ path, driver, size }`' },
-  )
-  .describe('A file system for all members of a group with shared storage.');
+const Volume = shortOrMapping(volumePath, 'a folder, or `{ path, driver, size }`', {
+  path: volumePath,
+  driver: z
+    .enum(['auto', 'btrfs', 'reflink', 'copy'], { error: 'a driver' })
+    .describe(
+      `How members are cloned: btrfs (snapshots), reflink (XFS, OCFS2, NFS 4.2), copy (any file system, slow), or auto (the best one that works). Default ${VOLUME.driver}.`,
+    )
+    .optional(),
+  size: z
+    .string({ error: 'a size with its unit: `10GB`' })
+    .refine((s) => parseSize(s) !== null, { error: 'a size in kB, MB, GB or TB: `10GB`' })
+    .refine((s) => (parseSize(s) ?? SMALLEST_VOLUME) >= SMALLEST_VOLUME, {
+      error: 'at least 512MB, which a new member and its WAL need',
+    })
+    .describe(
+      'Creates the volume in an image file of this size, which is allocated completely. Default: the folder is used as it is.',
+    )
+    .optional(),
+}).describe('A file system for all members of a group with shared storage.');
 
 /** PostgreSQL's limits for MAX_RATE (backup/basebackup.h). */
 const RATE = { least: 32 * 1024, most: 1024 ** 3 };
 
-const Member = z
-  .union(
-    [
-      role,
-      mapping('a role, or `{ host, role, port }`', {
-        host: name('host').optional(),
-        role: role.optional(),
-        port: port(
-          'The port of PostgreSQL or of the logger. Default: a free port, chosen when the member is created.',
-        ).optional(),
-        volume: name('volume')
-          .describe(
-            "A standby's own volume. It should not be the volume whose loss the standby protects against.",
-          )
-          .optional(),
-        path: path(
-          'a folder',
-          "The folder of a member with local storage, absolute or relative to the manifest. Default: a folder in the agent's home.",
-        ).optional(),
-        source: name('source')
-          .describe(
-            "The member that a standby streams WAL from: a member's name, or one of primary, replica, logger, standby. While it is unavailable, the standby follows the primary. Default: the primary.",
-          )
-          .optional(),
-        rate: quantity(
-          parseSize,
-          formatSize,
-          'a size with its unit: `50MB`',
-          RATE.least,
-          RATE.most,
-          'The maximum rate per second at which the data for a standby are copied from its source. Default: unlimited.',
-        ).optional(),
-      }),
-    ],
-    { error: 'a role, or `{ host, role, port }`' },
-  )
-  .describe(
-    'A node of the group: `{ host, role, port }`, or only the role if there is a single host.',
-  );
+const Member = shortOrMapping(role, 'a role, or `{ host, role, port }`', {
+  host: name('host').optional(),
+  role: role.optional(),
+  port: port(
+    'The port of PostgreSQL or of the logger. Default: a free port, chosen when the member is created.',
+  ).optional(),
+  volume: name('volume')
+    .describe(
+      "A standby's own volume. It should not be the volume whose loss the standby protects against.",
+    )
+    .optional(),
+  path: path(
+    'a folder',
+    "The folder of a member with local storage, absolute or relative to the manifest. Default: a folder in the agent's home.",
+  ).optional(),
+  source: name('source')
+    .describe(
+      "The member that a standby streams WAL from: a member's name, or one of primary, replica, logger, standby. While it is unavailable, the standby follows the primary. Default: the primary.",
+    )
+    .optional(),
+  rate: quantity(
+    parseSize,
+    formatSize,
+    'a size with its unit: `50MB`',
+    RATE.least,
+    RATE.most,
+    'The maximum rate per second at which the data for a standby are copied from its source. Default: unlimited.',
+  ).optional(),
+}).describe(
+  'A node of the group: `{ host, role, port }`, or only the role if there is a single host.',
+);
 
 const settingValue = 'text, a number, true or false';
 const SETTINGS =
@@ -282,115 +260,92 @@ const Logger = mapping('a mapping: `{ keep: 1GB, limit: 8GB }`', {
   ),
 });
 
+const hostList = z
+  .array(name('host'), { error: 'a list of hosts: `[h1, h2]`' })
+  .min(1, { error: 'at least one host' });
+
 const repository = path(
   'a folder, or `s3://BUCKET/PREFIX`',
   'The repository: s3://BUCKET/PREFIX, or a folder (absolute or relative to the manifest) that all archiving hosts share, such as a network mount.',
 );
-const Archive = z.union(
-  [
-    repository,
-    mapping('a repository, or `{ to, source, flush, hosts }`', {
-      to: repository,
-      source: z
-        .enum(['primary', 'logger', 'replica'], { error: 'the source of the WAL' })
-        .describe(
-          'The role of the member to take WAL from: primary, logger or replica. While none is available, WAL is taken from the primary. Default: logger if the group has one, else primary.',
-        )
-        .optional(),
-      flush: quantity(
-        parseDuration,
-        formatDuration,
-        'a time with its unit: `1s`',
-        100,
-        HOUR,
-        `How often the received part of an unfinished segment is stored durably. Default ${formatDuration(ARCHIVE.flushMs)}, or ${formatDuration(ARCHIVE.objectStoreFlushMs)} for an object store.`,
-      ).optional(),
-      hosts: z
-        .array(name('host'), { error: 'a list of hosts: `[h1, h2]`' })
-        .min(1, { error: 'at least one host' })
-        .describe('The hosts that may archive. Default: every host with a member of the group.')
-        .optional(),
-    }),
-  ],
-  { error: 'a repository, or `{ to, source, flush, hosts }`' },
-);
+const Archive = shortOrMapping(repository, 'a repository, or `{ to, source, flush, hosts }`', {
+  to: repository,
+  source: z
+    .enum(['primary', 'logger', 'replica'], { error: 'the source of the WAL' })
+    .describe(
+      'The role of the member to take WAL from: primary, logger or replica. While none is available, WAL is taken from the primary. Default: logger if the group has one, else primary.',
+    )
+    .optional(),
+  flush: quantity(
+    parseDuration,
+    formatDuration,
+    'a time with its unit: `1s`',
+    100,
+    HOUR,
+    `How often the received part of an unfinished segment is stored durably. Default ${formatDuration(ARCHIVE.flushMs)}, or ${formatDuration(ARCHIVE.objectStoreFlushMs)} for an object store.`,
+  ).optional(),
+  hosts: hostList
+    .describe('The hosts that may archive. Default: every host with a member of the group.')
+    .optional(),
+});
 
-const count = (most: number, standard: number, of: string) => {
-  const error = `a number from 1 to ${most}`;
-  return z
-    .number({ error })
-    .int({ error })
-    .min(1, { error })
-    .max(most, { error })
-    .describe(`${of} Default ${standard}.`)
-    .optional();
-};
+const count = (most: number, standard: number, of: string) =>
+  integer(1, most, `a number from 1 to ${most}`).describe(`${of} Default ${standard}.`).optional();
 
 const routerPort = (of: string) =>
   port(
     `${of} The same on all hosts. Default: a free port, chosen when the router is created.`,
   ).optional();
 
-const Router = z.union(
-  [
-    z.boolean({ error: '`true`, or a mapping such as `{ rw: 6432 }`' }),
-    mapping('`true`, or a mapping such as `{ rw: 6432 }`', {
-      hosts: z
-        .array(name('host'), { error: 'a list of hosts: `[h1, h2]`' })
-        .min(1, { error: 'at least one host' })
-        .describe(
-          'The hosts that run a router. Default: every host, or the first one of those that share an address.',
-        )
-        .optional(),
-      rw: routerPort('The port for reading and writing.'),
-      ro: routerPort('The port for reading only, from replicas.'),
-      split: routerPort(
-        'The port at which the router divides statements: reads to replicas, all others to the primary.',
-      ),
-      consistency: z
-        .enum(['session', 'global', 'eventual'], { error: 'a kind of consistency' })
-        .describe(
-          `What reads on replicas see through \`split\`. session: the session's own writes. global: every commit that was acknowledged to anybody before. eventual: some earlier state. Default ${ROUTER.consistency}.`,
-        )
-        .optional(),
-      workers: count(
-        16,
-        ROUTER.workers,
-        'How many processes of a router serve clients. A coordinator always has one.',
-      ),
-      connections: count(
-        10_000,
-        ROUTER.connections,
-        'How many connections a router opens to one member at most.',
-      ),
-      clients: count(
-        100_000,
-        ROUTER.clients,
-        'How many clients one port of a router accepts at most.',
-      ),
-      wait: duration(
-        0,
-        HOUR,
-        ROUTER.waitMs,
-        'How long a statement waits for a server, such as during a failover.',
-      ),
-      max_lag: duration(
-        0,
-        24 * HOUR,
-        ROUTER.maxLagMs,
-        'A replica that is further behind gets no reads.',
-      ),
-      // Each step of a switchover has a minute, in which it also needs a checkpoint.
-      drain: duration(
-        0,
-        30_000,
-        ROUTER.drainMs,
-        'A switchover lets statements finish that need less than this.',
-      ),
-    }),
-  ],
-  { error: '`true`, or a mapping such as `{ rw: 6432 }`' },
-);
+const routerForm = '`true`, or a mapping such as `{ rw: 6432 }`';
+const Router = shortOrMapping(z.boolean({ error: routerForm }), routerForm, {
+  hosts: hostList
+    .describe(
+      'The hosts that run a router. Default: every host, or the first one of those that share an address.',
+    )
+    .optional(),
+  rw: routerPort('The port for reading and writing.'),
+  ro: routerPort('The port for reading only, from replicas.'),
+  split: routerPort(
+    'The port at which the router divides statements: reads to replicas, all others to the primary.',
+  ),
+  consistency: z
+    .enum(['session', 'global', 'eventual'], { error: 'a kind of consistency' })
+    .describe(
+      `What reads on replicas see through \`split\`. session: the session's own writes. global: every commit that was acknowledged to anybody before. eventual: some earlier state. Default ${ROUTER.consistency}.`,
+    )
+    .optional(),
+  workers: count(
+    16,
+    ROUTER.workers,
+    'How many processes of a router serve clients. A coordinator always has one.',
+  ),
+  connections: count(
+    10_000,
+    ROUTER.connections,
+    'How many connections a router opens to one member at most.',
+  ),
+  clients: count(100_000, ROUTER.clients, 'How many clients one port of a router accepts at most.'),
+  wait: duration(
+    0,
+    HOUR,
+    ROUTER.waitMs,
+    'How long a statement waits for a server, such as during a failover.',
+  ),
+  max_lag: duration(
+    0,
+    24 * HOUR,
+    ROUTER.maxLagMs,
+    'A replica that is further behind gets no reads.',
+  ),
+  // Each step of a switchover has a minute, in which it also needs a checkpoint.
+  drain: duration(
+    0,
+    30_000,
+    ROUTER.drainMs,
+    'A switchover lets statements finish that need less than this.',
+  ),
+});
 
 const Group = mapping('a group: `storage`, `volume`, `members`', {
   storage: z
@@ -540,11 +495,7 @@ export const ManifestSchema = mapping('a manifest: `cluster`, `hosts`, `volumes`
       .enum(['postgres', 'polardb'], { error: 'an engine' })
       .describe(`The engine. Default ${ENGINE.kind}.`)
       .optional(),
-    version: z
-      .number({ error: versionError })
-      .int({ error: versionError })
-      .min(OLDEST, { error: versionError })
-      .max(NEWEST, { error: versionError })
+    version: integer(OLDEST, NEWEST, versionError)
       .describe(
         'The major version. Default: the newest installed one up to 18, or else the embedded one.',
       )

@@ -3,7 +3,7 @@
  * mistake, and for a union only those of the variant that was probably meant.
  */
 import type { z } from 'zod';
-import { type Problem, valueAt } from './problem.ts';
+import { type Problem, valueAt, inValue } from './problem.ts';
 import { ManifestSchema } from './schema.ts';
 import { closest, describe, suggest } from './words.ts';
 
@@ -32,16 +32,22 @@ function problemsOf(issue: Issue, base: (string | number)[], raw: unknown): Prob
   ];
   const value = valueAt(raw, path);
   const name = path.length === 0 ? 'the manifest' : `\`${path.at(-1)}\``;
+  const mismatch = (expected: string): Problem[] => {
+    const wrong =
+      value === undefined
+        ? 'is missing'
+        : value === null
+          ? 'is empty'
+          : `cannot be ${describe(value)}`;
+    const isQuoted = typeof value === 'string' && /^\d+$/.test(value) && expected.includes('port');
+    return [inValue(path, `${name} ${wrong}`, isQuoted ? `${expected}, without quotes` : expected)];
+  };
   switch (issue.code) {
     case 'invalid_union': {
       const meant = issue.errors.find((branch) =>
         branch.every((i) => !(i.code === 'invalid_type' && i.path.length === 0)),
       );
-      return (
-        meant?.flatMap((i) => problemsOf(i, path, raw)) ?? [
-          { path, at: 'value', ...mismatch(name, value, issue.message) },
-        ]
-      );
+      return meant?.flatMap((i) => problemsOf(i, path, raw)) ?? mismatch(issue.message);
     }
     case 'unrecognized_keys':
       return issue.keys.map((key) => ({
@@ -52,64 +58,23 @@ function problemsOf(issue: Issue, base: (string | number)[], raw: unknown): Prob
         meant: closest(key, issue.message.split(' ')),
       }));
     case 'invalid_value':
-      if (typeof value === 'string') {
-        return [
-          {
-            path,
-            at: 'value',
-            message: `${name} cannot be ${describe(value)}`,
-            expected: suggest(value, issue.values.map(String), issue.message),
-          },
-        ];
-      }
-      return [
-        {
-          path,
-          at: 'value',
-          ...mismatch(
-            name,
-            value,
-            `one of ${issue.values.map((v) => `\`${String(v)}\``).join(', ')}`,
-          ),
-        },
-      ];
+      return mismatch(
+        suggest(typeof value === 'string' ? value : '', issue.values.map(String), ''),
+      );
     case 'custom': {
       const words = issue.params?.['words'] as string[] | undefined;
-      if (!words)
-        return [
-          {
-            path,
-            at: 'value',
-            message: `${name} cannot be ${describe(value)}`,
-            expected: issue.message,
-          },
-        ];
+      if (!words) return [inValue(path, `${name} cannot be ${describe(value)}`, issue.message)];
       const near = closest(String(value), issue.params?.['known'] as string[]);
       const list = `one of ${words.map((w) => `\`${w}\``).join(', ')}`;
       return [
-        {
+        inValue(
           path,
-          at: 'value',
-          message: `there is no role ${describe(value)}`,
-          expected: near ? `did you mean \`${near}\`? (${list})` : list,
-        },
+          `there is no role ${describe(value)}`,
+          near ? `did you mean \`${near}\`? (${list})` : list,
+        ),
       ];
     }
     default:
-      return [{ path, at: 'value', ...mismatch(name, value, issue.message) }];
+      return mismatch(issue.message);
   }
-}
-
-function mismatch(
-  name: string,
-  value: unknown,
-  expected: string,
-): { message: string; expected: string } {
-  if (value === undefined) return { message: `${name} is missing`, expected };
-  if (value === null) return { message: `${name} is empty`, expected };
-  const quoted =
-    typeof value === 'string' && /^\d+$/.test(value) && expected.includes('port')
-      ? ', without quotes'
-      : '';
-  return { message: `${name} cannot be ${describe(value)}`, expected: expected + quoted };
 }

@@ -1,6 +1,7 @@
 /**
  * The client for calls to an agent: HTTPS with the caller's certificate, over reused connections.
  */
+import { text as readAll } from 'node:stream/consumers';
 import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
@@ -253,9 +254,7 @@ class StaleConnection extends Error {
  * @throws Error for an answer that can't be understood
  */
 export async function readAnswer(response: IncomingMessage): Promise<unknown> {
-  const chunks: Buffer[] = [];
-  for await (const chunk of response) chunks.push(chunk as Buffer);
-  const text = Buffer.concat(chunks).toString('utf8');
+  const text = await readAll(response);
   let answer: unknown;
   try {
     answer = JSON.parse(text);

@@ -1,10 +1,9 @@
-import type { Command } from 'commander';
+import type { Command, Define } from '../command.ts';
 import { launchAgent } from '../../agent/launch.ts';
 import { runAgent } from '../../agent/run.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { createLog } from '../../system/log.ts';
 import { findAgents } from '../../control/agents.ts';
-import type { Declare, Define } from '../command.ts';
 import type { Context } from '../context.ts';
 import { readToken } from '../token.ts';
 import { joinCluster } from '../../control/join.ts';
@@ -18,7 +17,7 @@ interface Options {
   background?: boolean;
 }
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command
     .option(
       '--join <token>',
@@ -28,24 +27,22 @@ export const define: Define = (command, declare) => {
     .option('--background', 'start every agent of this machine that does not run, and return')
     .option('--home <folder>', 'another PGORBIT_HOME')
     .option('--host <name>', 'the host whose agent to run (default: the only one here)');
-  declare<Options>(
-    command,
+  command.example(
     'pgorbit agent --join pgorbit-join-…\npgorbit agent --background\npgorbit agent --home /var/lib/pgorbit --cluster shop --host h1',
-    async (context, _operands, options) => {
-      const home = options.home ?? context.home;
-      if (options.join !== undefined)
-        return join(context, options.join, options.foreground === true);
-      const agents = await findAgents(home, context.wantedCluster, options.host);
-      if (options.background === true) return startAll(context, home, agents);
-      const [only, ...more] = agents;
-      if (only === undefined || more.length > 0)
-        throw new PgorbitError('usage', `${home} has several agents`, {
-          hint: `name one with --cluster and --host, or start all: \`pgorbit agent --background\`; they are: ${agents.map((one) => `${one.host} of ${one.cluster}`).join(', ')}`,
-        });
-      await run(home, only);
-    },
   );
-  installService(command.command('install-service'), declare);
+  command.run<Options>(async (context, _operands, options) => {
+    const home = options.home ?? context.home;
+    if (options.join !== undefined) return join(context, options.join, options.foreground === true);
+    const agents = await findAgents(home, context.wantedCluster, options.host);
+    if (options.background === true) return startAll(context, home, agents);
+    const [only, ...more] = agents;
+    if (only === undefined || more.length > 0)
+      throw new PgorbitError('usage', `${home} has several agents`, {
+        hint: `name one with --cluster and --host, or start all: \`pgorbit agent --background\`; they are: ${agents.map((one) => `${one.host} of ${one.cluster}`).join(', ')}`,
+      });
+    await run(home, only);
+  });
+  installService(command.sub('install-service', 'have systemd run the agents of this machine'));
 };
 
 async function join(context: Context, token: string, foreground: boolean): Promise<void> {
@@ -87,9 +84,8 @@ async function run(
   await runAgent({ home, cluster, host, log: createLog({ fields: { host } }) });
 }
 
-function installService(command: Command, declare: Declare): void {
+function installService(command: Command): void {
   command
-    .summary('have systemd run the agents of this machine')
     .description('Have systemd run the agents of this machine: writes a unit for each.')
     .option('--print', 'print the units, and write nothing')
     .option(
@@ -97,9 +93,8 @@ function installService(command: Command, declare: Declare): void {
       'where units go (default: /etc/systemd/system, or ~/.config/systemd/user without root)',
     )
     .option('--host <name>', 'one host alone');
-  declare<{ print?: boolean; folder?: string; host?: string }>(
-    command,
-    'pgorbit agent install-service --print\nsudo pgorbit agent install-service',
+  command.example('pgorbit agent install-service --print\nsudo pgorbit agent install-service');
+  command.run<{ print?: boolean; folder?: string; host?: string }>(
     async (context, _operands, options) => {
       const agents = await findAgents(context.home, context.wantedCluster, options.host);
       const print = options.print === true;

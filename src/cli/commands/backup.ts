@@ -1,4 +1,4 @@
-import type { Command } from 'commander';
+import type { Command, Define } from '../command.ts';
 import { pruneBackups, removeBackup } from '../../backup/remove.ts';
 import { verifyStored } from '../../backup/verify.ts';
 import { archiveOf, forgetArchive } from '../../control/backup/archive.ts';
@@ -9,7 +9,6 @@ import { formatBytes } from '../../control/units.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { formatLsn } from '../../system/lsn.ts';
 import { repositoryOptions, storedOptions } from '../backup-options.ts';
-import { type Declare, type Define, sub } from '../command.ts';
 import { renderBackups } from '../print/backups.ts';
 import { parseCount, parseSize } from '../quantities.ts';
 import { findBackup, removeWithParts } from '../../control/shards/stored.ts';
@@ -24,7 +23,7 @@ interface TakeOptions extends RepositoryOptions {
   from?: string;
 }
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   repositoryOptions(
     command.argument('[group]', 'the group (default: the only one, or all of a sharded cluster)'),
     '--to',
@@ -43,76 +42,68 @@ export const define: Define = (command, declare) => {
       '--checkpoint <pace>',
       'fast (the default) begins at once; spread spares the source, and waits up to checkpoint_timeout',
     );
-  declare<TakeOptions>(
-    command,
+  command.example(
     'pgorbit backup\npgorbit backup --to s3://backups/shop --source replica --rate 50MB\npgorbit backup --incremental --to /srv/backups',
-    async (context, [group], options) => {
-      const checkpoint = options.checkpoint ?? 'fast';
-      if (checkpoint !== 'fast' && checkpoint !== 'spread')
-        throw new PgorbitError('usage', `--checkpoint is ${JSON.stringify(checkpoint)}`, {
-          hint: 'it may be fast or spread',
-        });
-      if (options.from !== undefined && options.incremental !== true)
-        throw new PgorbitError(
-          'usage',
-          '--from names the backup that an incremental one builds on',
-          { hint: 'add --incremental, or leave --from out' },
-        );
-      const incremental = options.incremental === true ? { from: options.from ?? null } : null;
-      const rate = options.rate === undefined ? null : parseSize(options.rate, '--rate');
-      await withCluster(context, async (cluster) => {
-        const source = options.source ?? 'primary';
-        const taken = await backUp(context, cluster, options, {
-          group,
-          source,
-          checkpoint,
-          incremental,
-          rate,
-        });
-        const { system, info } = taken[0]!;
-        const { store } = system;
-        if (info.sharded !== undefined) {
-          const parts = taken.map((part) => part.info);
-          context.out.text(
-            `${parts[0]!.label}: ${formatBytes(parts.reduce((sum, { bytes }) => sum + bytes, 0))} of ${parts.map((part) => part.group).join(', ')}, consistent at one moment.\n`,
-          );
-          return context.out.document({ repository: store.where, backup: parts[0], parts });
-        }
-        context.out.text(
-          `${info.label}: ${formatBytes(info.bytes)}${info.parent === undefined ? '' : ` that changed since ${info.parent.label},`} of ${info.source} (PostgreSQL ${info.version}), consistent at ${info.stopLsn} on timeline ${info.timeline}.\n`,
-        );
-        context.out.document({
-          repository: store.where,
-          path: system.path('backups', info.label),
-          data: system.dataDir(info.label),
-          backup: info,
-        });
+  );
+  command.run<TakeOptions>(async (context, [group], options) => {
+    const checkpoint = options.checkpoint ?? 'fast';
+    if (checkpoint !== 'fast' && checkpoint !== 'spread')
+      throw new PgorbitError('usage', `--checkpoint is ${JSON.stringify(checkpoint)}`, {
+        hint: 'it may be fast or spread',
       });
-    },
-  );
-  archive(sub(command, 'archive', 'archive WAL continuously, until it is ended'), declare);
-  list(
-    sub(command, 'ls', 'the backups of a repository, and to where each can be restored'),
-    declare,
-  );
-  verify(
-    sub(command, 'verify', 'read a backup and its WAL, and name what is damaged or missing'),
-    declare,
-  );
-  remove(sub(command, 'rm', 'remove backups, and the WAL that only they needed'), declare);
+    if (options.from !== undefined && options.incremental !== true)
+      throw new PgorbitError('usage', '--from names the backup that an incremental one builds on', {
+        hint: 'add --incremental, or leave --from out',
+      });
+    const incremental = options.incremental === true ? { from: options.from ?? null } : null;
+    const rate = options.rate === undefined ? null : parseSize(options.rate, '--rate');
+    await withCluster(context, async (cluster) => {
+      const source = options.source ?? 'primary';
+      const taken = await backUp(context, cluster, options, {
+        group,
+        source,
+        checkpoint,
+        incremental,
+        rate,
+      });
+      const { system, info } = taken[0]!;
+      const { store } = system;
+      if (info.sharded !== undefined) {
+        const parts = taken.map((part) => part.info);
+        context.out.text(
+          `${parts[0]!.label}: ${formatBytes(parts.reduce((sum, { bytes }) => sum + bytes, 0))} of ${parts.map((part) => part.group).join(', ')}, consistent at one moment.\n`,
+        );
+        return context.out.document({ repository: store.where, backup: parts[0], parts });
+      }
+      context.out.text(
+        `${info.label}: ${formatBytes(info.bytes)}${info.parent === undefined ? '' : ` that changed since ${info.parent.label},`} of ${info.source} (PostgreSQL ${info.version}), consistent at ${info.stopLsn} on timeline ${info.timeline}.\n`,
+      );
+      context.out.document({
+        repository: store.where,
+        path: system.path('backups', info.label),
+        data: system.dataDir(info.label),
+        backup: info,
+      });
+    });
+  });
+  archive(command.sub('archive', 'archive WAL continuously, until it is ended'));
+  list(command.sub('ls', 'the backups of a repository, and to where each can be restored'));
+  verify(command.sub('verify', 'read a backup and its WAL, and name what is damaged or missing'));
+  remove(command.sub('rm', 'remove backups, and the WAL that only they needed'));
 };
 
 /**
  * The options have no defaults in commander, because the defaults of `pgorbit backup` would
  * override the options given after a subcommand.
  */
-function archive(command: Command, declare: Declare): void {
+function archive(command: Command): void {
   repositoryOptions(command.argument('[group]', 'the group (default: the only one)'), '--to', '')
     .option('--source <role>', 'whose WAL: primary (the default) or logger')
     .option('--forget', 'stop archiving: drop the replication slot, so that no WAL is kept for it');
-  declare<RepositoryOptions & { to?: string; source?: string; forget?: boolean }>(
-    command,
+  command.example(
     'pgorbit backup archive --to /srv/backups\npgorbit backup archive --to /srv/backups --source logger',
+  );
+  command.run<RepositoryOptions & { to?: string; source?: string; forget?: boolean }>(
     async (context, [group], options) => {
       const source = options.source ?? 'primary';
       if (source !== 'primary' && source !== 'logger')
@@ -138,97 +129,87 @@ function archive(command: Command, declare: Declare): void {
   );
 }
 
-function list(command: Command, declare: Declare): void {
+function list(command: Command): void {
   storedOptions(command);
-  declare<StoredOptions>(
-    command,
-    'pgorbit backup ls\npgorbit backup ls --from /srv/backups',
-    async (context, _operands, options) => {
-      const { repository, backups, damaged } = await listStored(context, options);
-      context.out.text(
-        backups.length === 0 ? `${repository} holds no backup.\n` : renderBackups(backups),
-      );
-      for (const one of damaged) context.progress.warn(one.message);
-      context.out.document({ repository, backups: backups.map(plainBackup), damaged });
-    },
-  );
+  command.example('pgorbit backup ls\npgorbit backup ls --from /srv/backups');
+  command.run<StoredOptions>(async (context, _operands, options) => {
+    const { repository, backups, damaged } = await listStored(context, options);
+    context.out.text(
+      backups.length === 0 ? `${repository} holds no backup.\n` : renderBackups(backups),
+    );
+    for (const one of damaged) context.progress.warn(one.message);
+    context.out.document({ repository, backups: backups.map(plainBackup), damaged });
+  });
 }
 
-function verify(command: Command, declare: Declare): void {
+function verify(command: Command): void {
   storedOptions(command.argument('[backup]', 'its name, or latest', 'latest'));
-  declare<StoredOptions>(
-    command,
-    'pgorbit backup verify\npgorbit backup verify --from /srv/backups',
-    async (context, [wanted = 'latest'], options) => {
-      const { system, label, datanodes } = await findBackup(context, options, wanted);
-      context.progress.step(`read backup ${label}`);
-      const { info, lineage, chain, problems } = await verifyStored(system, label, {
+  command.example('pgorbit backup verify\npgorbit backup verify --from /srv/backups');
+  command.run<StoredOptions>(async (context, [wanted = 'latest'], options) => {
+    const { system, label, datanodes } = await findBackup(context, options, wanted);
+    context.progress.step(`read backup ${label}`);
+    const { info, lineage, chain, problems } = await verifyStored(system, label, {
+      signal: context.signal,
+      onProgress: (done, total) =>
+        context.progress.detail(`${formatBytes(done)} of ${formatBytes(total)}`),
+    });
+    for (const part of datanodes) {
+      context.progress.step(`read its part of ${part.info.group}`);
+      const verdict = await verifyStored(part.system, part.info.label, {
         signal: context.signal,
-        onProgress: (done, total) =>
-          context.progress.detail(`${formatBytes(done)} of ${formatBytes(total)}`),
       });
-      for (const part of datanodes) {
-        context.progress.step(`read its part of ${part.info.group}`);
-        const verdict = await verifyStored(part.system, part.info.label, {
-          signal: context.signal,
-        });
-        problems.push(...verdict.problems);
-      }
-      context.progress.done();
-      const sound = problems.length === 0;
-      const others = lineage.slice(0, -1).map((one) => one.info.label);
-      const builds =
-        others.length === 0 ? '' : `, and so is what it builds on, ${others.join(', ')}`;
-      context.out.text(
-        sound && datanodes.length > 0
-          ? `${label} is ${context.style.green('sound')}, with the parts of all datanodes.\n`
-          : sound
-            ? `${label} is ${context.style.green('sound')}${builds}; with its WAL it can be restored to any moment from ${info.stopLsn} to ${formatLsn(chain!.end)}.\n`
-            : `${label} is ${context.style.red('damaged')}:\n${problems.map(({ message }) => `  ${message}\n`).join('')}`,
-      );
-      context.out.document({
-        repository: system.store.where,
-        backup: info,
-        lineage: lineage.map((one) => one.info.label),
-        sound,
-        problems,
-        walTo: chain === null ? null : formatLsn(chain.end),
+      problems.push(...verdict.problems);
+    }
+    context.progress.done();
+    const sound = problems.length === 0;
+    const others = lineage.slice(0, -1).map((one) => one.info.label);
+    const builds = others.length === 0 ? '' : `, and so is what it builds on, ${others.join(', ')}`;
+    context.out.text(
+      sound && datanodes.length > 0
+        ? `${label} is ${context.style.green('sound')}, with the parts of all datanodes.\n`
+        : sound
+          ? `${label} is ${context.style.green('sound')}${builds}; with its WAL it can be restored to any moment from ${info.stopLsn} to ${formatLsn(chain!.end)}.\n`
+          : `${label} is ${context.style.red('damaged')}:\n${problems.map(({ message }) => `  ${message}\n`).join('')}`,
+    );
+    context.out.document({
+      repository: system.store.where,
+      backup: info,
+      lineage: lineage.map((one) => one.info.label),
+      sound,
+      problems,
+      walTo: chain === null ? null : formatLsn(chain.end),
+    });
+    if (!sound)
+      throw new PgorbitError('backup-damaged', problems[0]!.message, {
+        hint: 'take a new backup now; another may be sound: `pgorbit backup ls`',
       });
-      if (!sound)
-        throw new PgorbitError('backup-damaged', problems[0]!.message, {
-          hint: 'take a new backup now; another may be sound: `pgorbit backup ls`',
-        });
-    },
-  );
+  });
 }
 
-function remove(command: Command, declare: Declare): void {
+function remove(command: Command): void {
   storedOptions(
     command
       .argument('[backup]', 'its name')
       .option('--keep <count>', 'keep this number of the newest backups, and remove the others'),
   );
-  declare<StoredOptions & { keep?: string }>(
-    command,
-    'pgorbit backup rm --keep 7\npgorbit backup rm --keep 7 --from /srv/backups',
-    async (context, [label], options) => {
-      if ((label === undefined) === (options.keep === undefined))
-        throw new PgorbitError('usage', 'specify either a backup or --keep');
-      const removed = await removeWithParts(context, options, (system) =>
-        label === undefined
-          ? pruneBackups(system, parseCount(options.keep ?? '', '--keep', 1, 1_000_000))
-          : removeBackup(system, label),
+  command.example('pgorbit backup rm --keep 7\npgorbit backup rm --keep 7 --from /srv/backups');
+  command.run<StoredOptions & { keep?: string }>(async (context, [label], options) => {
+    if ((label === undefined) === (options.keep === undefined))
+      throw new PgorbitError('usage', 'specify either a backup or --keep');
+    const removed = await removeWithParts(context, options, (system) =>
+      label === undefined
+        ? pruneBackups(system, parseCount(options.keep ?? '', '--keep', 1, 1_000_000))
+        : removeBackup(system, label),
+    );
+    for (const { backup, by } of removed.needed)
+      context.progress.note(
+        `${backup} stays: ${by.join(', ')} ${by.length === 1 ? 'builds' : 'build'} on it`,
       );
-      for (const { backup, by } of removed.needed)
-        context.progress.note(
-          `${backup} stays: ${by.join(', ')} ${by.length === 1 ? 'builds' : 'build'} on it`,
-        );
-      context.out.text(
-        removed.backups.length === 0
-          ? 'There was nothing to remove.\n'
-          : `Removed ${removed.backups.join(', ')}, and ${removed.segments.length} WAL segments that only they needed.\n`,
-      );
-      context.out.document(removed);
-    },
-  );
+    context.out.text(
+      removed.backups.length === 0
+        ? 'There was nothing to remove.\n'
+        : `Removed ${removed.backups.join(', ')}, and ${removed.segments.length} WAL segments that only they needed.\n`,
+    );
+    context.out.document(removed);
+  });
 }

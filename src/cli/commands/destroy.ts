@@ -4,21 +4,18 @@ import { PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
 import type { Context } from '../context.ts';
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command.option('-y, --yes', 'do not ask');
-  declare<{ yes?: boolean }>(
-    command,
-    'pgorbit destroy --yes',
-    async (context, _operands, options) => {
-      const result = await destroy(context, async (name) => {
-        if (options.yes !== true) await ask(context, name);
-      });
-      context.out.text(
-        `Cluster ${result.destroyed} is gone.\n${result.kept.map((sentence) => `Left as it is: ${sentence}\n`).join('')}`,
-      );
-      context.out.document(result);
-    },
-  );
+  command.example('pgorbit destroy --yes');
+  command.run<{ yes?: boolean }>(async (context, _operands, options) => {
+    const result = await destroy(context, async (name) => {
+      if (options.yes !== true) await ask(context, name);
+    });
+    context.out.text(
+      `Cluster ${result.destroyed} is gone.\n${result.kept.map((sentence) => `Left as it is: ${sentence}\n`).join('')}`,
+    );
+    context.out.document(result);
+  });
 };
 
 /**

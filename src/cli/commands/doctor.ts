@@ -3,8 +3,9 @@ import { PgorbitError } from '../../system/errors.ts';
 import { diagnose } from '../../control/diagnose.ts';
 import { renderFindings } from '../print/doctor.ts';
 
-export const define: Define = (command, declare) => {
-  declare(command, 'pgorbit doctor', async (context) => {
+export const define: Define = (command) => {
+  command.example('pgorbit doctor');
+  command.run(async (context) => {
     const findings = await diagnose(context);
     context.out.text(renderFindings(findings, context.style));
     context.out.document({ checks: findings });

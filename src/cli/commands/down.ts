@@ -1,8 +1,9 @@
 import { down } from '../../control/stop.ts';
 import type { Define } from '../command.ts';
 
-export const define: Define = (command, declare) => {
-  declare(command, 'pgorbit down', async (context) => {
+export const define: Define = (command) => {
+  command.example('pgorbit down');
+  command.run(async (context) => {
     const result = await down(context);
     context.out.text(
       `Cluster ${result.cluster} is stopped; its data stay. \`pgorbit up\` starts it again.\n`,

@@ -12,7 +12,7 @@ interface Options {
   database: string;
 }
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command
     .argument('<standby>', 'the standby, or group/member')
     .option(
@@ -26,34 +26,33 @@ export const define: Define = (command, declare) => {
       collect,
     )
     .option('-d, --database <name>', 'where the checks run', 'postgres');
-  declare<Options>(
-    command,
+  command.example(
     "pgorbit drill s1\npgorbit drill s1 --sql checks.sql -c 'select count(*) > 0 from orders' -d shop",
-    async (context, [wanted = ''], options) => {
-      const checks = await checksOf(context, options);
-      const { member, result } = await drill(context, wanted, checks, options.database);
-      const { point, seconds } = result;
-      context.out.text(
-        [
-          `Recovery point: ${point.lsn}, timeline ${point.timeline} now; the last transaction ${point.time === null ? 'is of an unknown time' : `ended at ${point.time}`}.\n`,
-          `Recovery time: ${seconds.answered.toFixed(1)} s until it accepted writes, ${seconds.data.toFixed(1)} s of that for its data (${result.how}).\n`,
-          ...result.checks.map(
-            (check) =>
-              `${check.ok ? context.style.green('✓') : context.style.red('✗')} ${check.name}: ${check.message}\n`,
-          ),
-          'The copy is thrown away.\n',
-        ].join(''),
-      );
-      const failed = result.checks.filter((check) => !check.ok);
-      context.out.document({ drill: member, passed: failed.length === 0, ...result });
-      if (failed.length > 0)
-        throw new PgorbitError(
-          'operation-failed',
-          `${failed.length === 1 ? 'a check' : `${failed.length} checks`} failed: ${failed.map((check) => check.name).join(', ')}`,
-          { hint: 'their results are shown above' },
-        );
-    },
   );
+  command.run<Options>(async (context, [wanted = ''], options) => {
+    const checks = await checksOf(context, options);
+    const { member, result } = await drill(context, wanted, checks, options.database);
+    const { point, seconds } = result;
+    context.out.text(
+      [
+        `Recovery point: ${point.lsn}, timeline ${point.timeline} now; the last transaction ${point.time === null ? 'is of an unknown time' : `ended at ${point.time}`}.\n`,
+        `Recovery time: ${seconds.answered.toFixed(1)} s until it accepted writes, ${seconds.data.toFixed(1)} s of that for its data (${result.how}).\n`,
+        ...result.checks.map(
+          (check) =>
+            `${check.ok ? context.style.green('✓') : context.style.red('✗')} ${check.name}: ${check.message}\n`,
+        ),
+        'The copy is thrown away.\n',
+      ].join(''),
+    );
+    const failed = result.checks.filter((check) => !check.ok);
+    context.out.document({ drill: member, passed: failed.length === 0, ...result });
+    if (failed.length > 0)
+      throw new PgorbitError(
+        'operation-failed',
+        `${failed.length === 1 ? 'a check' : `${failed.length} checks`} failed: ${failed.map((check) => check.name).join(', ')}`,
+        { hint: 'their results are shown above' },
+      );
+  });
 };
 
 async function checksOf(context: Context, options: Options): Promise<DrillCheck[]> {

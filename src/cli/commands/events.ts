@@ -14,38 +14,35 @@ interface Options {
 
 const POLL_MS = 300;
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command
     .option('-f, --follow', 'keep printing new events until Ctrl-C')
     .option('--since <when>', 'a span such as 10min, or a time such as 2026-01-31T12:00')
     .option('-n, --number <count>', 'print only this number of the latest events');
-  declare<Options>(
-    command,
-    'pgorbit events --since 1h\npgorbit events -f',
-    async (context, _operands, options) => {
-      if (options.follow === true) context.out.refuseFollowingAsJson();
-      const since = options.since === undefined ? undefined : sinceTime(options.since, Date.now());
-      const number =
-        options.number === undefined
-          ? undefined
-          : parseCount(options.number, '--number', 0, 1_000_000);
-      await withCluster(context, async (cluster) => {
-        const reader = EventReader.fromStart(cluster);
-        const all = (await reader.next()).filter(
-          (event) => since === undefined || event.time >= since,
-        );
-        const shown =
-          number === undefined ? all : all.slice(all.length - Math.min(number, all.length));
-        for (const event of shown) context.out.text(renderEvent(event, context.style));
-        context.out.document(shown);
-        while (options.follow === true && !context.signal.aborted) {
-          await sleep(POLL_MS, context.signal);
-          for (const event of await reader.next())
-            context.out.text(renderEvent(event, context.style));
-        }
-      });
-    },
-  );
+  command.example('pgorbit events --since 1h\npgorbit events -f');
+  command.run<Options>(async (context, _operands, options) => {
+    if (options.follow === true) context.out.refuseFollowingAsJson();
+    const since = options.since === undefined ? undefined : sinceTime(options.since, Date.now());
+    const number =
+      options.number === undefined
+        ? undefined
+        : parseCount(options.number, '--number', 0, 1_000_000);
+    await withCluster(context, async (cluster) => {
+      const reader = EventReader.fromStart(cluster);
+      const all = (await reader.next()).filter(
+        (event) => since === undefined || event.time >= since,
+      );
+      const shown =
+        number === undefined ? all : all.slice(all.length - Math.min(number, all.length));
+      for (const event of shown) context.out.text(renderEvent(event, context.style));
+      context.out.document(shown);
+      while (options.follow === true && !context.signal.aborted) {
+        await sleep(POLL_MS, context.signal);
+        for (const event of await reader.next())
+          context.out.text(renderEvent(event, context.style));
+      }
+    });
+  });
 };
 
 /** Converts the value of `--since` to an ISO time. Pure. Throws `usage`. */

@@ -7,25 +7,22 @@ import { PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
 import type { Context } from '../context.ts';
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command.option('--generate', 'a random password, which `pgorbit uri` prints');
-  declare<{ generate?: boolean }>(
-    command,
-    'pgorbit password\npgorbit password --generate\npgorbit password < password.txt',
-    async (context, _operands, options) => {
-      const password =
-        options.generate === true ? drawPassword() : checkPassword(await readPassword(context));
-      const { user, otherSite } = await changePassword(context, password);
-      context.out.text(
-        `The password of ${user} is changed. \`pgorbit sql\`, \`psql\` and \`uri\` use the new one.\n`,
+  command.example('pgorbit password\npgorbit password --generate\npgorbit password < password.txt');
+  command.run<{ generate?: boolean }>(async (context, _operands, options) => {
+    const password =
+      options.generate === true ? drawPassword() : checkPassword(await readPassword(context));
+    const { user, otherSite } = await changePassword(context, password);
+    context.out.text(
+      `The password of ${user} is changed. \`pgorbit sql\`, \`psql\` and \`uri\` use the new one.\n`,
+    );
+    if (otherSite !== null)
+      context.progress.warn(
+        `the other site has the same accounts: run \`pgorbit password --cluster ${otherSite}\` with the same password`,
       );
-      if (otherSite !== null)
-        context.progress.warn(
-          `the other site has the same accounts: run \`pgorbit password --cluster ${otherSite}\` with the same password`,
-        );
-      context.out.document({ user });
-    },
-  );
+    context.out.document({ user });
+  });
 };
 
 /** Throws `usage` for an empty password, and for one that no client could send. */

@@ -12,7 +12,7 @@ interface Options {
   acceptLoss?: boolean;
 }
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command
     .argument(
       '<member>',
@@ -30,19 +30,18 @@ export const define: Define = (command, declare) => {
       '--accept-loss',
       "with --force, on a shared volume: give up what can't be read of the old primary's WAL",
     );
-  declare<Options>(
-    command,
+  command.example(
     'pgorbit promote n2 --force\npgorbit promote n2 --force --accept-loss\npgorbit promote s1 --as dr\npgorbit promote s1 --as dr --force\npgorbit promote n2 --as saved --force',
-    async (context, [wanted = ''], options) => {
-      if (options.as !== undefined || (await isDetachable(context, wanted)))
-        return detach(context, wanted, options);
-      const { force, acceptLoss } = options;
-      printOperated(
-        context,
-        await promote(context, wanted, { force: force === true, acceptLoss: acceptLoss === true }),
-      );
-    },
   );
+  command.run<Options>(async (context, [wanted = ''], options) => {
+    if (options.as !== undefined || (await isDetachable(context, wanted)))
+      return detach(context, wanted, options);
+    const { force, acceptLoss } = options;
+    printOperated(
+      context,
+      await promote(context, wanted, { force: force === true, acceptLoss: acceptLoss === true }),
+    );
+  });
 };
 
 async function detach(context: Context, wanted: string, options: Options): Promise<void> {

@@ -18,7 +18,7 @@ interface Options {
   group?: string;
 }
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command
     .argument('[args...]', "psql's own options and operands")
     .option('-m, --member <name>', 'connect to this member (default: the primary)')
@@ -26,44 +26,39 @@ export const define: Define = (command, declare) => {
     .option('--group <name>', 'the group, where the cluster has several')
     .passThroughOptions()
     .allowUnknownOption();
-  declare<Options>(
-    command,
-    "pgorbit psql\npgorbit psql --member n2 -- -c 'select pg_is_in_recovery()'",
-    async (context, operands, options) => {
-      refuseBoth(options);
-      if (context.out.json)
-        throw new PgorbitError('usage', 'psql has no JSON output', {
-          hint: "use `pgorbit sql --json -c '…'`",
-        });
-      const program = await findPsql(context.env);
-      if (program === null) {
-        throw new PgorbitError('engine-missing', 'psql is not installed on this machine', {
-          hint: "apt-get install postgresql-client; `pgorbit sql -c '…'` works without it",
-        });
-      }
-      const env = await withCluster(context, async (cluster) => {
-        const { groups } = await cluster.status();
-        warnOfPassword(context, groups);
-        const { superuser } = await fetchLogins(context, cluster);
-        const chosen = options.member === undefined ? null : chooseMember(groups, options.member);
-        const group = chosen?.group ?? chooseClientGroup(groups, options.group);
-        const coordinator = chosen === null ? coordinatorOf(group, options.endpoint) : null;
-        if (coordinator !== null) return libpqEnvironment([coordinator], superuser, context.env);
-        const members = chosen === null ? group.members : [answering(chosen.member)];
-        // An older psql sends the password in clear text to any program that asks for it.
-        const places = hasRequireAuth((await psqlMajor(context.env)) ?? 0)
-          ? members
-          : await Promise.all(
-              members.map((one) => bySocket(context, cluster.name, group.name, one)),
-            );
-        return libpqEnvironment(places, superuser, context.env);
+  command.example("pgorbit psql\npgorbit psql --member n2 -- -c 'select pg_is_in_recovery()'");
+  command.run<Options>(async (context, operands, options) => {
+    refuseBoth(options);
+    if (context.out.json)
+      throw new PgorbitError('usage', 'psql has no JSON output', {
+        hint: "use `pgorbit sql --json -c '…'`",
       });
-      // psql handles Ctrl-C itself, by canceling the statement.
-      const ignore = (): void => undefined;
-      process.on('SIGINT', ignore);
-      const child = spawn(program, operands.flat() as string[], { stdio: 'inherit', env });
-      const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
-      process.exit(code ?? 128 + (signal === null ? 0 : constants.signals[signal]));
-    },
-  );
+    const program = await findPsql(context.env);
+    if (program === null) {
+      throw new PgorbitError('engine-missing', 'psql is not installed on this machine', {
+        hint: "apt-get install postgresql-client; `pgorbit sql -c '…'` works without it",
+      });
+    }
+    const env = await withCluster(context, async (cluster) => {
+      const { groups } = await cluster.status();
+      warnOfPassword(context, groups);
+      const { superuser } = await fetchLogins(context, cluster);
+      const chosen = options.member === undefined ? null : chooseMember(groups, options.member);
+      const group = chosen?.group ?? chooseClientGroup(groups, options.group);
+      const coordinator = chosen === null ? coordinatorOf(group, options.endpoint) : null;
+      if (coordinator !== null) return libpqEnvironment([coordinator], superuser, context.env);
+      const members = chosen === null ? group.members : [answering(chosen.member)];
+      // An older psql sends the password in clear text to any program that asks for it.
+      const places = hasRequireAuth((await psqlMajor(context.env)) ?? 0)
+        ? members
+        : await Promise.all(members.map((one) => bySocket(context, cluster.name, group.name, one)));
+      return libpqEnvironment(places, superuser, context.env);
+    });
+    // psql handles Ctrl-C itself, by canceling the statement.
+    const ignore = (): void => undefined;
+    process.on('SIGINT', ignore);
+    const child = spawn(program, operands.flat() as string[], { stdio: 'inherit', env });
+    const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
+    process.exit(code ?? 128 + (signal === null ? 0 : constants.signals[signal]));
+  });
 };

@@ -1,12 +1,13 @@
 import { removeMembers } from '../../control/members.ts';
 import type { Define } from '../command.ts';
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command.argument(
     '<member...>',
     'a member, group/member, a datanode or a coordinator; several are removed together',
   );
-  declare(command, 'pgorbit remove n3\npgorbit remove dn3', async (context, operands) => {
+  command.example('pgorbit remove n3\npgorbit remove dn3');
+  command.run(async (context, operands) => {
     // commander passes the operands of a variadic argument as one array.
     const removed = [...new Set(operands.flat() as string[])];
     const { changes, status } = await removeMembers(context, removed);

@@ -6,15 +6,15 @@ import { chooseRestore, restoreAs } from '../../control/backup/restore.ts';
 import type { Define } from '../command.ts';
 import { isClusterName } from '../../control/cluster.ts';
 import { primaryUri } from '../connect.ts';
-import { parseCount } from '../quantities.ts';
+import { asPort } from '../quantities.ts';
 
 interface Options extends StoredOptions {
   as: string;
   to: string;
-  port?: string;
+  port?: number;
 }
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   storedOptions(
     command.argument(
       '[backup]',
@@ -28,41 +28,35 @@ export const define: Define = (command, declare) => {
       "a time ('2026-11-21 11:30:00+01'), a WAL position, the name of a restore point, or latest",
       'latest',
     )
-    .option('-p, --port <port>', 'the port of PostgreSQL (default: a free one)');
-  declare<Options>(
-    command,
+    .option('-p, --port <port>', 'the port of PostgreSQL (default: a free one)', asPort);
+  command.example(
     "pgorbit restore --as rescue\npgorbit restore --from /srv/backups --as rescue --to '2026-11-21 11:30:00'",
-    async (context, [wanted = 'latest'], options) => {
-      if (!isClusterName(options.as))
-        throw new PgorbitError(
-          'usage',
-          `${JSON.stringify(options.as)} is not a valid cluster name`,
-          {
-            hint: 'letters, digits, _ and -, beginning with a letter or digit',
-          },
-        );
-      const port =
-        options.port === undefined ? null : parseCount(options.port, '--port', 1, 65_535);
-      const { parts, target } = await chooseRestore(
-        context,
-        options,
-        wanted,
-        parseTarget(options.to),
-      );
-      const { system, info } = parts[0]!;
-      const { status } = await restoreAs(context, { parts, target, cluster: options.as, port });
-      const uri = await primaryUri(context, options.as, status);
-      context.out.text(
-        `Cluster ${options.as} runs with what ${info.cluster} had at ${describeTarget(target)}:\n\n  ${uri}\n\nIts manifest is a cluster's like any other: \`pgorbit --cluster ${options.as} add replica\` and the like change it.\n`,
-      );
-      context.out.document({
-        cluster: options.as,
-        repository: system.store.where,
-        backup: info,
-        target,
-        status,
-        uri,
-      });
-    },
   );
+  command.run<Options>(async (context, [wanted = 'latest'], options) => {
+    if (!isClusterName(options.as))
+      throw new PgorbitError('usage', `${JSON.stringify(options.as)} is not a valid cluster name`, {
+        hint: 'letters, digits, _ and -, beginning with a letter or digit',
+      });
+    const { port = null } = options;
+    const { parts, target } = await chooseRestore(
+      context,
+      options,
+      wanted,
+      parseTarget(options.to),
+    );
+    const { system, info } = parts[0]!;
+    const { status } = await restoreAs(context, { parts, target, cluster: options.as, port });
+    const uri = await primaryUri(context, options.as, status);
+    context.out.text(
+      `Cluster ${options.as} runs with what ${info.cluster} had at ${describeTarget(target)}:\n\n  ${uri}\n\nIts manifest is a cluster's like any other: \`pgorbit --cluster ${options.as} add replica\` and the like change it.\n`,
+    );
+    context.out.document({
+      cluster: options.as,
+      repository: system.store.where,
+      backup: info,
+      target,
+      status,
+      uri,
+    });
+  });
 };

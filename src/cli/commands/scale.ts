@@ -8,30 +8,27 @@ import { parseCount } from '../quantities.ts';
  */
 const MOST = 15;
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command
     .argument('[group]', 'the group, where the cluster has several')
     .requiredOption('-r, --replicas <count>', 'the number of replicas, not counting the primary');
-  declare<{ replicas: string }>(
-    command,
-    'pgorbit scale --replicas 5\npgorbit scale main --replicas 1',
-    async (context, [group], options) => {
-      const wanted = parseCount(options.replicas, '--replicas', 0, MOST);
-      const { added, removed, changes, status } = await scale(context, { replicas: wanted, group });
-      const done =
-        added.length > 0
-          ? `added ${added.join(', ')}`
-          : removed.length > 0
-            ? `removed ${removed.join(', ')}`
-            : 'nothing had to change';
-      context.out.text(`${wanted} ${wanted === 1 ? 'replica' : 'replicas'}: ${done}.\n`);
-      context.out.document({
-        replicas: wanted,
-        added,
-        removed,
-        changes,
-        status,
-      });
-    },
-  );
+  command.example('pgorbit scale --replicas 5\npgorbit scale main --replicas 1');
+  command.run<{ replicas: string }>(async (context, [group], options) => {
+    const wanted = parseCount(options.replicas, '--replicas', 0, MOST);
+    const { added, removed, changes, status } = await scale(context, { replicas: wanted, group });
+    const done =
+      added.length > 0
+        ? `added ${added.join(', ')}`
+        : removed.length > 0
+          ? `removed ${removed.join(', ')}`
+          : 'nothing had to change';
+    context.out.text(`${wanted} ${wanted === 1 ? 'replica' : 'replicas'}: ${done}.\n`);
+    context.out.document({
+      replicas: wanted,
+      added,
+      removed,
+      changes,
+      status,
+    });
+  });
 };

@@ -2,26 +2,25 @@ import { PgorbitError } from '../../system/errors.ts';
 import { changeSettings } from '../../control/members.ts';
 import type { Define } from '../command.ts';
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command
     .argument('<words...>', '[group] name=value …; `name=` goes back to the default')
     .option(
       '--no-restart',
       'do not restart members if a setting requires it; `pgorbit restart` does it later',
     );
-  declare<{ restart?: boolean }>(
-    command,
+  command.example(
     'pgorbit set shared_buffers=256MB work_mem=16MB\npgorbit set main log_min_duration_statement=',
-    async (context, operands, options) => {
-      const { group, settings } = parseAssignments(operands.flat() as string[]);
-      const { changes, status } = await changeSettings(context, settings, {
-        group,
-        restart: options.restart !== false,
-      });
-      context.out.text(changes.length === 0 ? 'Nothing had to change.\n' : 'Done.\n');
-      context.out.document({ settings, changes, status });
-    },
   );
+  command.run<{ restart?: boolean }>(async (context, operands, options) => {
+    const { group, settings } = parseAssignments(operands.flat() as string[]);
+    const { changes, status } = await changeSettings(context, settings, {
+      group,
+      restart: options.restart !== false,
+    });
+    context.out.text(changes.length === 0 ? 'Nothing had to change.\n' : 'Done.\n');
+    context.out.document({ settings, changes, status });
+  });
 };
 
 /** Parses the operands `[group] name=value …`. Pure. Throws `usage`. */

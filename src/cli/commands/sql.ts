@@ -1,3 +1,4 @@
+import { text as readAll } from 'node:stream/consumers';
 import { PgorbitError } from '../../system/errors.ts';
 import { fetchLogins } from '../../control/access.ts';
 import { collect, type Define } from '../command.ts';
@@ -21,7 +22,7 @@ interface Options {
   db?: string;
 }
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command
     .option(
       '-c, --command <sql>',
@@ -32,38 +33,37 @@ export const define: Define = (command, declare) => {
     .option('-e, --endpoint <name>', 'in a sharded cluster, the coordinator (default: any)')
     .option('-g, --group <name>', 'the group, where the cluster has several')
     .option('-d, --db <name>', 'the database', 'postgres');
-  declare<Options>(
-    command,
+  command.example(
     "pgorbit sql -c 'select * from pg_stat_replication'\npgorbit sql --member n2 < report.sql",
-    async (context, _operands, options) => {
-      refuseBoth(options);
-      const texts = options.command ?? splitStatements(await readInput(context));
-      await withCluster(context, async (cluster) => {
-        const { groups, site } = await cluster.status();
-        const session = await openSql({
-          member:
-            options.member === undefined
-              ? writerOf(
-                  chooseClientGroup(groups, options.group),
-                  options.endpoint,
-                  site?.role === 'standby' ? site.peer.cluster : null,
-                )
-              : answering(chooseMember(groups, options.member).member),
-          account: (await fetchLogins(context, cluster)).superuser,
-          database: options.db ?? 'postgres',
-          timeoutMs: context.timeoutMs,
-          signal: context.signal,
-          onCopy: (data) => context.out.text(data.toString('utf8')),
-          onNotice: (notice) => context.stderr.write(renderServerError(notice, '')),
-        });
-        try {
-          context.out.document({ results: (await runAll(context, session, texts)).map(plain) });
-        } finally {
-          await session.end();
-        }
-      });
-    },
   );
+  command.run<Options>(async (context, _operands, options) => {
+    refuseBoth(options);
+    const texts = options.command ?? splitStatements(await readInput(context));
+    await withCluster(context, async (cluster) => {
+      const { groups, site } = await cluster.status();
+      const session = await openSql({
+        member:
+          options.member === undefined
+            ? writerOf(
+                chooseClientGroup(groups, options.group),
+                options.endpoint,
+                site?.role === 'standby' ? site.peer.cluster : null,
+              )
+            : answering(chooseMember(groups, options.member).member),
+        account: (await fetchLogins(context, cluster)).superuser,
+        database: options.db ?? 'postgres',
+        timeoutMs: context.timeoutMs,
+        signal: context.signal,
+        onCopy: (data) => context.out.text(data.toString('utf8')),
+        onNotice: (notice) => context.stderr.write(renderServerError(notice, '')),
+      });
+      try {
+        context.out.document({ results: (await runAll(context, session, texts)).map(plain) });
+      } finally {
+        await session.end();
+      }
+    });
+  });
 };
 
 async function runAll(
@@ -143,7 +143,5 @@ async function readInput(context: Context): Promise<string> {
     throw new PgorbitError('usage', 'no statement was given', {
       hint: "pgorbit sql -c 'select 1', or pipe statements into it; `pgorbit psql` is the interactive way",
     });
-  const chunks: Buffer[] = [];
-  for await (const chunk of context.stdin) chunks.push(Buffer.from(chunk as Buffer));
-  return Buffer.concat(chunks).toString('utf8');
+  return readAll(context.stdin);
 }

@@ -1,36 +1,27 @@
-import type { Command } from 'commander';
-import { followWith } from '../../control/follow.ts';
+import type { Command, Define } from '../command.ts';
+import { followWith, type FollowRequest } from '../../control/follow.ts';
 import { reinitializeStandby } from '../../control/operate.ts';
-import { type Declare, type Define, sub } from '../command.ts';
 import { printOperated } from '../print/operated.ts';
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   follow(
-    sub(
-      command,
+    command.sub(
       'follow',
       'make the data of an old cluster a standby of the cluster that replaced it: rewind them, or copy them again',
     ),
-    declare,
   );
-  reinit(sub(command, 'reinit', 'reinitialize a standby from its source'), declare);
+  reinit(command.sub('reinit', 'reinitialize a standby from its source'));
 };
 
-function reinit(command: Command, declare: Declare): void {
+function reinit(command: Command): void {
   command.argument('<member>', 'the standby, or group/member');
-  declare(command, 'pgorbit standby reinit s1', async (context, [wanted = '']) =>
+  command.example('pgorbit standby reinit s1');
+  command.run(async (context, [wanted = '']) =>
     printOperated(context, await reinitializeStandby(context, wanted)),
   );
 }
 
-interface FollowOptions {
-  member?: string;
-  name?: string;
-  host?: string;
-  group?: string;
-}
-
-function follow(command: Command, declare: Declare): void {
+function follow(command: Command): void {
   command
     .argument('<old>', 'the old cluster, which is down')
     .option(
@@ -43,26 +34,17 @@ function follow(command: Command, declare: Declare): void {
     )
     .option('--host <host>', 'the host that it runs on, one of this machine')
     .option('-g, --group <name>', 'the group that it follows, where the cluster has several');
-  declare<FollowOptions>(
-    command,
-    'pgorbit standby follow shop --cluster dr',
-    async (context, [old = ''], options) => {
-      const { name, from, outcome } = await followWith(context, {
-        old,
-        member: options.member,
-        name: options.name,
-        host: options.host,
-        group: options.group,
-      });
-      context.out.text(
-        `What ${from} of ${old} had follows now as ${name}. \`pgorbit destroy --cluster ${old}\` removes the rest of ${old}.\n`,
-      );
-      context.out.document({
-        standby: name,
-        from,
-        changes: outcome.changes,
-        status: outcome.status,
-      });
-    },
-  );
+  command.example('pgorbit standby follow shop --cluster dr');
+  command.run<Omit<FollowRequest, 'old'>>(async (context, [old = ''], options) => {
+    const { name, from, outcome } = await followWith(context, { ...options, old });
+    context.out.text(
+      `What ${from} of ${old} had follows now as ${name}. \`pgorbit destroy --cluster ${old}\` removes the rest of ${old}.\n`,
+    );
+    context.out.document({
+      standby: name,
+      from,
+      changes: outcome.changes,
+      status: outcome.status,
+    });
+  });
 }

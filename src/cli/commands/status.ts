@@ -11,26 +11,23 @@ import { renderDatanodes } from '../print/datanodes.ts';
 /** The interval at which `--watch` refreshes the status, ms. */
 const REDRAW_MS = 1000;
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command.option('-w, --watch', 'refresh it every second until Ctrl-C');
-  declare<{ watch?: boolean }>(
-    command,
-    'pgorbit status\npgorbit status --json | jq .groups[].primary',
-    async (context, _operands, options) => {
-      if (options.watch === true && context.out.json)
-        throw new PgorbitError(
-          'usage',
-          '--watch shows a table again and again, and --json prints a single document',
-          { hint: 'call `pgorbit status --json` as often as you need it' },
-        );
-      await withCluster(context, async (cluster) => {
-        if (options.watch === true) return watch(context, cluster);
-        const { text, document } = await look(context, cluster);
-        context.out.text(text);
-        context.out.document(document);
-      });
-    },
-  );
+  command.example('pgorbit status\npgorbit status --json | jq .groups[].primary');
+  command.run<{ watch?: boolean }>(async (context, _operands, options) => {
+    if (options.watch === true && context.out.json)
+      throw new PgorbitError(
+        'usage',
+        '--watch shows a table again and again, and --json prints a single document',
+        { hint: 'call `pgorbit status --json` as often as you need it' },
+      );
+    await withCluster(context, async (cluster) => {
+      if (options.watch === true) return watch(context, cluster);
+      const { text, document } = await look(context, cluster);
+      context.out.text(text);
+      context.out.document(document);
+    });
+  });
 };
 
 async function look(

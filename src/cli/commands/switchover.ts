@@ -2,14 +2,12 @@ import { switchover } from '../../control/operate.ts';
 import type { Define } from '../command.ts';
 import { printOperated } from '../print/operated.ts';
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command
     .option('-t, --to <member>', 'the new primary (default: the replica that has the most WAL)')
     .option('-g, --group <name>', 'the group, where the cluster has several');
-  declare<{ to?: string; group?: string }>(
-    command,
-    'pgorbit switchover\npgorbit switchover --to n2',
-    async (context, _operands, { to, group }) =>
-      printOperated(context, await switchover(context, { member: to, group })),
+  command.example('pgorbit switchover\npgorbit switchover --to n2');
+  command.run<{ to?: string; group?: string }>(async (context, _operands, { to, group }) =>
+    printOperated(context, await switchover(context, { member: to, group })),
   );
 };

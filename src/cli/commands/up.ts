@@ -24,7 +24,7 @@ const DEFAULT_FILE = 'pgorbit.yaml';
 /** The maximum size of a manifest file, bytes. */
 const LARGEST = 1024 * 1024;
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command
     .argument(
       '[manifest]',
@@ -32,65 +32,60 @@ export const define: Define = (command, declare) => {
     )
     .option('--dry-run', 'print what would change, and change nothing')
     .option('--no-restart', 'do not restart members if a changed setting requires it');
-  declare<Options>(
-    command,
-    'pgorbit up\npgorbit up shop.yaml --dry-run',
-    async (context, [file], options) => {
-      const started = performance.now();
-      if (options.dryRun !== true) await finishDestroys(context);
-      const { input, demo } = await chooseInput(context, file);
-      const manifest = parseManifest(input);
-      const { cluster } = manifest.spec;
-      if (context.wantedCluster !== undefined && context.wantedCluster !== cluster) {
-        throw new PgorbitError(
-          'other-cluster',
-          `${input.shown} describes the cluster ${cluster}, not ${context.wantedCluster}`,
-          { hint: 'leave out --cluster and PGORBIT_CLUSTER, or name the right manifest' },
-        );
-      }
-      const { status, changes } = await applyManifest(context, manifest, {
-        command: 'up',
-        dryRun: options.dryRun === true,
-        restart: options.restart !== false,
-        demo: demo ? await chooseDemoVolume(context.home) : null,
-        awaitHosts: true,
-      });
-      if (status === null) {
-        if (changes.length === 0)
-          context.out.text(
-            `Cluster ${cluster} is what the manifest asks for: nothing to change.\n`,
-          );
-        return context.out.document({ cluster, dryRun: true, changes });
-      }
-      const account = await superuserOf(context, cluster);
-      const uris = clientGroups(status.groups).map((group) => {
-        const uri = (endpoint: 'rw' | 'ro'): string =>
-          endpointUri(endpoint, group, { account, database: 'postgres' });
-        // A standby site accepts no writes.
-        return {
-          group: group.name,
-          rw: status.site?.role === 'standby' ? null : uri('rw'),
-          ro: uri('ro'),
-        };
-      });
-      // If the output is not a terminal, it may go to a log, which must not contain the password.
-      const hidden = !context.out.isTerminal;
-      const shown = hidden
-        ? uris.map((one) => ({
-            ...one,
-            rw: one.rw === null ? null : withoutPassword(one.rw),
-            ro: withoutPassword(one.ro),
-          }))
-        : uris;
-      context.out.text(
-        renderWelcome(
-          { status, took: formatMs(performance.now() - started), uris: shown, hidden },
-          context.style,
-        ),
+  command.example('pgorbit up\npgorbit up shop.yaml --dry-run');
+  command.run<Options>(async (context, [file], options) => {
+    const started = performance.now();
+    if (options.dryRun !== true) await finishDestroys(context);
+    const { input, demo } = await chooseInput(context, file);
+    const manifest = parseManifest(input);
+    const { cluster } = manifest.spec;
+    if (context.wantedCluster !== undefined && context.wantedCluster !== cluster) {
+      throw new PgorbitError(
+        'other-cluster',
+        `${input.shown} describes the cluster ${cluster}, not ${context.wantedCluster}`,
+        { hint: 'leave out --cluster and PGORBIT_CLUSTER, or name the right manifest' },
       );
-      context.out.document({ cluster, changes, status, uris });
-    },
-  );
+    }
+    const { status, changes } = await applyManifest(context, manifest, {
+      command: 'up',
+      dryRun: options.dryRun === true,
+      restart: options.restart !== false,
+      demo: demo ? await chooseDemoVolume(context.home) : null,
+      awaitHosts: true,
+    });
+    if (status === null) {
+      if (changes.length === 0)
+        context.out.text(`Cluster ${cluster} is what the manifest asks for: nothing to change.\n`);
+      return context.out.document({ cluster, dryRun: true, changes });
+    }
+    const account = await superuserOf(context, cluster);
+    const uris = clientGroups(status.groups).map((group) => {
+      const uri = (endpoint: 'rw' | 'ro'): string =>
+        endpointUri(endpoint, group, { account, database: 'postgres' });
+      // A standby site accepts no writes.
+      return {
+        group: group.name,
+        rw: status.site?.role === 'standby' ? null : uri('rw'),
+        ro: uri('ro'),
+      };
+    });
+    // If the output is not a terminal, it may go to a log, which must not contain the password.
+    const hidden = !context.out.isTerminal;
+    const shown = hidden
+      ? uris.map((one) => ({
+          ...one,
+          rw: one.rw === null ? null : withoutPassword(one.rw),
+          ro: withoutPassword(one.ro),
+        }))
+      : uris;
+    context.out.text(
+      renderWelcome(
+        { status, took: formatMs(performance.now() - started), uris: shown, hidden },
+        context.style,
+      ),
+    );
+    context.out.document({ cluster, changes, status, uris });
+  });
 };
 
 /** Selects the manifest. `demo` is true for the first `up` of the demo cluster. */

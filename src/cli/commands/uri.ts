@@ -22,7 +22,7 @@ interface Options {
   balance?: boolean;
 }
 
-export const define: Define = (command, declare) => {
+export const define: Define = (command) => {
   command
     .option('-m, --member <name>', 'the URI of this member alone')
     .option(
@@ -32,33 +32,30 @@ export const define: Define = (command, declare) => {
     .option('-g, --group <name>', 'the group, where the cluster has several')
     .option('-d, --db <name>', 'the database', 'postgres')
     .option('--balance', 'with --endpoint ro: pick a replica at random (libpq 16 and later)');
-  declare<Options>(
-    command,
-    'psql "$(pgorbit uri)"\npgorbit uri --endpoint ro --db shop',
-    async (context, _operands, options) => {
-      refuseBoth(options);
-      await withCluster(context, async (cluster) => {
-        const status = await cluster.status();
-        warnOfPassword(context, status.groups);
-        const uriOptions = {
-          account: (await fetchLogins(context, cluster)).superuser,
-          database: options.db ?? 'postgres',
-          balance: options.balance === true,
-          requireAuth: ((await psqlMajor(context.env)) ?? 0) >= 16,
-        };
-        const uri =
-          options.member === undefined
-            ? groupUri(
-                chooseClientGroup(status.groups, options.group),
-                options.endpoint ?? 'rw',
-                uriOptions,
-              )
-            : memberUri(answering(chooseMember(status.groups, options.member).member), uriOptions);
-        context.out.text(`${uri}\n`);
-        context.out.document({ uri });
-      });
-    },
-  );
+  command.example('psql "$(pgorbit uri)"\npgorbit uri --endpoint ro --db shop');
+  command.run<Options>(async (context, _operands, options) => {
+    refuseBoth(options);
+    await withCluster(context, async (cluster) => {
+      const status = await cluster.status();
+      warnOfPassword(context, status.groups);
+      const uriOptions = {
+        account: (await fetchLogins(context, cluster)).superuser,
+        database: options.db ?? 'postgres',
+        balance: options.balance === true,
+        requireAuth: ((await psqlMajor(context.env)) ?? 0) >= 16,
+      };
+      const uri =
+        options.member === undefined
+          ? groupUri(
+              chooseClientGroup(status.groups, options.group),
+              options.endpoint ?? 'rw',
+              uriOptions,
+            )
+          : memberUri(answering(chooseMember(status.groups, options.member).member), uriOptions);
+      context.out.text(`${uri}\n`);
+      context.out.document({ uri });
+    });
+  });
 };
 
 function groupUri(group: GroupStatus, wanted: string, options: UriOptions): string {

@@ -1,19 +1,16 @@
-import type { Command } from 'commander';
+import type { Command, Define } from '../command.ts';
 import { listWal, verifyWal } from '../../control/wal.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { type Declare, type Define, sub } from '../command.ts';
 import { describeDamage, renderCheck, renderContents } from '../print/wal.ts';
 
-export const define: Define = (command, declare) => {
-  list(walCommand(command, 'ls', 'segments and timelines'), declare);
-  verify(
-    walCommand(command, 'verify', 'read every record, and say what is missing or damaged'),
-    declare,
-  );
+export const define: Define = (command) => {
+  list(walCommand(command, 'ls', 'segments and timelines'));
+  verify(walCommand(command, 'verify', 'read every record, and say what is missing or damaged'));
 };
 
 function walCommand(parent: Command, name: string, summary: string): Command {
-  return sub(parent, name, summary)
+  return parent
+    .sub(name, summary)
     .argument('[path]', 'a folder with WAL: pg_wal, a data directory, the folder of a logger')
     .option(
       '-m, --member <name>',
@@ -21,36 +18,30 @@ function walCommand(parent: Command, name: string, summary: string): Command {
     );
 }
 
-function list(command: Command, declare: Declare): void {
-  declare<{ member?: string }>(
-    command,
-    'pgorbit wal ls --member n3\npgorbit wal ls /srv/archive',
-    async (context, [path], options) => {
-      const wal = await listWal(context, { path, member: options.member });
-      context.out.text(renderContents(wal));
-      context.out.document(wal);
-    },
-  );
+function list(command: Command): void {
+  command.example('pgorbit wal ls --member n3\npgorbit wal ls /srv/archive');
+  command.run<{ member?: string }>(async (context, [path], options) => {
+    const wal = await listWal(context, { path, member: options.member });
+    context.out.text(renderContents(wal));
+    context.out.document(wal);
+  });
 }
 
-function verify(command: Command, declare: Declare): void {
-  declare<{ member?: string }>(
-    command,
-    'pgorbit wal verify --member n3\npgorbit wal verify /srv/archive',
-    async (context, [path], options) => {
-      context.progress.step('read the WAL');
-      const wal = await verifyWal(context, { path, member: options.member });
-      context.progress.done();
-      context.out.text(renderCheck(wal, context.style));
-      context.out.document(wal);
-      const [first] = [
-        ...wal.damaged.map((damage) => describeDamage(wal, damage)),
-        ...wal.gaps.map((gap) => `${wal.dir}: WAL from ${gap.from} to ${gap.to} is missing`),
-      ];
-      if (first === undefined) return;
-      throw new PgorbitError('wal-invalid', first, {
-        hint: 'copy the segment from another member or from the archive; a member that needs it is reinitialized from the primary',
-      });
-    },
-  );
+function verify(command: Command): void {
+  command.example('pgorbit wal verify --member n3\npgorbit wal verify /srv/archive');
+  command.run<{ member?: string }>(async (context, [path], options) => {
+    context.progress.step('read the WAL');
+    const wal = await verifyWal(context, { path, member: options.member });
+    context.progress.done();
+    context.out.text(renderCheck(wal, context.style));
+    context.out.document(wal);
+    const [first] = [
+      ...wal.damaged.map((damage) => describeDamage(wal, damage)),
+      ...wal.gaps.map((gap) => `${wal.dir}: WAL from ${gap.from} to ${gap.to} is missing`),
+    ];
+    if (first === undefined) return;
+    throw new PgorbitError('wal-invalid', first, {
+      hint: 'copy the segment from another member or from the archive; a member that needs it is reinitialized from the primary',
+    });
+  });
 }

@@ -9,7 +9,7 @@ import { renderStatus } from './status.ts';
 import { COLOUR, PLAIN, styleFor } from './style.ts';
 import { renderTable } from './table.ts';
 import { renderWelcome } from './welcome.ts';
-import { displayWidth } from './width.ts';
+import { displayWidth } from '../../system/width.ts';
 
 describe('displayWidth', () => {
   it.each([
@@ -37,14 +37,10 @@ describe('renderTable', () => {
   it('aligns by display width, and omits empty columns', () => {
     const table = renderTable(
       [
-        { title: 'name', value: (row: { n: string; v: string }) => row.n },
-        { title: 'none', value: () => '' },
-        { title: 'size', value: (row: { n: string; v: string }) => row.v, align: 'right' },
-      ],
-      [
         { n: COLOUR.bold('n1'), v: '5' },
         { n: '多行', v: '1234' },
       ],
+      ({ n, v }) => ({ name: n, none: '', size: { right: v } }),
     );
     expect(table).toBe(`NAME  SIZE\n${COLOUR.bold('n1')}       5\n多行  1234\n`);
   });

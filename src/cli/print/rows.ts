@@ -1,4 +1,4 @@
-import { displayWidth, padEnd, padStart } from './width.ts';
+import { displayWidth, padEnd, padStart } from '../../system/width.ts';
 
 /**
  * The result of one statement, as returned by pg with `rowMode: 'array'` and all values as text.
@@ -18,10 +18,10 @@ const RIGHT = new Set([20, 21, 23, 26, 28, 29, 700, 701, 790, 1700, 5069]);
  * Formats a result like psql's aligned format: centered titles, a separator line, `+` at the end of
  * a cell that continues on the next line, and the row count.
  */
-export function renderRows(result: ResultTable, nullText = ''): string {
+export function renderRows(result: ResultTable): string {
   const { fields, rows } = result;
   const cells = rows.map((row) =>
-    fields.map((_, i) => (row[i] ?? nullText).replaceAll('\t', '        ').split(/\r?\n/)),
+    fields.map((_, i) => (row[i] ?? '').replaceAll('\t', '        ').split(/\r?\n/)),
   );
   const widths = fields.map((field, i) =>
     Math.max(displayWidth(field.name), ...cells.flatMap((row) => (row[i] ?? []).map(displayWidth))),

@@ -1,4 +1,4 @@
-import { displayWidth } from './width.ts';
+import { displayWidth } from '../../system/width.ts';
 
 /**
  * The fields of PostgreSQL's ErrorResponse that are shown to the user (PostgreSQL's documentation,

@@ -11,7 +11,7 @@ import { isUp } from '../../decide/cluster/health.ts';
 import { describeOutdated, outdated } from '../../decide/cluster/releases.ts';
 import { localTime } from './events.ts';
 import type { Style } from './style.ts';
-import { renderTable } from './table.ts';
+import { renderTable, type Cells } from './table.ts';
 import { formatBytes, formatMs } from '../../control/units.ts';
 
 export function renderStatus(status: StatusDocument, style: Style): string {
@@ -82,7 +82,9 @@ function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): st
   ];
   if (group.reason !== '') lines.push(`  ${group.reason}\n`);
   if (group.operation !== null) lines.push(`  under way: ${group.operation}\n`);
-  lines.push(renderTable(memberColumns(group, style, standbySite), group.members, '  '));
+  lines.push(
+    renderTable(group.members, (member) => memberCells(member, group, style, standbySite), '  '),
+  );
   for (const member of group.members) {
     if (member.error !== null)
       lines.push(
@@ -113,7 +115,7 @@ function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): st
 }
 
 function archiveLines(archive: ArchiveStatus, style: Style): string[] {
-  const { to, host, state, source, segment, lsn, lagBytes, lagMs, error, gap } = archive;
+  const { to, host, state, source, segment, lsn, error, gap } = archive;
   const doing =
     host === null
       ? 'nobody archives yet'
@@ -121,12 +123,9 @@ function archiveLines(archive: ArchiveStatus, style: Style): string[] {
   const how = state === 'streaming' ? style.green(state) : style.yellow(state);
   const far =
     lsn === null ? 'nothing yet' : `up to ${lsn}${segment === null ? '' : ` (${segment})`}`;
-  const lag = [
-    lagBytes === null ? '' : formatBytes(lagBytes),
-    lagMs === null ? '' : formatMs(lagMs),
-  ].filter((part) => part !== '');
+  const lag = lagOf(archive);
   return [
-    `  WAL archive: ${doing}, ${how}, ${far}${lag.length === 0 ? '' : `, behind by ${lag.join(', ')}`}\n`,
+    `  WAL archive: ${doing}, ${how}, ${far}${lag === '' ? '' : `, behind by ${lag}`}\n`,
     ...(error === null
       ? []
       : [
@@ -140,62 +139,47 @@ function archiveLines(archive: ArchiveStatus, style: Style): string[] {
   ];
 }
 
-const memberColumns = (group: GroupStatus, style: Style, standbySite: boolean) => [
-  { title: 'member', value: (member: MemberStatus) => member.name },
-  {
-    title: 'role',
-    value: (member: MemberStatus) =>
-      (member.role === 'primary' ? style.bold(member.role) : member.role) +
-      (member.synchronous ? ' (sync)' : ''),
-  },
+const memberCells = (
+  member: MemberStatus,
+  group: GroupStatus,
+  style: Style,
+  standbySite: boolean,
+): Cells => ({
+  member: member.name,
+  role:
+    (member.role === 'primary' ? style.bold(member.role) : member.role) +
+    (member.synchronous ? ' (sync)' : ''),
   // Only groups with quorum commit count votes. The votes are unknown while there is no leading
   // agent, and a standby site has none.
-  {
-    title: 'votes',
-    value: (member: MemberStatus) =>
-      group.commit !== 'quorum' || group.term === 0
-        ? ''
-        : standbySite
-          ? 'no'
-          : member.voter
-            ? 'yes'
-            : member.role === 'standby'
-              ? 'never'
-              : 'not yet',
-  },
-  { title: 'host', value: (member: MemberStatus) => member.host },
-  { title: 'address', value: (member: MemberStatus) => `${member.address}:${member.port}` },
-  {
-    title: 'pid',
-    value: (member: MemberStatus) => (member.pid === null ? '-' : String(member.pid)),
-    align: 'right' as const,
-  },
-  { title: 'state', value: (member: MemberStatus) => stateOf(member, style) },
-  {
-    title: 'tl',
-    value: (member: MemberStatus) => (member.timeline === null ? '-' : String(member.timeline)),
-    align: 'right' as const,
-  },
-  { title: 'lsn', value: (member: MemberStatus) => member.lsn ?? '-' },
-  { title: 'lag', value: lagOf, align: 'right' as const },
+  votes:
+    group.commit !== 'quorum' || group.term === 0
+      ? ''
+      : standbySite
+        ? 'no'
+        : member.voter
+          ? 'yes'
+          : member.role === 'standby'
+            ? 'never'
+            : 'not yet',
+  host: member.host,
+  address: `${member.address}:${member.port}`,
+  pid: { right: member.pid === null ? '-' : String(member.pid) },
+  state: stateOf(member, style),
+  tl: { right: member.timeline === null ? '-' : String(member.timeline) },
+  lsn: member.lsn ?? '-',
+  lag: { right: member.role === 'primary' ? '' : lagOf(member) },
   // These columns are only shown if a member has an upstream other than the primary, or if a
   // standby's slot retains WAL.
-  {
-    title: 'from',
-    value: (member: MemberStatus) =>
-      group.members.some((one) => one.upstream !== null && one.upstream !== group.primary)
-        ? (member.upstream ?? '')
-        : '',
-  },
-  {
-    title: 'holds back',
-    value: (member: MemberStatus) =>
+  from: group.members.some((one) => one.upstream !== null && one.upstream !== group.primary)
+    ? (member.upstream ?? '')
+    : '',
+  'holds back': {
+    right:
       member.role === 'standby' && member.retainedBytes !== null
         ? formatBytes(member.retainedBytes)
         : '',
-    align: 'right' as const,
   },
-];
+});
 
 function stateOf(member: MemberStatus, style: Style): string {
   const text =
@@ -208,14 +192,9 @@ function stateOf(member: MemberStatus, style: Style): string {
     : style.yellow(text);
 }
 
-function lagOf(member: MemberStatus): string {
-  if (member.role === 'primary' || (member.lagBytes === null && member.lagMs === null)) return '';
-  return [
-    member.lagBytes === null ? '' : formatBytes(member.lagBytes),
-    member.lagMs === null ? '' : formatMs(member.lagMs),
-  ]
-    .filter((part) => part !== '')
-    .join(', ');
+function lagOf({ lagBytes, lagMs }: Pick<MemberStatus, 'lagBytes' | 'lagMs'>): string {
+  const bytes = lagBytes === null ? [] : [formatBytes(lagBytes)];
+  return [...bytes, ...(lagMs === null ? [] : [formatMs(lagMs)])].join(', ');
 }
 
 /** Formats the disk usage of a volume, for `status` and `volume du`. */
@@ -228,28 +207,18 @@ export function renderVolume(volume: VolumeStatus, style: Style): string {
     `  ${formatBytes(used)} of ${formatBytes(bytes.total)} used, ${formatBytes(bytes.free)} free\n`,
     `  ${formatBytes(bytes.logical)} of data for its members, in ${formatBytes(physical(volume))} on disk: ${formatBytes(bytes.shared)} shared, the rest each member's own\n`,
     renderTable(
-      [
-        { title: 'member', value: (member: VolumeStatus['members'][number]) => member.name },
-        {
-          title: 'own',
-          value: (member: VolumeStatus['members'][number]) => formatBytes(member.exclusive),
-          align: 'right' as const,
-        },
-        {
-          title: 'logical',
-          value: (member: VolumeStatus['members'][number]) => formatBytes(member.logical),
-          align: 'right' as const,
-        },
-        {
-          title: 'own share',
-          value: (member: VolumeStatus['members'][number]) =>
+      volume.members,
+      (member) => ({
+        member: member.name,
+        own: { right: formatBytes(member.exclusive) },
+        logical: { right: formatBytes(member.logical) },
+        'own share': {
+          right:
             member.logical === 0
               ? '-'
               : `${((100 * member.exclusive) / member.logical).toFixed(1)} %`,
-          align: 'right' as const,
         },
-      ],
-      volume.members,
+      }),
       '  ',
     ),
   ];

@@ -1,38 +1,27 @@
-import { displayWidth, padEnd, padStart } from './width.ts';
+import { displayWidth, padEnd, padStart } from '../../system/width.ts';
 
-export interface Column<Row> {
-  title: string;
-  value: (row: Row) => string;
-  align?: 'left' | 'right';
-}
+/** The cells of a row by the titles of their columns. `{ right }` is aligned to the right. */
+export type Cells = Record<string, string | { right: string }>;
 
 /**
  * Formats rows as a table with upper-case titles and two spaces between columns. Columns without
  * any content are omitted.
  */
 export function renderTable<Row>(
-  columns: readonly Column<Row>[],
   rows: readonly Row[],
+  cellsOf: (row: Row) => Cells,
   indent = '',
 ): string {
-  const filled = columns
-    .map((column) => ({ column, cells: rows.map((row) => column.value(row)) }))
-    .filter(({ cells }) => cells.some((cell) => cell !== ''));
-  const widths = filled.map(({ column, cells }) =>
-    Math.max(displayWidth(column.title), ...cells.map(displayWidth)),
-  );
-  const line = (cells: string[]): string =>
-    indent +
-    cells
-      .map((cell, i) =>
-        (filled[i]?.column.align === 'right' ? padStart : padEnd)(cell, widths[i] ?? 0),
-      )
-      .join('  ')
-      .trimEnd() +
-    '\n';
-  if (rows.length === 0) return '';
-  return (
-    line(filled.map(({ column }) => column.title.toUpperCase())) +
-    rows.map((_, r) => line(filled.map(({ cells }) => cells[r] ?? ''))).join('')
-  );
+  const table = rows.map(cellsOf);
+  const columns = Object.entries(table[0] ?? {}).flatMap(([title, first]) => {
+    const cells = table.map(({ [title]: cell = '' }) =>
+      typeof cell === 'string' ? cell : cell.right,
+    );
+    if (cells.every((cell) => cell === '')) return [];
+    const width = Math.max(displayWidth(title), ...cells.map(displayWidth));
+    const pad = typeof first === 'string' ? padEnd : padStart;
+    return [[title.toUpperCase(), ...cells].map((cell) => pad(cell, width))];
+  });
+  const lines = (columns[0] ?? []).map((_, i) => columns.map((column) => column[i]).join('  '));
+  return lines.map((line) => `${indent}${line.trimEnd()}\n`).join('');
 }

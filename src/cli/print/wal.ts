@@ -11,15 +11,15 @@ export function renderContents(wal: WalContents): string {
   const lines = [
     `${dir}: WAL of PostgreSQL ${wal.version}, system ${wal.systemIdentifier}\n`,
     `  ${segments.length} ${segments.length === 1 ? 'segment' : 'segments'} of ${formatBytes(segmentSize)}, ${formatBytes(total)} in all\n`,
-    renderTable<WalContents['segments'][number]>(
-      [
-        { title: 'segment', value: (segment) => segment.name },
-        { title: 'tl', value: (segment) => String(segment.timeline), align: 'right' },
-        { title: 'start', value: (segment) => segment.start },
-        { title: 'size', value: (segment) => formatBytes(segment.size), align: 'right' },
-        { title: 'state', value: (segment) => segment.state },
-      ],
+    renderTable(
       segments,
+      (segment) => ({
+        segment: segment.name,
+        tl: { right: String(segment.timeline) },
+        start: segment.start,
+        size: { right: formatBytes(segment.size) },
+        state: segment.state,
+      }),
       '  ',
     ),
     ...timelines.map(
