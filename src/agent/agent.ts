@@ -200,79 +200,65 @@ export class Agent {
       const { level, kind, group, member, message } = this.events.append(event);
       this.log[level === 'warning' ? 'warn' : level]({ kind, group, member }, message);
     };
-    const { tell } = this;
-    this.#gate = new SiteGate({
-      clusterId: config.clusterId,
-      view: this.view,
+    const { view, tell, now } = this;
+    this.account = openAccount(options.user);
+    // What most parts of the agent need. Each part names in its options what it uses of this.
+    const common = {
+      home,
+      config,
+      cluster: config.cluster,
+      host: config.host,
+      account: this.account,
       store,
-      onChange: () => this.members.look(),
+      view,
+      tell,
       log,
+      now,
+      ca: () => this.credentials.identity.ca,
+      serverCertificate: () => this.#serverCertificate.current,
+    };
+    this.#gate = new SiteGate({
+      ...common,
+      clusterId: config.clusterId,
+      onChange: () => this.members.look(),
     });
     this.keeper = new SiteKeeper({
-      config,
-      store,
-      view: this.view,
+      ...common,
       seen: (group) => this.decider.seen(group),
       onNews: () => this.decider.soon(),
       agents: () => this.agents(),
-      ca: () => this.credentials.identity.ca,
-      tell,
-      log,
-      now: this.now,
     });
     this.enrolment = new Enrolment({
       config,
       store,
-      view: this.view,
+      view,
       seal,
       voters: () => this.voters(),
       tell,
     });
     this.#serverCertificate = new ServerCertificate({
-      dir: join(agentDir(home, config.cluster, config.host), 'servers'),
       host: config.host,
+      ca: common.ca,
+      log,
+      dir: join(agentDir(home, config.cluster, config.host), 'servers'),
       address: () => this.view.cluster?.document.spec.hosts[config.host]?.address ?? null,
       usesCitus: () => this.view.cluster?.document.spec.engine.needsCitus === true,
       major: () => this.view.cluster?.document.spec.engine.version ?? null,
-      ca: () => this.credentials.identity.ca,
       certify: (request) => this.#standing.certify(request),
       onChange: () => this.#life.run('using the certificate', () => this.#useCertificate()),
-      log,
     });
-    this.account = openAccount(options.user);
     this.volumes = new HostVolumes({
-      account: this.account,
-      view: this.view,
-      tell,
-      log: this.log,
-      now: this.now,
+      ...common,
       background: (what, work) => this.#life.run(what, work),
     });
     this.members = new HostMembers({
-      home: this.home,
-      host: this.config.host,
-      account: this.account,
-      view: this.view,
+      ...common,
       volumes: this.volumes,
-      log: this.log,
-      tell,
       onReport: () => this.#reporter.soon(),
       takenMsAgo: () => this.#reporter.takenMsAgo(),
       superseded: () => this.#gate.superseded(),
-      ca: () => this.credentials.identity.ca,
-      serverCertificate: () => this.#serverCertificate.current,
     });
-    this.services = servicesOf({
-      home,
-      cluster: config.cluster,
-      host: config.host,
-      account: this.account,
-      view: this.view,
-      ca: () => this.credentials.identity.ca,
-      serverCertificate: () => this.#serverCertificate.current,
-      tell,
-      log,
-    });
+    this.services = servicesOf(common);
     this.decider = new Decider({
       store,
       view: this.view,
@@ -319,13 +305,11 @@ export class Agent {
       carryOut: (request, signal) => carryOutRequest(this, request, signal),
     });
     this.#bulletin = new Bulletin({
-      account: this.account,
+      ...common,
       members: this.members,
       events,
       announce: (document) => transport.announce(document),
       onNews: () => this.#topology.update(),
-      log,
-      now: this.now,
     });
   }
 
@@ -583,18 +567,7 @@ export class Agent {
 
   async #shareWal(): Promise<void> {
     for (const volume of Object.keys(this.view.cluster?.document.spec.volumes ?? {})) {
-      await reclaimWal(
-        volume,
-        {
-          view: this.view,
-          account: this.account,
-          volumes: this.volumes,
-          seen: (group) => this.decider.seen(group),
-          now: this.now,
-          rate: SHARE_WAL_RATE,
-        },
-        this.#life.signal,
-      );
+      await reclaimWal(this, volume, SHARE_WAL_RATE, this.#life.signal);
     }
   }
 }

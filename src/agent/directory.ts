@@ -28,6 +28,9 @@ export interface AgentEntry {
   control?: boolean;
 }
 
+export const addressesIn = (document: AgentsDocument | null): AgentAddress[] =>
+  Object.entries(document ?? {}).map(([host, { address, port }]) => ({ host, address, port }));
+
 /**
  * Merges the hints with the document. `hosts` are the hosts of the manifest, or null if there is no
  * manifest yet. A hint for a host that the document does not name counts only if the manifest names
@@ -38,11 +41,7 @@ export function knownAgents(
   document: AgentsDocument | null,
   hosts: readonly string[] | null,
 ): AgentAddress[] {
-  const entries = Object.entries(document ?? {}).map(([host, { address, port }]) => ({
-    host,
-    address,
-    port,
-  }));
+  const entries = addressesIn(document);
   const hinted = hints.filter(
     ({ host }) =>
       !entries.some((entry) => entry.host === host) && (hosts === null || hosts.includes(host)),
@@ -85,15 +84,8 @@ export class Directory {
     if (JSON.stringify(agents) === JSON.stringify(this.#agents)) return;
     this.#agents = agents;
     for (const [host, client] of this.#clients) {
-      if (
-        agents.some(
-          (agent) =>
-            agent.host === host &&
-            agent.address === client.target.address &&
-            agent.port === client.target.port,
-        )
-      )
-        continue;
+      const now = agents.find((agent) => agent.host === host);
+      if (now?.address === client.target.address && now.port === client.target.port) continue;
       client.close();
       this.#clients.delete(host);
     }

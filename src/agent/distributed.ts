@@ -188,8 +188,8 @@ export async function recallDatanodes(
     await listDatanodes(primaryOf(agent, gtm.name), gtm.sharding.datanodes, [], requireUnused);
 }
 
-function primaryOf({ view, ca }: Distributed, group: string): Connect {
-  return (database) => {
+export function primaryOf({ view, ca }: Omit<Distributed, 'host'>, group: string) {
+  return (database: string): SqlSession => {
     const record = view.groups.get(group)?.record;
     const member = record?.members[record.primary ?? ''];
     if (member === undefined)

@@ -6,7 +6,7 @@
 import { randomBytes } from 'node:crypto';
 import type { Calls } from '../model/api.ts';
 import { agentOf, type AgentConfig } from './config.ts';
-import type { AgentEntry, AgentsDocument } from './directory.ts';
+import { type AgentEntry, type AgentsDocument, addressesIn } from './directory.ts';
 import type { ClusterView } from './documents.ts';
 import {
   nextRotationStep,
@@ -128,7 +128,7 @@ export class Enrolment {
   }: Calls['POST /v1/join']['request']): Promise<Calls['POST /v1/join']['answer']> {
     const { tell } = this.#options;
     // Check the token first: a caller without a valid token must learn nothing about the hosts.
-    const authority = await this.#use({ kind: 'join', name, secret, request });
+    const authority = await this.#use('join', { name, secret, request });
     const host = this.#hostOf(name);
     const cert = await certifyHost(
       this.#signer(authority),
@@ -158,12 +158,10 @@ export class Enrolment {
   }
 
   /** Admits an administrator from another machine: uses up the token, and issues a certificate. */
-  async login({
-    name,
-    secret,
-    request,
-  }: Calls['POST /v1/login']['request']): Promise<Calls['POST /v1/login']['answer']> {
-    const authority = await this.#use({ kind: 'login', name, secret, request });
+  async login(
+    asked: Calls['POST /v1/login']['request'],
+  ): Promise<Calls['POST /v1/login']['answer']> {
+    const authority = await this.#use('login', asked);
     this.#options.tell({
       level: 'info',
       kind: 'admin-joined',
@@ -174,7 +172,7 @@ export class Enrolment {
       clusterId,
       founders,
       ca: trusted(authority),
-      cert: await certifyAdmin(this.#signer(authority), request.publicKey),
+      cert: await certifyAdmin(this.#signer(authority), asked.request.publicKey),
       agents: this.#agents(),
     };
   }
@@ -417,17 +415,10 @@ export class Enrolment {
     return { next: nextRotationStep(after), ca: trusted(after) };
   }
 
-  async #use({
-    kind,
-    name,
-    secret,
-    request,
-  }: {
-    kind: Token['kind'];
-    name: string;
-    secret: string;
-    request: CertificateRequest;
-  }): Promise<AuthorityDocument> {
+  async #use(
+    kind: Token['kind'],
+    { name, secret, request }: Calls['POST /v1/login']['request'],
+  ): Promise<AuthorityDocument> {
     checkRequest(request);
     if (request.name !== (kind === 'join' ? name : ADMIN))
       throw new PgorbitError('usage', `the certificate request is for ${request.name}`);
@@ -446,11 +437,7 @@ export class Enrolment {
 
   #agents(): Calls['POST /v1/join']['answer']['agents'] {
     const { view, config } = this.#options;
-    const known = Object.entries(view.agents ?? {}).map(([host, { address, port }]) => ({
-      host,
-      address,
-      port,
-    }));
+    const known = addressesIn(view.agents);
     // The document of a new cluster does not name any agent yet: add this one.
     return known.some(({ host }) => host === config.host)
       ? known

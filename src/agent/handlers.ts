@@ -7,7 +7,7 @@ import type { Calls, ClusterDocument } from '../model/api.ts';
 import type { Agent } from './agent.ts';
 import { currentStatus } from './current-status.ts';
 import { setLock, refuseIfLocked } from './change-lock.ts';
-import { byLeader, withoutVote } from './leader.ts';
+import { withoutVote, allByLeader } from './leader.ts';
 import { checkRequest } from './public-api.ts';
 import { findPort, choosePorts } from './ports.ts';
 import { reclaimWal } from './reclaim.ts';
@@ -35,8 +35,7 @@ import { refuseBadSettings } from '../engine/refused-settings.ts';
 export function handlersOf(agent: Agent): Handlers {
   return {
     ...ownHandlers(agent),
-    ...deciderHandlers(agent),
-    ...enrolmentHandlers(agent),
+    ...allByLeader(agent, { ...deciderHandlers(agent), ...enrolmentHandlers(agent) }),
     ...siteHandlers(agent),
   };
 }
@@ -58,6 +57,11 @@ function ownHandlers(agent: Agent): Handlers {
         sequence: events.at(-1)?.sequence ?? Math.max(Number(after), agent.events.sequence),
       };
     },
+    'GET /v1/ca': async () => ({ ca: agent.credentials.identity.ca }),
+    'GET /v1/trust': async () => ({
+      trusts: certificatesIn(agent.credentials.identity.ca).map(fingerprintOf),
+    }),
+    'POST /v1/renew': async () => agent.renewCertificate(),
     'POST /v1/port': async (wish) => ({ port: await findPort(wish) }),
     'GET /v1/logs': async ({ group, member, offset, lines }, { caller, signal }) => {
       const record = agent.view.groups.get(group)?.record.members[member];
@@ -98,58 +102,33 @@ function ownHandlers(agent: Agent): Handlers {
 /** The calls that only the leading agent answers. */
 function deciderHandlers(agent: Agent): Handlers {
   return {
-    'GET /v1/status': byLeader(agent, 'GET /v1/status', async () => currentStatus(agent)),
-    'GET /v1/cluster': byLeader(agent, 'GET /v1/cluster', async () => {
+    'GET /v1/status': async () => currentStatus(agent),
+    'GET /v1/cluster': async () => {
       const { cluster } = agent.view;
       return { revision: cluster?.revision ?? 0, document: cluster?.document ?? null };
-    }),
-    'GET /v1/secrets': byLeader(agent, 'GET /v1/secrets', async () => ({
+    },
+    'GET /v1/secrets': async () => ({
       secrets: agent.view.secrets,
-    })),
-    'POST /v1/password': byLeader(agent, 'POST /v1/password', async ({ password }) => {
+    }),
+    'POST /v1/password': async ({ password }) => {
       await changeDocument<SecretsDocument>(agent.store, SECRETS_KEY, (before) =>
         before === null ? null : withPassword(before, password),
       );
       return {};
-    }),
-    'POST /v1/lock': byLeader(agent, 'POST /v1/lock', async (request) => {
+    },
+    'POST /v1/lock': async (request) => {
       await setLock(agent.store, agent.view, request);
       return {};
-    }),
-    'POST /v1/apply': byLeader(agent, 'POST /v1/apply', (request) => apply(agent, request), 60_000),
-    'POST /v1/edit': byLeader(
-      agent,
-      'POST /v1/edit',
-      (request, { caller }) => editInForce(agent, checkRequest('POST /v1/edit', request), caller),
-      60_000,
-    ),
-    'POST /v1/operate': byLeader(agent, 'POST /v1/operate', async (request) => ({
+    },
+    'POST /v1/apply': (request) => apply(agent, request),
+    'POST /v1/edit': (request, { caller }) =>
+      editInForce(agent, checkRequest('POST /v1/edit', request), caller),
+    'POST /v1/operate': async (request) => ({
       id: await agent.decider.operate(checkRequest('POST /v1/operate', request)),
-    })),
-    'POST /v1/volume/usage': byLeader(
-      agent,
-      'POST /v1/volume/usage',
-      ({ volume }) => agent.volumes.measure(volume),
-      600_000,
-    ),
-    'POST /v1/volume/reclaim': byLeader(
-      agent,
-      'POST /v1/volume/reclaim',
-      ({ volume }, context) =>
-        reclaimWal(
-          volume,
-          {
-            view: agent.view,
-            account: agent.account,
-            volumes: agent.volumes,
-            seen: (group) => agent.decider.seen(group),
-            now: agent.now,
-            rate: null,
-          },
-          context.signal,
-        ),
-      600_000,
-    ),
+    }),
+    'POST /v1/volume/usage': ({ volume }) => agent.volumes.measure(volume),
+    'POST /v1/volume/reclaim': ({ volume }, context) =>
+      reclaimWal(agent, volume, null, context.signal),
   };
 }
 
@@ -214,16 +193,11 @@ function refuseLostPrimary(agent: Agent, document: ClusterDocument): void {
   }
 }
 
-/** The calls about joining the cluster and about certificates. */
+/** The leading agent's calls about joining the cluster and about certificates. */
 function enrolmentHandlers(agent: Agent): Handlers {
-  const { enrolment, view, credentials } = agent;
+  const { enrolment, view } = agent;
   return {
-    'GET /v1/ca': async () => ({ ca: credentials.identity.ca }),
-    'GET /v1/trust': async () => ({
-      trusts: certificatesIn(credentials.identity.ca).map(fingerprintOf),
-    }),
-    'POST /v1/renew': async () => agent.renewCertificate(),
-    'GET /v1/hosts': byLeader(agent, 'GET /v1/hosts', async () => ({
+    'GET /v1/hosts': async () => ({
       agents: Object.entries(view.agents ?? {}).map(([host, { address, port, control }]) => ({
         host,
         address,
@@ -241,19 +215,15 @@ function enrolmentHandlers(agent: Agent): Handlers {
             ]
           : [],
       ),
-    })),
-    'POST /v1/token': byLeader(agent, 'POST /v1/token', (request) => enrolment.token(request)),
-    'POST /v1/join': byLeader(agent, 'POST /v1/join', (request) => enrolment.join(request)),
-    'POST /v1/login': byLeader(agent, 'POST /v1/login', (request) => enrolment.login(request)),
-    'POST /v1/certificate': byLeader(agent, 'POST /v1/certificate', ({ request }, { caller }) =>
-      enrolment.certify(request, caller),
-    ),
-    'POST /v1/rotate': byLeader(agent, 'POST /v1/rotate', ({ step }) =>
-      enrolment.rotateAuthority(step),
-    ),
-    'POST /v1/announce': byLeader(agent, 'POST /v1/announce', async (request, context) => ({
+    }),
+    'POST /v1/token': (request) => enrolment.token(request),
+    'POST /v1/join': (request) => enrolment.join(request),
+    'POST /v1/login': (request) => enrolment.login(request),
+    'POST /v1/certificate': ({ request }, { caller }) => enrolment.certify(request, caller),
+    'POST /v1/rotate': ({ step }) => enrolment.rotateAuthority(step),
+    'POST /v1/announce': async (request, context) => ({
       known: await enrolment.announce(context.caller, request, context.certificate),
-    })),
+    }),
   };
 }
 

@@ -5,14 +5,23 @@
 import type { CallName, Calls } from '../model/api.ts';
 import type { RpcClient } from './rpc/client.ts';
 import { kindOf } from './rpc/rights.ts';
-import type { CallContext } from './rpc/server.ts';
-import { PgorbitError } from '../system/errors.ts';
+import type { CallContext, Handlers } from './rpc/server.ts';
+import { PgorbitError, hasCode } from '../system/errors.ts';
 import { sleep } from '../system/lifecycle.ts';
 import type { StateStore } from '../consensus/store.ts';
 
 /** How long a call waits for a leading agent, ms: longer than two elections in a row. */
 const PATIENCE_MS = 8_000;
 const POLL_MS = 50;
+/** The time limits of calls that take longer than usual when they are passed on, ms. */
+const SLOW_CALLS: Partial<Record<CallName, number>> = {
+  'POST /v1/apply': 60_000,
+  'POST /v1/edit': 60_000,
+  'POST /v1/volume/usage': 600_000,
+  'POST /v1/volume/reclaim': 600_000,
+  'POST /v1/site/promote': 60_000,
+  'POST /v1/site/detach': 15_000,
+};
 
 export interface LeaderCalls {
   store: Pick<StateStore, 'leadership'>;
@@ -39,8 +48,8 @@ export function byLeader<K extends CallName>(
   agent: LeaderCalls,
   name: K,
   handler: Handler<K>,
-  timeoutMs = 10_000,
 ): Handler<K> {
+  const timeoutMs = SLOW_CALLS[name] ?? 10_000;
   return async (request, context) => {
     const deadline = performance.now() + PATIENCE_MS;
     for (;;) {
@@ -51,7 +60,7 @@ export function byLeader<K extends CallName>(
         } catch (error) {
           // This agent has lost its leadership meanwhile: its successor can answer what only reads.
           const again = name.startsWith('GET ') && !agent.store.leadership().self;
-          if (!again || !isUnreachable(error)) throw error;
+          if (!again || !hasCode(error, 'agent-unreachable')) throw error;
           continue;
         }
       }
@@ -68,7 +77,7 @@ export function byLeader<K extends CallName>(
           });
         } catch (error) {
           // The leading agent has just ended or lost its leadership: wait for the next one.
-          if (!isUnreachable(error)) throw error;
+          if (!hasCode(error, 'agent-unreachable')) throw error;
         }
       }
       if (final || performance.now() > deadline || context.signal.aborted) throw leaderless();
@@ -77,8 +86,14 @@ export function byLeader<K extends CallName>(
   };
 }
 
-const isUnreachable = (error: unknown): boolean =>
-  error instanceof PgorbitError && error.code === 'agent-unreachable';
+/** Applies byLeader() to each handler. */
+export const allByLeader = (agent: LeaderCalls, handlers: Handlers): Handlers =>
+  Object.fromEntries(
+    Object.entries(handlers).map(([name, handler]) => [
+      name,
+      byLeader(agent, name as CallName, handler as Handler<CallName>),
+    ]),
+  );
 
 /** The message of an agent that answers, but knows of no leading agent. */
 export const NO_LEADER =

@@ -3,7 +3,6 @@
  * documents.
  */
 import type { DetachedStandby, StatusDocument } from '../model/api.ts';
-import type { ClusterView } from './documents.ts';
 import { detachingError, mustBeFree, secretsAfter } from './detaching.ts';
 import { PgorbitError, type ErrorReport } from '../system/errors.ts';
 import { Lease } from './lease.ts';
@@ -11,7 +10,6 @@ import type { HostVolumes } from './volumes.ts';
 import { dirname } from 'node:path';
 import { buildOf, findEngine, type Engine } from '../engine/find.ts';
 import { needsCertificate, remoteTlsOf, serverTls } from '../engine/server-tls.ts';
-import type { Account } from '../system/account.ts';
 import { MACHINE } from '../members/machine.ts';
 import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../model/record.ts';
 import type { MemberReport, DrillCheck, DrillResult, ClusterRef } from '../model/report.ts';
@@ -28,36 +26,23 @@ import { volumeMemberDir } from '../system/home.ts';
 import { ROLES, runDetached, type Charge } from './roles.ts';
 import { reach } from '../system/reach.ts';
 import { Lifecycle, sleep } from '../system/lifecycle.ts';
-import type { EventDraft } from '../system/event.ts';
-import type { Log } from '../system/log.ts';
 import { rotateLog } from '../system/rotate.ts';
 import type { Volume } from '../volume/volume.ts';
 import { isLocal } from '../wire/remote-tls.ts';
+import type { HostOptions } from './services.ts';
 
 /** How long a call waits for the runner of a member, because the agent may just have started. ms */
 const BEGIN_MS = 10_000;
 const BEGIN_POLL_MS = 50;
 
-export interface HostMembersOptions {
-  home: string;
-  host: string;
-  account: Account;
-  view: ClusterView;
+export interface HostMembersOptions extends HostOptions {
   volumes: HostVolumes;
-  log: Log;
-  tell: (event: EventDraft) => void;
   /** Called when a member's report has changed. */
   onReport: () => void;
   /** ms since this agent wrote the newest report that a leading agent has taken. */
   takenMsAgo: () => number;
   /** True if the other site has become the primary site, and the documents do not say so yet. */
   superseded: () => boolean;
-  /** The cluster's certificate authorities, PEM. */
-  ca: () => string;
-  /**
-   * The certificate that this host's servers present to other machines; null if there is none yet.
-   */
-  serverCertificate: () => { cert: string; key: string } | null;
 }
 
 /**

@@ -47,6 +47,9 @@ export async function findPort(wish: PortWish): Promise<number | null> {
   return null;
 }
 
+export const isPortFree = async (address: string, port: number): Promise<boolean> =>
+  (await findPort({ address, from: port, except: [], exactly: true })) !== null;
+
 const reserved = new Set<string>();
 
 /** The Unix socket that reserves a port. */

@@ -4,36 +4,28 @@
  * the background, and at full speed by `pgorbit volume reclaim`.
  */
 import { join } from 'node:path';
-import type { ClusterView } from './documents.ts';
-import type { HostVolumes } from './volumes.ts';
 import { controlTask } from '../engine/control.ts';
-import type { Account } from '../system/account.ts';
 import { reach } from '../system/reach.ts';
 import { volumeMemberDir } from '../system/home.ts';
-import { FRESH_MS, type Seen } from '../decide/group/context.ts';
+import { FRESH_MS } from '../decide/group/context.ts';
 import type { GroupRecord } from '../model/record.ts';
 import type { MemberReport } from '../model/report.ts';
 import { volumeOf } from '../decide/group/on-volume.ts';
 import { minLsn, parseLsn, segmentName } from '../system/lsn.ts';
+import type { Agent } from './agent.ts';
 
-export interface ReclaimInput {
-  view: ClusterView;
-  volumes: HostVolumes;
-  account: Account;
-  seen: (group: string) => Readonly<Record<string, Seen>>;
-  now: () => number;
-  /** Maximum read rate, bytes per second; null for no limit. */
-  rate: number | null;
-}
+type ReclaimInput = Pick<Agent, 'view' | 'volumes' | 'account' | 'decider' | 'now'>;
 
 export interface Reclaimed {
   segments: number;
   freed: number;
 }
 
+/** @param bytesPerSecond the maximum read rate; null for no limit */
 export async function reclaimWal(
-  volumeName: string,
   input: ReclaimInput,
+  volumeName: string,
+  bytesPerSecond: number | null,
   signal: AbortSignal,
 ): Promise<Reclaimed> {
   const volume = await input.volumes.open(volumeName);
@@ -51,11 +43,7 @@ export async function reclaimWal(
       const result = await volume.shareWal(
         join(dirOf(record.primary), 'pg_wal'),
         join(dirOf(member), 'pg_wal'),
-        {
-          upTo,
-          signal,
-          bytesPerSecond: input.rate,
-        },
+        { upTo, signal, bytesPerSecond },
       );
       total.segments += result.segments;
       total.freed += result.freed;
@@ -74,7 +62,7 @@ async function followers(
   dirOf: (member: string) => string,
 ): Promise<{ member: string; upTo: string }[]> {
   const fresh = (member: string): MemberReport | null => {
-    const seen = input.seen(record.group)[member];
+    const seen = input.decider.seen(record.group)[member];
     return seen !== undefined && input.now() - seen.at <= FRESH_MS ? seen.report : null;
   };
   const primary = record.primary === null ? null : fresh(record.primary);

@@ -124,7 +124,8 @@ class HostServices<O, R extends ServiceRunner<O>> {
   }
 }
 
-export interface ServicesOptions {
+/** What an agent needs to run a process on its host. */
+export interface HostOptions {
   home: string;
   cluster: string;
   host: string;
@@ -154,7 +155,7 @@ export const servicesOf = ({
   serverCertificate,
   tell,
   log,
-}: ServicesOptions) => ({
+}: HostOptions) => ({
   archivers: new HostServices<ArchiverFile, ArchiverRunner>({
     view,
     log,

@@ -11,7 +11,7 @@ import { Directory } from './directory.ts';
 import type { ClusterView } from './documents.ts';
 import type { Enrolment } from './enrolment.ts';
 import { trusted } from './identity/authority-document.ts';
-import { certificatesIn, fingerprintOf, isControlHost, type Identity } from './identity/ca.ts';
+import { fingerprintOf, isControlHost, type Identity, issuerOf } from './identity/ca.ts';
 import { listed } from './identity/revoked.ts';
 import type { Seal } from './identity/seal.ts';
 import { leaderless } from './leader.ts';
@@ -103,13 +103,8 @@ export class Standing {
   /** Gets a new key and certificate, which are used from the next connection on. */
   async renew(): Promise<{ validTo: string; issuer: string }> {
     await this.credentials.renew(this.#self.host, (request) => this.certify(request));
-    const { cert, ca } = this.credentials.identity;
-    const certificate = new X509Certificate(cert);
-    const issuer = certificatesIn(ca).find(
-      (one) =>
-        certificate.checkIssued(new X509Certificate(one)) &&
-        certificate.verify(new X509Certificate(one).publicKey),
-    );
+    const certificate = new X509Certificate(this.credentials.identity.cert);
+    const issuer = issuerOf(this.credentials.identity);
     this.#options.log.info({ validTo: certificate.validTo }, 'this agent has a new certificate');
     return {
       validTo: new Date(certificate.validTo).toISOString(),

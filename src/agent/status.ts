@@ -23,7 +23,7 @@ import type { GroupRecord, MemberRecord } from '../model/record.ts';
 import type { ArchiveReport, Follower, MemberReport, RouterReport } from '../model/report.ts';
 import type { Engine } from '../engine/find.ts';
 import { coordinatorId, coordinatorsOf, routerHosts } from '../manifest/routers.ts';
-import type { GroupSpec } from '../model/spec.ts';
+import type { GroupSpec, ClusterSpec, MemberSpec } from '../model/spec.ts';
 import type { SiteStatus } from '../model/site.ts';
 import { lsnDiff, parseLsn } from '../system/lsn.ts';
 import { clientGroups } from '../decide/cluster/names.ts';
@@ -104,15 +104,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
   );
   for (const wanted of Object.values(spec.members)) {
     if (record?.members[wanted.name] === undefined)
-      members.push(
-        blankStatus(
-          wanted.name,
-          wanted.role,
-          wanted.host,
-          input.document?.spec.hosts[wanted.host]?.address ?? '',
-          wanted.port ?? 0,
-        ),
-      );
+      members.push(blankStatus(wanted, input.document!.spec));
   }
   const reports = new Map(Object.keys(record?.members ?? {}).map((name) => [name, reportOf(name)]));
   const archive = archiveStatus(spec, record, input.archive?.(spec.name) ?? null, primary);
@@ -217,18 +209,15 @@ function memberStatus(
 
 /** The status of a member about which nothing is known. */
 export function blankStatus(
-  name: string,
-  role: string,
-  host: string,
-  address: string,
-  port: number,
+  { name, role, host, port }: MemberSpec,
+  spec: ClusterSpec,
 ): MemberStatus {
   return {
     name,
     role,
     host,
-    address,
-    port,
+    address: spec.hosts[host]?.address ?? '',
+    port: port ?? 0,
     pid: null,
     state: 'waiting',
     step: null,

@@ -1,6 +1,6 @@
 /** Provides logins and URIs for the output of commands. */
 import { fetchLogins, type Login } from '../control/access.ts';
-import { withCluster } from '../control/cluster.ts';
+import { withNamedCluster } from '../control/cluster.ts';
 import { endpointUri, withoutPassword } from '../control/uri.ts';
 import type { GroupStatus, StatusDocument } from '../model/api.ts';
 import type { Context } from './context.ts';
@@ -18,7 +18,7 @@ export function warnOfPassword({ progress }: Context, groups: readonly GroupStat
 }
 
 export const superuserOf = (context: Context, cluster: string): Promise<Login> =>
-  withCluster(context, async (one) => (await fetchLogins(context, one)).superuser, cluster);
+  withNamedCluster(context, cluster, async (one) => (await fetchLogins(context, one)).superuser);
 
 /**
  * Returns the URI of the first group's primary. The password is only included if the output is a

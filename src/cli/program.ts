@@ -3,7 +3,7 @@
  * program starts quickly.
  */
 import { CommanderError } from 'commander';
-import { PgorbitError, toReport } from '../system/errors.ts';
+import { PgorbitError, toReport, hasCode } from '../system/errors.ts';
 import { Command } from './command.ts';
 import { COMMANDS } from './commands/index.ts';
 import { Interrupted } from '../control/control.ts';
@@ -145,7 +145,7 @@ function withHelp(error: unknown, argv: readonly string[]): unknown {
       { hint },
     );
   }
-  return error instanceof PgorbitError && error.code === 'usage' && error.hint === undefined
+  return hasCode(error, 'usage') && error.hint === undefined
     ? new PgorbitError('usage', error.message, { hint, cause: error })
     : error;
 }

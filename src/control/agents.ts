@@ -5,7 +5,7 @@ import { rm } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { agentConfigFile, type AgentConfig } from '../agent/config.ts';
 import { launchAgent, runningAgent, stopAgent } from '../agent/launch.ts';
-import { findPort } from '../agent/ports.ts';
+import { findPort, isPortFree } from '../agent/ports.ts';
 import type { AgentAddress } from '../model/agents.ts';
 import type { ClusterSpec } from '../model/spec.ts';
 import { PgorbitError } from '../system/errors.ts';
@@ -164,7 +164,7 @@ async function forgetFounding(
 async function isTaken(home: string, cluster: string, agent: AgentAddress): Promise<boolean> {
   const { host, address, port } = agent;
   if ((await runningAgent(agentDir(home, cluster, host))) !== null) return false;
-  return (await findPort({ address, from: port, except: [], exactly: true })) === null;
+  return !(await isPortFree(address, port));
 }
 
 /**

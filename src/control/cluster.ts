@@ -9,7 +9,7 @@ import { readIdentity } from '../agent/identity/files.ts';
 import { runningAgent } from '../agent/launch.ts';
 import { NO_LEADER } from '../agent/leader.ts';
 import { RpcClient, type CallOptions } from '../agent/rpc/client.ts';
-import { type ErrorCode, PgorbitError } from '../system/errors.ts';
+import { type ErrorCode, PgorbitError, hasCode } from '../system/errors.ts';
 import { adminDir, agentDir } from '../system/home.ts';
 import type { SecretsDocument } from '../model/spec.ts';
 import { listClusters, readCluster, type ClusterFile } from './admin.ts';
@@ -73,7 +73,7 @@ export class Cluster {
         hint: '`pgorbit up` makes one',
       });
     const identity = await readIdentity(adminDir(control.home, name)).catch((cause: unknown) => {
-      if (!(cause instanceof PgorbitError) || cause.code !== 'no-such-cluster') throw cause;
+      if (!hasCode(cause, 'no-such-cluster')) throw cause;
       return cause;
     });
     if (identity instanceof PgorbitError) return identity;
@@ -201,10 +201,7 @@ export const notSetUp = (cluster: string): PgorbitError =>
  * useless. Agents on other machines are assumed to be running.
  */
 export async function isLeaderless(home: string, file: ClusterFile): Promise<boolean> {
-  const running = await Promise.all(
-    file.agents.map(({ host }) => runningAgent(agentDir(home, file.cluster, host))),
-  );
-  const here = running.filter((agent) => agent !== null).length;
+  const here = (await runningHosts(home, file)).length;
   const elsewhere = file.remote.length;
   // It is not known here which hosts vote, but how many.
   const total = Math.min(file.agents.length + elsewhere, CONTROL_HOSTS);
@@ -213,27 +210,38 @@ export async function isLeaderless(home: string, file: ClusterFile): Promise<boo
   return here === 0 ? elsewhere * 2 <= total : (here + elsewhere) * 2 < total;
 }
 
+/** Returns the hosts of this machine whose agent is running. */
+export async function runningHosts(home: string, file: ClusterFile): Promise<string[]> {
+  const running: string[] = [];
+  for (const { host } of file.agents)
+    if ((await runningAgent(agentDir(home, file.cluster, host))) !== null) running.push(host);
+  return running;
+}
+
 /** Returns the name of the selected cluster. Throws `no-such-cluster`, `usage`. */
 export async function clusterName({ home, wantedCluster }: Control): Promise<string> {
   return chooseCluster(await listClusters(home), wantedCluster, home);
 }
 
-/**
- * Calls `work` with the cluster `name`, by default the selected one. Throws the errors of
- * Cluster.open().
- */
-export async function withCluster<T>(
+/** Calls `work` with the cluster `name`. Throws the errors of Cluster.open(). */
+export async function withNamedCluster<T>(
   control: Control,
+  name: string,
   work: (cluster: Cluster) => Promise<T>,
-  name?: string,
 ): Promise<T> {
-  const cluster = await Cluster.open(control, name ?? (await clusterName(control)));
+  const cluster = await Cluster.open(control, name);
   try {
     return await work(cluster);
   } finally {
     cluster.close();
   }
 }
+
+/** Like withNamedCluster(), for the selected cluster. */
+export const withCluster = async <T>(
+  control: Control,
+  work: (cluster: Cluster) => Promise<T>,
+): Promise<T> => withNamedCluster(control, await clusterName(control), work);
 
 /**
  * Returns the cluster given by `--cluster` or PGORBIT_CLUSTER (`wanted`), or the only existing

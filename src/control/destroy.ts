@@ -24,7 +24,7 @@ import { readImageRecord } from '../volume/image-record.ts';
 import { readMarker } from '../volume/marker.ts';
 import { folderOfLeftover } from '../volume/member-folder.ts';
 import { releaseBallast } from '../volume/space.ts';
-import { openVolume, type Volume } from '../volume/volume.ts';
+import { openVolume } from '../volume/volume.ts';
 import { listClusters, readApplied, readCluster, readMade, type ClusterFile } from './admin.ts';
 import { clusterName } from './cluster.ts';
 import { type Control, Deadline } from './control.ts';
@@ -103,7 +103,10 @@ export async function destroyCluster(control: Control, cluster: string): Promise
     ]),
   ];
   for (const volume of volumes) await clearVolume(volume, file, kept);
-  for (const folder of spec === null ? [] : ownFolders(spec)) await clearOwn(folder, file, kept);
+  for (const folder of spec === null ? [] : ownFolders(spec)) {
+    const dirs = await ownDirs(folder);
+    if (dirs.length > 0) await clearMembers(dirname(folder), dirs, file, kept);
+  }
   if (spec !== null) await clearPlaces(home, file, spec);
   const user = await postgresOsUser();
   // Remove the bind mounts for PostgreSQL's OS user before the folders behind them.
@@ -132,12 +135,7 @@ export async function destroyCluster(control: Control, cluster: string): Promise
 
 async function clearVolume(path: string, file: ClusterFile, kept: string[]): Promise<void> {
   if (!(await exists(path))) return;
-  await clearMembers(
-    await openVolume(path, 'auto', await postgresAccount()),
-    await memberDirs(path, file.cluster),
-    file,
-    kept,
-  );
+  await clearMembers(path, await memberDirs(path, file.cluster), file, kept);
   for (const group of await names(join(path, file.cluster)))
     await removeEmpty(join(path, file.cluster, group), kept);
   await removeEmpty(join(path, file.cluster), kept);
@@ -145,24 +143,13 @@ async function clearVolume(path: string, file: ClusterFile, kept: string[]): Pro
     await releaseBallast(path);
 }
 
-/** Removes a member's own folder, and the set-aside or unfinished copies beside it. */
-async function clearOwn(folder: string, file: ClusterFile, kept: string[]): Promise<void> {
-  const dirs = await ownDirs(folder);
-  if (dirs.length > 0)
-    await clearMembers(
-      await openVolume(dirname(folder), 'auto', await postgresAccount()),
-      dirs,
-      file,
-      kept,
-    );
-}
-
 async function clearMembers(
-  volume: Volume,
+  volumePath: string,
   dirs: readonly string[],
   file: ClusterFile,
   kept: string[],
 ): Promise<void> {
+  const volume = await openVolume(volumePath, 'auto', await postgresAccount());
   for (const dir of dirs) {
     // The remains of an interrupted step are removed together with the member folder they belong
     // to.

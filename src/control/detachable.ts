@@ -13,7 +13,7 @@ import { agentDir } from '../system/home.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { listAgents } from './agents.ts';
 import { listClusters, readCluster } from './admin.ts';
-import { isLeaderless, withCluster, chooseCluster } from './cluster.ts';
+import { isLeaderless, chooseCluster, withNamedCluster } from './cluster.ts';
 import type { Control } from './control.ts';
 
 /** The time that a newly started agent may take to read its documents, ms. */
@@ -152,7 +152,7 @@ function memberOf(
 async function askStatus(control: Control, name: string): Promise<StatusDocument | null> {
   const file = await readCluster(control.home, name);
   if (file === null || (await isLeaderless(control.home, file))) return null;
-  return withCluster(control, (cluster) => cluster.status(), name).catch((error: unknown) => {
+  return withNamedCluster(control, name, (cluster) => cluster.status()).catch((error: unknown) => {
     if (isSilence(error)) return null;
     throw error;
   });

@@ -33,12 +33,14 @@ export interface Finding {
   /** The result of the check. */
   found: string;
   /** The command or change that solves the problem; absent if there is none. */
-  mend?: string;
+  mend?: string | undefined;
 }
+
+type Result = Omit<Finding, 'what'>;
 
 export async function diagnose(control: Control): Promise<Finding[]> {
   const { home, env } = control;
-  const checks: [string, () => Promise<Omit<Finding, 'what'>>][] = [
+  const checks: [string, () => Promise<Result>][] = [
     ['Node', node],
     ['home', () => folder(home)],
     ['PostgreSQL', () => engines(home)],
@@ -61,18 +63,13 @@ export async function diagnose(control: Control): Promise<Finding[]> {
       findings.push({ what, ...(await check()) });
     } catch (error) {
       const { message, hint } = toReport(error);
-      findings.push({
-        what,
-        state: 'fail',
-        found: message,
-        ...(hint === undefined ? {} : { mend: hint }),
-      });
+      findings.push({ what, state: 'fail', found: message, mend: hint });
     }
   }
   return findings;
 }
 
-async function node(): Promise<Omit<Finding, 'what'>> {
+async function node(): Promise<Result> {
   const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
   if (major > 20 || (major === 20 && minor >= 19))
     return { state: 'ok', found: process.versions.node };
@@ -83,12 +80,12 @@ async function node(): Promise<Omit<Finding, 'what'>> {
   };
 }
 
-async function folder(home: string): Promise<Omit<Finding, 'what'>> {
+async function folder(home: string): Promise<Result> {
   await chooseDriver(await nearestFolder(home), 'copy');
   return { state: 'ok', found: home };
 }
 
-async function engines(home: string): Promise<Omit<Finding, 'what'>> {
+async function engines(home: string): Promise<Result> {
   const found = await listEngines(home);
   if (found.length > 0)
     return {
@@ -104,7 +101,7 @@ async function engines(home: string): Promise<Omit<Finding, 'what'>> {
   };
 }
 
-async function citus(home: string): Promise<Omit<Finding, 'what'>> {
+async function citus(home: string): Promise<Result> {
   const installed = (await listEngines(home)).filter(({ source }) => source !== 'embedded');
   const found: string[] = [];
   for (const { bin, tools, version } of installed) {
@@ -120,7 +117,7 @@ async function citus(home: string): Promise<Omit<Finding, 'what'>> {
 }
 
 /** Looks for members that run an older minor release than their host has installed. */
-async function releases(control: Control): Promise<Omit<Finding, 'what'>> {
+async function releases(control: Control): Promise<Result> {
   const old = await Promise.all(
     (await listClusters(control.home)).map(async (name) => {
       const cluster = await Cluster.openWhole(control, name);
@@ -141,7 +138,7 @@ async function releases(control: Control): Promise<Omit<Finding, 'what'>> {
     : { state: 'warn', found: found.join('; '), mend: 'pgorbit upgrade' };
 }
 
-async function osUser(): Promise<Omit<Finding, 'what'>> {
+async function osUser(): Promise<Result> {
   const user = await postgresOsUser();
   if (user === null) return { state: 'ok', found: 'PostgreSQL runs as yourself' };
   if (user.name === 'nobody')
@@ -153,7 +150,7 @@ async function osUser(): Promise<Omit<Finding, 'what'>> {
   return { state: 'ok', found: `you are root: PostgreSQL runs as ${user.name}` };
 }
 
-async function cgroup(): Promise<Omit<Finding, 'what'>> {
+async function cgroup(): Promise<Result> {
   const group = await openCgroup(`doctor-${process.pid}`);
   if (group === null)
     return {
@@ -166,7 +163,7 @@ async function cgroup(): Promise<Omit<Finding, 'what'>> {
   return { state: 'ok', found: 'each member gets a group of its own, which is its fence' };
 }
 
-async function clones(home: string): Promise<Omit<Finding, 'what'>> {
+async function clones(home: string): Promise<Result> {
   const { driver, why } = await chooseDriver(await nearestFolder(home), 'auto');
   if (driver !== 'copy') return { state: 'ok', found: `${driver} in ${home}: ${why}` };
   return {
@@ -176,21 +173,16 @@ async function clones(home: string): Promise<Omit<Finding, 'what'>> {
   };
 }
 
-async function images(): Promise<Omit<Finding, 'what'>> {
+async function images(): Promise<Result> {
   const facts = await volumeFacts();
   const fs = chooseImageFs('auto', facts);
   const obstacle = imageObstacle(fs, facts);
-  if (obstacle !== null)
-    return {
-      state: 'warn',
-      found: obstacle.message,
-      ...(obstacle.hint === undefined ? {} : { mend: obstacle.hint }),
-    };
+  if (obstacle !== null) return { state: 'warn', found: obstacle.message, mend: obstacle.hint };
   const both = facts.btrfsProgs && facts.kernelBtrfs && facts.xfsProgs && facts.kernelXfs;
   return { state: 'ok', found: `loop devices, ${both ? 'btrfs and xfs' : fs}` };
 }
 
-async function memory(): Promise<Omit<Finding, 'what'>> {
+async function memory(): Promise<Result> {
   const { memory: limit } = await memoryFacts();
   const found = `${formatBytes(limit)}${limit < totalmem() ? ' for this container' : ''}, ${formatBytes(freemem())} free`;
   if (limit < 1 * GB)
@@ -202,7 +194,7 @@ async function memory(): Promise<Omit<Finding, 'what'>> {
   return { state: 'ok', found };
 }
 
-async function shm(): Promise<Omit<Finding, 'what'>> {
+async function shm(): Promise<Result> {
   const { devShm } = await memoryFacts();
   if (devShm === null)
     return {
@@ -219,7 +211,7 @@ async function shm(): Promise<Omit<Finding, 'what'>> {
   };
 }
 
-async function disk(home: string): Promise<Omit<Finding, 'what'>> {
+async function disk(home: string): Promise<Result> {
   const at = await nearestFolder(home);
   const { bavail, bsize } = await statfs(at);
   const free = bavail * bsize;
@@ -232,7 +224,7 @@ async function disk(home: string): Promise<Omit<Finding, 'what'>> {
 }
 
 /** The locale of the shell only affects the terminal: databases are created with C.UTF-8 or C. */
-function locale(env: NodeJS.ProcessEnv): Omit<Finding, 'what'> {
+function locale(env: NodeJS.ProcessEnv): Result {
   const now = env['LC_ALL'] || env['LC_CTYPE'] || env['LANG'] || 'C';
   if (/utf-?8/i.test(now)) return { state: 'ok', found: now };
   return {
@@ -242,7 +234,7 @@ function locale(env: NodeJS.ProcessEnv): Omit<Finding, 'what'> {
   };
 }
 
-async function ports(): Promise<Omit<Finding, 'what'>> {
+async function ports(): Promise<Result> {
   const first = await findPort({
     address: '127.0.0.1',
     from: FIRST_MEMBER_PORT,
@@ -259,7 +251,7 @@ async function ports(): Promise<Omit<Finding, 'what'>> {
   };
 }
 
-async function psql(env: NodeJS.ProcessEnv): Promise<Omit<Finding, 'what'>> {
+async function psql(env: NodeJS.ProcessEnv): Promise<Result> {
   const found = await findPsql(env);
   return found === null
     ? {

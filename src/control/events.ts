@@ -9,22 +9,10 @@ import type { OrbitEvent } from '../system/event.ts';
  */
 export class EventReader {
   readonly #cluster: Cluster;
-  readonly #after: Map<string, number>;
+  readonly #after = new Map<string, number>();
 
-  private constructor(cluster: Cluster, after: Map<string, number>) {
+  constructor(cluster: Cluster) {
     this.#cluster = cluster;
-    this.#after = after;
-  }
-
-  static fromStart(cluster: Cluster): EventReader {
-    return new EventReader(cluster, new Map());
-  }
-
-  /** Returns a reader that skips all earlier events. */
-  static async fromNow(cluster: Cluster): Promise<EventReader> {
-    const reader = new EventReader(cluster, new Map());
-    await reader.next();
-    return reader;
   }
 
   /** Returns the new events of all agents, ordered by time. */

@@ -8,18 +8,16 @@ import { dataIn } from '../volume/data-folder.ts';
 import { postgresAccount } from '../system/account.ts';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { runningAgent } from '../agent/launch.ts';
 import { exists } from '../system/durable.ts';
 import { adoptPostgres } from '../engine/postmaster.ts';
 import { SqlSession } from '../engine/sql.ts';
 import { PgorbitError } from '../system/errors.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../model/spec.ts';
-import { agentDir } from '../system/home.ts';
 import { editCluster } from '../decide/cluster/edit.ts';
 import { readMarker, writeMarker } from '../volume/marker.ts';
 import { fetchLogins, type Login } from './access.ts';
 import { readApplied, readCluster, type ClusterFile } from './admin.ts';
-import { withCluster } from './cluster.ts';
+import { withCluster, runningHosts } from './cluster.ts';
 import type { Control } from './control.ts';
 import { editManifest } from './change.ts';
 import { moveStorage, storageIn } from './detach.ts';
@@ -89,25 +87,15 @@ export async function followWith(
         `group ${group.name} of cluster ${cluster.name} has no primary to follow`,
         { hint: '`pgorbit status`' },
       );
-    await refuseForeign(remains, {
-      address: primary.address,
-      port: primary.port,
-      ...(await fetchLogins(control, cluster)).agent,
-    });
+    const { agent } = await fetchLogins(control, cluster);
+    await refuseForeign(remains, { host: primary.address, port: primary.port, ...agent });
     const here = cluster.file.agents.map((agent) => agent.host);
+    const hosts = Object.fromEntries(
+      Object.entries(present.hosts).filter(([name]) => here.includes(name)),
+    );
+    const former = remains.member.host;
     const host =
-      request.host ??
-      (here.includes(remains.member.host)
-        ? remains.member.host
-        : nextHost(
-            {
-              ...present,
-              hosts: Object.fromEntries(
-                Object.entries(present.hosts).filter(([name]) => here.includes(name)),
-              ),
-            },
-            group,
-          ));
+      request.host ?? (here.includes(former) ? former : nextHost({ ...present, hosts }, group));
     if (!here.includes(host))
       throw new PgorbitError(
         'host-unreachable',
@@ -186,14 +174,12 @@ async function refuseRunning(
   file: ClusterFile,
   { dir, member }: Remains,
 ): Promise<void> {
-  for (const { host } of file.agents) {
-    if ((await runningAgent(agentDir(control.home, file.cluster, host))) === null) continue;
+  if ((await runningHosts(control.home, file)).length > 0)
     throw new PgorbitError(
       'unsafe',
       `cluster ${file.cluster} runs: it can't be made a standby of another while it may accept writes`,
       { hint: `pgorbit down --cluster ${file.cluster}` },
     );
-  }
   const postmaster = await adoptPostgres(join(dir, 'data'), await postgresAccount());
   postmaster?.release();
   if (postmaster !== null)
@@ -215,16 +201,10 @@ async function systemIdentifierOf(dir: string): Promise<string> {
  */
 async function refuseForeign(
   remains: Remains,
-  primary: Login & { address: string; port: number },
+  primary: Login & { host: string; port: number },
 ): Promise<void> {
   const own = await systemIdentifierOf(remains.dir);
-  const session = new SqlSession({
-    host: primary.address,
-    port: primary.port,
-    user: primary.user,
-    password: primary.password,
-    remoteTls: primary.remoteTls,
-  });
+  const session = new SqlSession(primary);
   try {
     const rows = await session.query<{ id: string }>(
       'select system_identifier::text as id from pg_control_system()',

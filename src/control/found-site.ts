@@ -7,13 +7,13 @@ import { runningMajor } from '../decide/cluster/compare.ts';
 import { authorityFrom, certifySite } from '../agent/identity/ca.ts';
 import { makeKey, makeRequest, publicKeyOf } from '../agent/identity/request.ts';
 import { findEngine } from '../engine/find.ts';
-import { PgorbitError } from '../system/errors.ts';
+import { PgorbitError, hasCode } from '../system/errors.ts';
 import type { ClusterSpec, SecretsDocument } from '../model/spec.ts';
 import { adminDir } from '../system/home.ts';
 import { addressesOf, newSite, siteFollowerName } from '../decide/site/document.ts';
 import type { SiteDocument } from '../model/site.ts';
 import type { ClusterFile } from './admin.ts';
-import { withCluster } from './cluster.ts';
+import { withNamedCluster } from './cluster.ts';
 import type { Control } from './control.ts';
 import { ownAuthority } from './identity.ts';
 
@@ -31,7 +31,7 @@ export async function withOthersMajor(control: Control, spec: ClusterSpec): Prom
   try {
     await findEngine({ ...engine, version }, control.home);
   } catch (error) {
-    if (error instanceof PgorbitError && error.code === 'engine-missing') return spec;
+    if (hasCode(error, 'engine-missing')) return spec;
     throw error;
   }
   control.progress.note(`${standbyOf} runs PostgreSQL ${version}, and so does ${spec.cluster}`);
@@ -81,12 +81,10 @@ async function ofOther<T>(
   name: string,
   look: (spec: ClusterSpec, major: number | null) => Promise<T>,
 ): Promise<T> {
-  return withCluster(
-    control,
-    async (cluster) => look((await cluster.document()).spec, runningMajor(await cluster.status())),
-    name,
+  return withNamedCluster(control, name, async (cluster) =>
+    look((await cluster.document()).spec, runningMajor(await cluster.status())),
   ).catch((error: unknown) => {
-    if (!(error instanceof PgorbitError) || error.code !== 'no-such-cluster') throw error;
+    if (!hasCode(error, 'no-such-cluster')) throw error;
     throw new PgorbitError(
       'no-such-cluster',
       `there is no cluster ${name} in ${control.home}, which standby_of names`,
@@ -120,26 +118,23 @@ export async function foundSite(
     standbyOf,
     publicKeyOf(keys.there),
   );
-  const answer = await withCluster(
-    control,
-    (cluster) =>
-      cluster.call(
-        'POST /v1/site/admit',
-        {
-          request: makeRequest(siteFollowerName(file.cluster), keys.here),
-          peer: {
-            cluster: file.cluster,
-            clusterId: file.clusterId,
-            agents: [...file.agents, ...file.remote],
-            addresses: addressesOf(spec.hosts),
-            ca: own.cert,
-            cert,
-            key: keys.there,
-          },
+  const answer = await withNamedCluster(control, standbyOf, (cluster) =>
+    cluster.call(
+      'POST /v1/site/admit',
+      {
+        request: makeRequest(siteFollowerName(file.cluster), keys.here),
+        peer: {
+          cluster: file.cluster,
+          clusterId: file.clusterId,
+          agents: [...file.agents, ...file.remote],
+          addresses: addressesOf(spec.hosts),
+          ca: own.cert,
+          cert,
+          key: keys.there,
         },
-        { signal: control.signal },
-      ),
-    standbyOf,
+      },
+      { signal: control.signal },
+    ),
   );
   const { epoch, secrets, ...peer } = answer;
   return { secrets, site: newSite('standby', { ...peer, key: keys.here }, epoch) };

@@ -11,12 +11,12 @@ import { makeHostFolders } from '../agent/folders.ts';
 import {
   ADMIN,
   authorityFrom,
-  certificatesIn,
   createAuthority,
   issueAdmin,
   issueHost,
   type Authority,
   type Identity,
+  issuerOf,
 } from '../agent/identity/ca.ts';
 import {
   readAuthority,
@@ -29,7 +29,7 @@ import { makeKey, makeRequest } from '../agent/identity/request.ts';
 import { drawPassword } from '../engine/accounts.ts';
 import { adminDir, agentDir } from '../system/home.ts';
 import type { ClusterFile } from './admin.ts';
-import { withCluster } from './cluster.ts';
+import { withNamedCluster } from './cluster.ts';
 import type { Control } from './control.ts';
 import { readJson, writeJson } from './files.ts';
 
@@ -49,10 +49,8 @@ export async function certifyAgents(control: Control, file: ClusterFile): Promis
         : issueHost(authority, { host, address, control: file.founders.includes(host) });
     const key = makeKey();
     const request = makeRequest(host, key);
-    const signed = await withCluster(
-      control,
-      (cluster) => cluster.call('POST /v1/certificate', { request }, { signal }),
-      file.cluster,
+    const signed = await withNamedCluster(control, file.cluster, (cluster) =>
+      cluster.call('POST /v1/certificate', { request }, { signal }),
     );
     return { ...signed, key };
   };
@@ -128,11 +126,7 @@ async function isValid(dir: string, clusterId: string): Promise<boolean> {
   const identity = await readIdentity(dir).catch(nullIfAbsent);
   if (identity === null) return false;
   const certificate = new X509Certificate(identity.cert);
-  const authority = certificatesIn(identity.ca).find(
-    (ca) =>
-      certificate.checkIssued(new X509Certificate(ca)) &&
-      certificate.verify(new X509Certificate(ca).publicKey),
-  );
+  const authority = issuerOf(identity);
   if (authority === undefined || authorityFrom(authority, '').clusterId !== clusterId) return false;
   return (
     certificate.checkPrivateKey(createPrivateKey(identity.key)) &&

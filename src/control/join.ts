@@ -23,7 +23,7 @@ import {
   type ClusterFile,
 } from './admin.ts';
 import { listAgents, promisedPorts } from './agents.ts';
-import { withCluster } from './cluster.ts';
+import { withNamedCluster } from './cluster.ts';
 import type { Control } from './control.ts';
 import { readJson, readText, writeJson, writeWhole } from './files.ts';
 import { removeOwnAuthority } from './identity.ts';
@@ -130,10 +130,8 @@ export async function logIn(control: Control, text: string): Promise<string> {
 
 /** Copies the manifest in force to this machine, for `up` without a manifest. */
 async function takeOver(control: Control, name: string): Promise<void> {
-  const { document } = await withCluster(
-    control,
-    (cluster) => cluster.call('GET /v1/cluster', {}, { signal: control.signal }),
-    name,
+  const { document } = await withNamedCluster(control, name, (cluster) =>
+    cluster.call('GET /v1/cluster', {}, { signal: control.signal }),
   );
   if (document === null) return;
   await writeManifest(control.home, name, document.manifest);

@@ -7,11 +7,11 @@ import { mkdir, rm, rmdir } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { dirname, join } from 'node:path';
 import { LOCK_EXPIRY_MS } from '../agent/change-lock.ts';
-import { PgorbitError } from '../system/errors.ts';
+import { PgorbitError, hasCode } from '../system/errors.ts';
 import { clusterDir } from '../system/home.ts';
 import { Lifecycle, sleep } from '../system/lifecycle.ts';
 import { lockFolder } from '../system/process-lock.ts';
-import { isLeaderless, withCluster } from './cluster.ts';
+import { isLeaderless, withNamedCluster } from './cluster.ts';
 import type { Control } from './control.ts';
 import { writeError } from './files.ts';
 
@@ -33,17 +33,13 @@ export function withClusterLock<T>(
   // The lock of this machine proves that an earlier command with the same `holder` has ended.
   const holder = `${hostname()}:${home}`;
   const setLock = (wanted: string | null): Promise<void> =>
-    withCluster(
-      control,
-      async (cluster) => {
-        if (await isLeaderless(home, cluster.file)) return;
-        const signal = AbortSignal.timeout(RENEW_MS);
-        await cluster.call('POST /v1/lock', { holder, command: wanted }, { signal });
-      },
-      name,
-    ).catch((error: unknown) => {
+    withNamedCluster(control, name, async (cluster) => {
+      if (await isLeaderless(home, cluster.file)) return;
+      const signal = AbortSignal.timeout(RENEW_MS);
+      await cluster.call('POST /v1/lock', { holder, command: wanted }, { signal });
+    }).catch((error: unknown) => {
       // If the cluster is missing or unreachable, `work` reports that, and a held lock expires.
-      if (wanted !== null && error instanceof PgorbitError && error.code === 'locked') throw error;
+      if (wanted !== null && hasCode(error, 'locked')) throw error;
     });
   return withLock(home, name, command, async () => {
     await setLock(command);

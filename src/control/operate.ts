@@ -8,7 +8,7 @@ import type { OperateRequest } from '../model/record.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { type Cluster, withCluster } from './cluster.ts';
 import { type Control, Deadline } from './control.ts';
-import { chooseGroup, chooseMember } from '../decide/cluster/names.ts';
+import { chooseMember, groupAmong } from '../decide/cluster/names.ts';
 import { waitOperation } from './wait.ts';
 
 /**
@@ -138,11 +138,7 @@ function choose(
     const chosen = chooseMember(groups, member);
     return { group: chosen.group, member: chosen.member.name };
   }
-  const name = chooseGroup(
-    groups.map((one) => one.name),
-    group,
-  );
-  const chosen = groups.find((one) => one.name === name)!;
+  const chosen = groupAmong(groups, group);
   return {
     group: chosen,
     member: member === undefined ? null : chooseMember([chosen], member).member.name,

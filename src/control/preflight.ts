@@ -1,9 +1,9 @@
 /** Checks this machine for everything that would make a change fail, before anything is changed. */
 import { postgresAccount } from '../system/account.ts';
-import { findPort } from '../agent/ports.ts';
+import { findPort, isPortFree } from '../agent/ports.ts';
 import { findEngine, type Engine } from '../engine/find.ts';
 import { postgresOsUser, requireUserName } from '../system/os-user.ts';
-import { PgorbitError, toReport, type ErrorReport } from '../system/errors.ts';
+import { PgorbitError, toReport, type ErrorReport, hasCode } from '../system/errors.ts';
 import type { ClusterSpec, VolumeSpec } from '../model/spec.ts';
 import { volumeOf } from '../decide/group/on-volume.ts';
 import { volumeFacts } from '../volume/facts.ts';
@@ -101,9 +101,7 @@ async function checkHost({ after, running }: PreflightInput, name: string): Prom
     except: [],
     exactly,
   }).catch((error: unknown) => {
-    throw error instanceof PgorbitError && error.code === 'host-unreachable'
-      ? notHere(name, host.address)
-      : error;
+    throw hasCode(error, 'host-unreachable') ? notHere(name, host.address) : error;
   });
   if (port === null)
     throw inUse(`the agent of host ${name}`, host.address, host.port ?? FIRST_AGENT_PORT);
@@ -133,13 +131,8 @@ async function checkMember(
 ): Promise<void> {
   const { home, after, clusterId } = input;
   if (member.port !== null) {
-    const free = await findPort({
-      address: member.address,
-      from: member.port,
-      except: [],
-      exactly: true,
-    });
-    if (free === null) throw inUse(`member ${member.member}`, member.address, member.port);
+    if (!(await isPortFree(member.address, member.port)))
+      throw inUse(`member ${member.member}`, member.address, member.port);
   }
   const group = after.groups[member.group];
   const wanted = group?.members[member.member];
@@ -171,10 +164,8 @@ async function checkVolume(
   }
   const there = await nearestFolder(volume.path);
   if (volume.size !== null && there !== volume.path) {
-    const obstacle = imageObstacle(
-      chooseImageFs(volume.driver, await volumeFacts()),
-      await volumeFacts(),
-    );
+    const facts = await volumeFacts();
+    const obstacle = imageObstacle(chooseImageFs(volume.driver, facts), facts);
     if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
     if ((await readImageRecord(imageFileOf(volume.path))) === null)
       await requireRoom(there, volume.size);
@@ -182,7 +173,10 @@ async function checkVolume(
   }
   const opened = await openVolume(there, volume.driver, await postgresAccount());
   notes.push(`volume ${volume.name}: driver ${opened.driver}, because ${opened.why}`);
-  const grows = newMembers(before, after).some((member) => isOn(after, member, volume.name));
+  const grows = newMembers(before, after).some(({ group, member }) => {
+    const spec = after.groups[group]!;
+    return volumeOf(spec, spec.members[member]!) === volume.name;
+  });
   if (!grows) return;
   const { level, sentence } = judgeSpace(await readSpace(there));
   if (level === 'refuse' || level === 'critical') {
@@ -192,19 +186,6 @@ async function checkVolume(
       { hint: 'free space there, `pgorbit volume grow`, or name another path' },
     );
   }
-}
-
-function isOn(
-  { groups }: ClusterSpec,
-  { group, member }: { group: string; member: string },
-  volume: string,
-): boolean {
-  const wanted = groups[group]?.members[member];
-  return (
-    wanted !== undefined &&
-    groups[group] !== undefined &&
-    volumeOf(groups[group], wanted) === volume
-  );
 }
 
 async function checkMemory({ after, remote }: PreflightInput): Promise<void> {

@@ -15,7 +15,7 @@ import {
   type ClusterFile,
   type MadeFile,
 } from './admin.ts';
-import { isLeaderless, notSetUp, withCluster } from './cluster.ts';
+import { isLeaderless, notSetUp, withNamedCluster } from './cluster.ts';
 import type { Control } from './control.ts';
 import { readJson } from './files.ts';
 
@@ -123,35 +123,23 @@ const otherCluster = (message: string): PgorbitError =>
     hint: 'give the cluster in the manifest another name, or set PGORBIT_HOME to another folder',
   });
 
-function askAgents(
-  control: Control,
-  name: string,
-): Promise<{
-  document: ClusterDocument | null;
-  revision: number;
-  status: StatusDocument;
-  hosts: Calls['GET /v1/hosts']['answer'];
-}> {
+function askAgents(control: Control, name: string) {
   const { signal } = control;
-  return withCluster(
-    control,
-    async (cluster) => {
-      const { document, revision } = await cluster.call('GET /v1/cluster', {}, { signal });
-      const { clusterId } = cluster.file;
-      if (document !== null && document.id !== clusterId)
-        throw otherCluster(
-          `the agents of ${name} run another cluster (id ${document.id}, not ${clusterId})`,
-        );
-      const status = await cluster.status();
-      return {
-        document,
-        revision,
-        status,
-        hosts: await cluster.call('GET /v1/hosts', {}, { signal }),
-      };
-    },
-    name,
-  );
+  return withNamedCluster(control, name, async (cluster) => {
+    const { document, revision } = await cluster.call('GET /v1/cluster', {}, { signal });
+    const { clusterId } = cluster.file;
+    if (document !== null && document.id !== clusterId)
+      throw otherCluster(
+        `the agents of ${name} run another cluster (id ${document.id}, not ${clusterId})`,
+      );
+    const status = await cluster.status();
+    return {
+      document,
+      revision,
+      status,
+      hosts: await cluster.call('GET /v1/hosts', {}, { signal }),
+    };
+  });
 }
 
 /** Files that an interrupted `up` may have left before it wrote cluster.json. */

@@ -47,20 +47,11 @@ export async function awaitHosts(
       });
     }
     control.progress.step(`wait for ${missing.join(', ')} to join`);
-    await waitFor(
-      control,
-      cluster,
-      deadline,
-      `for ${missing.join(', ')} to join (\`pgorbit host token\` makes new tokens)`,
-      (status) => {
-        const waiting = missing.filter(
-          (host) =>
-            !status.agents.some((agent) => agent.host === host && agent.state !== 'unreachable'),
-        );
-        return waiting.length === 0
-          ? { done: null }
-          : { waiting: waiting.map((host) => `${host} has not joined`) };
-      },
+    const what = `for ${missing.join(', ')} to join (\`pgorbit host token\` makes new tokens)`;
+    await waitFor(control, cluster, deadline, what, ({ agents }) =>
+      missing
+        .filter((host) => !agents.some((one) => one.host === host && one.state !== 'unreachable'))
+        .map((host) => `${host} has not joined`),
     );
     control.progress.done();
   }

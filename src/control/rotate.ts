@@ -6,7 +6,7 @@ import { readIdentity, writeIdentity } from '../agent/identity/files.ts';
 import { makeKey, makeRequest } from '../agent/identity/request.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { adminDir } from '../system/home.ts';
-import { type Cluster, clusterName, withCluster } from './cluster.ts';
+import { type Cluster, clusterName, withNamedCluster } from './cluster.ts';
 import { type Control, Deadline } from './control.ts';
 import { removeOwnAuthority } from './identity.ts';
 import { withClusterLock } from './lock.ts';
@@ -57,17 +57,13 @@ export async function forgetKeyHolders(
   const who = hosts.join(', ');
   const deadline = new Deadline(control, TIMEOUT_MS);
   try {
-    await withCluster(
-      control,
-      async (cluster) => {
-        for (;;) {
-          const { agents } = await cluster.call('GET /v1/hosts', {}, { signal: control.signal });
-          if (!agents.some(({ host }) => hosts.includes(host))) return;
-          await deadline.rest(POLL_MS, () => ({ message: `the agents still know ${who}` }));
-        }
-      },
-      name,
-    );
+    await withNamedCluster(control, name, async (cluster) => {
+      for (;;) {
+        const { agents } = await cluster.call('GET /v1/hosts', {}, { signal: control.signal });
+        if (!agents.some(({ host }) => hosts.includes(host))) return;
+        await deadline.rest(POLL_MS, () => ({ message: `the agents still know ${who}` }));
+      }
+    });
     await replaceAuthority(control, name);
     control.progress.note(
       `the certificate authority was replaced, because ${who} knew its key: command lines on other machines have to log in again (\`pgorbit host admin-token\`)`,
@@ -92,83 +88,71 @@ async function step(
   deadline: Deadline,
 ): Promise<void> {
   control.progress.step(shown);
-  await withCluster(
-    control,
-    async (cluster) => {
-      const hosts = await allHosts(cluster);
-      const { ca } = await cluster.call(
-        'POST /v1/rotate',
-        { step: what },
-        { signal: control.signal },
-      );
-      const wanted = certificatesIn(ca).map(fingerprintOf).sort();
-      for (;;) {
-        const behind: string[] = [];
-        for (const host of hosts) {
-          const { trusts } = await cluster.callHost(
-            host,
-            'GET /v1/trust',
-            {},
-            { signal: control.signal },
-          );
-          if (trusts.sort().join() !== wanted.join()) behind.push(host);
-        }
-        if (behind.length === 0) break;
-        await deadline.rest(POLL_MS, () => ({
-          message: `${behind.join(', ')} ${behind.length === 1 ? 'does' : 'do'} not trust the authorities yet`,
-          hint: 'run the same command again: it continues where this one stopped',
-        }));
+  await withNamedCluster(control, name, async (cluster) => {
+    const hosts = await allHosts(cluster);
+    const { ca } = await cluster.call(
+      'POST /v1/rotate',
+      { step: what },
+      { signal: control.signal },
+    );
+    const wanted = certificatesIn(ca).map(fingerprintOf).sort();
+    for (;;) {
+      const behind: string[] = [];
+      for (const host of hosts) {
+        const { trusts } = await cluster.callHost(
+          host,
+          'GET /v1/trust',
+          {},
+          { signal: control.signal },
+        );
+        if (trusts.sort().join() !== wanted.join()) behind.push(host);
       }
-      const dir = adminDir(control.home, name);
-      const identity = await readIdentity(dir);
-      if (identity.ca !== ca) await writeIdentity(dir, { ...identity, ca });
-      // This machine's copy of the old CA key would sign certificates that no agent trusts.
-      await removeOwnAuthority(dir);
-    },
-    name,
-  );
+      if (behind.length === 0) break;
+      await deadline.rest(POLL_MS, () => ({
+        message: `${behind.join(', ')} ${behind.length === 1 ? 'does' : 'do'} not trust the authorities yet`,
+        hint: 'run the same command again: it continues where this one stopped',
+      }));
+    }
+    const dir = adminDir(control.home, name);
+    const identity = await readIdentity(dir);
+    if (identity.ca !== ca) await writeIdentity(dir, { ...identity, ca });
+    // This machine's copy of the old CA key would sign certificates that no agent trusts.
+    await removeOwnAuthority(dir);
+  });
   control.progress.done();
 }
 
 async function renewAgents(control: Control, name: string): Promise<Renewed[]> {
-  return withCluster(
-    control,
-    async (cluster) => {
-      const renewed: Renewed[] = [];
-      for (const host of await allHosts(cluster)) {
-        control.progress.step(`renew the certificate of ${host}`);
-        const { validTo } = await cluster.callHost(
-          host,
-          'POST /v1/renew',
-          {},
-          { signal: control.signal },
-        );
-        renewed.push({ name: host, validTo });
-        control.progress.done();
-      }
-      return renewed;
-    },
-    name,
-  );
+  return withNamedCluster(control, name, async (cluster) => {
+    const renewed: Renewed[] = [];
+    for (const host of await allHosts(cluster)) {
+      control.progress.step(`renew the certificate of ${host}`);
+      const { validTo } = await cluster.callHost(
+        host,
+        'POST /v1/renew',
+        {},
+        { signal: control.signal },
+      );
+      renewed.push({ name: host, validTo });
+      control.progress.done();
+    }
+    return renewed;
+  });
 }
 
 async function renewAdmin(control: Control, name: string): Promise<Renewed> {
-  return withCluster(
-    control,
-    async (cluster) => {
-      control.progress.step("renew the command line's certificate");
-      const key = makeKey();
-      const { ca, cert } = await cluster.call(
-        'POST /v1/certificate',
-        { request: makeRequest(ADMIN, key) },
-        { signal: control.signal },
-      );
-      await writeIdentity(adminDir(control.home, name), { ca, cert, key });
-      control.progress.done();
-      return { name: ADMIN, validTo: new Date(new X509Certificate(cert).validTo).toISOString() };
-    },
-    name,
-  );
+  return withNamedCluster(control, name, async (cluster) => {
+    control.progress.step("renew the command line's certificate");
+    const key = makeKey();
+    const { ca, cert } = await cluster.call(
+      'POST /v1/certificate',
+      { request: makeRequest(ADMIN, key) },
+      { signal: control.signal },
+    );
+    await writeIdentity(adminDir(control.home, name), { ca, cert, key });
+    control.progress.done();
+    return { name: ADMIN, validTo: new Date(new X509Certificate(cert).validTo).toISOString() };
+  });
 }
 
 /**

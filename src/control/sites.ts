@@ -7,7 +7,7 @@ import type { StatusDocument } from '../model/api.ts';
 import type { RecoveryPoint } from '../model/report.ts';
 import type { SiteStatus } from '../model/site.ts';
 import { PgorbitError } from '../system/errors.ts';
-import { type Cluster, isLeaderless, withCluster } from './cluster.ts';
+import { type Cluster, isLeaderless, withCluster, withNamedCluster } from './cluster.ts';
 import { type Control, Deadline } from './control.ts';
 import { waitFor } from './wait.ts';
 
@@ -37,7 +37,7 @@ export function switchSites(control: Control, to: string | null): Promise<Switch
       cluster,
       new Deadline(control, SWITCHOVER_MS),
       `for ${answer.to} to be the primary site`,
-      (seen) => look(cluster, seen, answer.to, before),
+      (seen) => missingForSwitchover(cluster, seen, answer.to, before),
     );
     progress.done();
     const site = siteOf(status);
@@ -60,12 +60,12 @@ const withoutPrimary = ({ groups }: StatusDocument): StatusDocument['groups'] =>
       group.members.find((member) => member.name === group.primary)?.state !== 'running',
   );
 
-function look(
+function missingForSwitchover(
   cluster: Cluster,
   status: StatusDocument,
   to: string,
   before: SiteStatus,
-): { done: StatusDocument } | { waiting: string[] } {
+): string[] {
   const site = siteOf(status);
   const there = to === site.peer.cluster;
   if (there) {
@@ -78,19 +78,15 @@ function look(
       throw new PgorbitError('operation-failed', site.note, {
         hint: '`pgorbit status` and `pgorbit events`',
       });
-    if (site.role === 'standby' && site.peer.role === 'primary' && site.peer.writable)
-      return { done: status };
-    return {
-      waiting: [
-        site.role === 'primary'
-          ? `${cluster.name} writes everything out and stops`
-          : `${to} has everything and takes over`,
-      ],
-    };
+    if (site.role === 'standby' && site.peer.role === 'primary' && site.peer.writable) return [];
+    return [
+      site.role === 'primary'
+        ? `${cluster.name} writes everything out and stops`
+        : `${to} has everything and takes over`,
+    ];
   }
   const groups = withoutPrimary(status);
-  if (site.role === 'primary' && site.handOver === null && groups.length === 0)
-    return { done: status };
+  if (site.role === 'primary' && site.handOver === null && groups.length === 0) return [];
   if (
     site.role === 'standby' &&
     site.peer.role === 'primary' &&
@@ -100,13 +96,11 @@ function look(
     site.note?.startsWith('the hand-over was canceled')
   )
     throw new PgorbitError('operation-failed', site.note);
-  return {
-    waiting: [
-      site.role === 'standby'
-        ? `${site.peer.cluster} stops, and ${to} fetches what it lacks`
-        : `${groups.map(({ name }) => name).join(', ')} gets a primary`,
-    ],
-  };
+  return [
+    site.role === 'standby'
+      ? `${site.peer.cluster} stops, and ${to} fetches what it lacks`
+      : `${groups.map(({ name }) => name).join(', ')} gets a primary`,
+  ];
 }
 
 /** The site first replays the WAL that it has received. */
@@ -147,12 +141,7 @@ export function promoteSite(control: Control, force: boolean): Promise<PromotedS
       cluster,
       new Deadline(control, PROMOTE_MS),
       `for ${cluster.name} to accept writes`,
-      (seen) => {
-        const waiting = withoutPrimary(seen);
-        return waiting.length === 0
-          ? { done: seen }
-          : { waiting: waiting.map((group) => `group ${group.name}: ${group.reason}`) };
-      },
+      (seen) => withoutPrimary(seen).map((group) => `group ${group.name}: ${group.reason}`),
     );
     progress.done();
     // The new timeline begins exactly where the promoted member's WAL ended.
@@ -201,25 +190,21 @@ export function detachSite(
  */
 export async function leaveSite(control: Control, name: string): Promise<void> {
   try {
-    await withCluster(
-      control,
-      async (cluster) => {
-        if (await isLeaderless(control.home, cluster.file)) return;
-        const { site } = await cluster.status();
-        // If this is the primary site, the administrators decide whether the other site takes over.
-        if (site?.role !== 'standby') return;
-        const { told, peer } = await cluster.call(
-          'POST /v1/site/detach',
-          { destroying: true },
-          { signal: control.signal },
+    await withNamedCluster(control, name, async (cluster) => {
+      if (await isLeaderless(control.home, cluster.file)) return;
+      const { site } = await cluster.status();
+      // If this is the primary site, the administrators decide whether the other site takes over.
+      if (site?.role !== 'standby') return;
+      const { told, peer } = await cluster.call(
+        'POST /v1/site/detach',
+        { destroying: true },
+        { signal: control.signal },
+      );
+      if (!told)
+        control.progress.warn(
+          `${peer} could not be told, and keeps WAL for this site: pgorbit site detach --cluster ${peer} --yes`,
         );
-        if (!told)
-          control.progress.warn(
-            `${peer} could not be told, and keeps WAL for this site: pgorbit site detach --cluster ${peer} --yes`,
-          );
-      },
-      name,
-    );
+    });
   } catch (error) {
     if (!(error instanceof PgorbitError)) throw error;
     // A cluster that is incomplete, or whose agents are gone, is destroyed anyway.

@@ -12,7 +12,7 @@ import { adoptLogger } from '../members/logger/process.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec, Role } from '../model/spec.ts';
 import { agentDir } from '../system/home.ts';
 import { CONTROL_HOSTS } from '../model/agents.ts';
-import { PgorbitError } from '../system/errors.ts';
+import { hasCode } from '../system/errors.ts';
 import { readApplied, type ClusterFile } from './admin.ts';
 import { type Cluster, isLeaderless } from './cluster.ts';
 import type { Control } from './control.ts';
@@ -24,7 +24,7 @@ export async function readStatus(control: Control, cluster: Cluster): Promise<St
   if (await isLeaderless(home, cluster.file)) return readLocalStatus(home, cluster.file);
   const options = timeoutMs === undefined ? { signal } : { signal, timeoutMs };
   return cluster.call('GET /v1/status', {}, options).catch((error: unknown) => {
-    if (!(error instanceof PgorbitError) || error.code !== 'agent-unreachable') throw error;
+    if (!hasCode(error, 'agent-unreachable')) throw error;
     return readLocalStatus(home, cluster.file);
   });
 }
@@ -131,13 +131,8 @@ async function readMember(
           ? 'replica'
           : member.role;
   return {
-    ...blankStatus(
-      member.name,
-      role,
-      member.host,
-      spec.hosts[member.host]?.address ?? '',
-      member.port ?? 0,
-    ),
+    ...blankStatus(member, spec),
+    role,
     pid: postmaster?.id.pid ?? null,
     state: postmaster === null ? 'stopped' : 'running',
   };

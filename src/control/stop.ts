@@ -14,7 +14,7 @@ import { adoptLogger, stopLogger } from '../members/logger/process.ts';
 import type { ClusterSpec } from '../model/spec.ts';
 import { agentDir, clusterDir } from '../system/home.ts';
 import { type ClusterFile, readApplied, readCluster } from './admin.ts';
-import { Cluster, clusterName } from './cluster.ts';
+import { Cluster, clusterName, runningHosts } from './cluster.ts';
 import { type Control, Deadline } from './control.ts';
 import { withLock } from './lock.ts';
 import { dismiss } from './remote-hosts.ts';
@@ -75,16 +75,10 @@ export async function stopCluster(
 /** Marks the cluster as stopped, so that no replica is promoted when the primary stops. */
 async function markStopped(control: Control, cluster: Cluster): Promise<void> {
   const { agents, remote } = cluster.file;
-  const running = await Promise.all(
-    agents.map(({ host }) => runningAgent(agentDir(control.home, cluster.name, host))),
-  );
+  const running = await runningHosts(control.home, cluster.file);
   // Without a majority of the agents no replica can be promoted anyway. Agents on other machines
   // are assumed to be running.
-  if (
-    (running.filter((agent) => agent !== null).length + remote.length) * 2 <=
-    agents.length + remote.length
-  )
-    return;
+  if ((running.length + remote.length) * 2 <= agents.length + remote.length) return;
   try {
     const { revision, document } = await cluster.call('GET /v1/cluster', {});
     if (document !== null && !document.stopped)

@@ -59,17 +59,10 @@ export function upgrade(
         deadline,
       );
       // The former primary is still starting as a replica.
-      await waitFor(
-        control,
-        cluster,
-        deadline,
-        `for the members of group ${one.name}`,
-        (status) => {
-          const now = status.groups.find(({ name }) => name === one.name);
-          const left =
-            now === undefined ? [] : [...outdated(now).map(({ name }) => name), ...unhealthy(now)];
-          return left.length === 0 ? { done: null } : { waiting: left };
-        },
+      await waitFor(control, cluster, deadline, `for the members of group ${one.name}`, (status) =>
+        status.groups
+          .filter(({ name }) => name === one.name)
+          .flatMap((now) => [...outdated(now).map(({ name }) => name), ...unhealthy(now)]),
       );
       progress.done();
       members.push(

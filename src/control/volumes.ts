@@ -1,7 +1,8 @@
 /** Manages the volumes of a cluster on this machine: folders, and image files on loop devices. */
 import { postgresAccount } from '../system/account.ts';
 import { lstat, mkdir } from 'node:fs/promises';
-import type { ClusterSpec, VolumeSpec } from '../model/spec.ts';
+import { isDeepStrictEqual } from 'node:util';
+import type { ClusterSpec } from '../model/spec.ts';
 import { volumeFacts } from '../volume/facts.ts';
 import { createImage, growImage } from '../volume/image.ts';
 import {
@@ -17,7 +18,7 @@ import { PgorbitError } from '../system/errors.ts';
 import { type Cluster, withCluster } from './cluster.ts';
 import { runOperation } from './operate.ts';
 import { formatBytes } from './units.ts';
-import { readMade, writeMade, type MadeFile, type MadeImage } from './admin.ts';
+import { readMade, writeMade } from './admin.ts';
 import { type Control, Deadline } from './control.ts';
 import type { DemoVolume } from './demo.ts';
 import { chooseImageFs, imageObstacle } from './plan/image.ts';
@@ -39,42 +40,23 @@ export async function noteVolumes(
   demo: DemoVolume | null,
 ): Promise<void> {
   const made = await readMade(home, spec.cluster);
-  const next = await planMade(volumesHere(spec, remote), demo, made);
-  if (next !== made) await writeMade(home, spec.cluster, next);
-}
-
-async function planMade(
-  volumes: readonly VolumeSpec[],
-  demo: DemoVolume | null,
-  made: MadeFile,
-): Promise<MadeFile> {
   const images = [...made.images];
   const folders = [...made.folders];
-  for (const volume of volumes) {
+  for (const volume of volumesHere(spec, remote)) {
     const known = images.find((image) => image.path === volume.path);
     if (known !== undefined) {
       if (volume.size !== null && volume.size > known.size)
         images.splice(images.indexOf(known), 1, { ...known, size: volume.size });
     } else if (demo?.path === volume.path && demo.image !== null)
       images.push({ path: volume.path, ...demo.image });
-    else if (volume.size !== null)
-      images.push(await imageOf(volume.path, volume.size, volume.driver));
-    else if (!folders.includes(volume.path) && (await isAbsent(volume.path)))
+    else if (volume.size !== null) {
+      const fs = chooseImageFs(volume.driver, await volumeFacts());
+      images.push({ path: volume.path, file: imageFileOf(volume.path), size: volume.size, fs });
+    } else if (!folders.includes(volume.path) && (await isAbsent(volume.path)))
       folders.push(volume.path);
   }
-  const same =
-    images.length === made.images.length &&
-    folders.length === made.folders.length &&
-    images.every((image, i) => image === made.images[i]);
-  return same ? made : { images, folders };
-}
-
-async function imageOf(
-  path: string,
-  size: number,
-  driver: Parameters<typeof chooseImageFs>[0],
-): Promise<MadeImage> {
-  return { path, file: imageFileOf(path), size, fs: chooseImageFs(driver, await volumeFacts()) };
+  if (!isDeepStrictEqual({ images, folders }, made))
+    await writeMade(home, spec.cluster, { images, folders });
 }
 
 /**
@@ -114,13 +96,7 @@ export async function createVolume(
   if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
   const { mountPoint, imageFile, size } = wanted;
   progress.step(`make ${imageFile} (${formatBytes(size)}, ${fs}) and mount it on ${mountPoint}`);
-  const record = await createImage({
-    imageFile,
-    mountPoint,
-    size,
-    fs,
-    signal,
-  });
+  const record = await createImage({ ...wanted, fs, signal });
   progress.done();
   return record;
 }

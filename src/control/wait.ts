@@ -24,15 +24,9 @@ export function waitHealthy(
   deadline: Deadline,
   despiteProblems = false,
 ): Promise<StatusDocument> {
-  return waitFor(
-    control,
-    cluster,
-    deadline,
-    `for cluster ${cluster.name} to be healthy`,
-    (status) => {
-      const left = missing(status, spec, despiteProblems);
-      return left.length === 0 ? { done: status } : { waiting: left };
-    },
+  const what = `for cluster ${cluster.name} to be healthy`;
+  return waitFor(control, cluster, deadline, what, (status) =>
+    missing(status, spec, despiteProblems),
   );
 }
 
@@ -44,19 +38,14 @@ export async function waitOperation(
   id: string,
   deadline: Deadline,
 ): Promise<OperationResult> {
-  const result = await waitFor(
-    control,
-    cluster,
-    deadline,
-    `for operation ${id} of group ${group}`,
-    (status) => {
-      const found = status.groups.find((one) => one.name === group);
-      const ended = found?.results.find((one) => one.id === id);
-      return ended === undefined
-        ? { waiting: [found?.operation ?? 'it has not begun'] }
-        : { done: ended };
-    },
+  const groupIn = ({ groups }: StatusDocument) => groups.find(({ name }) => name === group);
+  const resultIn = (status: StatusDocument) =>
+    groupIn(status)?.results.find((one) => one.id === id);
+  const what = `for operation ${id} of group ${group}`;
+  const ended = await waitFor(control, cluster, deadline, what, (status) =>
+    resultIn(status) === undefined ? [groupIn(status)?.operation ?? 'it has not begun'] : [],
   );
+  const result = resultIn(ended)!;
   if (!result.ok)
     throw new PgorbitError('operation-failed', result.message, {
       hint: 'see `pgorbit events` and `pgorbit status`',
@@ -65,17 +54,19 @@ export async function waitOperation(
 }
 
 /**
- * Polls the status until `look` returns `done`. Meanwhile reports new events, and new errors of
- * members.
+ * Polls the status until nothing is missing in it, and returns it. Meanwhile reports new events,
+ * and new errors of members.
  */
-export async function waitFor<T>(
+export async function waitFor(
   control: Control,
   cluster: Cluster,
   deadline: Deadline,
   what: string,
-  look: (status: StatusDocument) => { done: T } | { waiting: string[] },
-): Promise<T> {
-  const events = await EventReader.fromNow(cluster);
+  missingIn: (status: StatusDocument) => string[],
+): Promise<StatusDocument> {
+  const events = new EventReader(cluster);
+  // Skip all earlier events.
+  await events.next();
   const told = new Set<string>();
   let waiting: string[] = ['no agent has answered yet'];
   for (;;) {
@@ -86,9 +77,8 @@ export async function waitFor<T>(
         if (!told.has(complaint)) control.progress.warn(complaint);
         told.add(complaint);
       }
-      const seen = look(status);
-      if ('done' in seen) return seen.done;
-      waiting = seen.waiting;
+      waiting = missingIn(status);
+      if (waiting.length === 0) return status;
       control.progress.detail(waiting.join(', '));
     } catch (error) {
       // An agent that is still starting is asked again. Any other error is final.

@@ -11,7 +11,7 @@ import {
   type WalContents,
   type WalPlace,
 } from '../wal/inspect.ts';
-import { clusterName } from './cluster.ts';
+import { clusterName, notSetUp } from './cluster.ts';
 import type { Control } from './control.ts';
 import { isFolder } from './files.ts';
 import { placeIn } from './plan/storage.ts';
@@ -75,10 +75,7 @@ async function folderOf(control: Control, wanted: string): Promise<string> {
   const cluster = await clusterName(control);
   const present = await readPresent(control, cluster);
   const spec = specInForce(present);
-  if (spec === null || present.file === null)
-    throw new PgorbitError('operation-failed', `cluster ${cluster} is not set up yet`, {
-      hint: 'run `pgorbit up` to finish it',
-    });
+  if (spec === null || present.file === null) throw notSetUp(cluster);
   const groups = Object.values(spec.groups).map((group) => ({
     name: group.name,
     spec: group,

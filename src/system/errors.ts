@@ -118,6 +118,10 @@ export function errnoOf(error: unknown): string | undefined {
   return typeof code === 'string' ? code : undefined;
 }
 
+/** Whether `error` is a PgorbitError with one of these codes. */
+export const hasCode = (error: unknown, ...codes: ErrorCode[]): error is PgorbitError =>
+  error instanceof PgorbitError && codes.includes(error.code);
+
 /** Whether a write failed because the disk or the quota is full. */
 export const isFull = (error: unknown): boolean =>
   errnoOf(error) === 'ENOSPC' || errnoOf(error) === 'EDQUOT';

@@ -195,6 +195,15 @@ export const fingerprintOf = (cert: string): string =>
 export const certificatesIn = (pem: string): string[] =>
   pem.match(/-----BEGIN CERTIFICATE-----[\s\S]*?-----END CERTIFICATE-----\n?/g) ?? [];
 
+/** The trusted authority that has signed the identity's certificate, PEM. */
+export function issuerOf({ ca, cert }: Identity): string | undefined {
+  const certificate = new X509Certificate(cert);
+  return certificatesIn(ca).find((one) => {
+    const issuer = new X509Certificate(one);
+    return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
+  });
+}
+
 /**
  * Restores an Authority from its certificate and key, both PEM. The cluster's id is part of the
  * certificate's name.

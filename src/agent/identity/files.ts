@@ -5,7 +5,7 @@
  */
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { errnoOf, PgorbitError, hasCode } from '../../system/errors.ts';
 import { writeDurably } from '../../system/durable.ts';
 import { type Authority, authorityFrom, type Identity } from './ca.ts';
 
@@ -67,6 +67,6 @@ async function readPem(dir: string, name: string): Promise<string> {
 
 /** For catch(): returns null if an identity or authority is missing, and throws other errors. */
 export function nullIfAbsent(error: unknown): null {
-  if (error instanceof PgorbitError && error.code === 'no-such-cluster') return null;
+  if (hasCode(error, 'no-such-cluster')) return null;
   throw error;
 }

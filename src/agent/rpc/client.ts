@@ -63,7 +63,7 @@ export const contextOf = ({ ca, cert, key }: Identity): SecureContext =>
 
 /** A client of one agent. `close()` closes its connections and aborts running calls. */
 export class RpcClient {
-  readonly #target: RpcTarget;
+  readonly target: RpcTarget;
   #identity: Identity;
   #agent: Agent;
   /**
@@ -74,7 +74,7 @@ export class RpcClient {
   readonly #calls = new Set<(reason: Error) => void>();
 
   constructor(target: RpcTarget, identity: Identity) {
-    this.#target = target;
+    this.target = target;
     this.#identity = identity;
     this.#agent = this.#newAgent();
   }
@@ -98,10 +98,6 @@ export class RpcClient {
       checkServerIdentity: (_name: string, certificate: PeerCertificate) =>
         checkAgent(target.host, certificate),
     });
-  }
-
-  get target(): RpcTarget {
-    return this.#target;
   }
 
   /**
@@ -174,8 +170,8 @@ export class RpcClient {
       const outgoing = httpsRequest({
         agent: this.#agent,
         secureContext: contextOf(this.#identity),
-        host: this.#target.address,
-        port: this.#target.port,
+        host: this.target.address,
+        port: this.target.port,
         method,
         path: path + query,
         headers: {
@@ -203,7 +199,7 @@ export class RpcClient {
   }
 
   #unreachable(cause: unknown): PgorbitError {
-    const { host, address, port } = this.#target;
+    const { host, address, port } = this.target;
     const why = cause instanceof Error ? cause.message : String(cause);
     return new PgorbitError(
       'agent-unreachable',
@@ -216,7 +212,7 @@ export class RpcClient {
   }
 
   #timedOut(name: CallName, timeoutMs: number): PgorbitError {
-    const { host, address, port } = this.#target;
+    const { host, address, port } = this.target;
     return new PgorbitError(
       'timed-out',
       `The agent of host ${host} at ${address}:${port} did not answer "${name}" within ${timeoutMs} ms.`,

@@ -7,7 +7,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer, type Server } from 'node:https';
 import type { AddressInfo, Socket } from 'node:net';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
-import { PgorbitError, toReport } from '../../system/errors.ts';
+import { PgorbitError, toReport, hasCode } from '../../system/errors.ts';
 import type { Log } from '../../system/log.ts';
 import type { CallName, Calls } from '../../model/api.ts';
 import { commonName, type Identity } from '../identity/ca.ts';
@@ -296,8 +296,7 @@ const answered = new WeakSet<object>();
  * on. Other errors may contain the names and addresses of hosts.
  */
 function forGuest(error: unknown): unknown {
-  if (error instanceof PgorbitError && (error.code === 'token-invalid' || error.code === 'usage'))
-    return error;
+  if (hasCode(error, 'token-invalid', 'usage')) return error;
   return new PgorbitError('agent-unreachable', 'the cluster cannot answer this at the moment', {
     hint: "Try again. The agents' logs contain the reason.",
   });

@@ -3,7 +3,7 @@
  * other site only some (rpc/rights.ts).
  */
 import type { Agent } from '../agent.ts';
-import { byLeader } from '../leader.ts';
+import { allByLeader } from '../leader.ts';
 import { checkRequest } from '../public-api.ts';
 import { isSite, siteNamed } from '../identity/ca.ts';
 import { receives, recoveryPoints } from './leading.ts';
@@ -24,16 +24,21 @@ import { otherSite, promoteSite, switchover } from '../../decide/site/request.ts
 const ASK_MS = 3_000;
 
 export function siteHandlers(agent: Agent): Handlers {
+  const handlers = allByLeader(agent, leaderHandlers(agent));
+  return {
+    ...handlers,
+    'POST /v1/site/certificate': ofPeer(agent, handlers['POST /v1/site/certificate']!),
+    'POST /v1/site/switchover': ofPeer(agent, handlers['POST /v1/site/switchover']!),
+    'POST /v1/site/detach': ofPeer(agent, handlers['POST /v1/site/detach']!),
+  };
+}
+
+function leaderHandlers(agent: Agent): Handlers {
   const { keeper } = agent;
   return {
-    'GET /v1/site': byLeader(agent, 'GET /v1/site', async ({ from }) => keeper.answerTo(from)),
-    'POST /v1/site/certificate': ofPeer(
-      agent,
-      byLeader(agent, 'POST /v1/site/certificate', ({ request }) =>
-        agent.enrolment.certifySite(request),
-      ),
-    ),
-    'POST /v1/site/admit': byLeader(agent, 'POST /v1/site/admit', async ({ request, peer }) => {
+    'GET /v1/site': async ({ from }) => keeper.answerTo(from),
+    'POST /v1/site/certificate': ({ request }) => agent.enrolment.certifySite(request),
+    'POST /v1/site/admit': async ({ request, peer }) => {
       const { site, cluster, secrets } = agent.view;
       if (cluster === null || secrets === null)
         throw new PgorbitError(
@@ -79,106 +84,90 @@ export function siteHandlers(agent: Agent): Handlers {
         epoch: document.epoch,
         secrets,
       };
-    }),
-    'POST /v1/site/switchover': ofPeer(
-      agent,
-      byLeader(agent, 'POST /v1/site/switchover', async ({ to }, context) => {
-        const { revision, document } = present(agent);
-        const ask = keeper.ask(document);
-        const wanted = to ?? otherSite(ask);
-        const act = switchover(ask, wanted);
-        if (act.do === 'ask-peer') {
-          if (isSite(context.caller))
-            throw new PgorbitError(
-              'state-conflict',
-              'the two sites do not agree yet who is the primary one',
-              { hint: 'try again in a moment' },
-            );
-          return keeper.line.call(
+    },
+    'POST /v1/site/switchover': async ({ to }, context) => {
+      const { revision, document } = present(agent);
+      const ask = keeper.ask(document);
+      const wanted = to ?? otherSite(ask);
+      const act = switchover(ask, wanted);
+      if (act.do === 'ask-peer') {
+        if (isSite(context.caller))
+          throw new PgorbitError(
+            'state-conflict',
+            'the two sites do not agree yet who is the primary one',
+            { hint: 'try again in a moment' },
+          );
+        return keeper.line.call(
+          document.peer,
+          'POST /v1/site/switchover',
+          { to: wanted },
+          { timeoutMs: ASK_MS, signal: context.signal },
+        );
+      }
+      if (act.do === 'write') {
+        await keeper.write(revision, act.document);
+        agent.tell({
+          level: 'info',
+          kind: 'site-switchover',
+          message: `${wanted} is asked to be the primary site`,
+        });
+      }
+      return { to: wanted };
+    },
+    'POST /v1/site/promote': async (request, context) => {
+      const { force } = checkRequest('POST /v1/site/promote', request);
+      const { revision, document } = present(agent);
+      const peer = await peerNow(agent, document, context.signal);
+      // A site that still sends WAL is running, even if none of its agents answers.
+      const sends =
+        !peer.answers && document.role === 'standby' && (await receives(agent, context.signal));
+      const next = promoteSite(keeper.ask(document), {
+        force,
+        answers: peer.answers || sends,
+        peerEpoch: Math.max(
+          peer.epoch,
+          keeper.heard?.answer.site?.epoch ?? 0,
+          keeper.heard?.answer.site?.handOver?.epoch ?? 0,
+        ),
+      });
+      if (next === null) return { epoch: document.epoch, points: {} };
+      const points = await recoveryPoints(agent, context.signal);
+      await keeper.write(revision, next);
+      agent.tell({
+        level: 'warning',
+        kind: 'site-promoted',
+        message: `a person made this site the primary one in epoch ${next.epoch}, without ${document.peer.cluster}`,
+      });
+      return { epoch: next.epoch, points };
+    },
+    'POST /v1/site/detach': async ({ destroying }, context) => {
+      const { document } = present(agent);
+      let told = true;
+      if (!isSite(context.caller)) {
+        try {
+          await keeper.line.call(
             document.peer,
-            'POST /v1/site/switchover',
-            { to: wanted },
+            'POST /v1/site/detach',
+            {},
             { timeoutMs: ASK_MS, signal: context.signal },
           );
+        } catch (error) {
+          if (!(error instanceof PgorbitError)) throw error;
+          told = error.code === 'usage';
         }
-        if (act.do === 'write') {
-          await keeper.write(revision, act.document);
-          agent.tell({
-            level: 'info',
-            kind: 'site-switchover',
-            message: `${wanted} is asked to be the primary site`,
-          });
-        }
-        return { to: wanted };
-      }),
-    ),
-    'POST /v1/site/promote': byLeader(
-      agent,
-      'POST /v1/site/promote',
-      async (request, context) => {
-        const { force } = checkRequest('POST /v1/site/promote', request);
-        const { revision, document } = present(agent);
-        const peer = await peerNow(agent, document, context.signal);
-        // A site that still sends WAL is running, even if none of its agents answers.
-        const sends =
-          !peer.answers && document.role === 'standby' && (await receives(agent, context.signal));
-        const next = promoteSite(keeper.ask(document), {
-          force,
-          answers: peer.answers || sends,
-          peerEpoch: Math.max(
-            peer.epoch,
-            keeper.heard?.answer.site?.epoch ?? 0,
-            keeper.heard?.answer.site?.handOver?.epoch ?? 0,
-          ),
-        });
-        if (next === null) return { epoch: document.epoch, points: {} };
-        const points = await recoveryPoints(agent, context.signal);
-        await keeper.write(revision, next);
-        agent.tell({
-          level: 'warning',
-          kind: 'site-promoted',
-          message: `a person made this site the primary one in epoch ${next.epoch}, without ${document.peer.cluster}`,
-        });
-        return { epoch: next.epoch, points };
-      },
-      60_000,
-    ),
-    'POST /v1/site/detach': ofPeer(
-      agent,
-      byLeader(
-        agent,
-        'POST /v1/site/detach',
-        async ({ destroying }, context) => {
-          const { document } = present(agent);
-          let told = true;
-          if (!isSite(context.caller)) {
-            try {
-              await keeper.line.call(
-                document.peer,
-                'POST /v1/site/detach',
-                {},
-                { timeoutMs: ASK_MS, signal: context.signal },
-              );
-            } catch (error) {
-              if (!(error instanceof PgorbitError)) throw error;
-              told = error.code === 'usage';
-            }
-          }
-          if (destroying === true) return { told, peer: document.peer.cluster };
-          // The other site's answer may already have changed the document. It is deleted whatever
-          // its present content is.
-          await changeDocument<SiteDocument>(agent.store, SITE_KEY, () => null);
-          agent.decider.soon();
-          agent.tell({
-            level: 'warning',
-            kind: 'site-detached',
-            message: `this cluster is on its own now: ${document.peer.cluster} was detached from it`,
-          });
-          return { told, peer: document.peer.cluster };
-        },
-        15_000,
-      ),
-    ),
+      }
+      if (destroying === true) return { told, peer: document.peer.cluster };
+      // The other site's answer may already have changed the document. It is deleted whatever
+      // its present content is.
+      await changeDocument<SiteDocument>(agent.store, SITE_KEY, () => null);
+      agent.decider.soon();
+      agent.tell({
+        level: 'warning',
+        kind: 'site-detached',
+        message: `this cluster is on its own now: ${document.peer.cluster} was detached from it`,
+      });
+      return { told, peer: document.peer.cluster };
+    },
   };
 }
 

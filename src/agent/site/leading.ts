@@ -3,11 +3,11 @@
  * exact than the members' reports.
  */
 import type { Agent } from '../agent.ts';
-import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
 import { SqlSession } from '../../engine/sql.ts';
 import { replayedBy } from '../../members/postgres/recovery-point.ts';
 import type { RecoveryPoint } from '../../model/report.ts';
 import { sleep } from '../../system/lifecycle.ts';
+import { primaryOf } from '../distributed.ts';
 
 /** How long to wait until a member has replayed all received WAL. ms */
 const REPLAY_MS = 10_000;
@@ -62,17 +62,9 @@ export async function ofLeading<T>(
   ask: (session: SqlSession) => Promise<T>,
 ): Promise<Record<string, T>> {
   const found: Record<string, T> = {};
-  const { secrets } = view;
   for (const { record } of view.groups.values()) {
-    const leading = record.primary === null ? undefined : record.members[record.primary];
-    if (leading === undefined || secrets === null) continue;
-    const settings = view.cluster?.document.spec.groups[record.group]?.settings ?? {};
-    const session = new SqlSession({
-      host: leading.address,
-      port: leading.port,
-      ...secrets.agent,
-      remoteTls: remoteTlsOf(serverTls(settings), credentials.identity.ca),
-    });
+    if (record.members[record.primary ?? ''] === undefined || view.secrets === null) continue;
+    const session = primaryOf({ view, ca: credentials.identity.ca }, record.group)('postgres');
     try {
       found[record.group] = await ask(session);
     } catch (error) {

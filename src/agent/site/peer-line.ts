@@ -1,7 +1,7 @@
 /** Calls to the other site. Any of its agents can answer. */
 import type { CallName, Calls } from '../../model/api.ts';
 import { RpcClient, type CallOptions } from '../rpc/client.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { PgorbitError, hasCode } from '../../system/errors.ts';
 import type { PeerSite } from '../../model/site.ts';
 
 /** The time limit for one agent's complete answer. ms */
@@ -58,5 +58,4 @@ export class PeerLine {
 
 /** Whether `error` means that no agent answered. Any other error is an answer. */
 export const isSilence = (error: unknown): error is PgorbitError =>
-  error instanceof PgorbitError &&
-  (error.code === 'agent-unreachable' || error.code === 'timed-out');
+  hasCode(error, 'agent-unreachable', 'timed-out');

@@ -28,7 +28,7 @@ export const define: Define = (command) => {
         ? undefined
         : parseCount(options.number, '--number', 0, 1_000_000);
     await withCluster(context, async (cluster) => {
-      const reader = EventReader.fromStart(cluster);
+      const reader = new EventReader(cluster);
       const all = (await reader.next()).filter(
         (event) => since === undefined || event.time >= since,
       );

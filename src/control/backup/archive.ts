@@ -5,9 +5,9 @@ import type { Store } from '../../backup/store.ts';
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { fetchLogins, type Logins } from '../access.ts';
-import { withCluster, type Cluster, type ClusterState } from '../cluster.ts';
+import { type Cluster, type ClusterState, withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
-import { chooseGroup } from '../../decide/cluster/names.ts';
+import { groupAmong } from '../../decide/cluster/names.ts';
 
 export interface ArchiveRequest {
   store: Store;
@@ -38,14 +38,10 @@ export async function archiveOf(
     signal: control.signal,
     find: async () => {
       // Passwords and this machine's certificate may have been replaced since the command started.
-      const { group, logins } = await withCluster(
-        control,
-        async (now) => ({
-          group: await groupOf(now, first.name),
-          logins: await fetchLogins(control, now),
-        }),
-        cluster.name,
-      );
+      const { group, logins } = await withNamedCluster(control, cluster.name, async (now) => ({
+        group: await groupOf(now, first.name),
+        logins: await fetchLogins(control, now),
+      }));
       const member = chooseWalSource(group, request.source);
       if (member === null)
         throw new PgorbitError(
@@ -87,12 +83,7 @@ export async function groupOf(
   cluster: ClusterState,
   wanted: string | undefined,
 ): Promise<GroupStatus> {
-  const { groups } = await cluster.status();
-  const name = chooseGroup(
-    groups.map((group) => group.name),
-    wanted,
-  );
-  return groups.find((group) => group.name === name)!;
+  return groupAmong((await cluster.status()).groups, wanted);
 }
 
 const sourceOf = (member: MemberStatus, logins: Logins): ArchiveSource => ({

@@ -2,12 +2,12 @@
 import { homeS3Config, openNamed } from '../../backup/open-store.ts';
 import { isS3 } from '../../backup/s3/settings.ts';
 import type { Store } from '../../backup/store.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { PgorbitError, hasCode } from '../../system/errors.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { readApplied } from '../admin.ts';
-import { clusterName, withCluster } from '../cluster.ts';
+import { clusterName, withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
-import { chooseGroup } from '../../decide/cluster/names.ts';
+import { groupAmong } from '../../decide/cluster/names.ts';
 
 export interface Place {
   /** A folder, or `s3://BUCKET/PREFIX`. */
@@ -69,14 +69,9 @@ async function knownSpec(control: Control): Promise<ClusterSpec> {
     });
   }
   const applied = (await readApplied(control.home, name))?.spec ?? null;
-  return withCluster(control, async (cluster) => (await cluster.document()).spec, name).catch(
+  return withNamedCluster(control, name, async (cluster) => (await cluster.document()).spec).catch(
     (error: unknown) => {
-      if (
-        applied === null ||
-        !(error instanceof PgorbitError) ||
-        error.code !== 'agent-unreachable'
-      )
-        throw error;
+      if (applied === null || !hasCode(error, 'agent-unreachable')) throw error;
       return applied;
     },
   );
@@ -92,17 +87,7 @@ export function archivedTo(
   option: PlaceOption,
 ): { where: string; groups: string[] } {
   const all = Object.values(spec.groups);
-  const meant =
-    wanted === undefined
-      ? all
-      : all.filter(
-          ({ name }) =>
-            name ===
-            chooseGroup(
-              all.map((one) => one.name),
-              wanted,
-            ),
-        );
+  const meant = wanted === undefined ? all : [groupAmong(all, wanted)];
   const found = meant.flatMap(({ name, archive }) => (archive ? [{ name, to: archive.to }] : []));
   const [where, ...others] = [...new Set(found.map(({ to }) => to))];
   if (where === undefined)

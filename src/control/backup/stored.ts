@@ -4,7 +4,7 @@ import { lineageOf } from '../../backup/incremental/lineage.ts';
 import type { BackupInfo } from '../../backup/info.ts';
 import { SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
 import { chainOf } from '../../backup/verify.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { PgorbitError, hasCode } from '../../system/errors.ts';
 import type { Control } from '../control.ts';
 import { placeOfBackups, repositoryOf, type RepositoryOptions } from './repository.ts';
 import type { Store } from '../../backup/store.ts';
@@ -57,7 +57,7 @@ export async function listStored(control: Control, options: StoredOptions): Prom
   for (const system of await systemsOf(await SystemFolder.all(store), whose)) {
     for (const label of await system.labels()) {
       const note = (error: unknown): null => {
-        if (!(error instanceof PgorbitError) || error.code !== 'backup-damaged') throw error;
+        if (!hasCode(error, 'backup-damaged')) throw error;
         damaged.push({ path: system.path('backups', label), message: error.message });
         return null;
       };

@@ -1,7 +1,7 @@
 /** Completes the restore of a sharded cluster. */
 import { CITUS_GID } from '../../sharding/citus/upkeep.ts';
 import { preparedOn } from '../../sharding/recovery.ts';
-import { withCluster } from '../cluster.ts';
+import { withNamedCluster } from '../cluster.ts';
 import { Deadline, type Control } from '../control.ts';
 import { reachShards } from './servers.ts';
 
@@ -13,21 +13,17 @@ export function awaitTransactions(
   usesCitus: boolean,
 ): Promise<void> {
   control.progress.step('finish distributed transactions');
-  return withCluster(
-    control,
-    async (cluster) => {
-      const servers = await reachShards(control, cluster);
-      const deadline = new Deadline(control, 120_000);
-      for (const node of datanodes)
-        while (
-          (await preparedOn(servers.primary(node), usesCitus ? CITUS_GID : undefined)).length > 0
-        )
-          await deadline.rest(200, () => ({
-            message: `the cluster has been restored, but ${node} still has prepared transactions`,
-            hint: 'the agent keeps trying to finish them, and its log says why it cannot',
-          }));
-      control.progress.done();
-    },
-    name,
-  );
+  return withNamedCluster(control, name, async (cluster) => {
+    const servers = await reachShards(control, cluster);
+    const deadline = new Deadline(control, 120_000);
+    for (const node of datanodes)
+      while (
+        (await preparedOn(servers.primary(node), usesCitus ? CITUS_GID : undefined)).length > 0
+      )
+        await deadline.rest(200, () => ({
+          message: `the cluster has been restored, but ${node} still has prepared transactions`,
+          hint: 'the agent keeps trying to finish them, and its log says why it cannot',
+        }));
+    control.progress.done();
+  });
 }

@@ -132,6 +132,15 @@ export function chooseGroup(names: readonly string[], wanted: string | undefined
   return only;
 }
 
+/** Like chooseGroup(), but returns the group itself. */
+export function groupAmong<G extends { name: string }>(
+  groups: readonly G[],
+  wanted: string | undefined,
+): G {
+  const names = groups.map(({ name }) => name);
+  return groups[names.indexOf(chooseGroup(names, wanted))]!;
+}
+
 /** The groups that clients connect to, which are all except datanodes. */
 export const clientGroups = <G extends Pick<GroupStatus, 'name' | 'sharding'>>(
   groups: readonly G[],
@@ -144,11 +153,7 @@ export function chooseClientGroup<G extends Pick<GroupStatus, 'name' | 'sharding
   wanted: string | undefined,
 ): G {
   const among = wanted === undefined ? clientGroups(groups) : groups;
-  const name = chooseGroup(
-    among.map((group) => group.name),
-    wanted,
-  );
-  return among.find((group) => group.name === name)!;
+  return groupAmong(among, wanted);
 }
 
 /**
