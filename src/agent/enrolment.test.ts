@@ -43,6 +43,7 @@ const told: string[] = [];
 const own = new Seal(generateKeyPairSync('x25519').privateKey);
 const others = new Seal(generateKeyPairSync('x25519').privateKey);
 const seal = own.publicKey;
+const H1 = { address: '10.0.0.1', port: 7400, seal };
 
 beforeEach(async () => {
   documents = new Documents();
@@ -81,7 +82,7 @@ beforeEach(async () => {
   enrolment = on(own);
   elsewhere = on(others);
   await enrolment.keepAuthority(await createAuthority('id'));
-  await enrolment.announce('h1', { address: '10.0.0.1', port: 7400, seal }, null);
+  await enrolment.announce('h1', H1, null);
 });
 
 const joinH2 = (secret: string, request: ReturnType<typeof makeRequest>) =>
@@ -225,31 +226,17 @@ it('certifies a host for its own name and its servers only', async () => {
     await expect(enrolment.certify(request(name), 'h1')).rejects.toEqual(
       errorWith('permission', `h1 is not allowed to get a certificate for ${name}`),
     );
-  for (const [name, subject] of [
-    ['h1', 'CN=h1\nOU=control'],
-    ['server:h1', 'CN=server:h1'],
-  ] as const)
-    expect(new X509Certificate((await enrolment.certify(request(name), 'h1')).cert).subject).toBe(
-      subject,
-    );
-  for (const name of ['admin', 'h2'])
-    expect(
-      new X509Certificate((await enrolment.certify(request(name), 'admin')).cert).subject,
-    ).toBe(`CN=${name}`);
+  const subject = async (name: string, caller: string): Promise<string> =>
+    new X509Certificate((await enrolment.certify(request(name), caller)).cert).subject;
+  expect(await subject('h1', 'h1')).toBe('CN=h1\nOU=control');
+  expect(await subject('server:h1', 'h1')).toBe('CN=server:h1');
+  for (const name of ['admin', 'h2']) expect(await subject(name, 'admin')).toBe(`CN=${name}`);
 });
 
 it('revokes every certificate that a host had when it is removed', async () => {
   const expires = now + 1_000_000;
-  await enrolment.announce(
-    'h1',
-    { address: '10.0.0.1', port: 7400, seal },
-    { fingerprint: 'first', expires },
-  );
-  await enrolment.announce(
-    'h1',
-    { address: '10.0.0.1', port: 7400, seal },
-    { fingerprint: 'expired', expires: now },
-  );
+  await enrolment.announce('h1', H1, { fingerprint: 'first', expires });
+  await enrolment.announce('h1', H1, { fingerprint: 'expired', expires: now });
   const { cert } = await enrolment.certify(makeRequest('h1', makeKey()), 'h1');
   expect(documents.value('revoked')).toBeUndefined();
   await enrolment.forget('h1');

@@ -54,16 +54,8 @@ describe('the command line', () => {
     'site promote',
     'site detach',
   ];
-  const single = COMMANDS.filter(
-    ({ name }) =>
-      name !== 'add' &&
-      name !== 'volume' &&
-      name !== 'wal' &&
-      name !== 'host' &&
-      name !== 'rotate' &&
-      name !== 'standby' &&
-      name !== 'site',
-  ).map(({ name }) => name);
+  const parents = new Set(['add', 'volume', 'wal', 'host', 'rotate', 'standby', 'site']);
+  const single = COMMANDS.map(({ name }) => name).filter((name) => !parents.has(name));
 
   it.each([...single, ...nested])('has help with an example for %s', async (name) => {
     const { code, out, err } = await pgorbit(...name.split(' '), '--help');

@@ -89,7 +89,7 @@ export async function followWith(
       );
     const { agent } = await fetchLogins(control, cluster);
     await refuseForeign(remains, { host: primary.address, port: primary.port, ...agent });
-    const here = cluster.file.agents.map((agent) => agent.host);
+    const here = cluster.file.agents.map((one) => one.host);
     const hosts = Object.fromEntries(
       Object.entries(present.hosts).filter(([name]) => here.includes(name)),
     );

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { ClusterSpec } from '../model/spec.ts';
+import type { ClusterSpec, MemberSpec } from '../model/spec.ts';
 import { demoManifest } from './demo.ts';
 import { diffSpecs, formatChanges } from './diff.ts';
 import { loadManifest } from './load.ts';
@@ -37,22 +37,21 @@ function refused(
 }
 
 type Edit = (spec: ClusterSpec) => void;
-const sized =
-  (gb: number): Edit =>
-  (s) =>
-    void (s.volumes['main']!.size = gb * 1024 ** 3);
-const driver =
-  (name: 'btrfs' | 'reflink'): Edit =>
-  (s) =>
-    void (s.volumes['main']!.driver = name);
-const version =
-  (v: number): Edit =>
-  (s) =>
-    void (s.engine.version = v);
-const group =
-  (change: Partial<ClusterSpec['groups'][string]>): Edit =>
-  (s) =>
-    void Object.assign(s.groups['main']!, change);
+/** Makes edits that assign values to one part of the spec. */
+const editsOf =
+  <T extends object>(part: (spec: ClusterSpec) => T) =>
+  (values: Partial<T>): Edit =>
+  (spec) =>
+    void Object.assign(part(spec), values);
+const cluster = editsOf((s) => s);
+const host = editsOf((s) => s.hosts['h1']!);
+const volume = editsOf((s) => s.volumes['main']!);
+const group = editsOf((s) => s.groups['main']!);
+const member = (name: string, values: Partial<MemberSpec>) =>
+  editsOf((s) => s.groups['main']!.members[name]!)(values);
+const sized = (gb: number) => volume({ size: gb * 1024 ** 3 });
+const driver = (name: 'btrfs' | 'reflink') => volume({ driver: name });
+const version = (major: number) => editsOf((s) => s.engine)({ version: major });
 
 describe('the differences between a cluster and a manifest', () => {
   it('contain everything if there is no cluster yet', () => {
@@ -95,10 +94,8 @@ describe('the differences between a cluster and a manifest', () => {
   });
 
   it('contain the source of a standby and the rate limit of its copy', () => {
-    const standby =
-      (source: string | null, rate: number | null): Edit =>
-      (s) =>
-        void Object.assign(s.groups['main']!.members['n3']!, { role: 'standby', source, rate });
+    const standby = (source: string | null, rate: number | null) =>
+      member('n3', { role: 'standby', source, rate });
     expect(lines(demo(standby(null, null)), demo(standby('n2', 50 * 1024 ** 2)))).toEqual([
       '~ member n3: source primary → n2',
       '~ member n3: rate unlimited → 50MB/s',
@@ -209,12 +206,7 @@ describe('the differences between a cluster and a manifest', () => {
       '~ member n2: role replica → primary (switchover)',
       '~ member n3: port automatic → 5499 (restart)',
     ]);
-    expect(
-      lines(
-        demo((s) => (s.groups['main']!.members['n3']!.port = 5499)),
-        demo(),
-      ),
-    ).toEqual([]);
+    expect(lines(demo(member('n3', { port: 5499 })), demo())).toEqual([]);
   });
 
   it('contain the new size of a volume, which may only grow', () => {
@@ -226,68 +218,23 @@ describe('the differences between a cluster and a manifest', () => {
 
 describe('a change that is impossible in a running cluster is refused', () => {
   it.each<[string, (s: ClusterSpec) => void]>([
-    [
-      '~ cluster demo: name demo → shop (refused)',
-      (s) => {
-        s.cluster = 'shop';
-      },
-    ],
+    ['~ cluster demo: name demo → shop (refused)', cluster({ cluster: 'shop' })],
     ['~ group main: storage shared → local (refused)', group({ storage: 'local', volume: null })],
     ['~ group main: volume main → b (refused)', group({ volume: 'b' })],
-    [
-      '~ volume main: path /srv/volume → /other (refused)',
-      (s) => {
-        s.volumes['main']!.path = '/other';
-      },
-    ],
-    [
-      '~ host h1: address 127.0.0.1 → 10.0.0.1 (refused)',
-      (s) => {
-        s.hosts['h1']!.address = '10.0.0.1';
-      },
-    ],
-    [
-      '~ host h1: port automatic → 7000 (refused)',
-      (s) => {
-        s.hosts['h1']!.port = 7000;
-      },
-    ],
-    [
-      '~ member n2: host h2 → h3 (refused)',
-      (s) => {
-        s.groups['main']!.members['n2']!.host = 'h3';
-      },
-    ],
-    [
-      '~ member n2: role replica → standby (refused)',
-      (s) => {
-        s.groups['main']!.members['n2']!.role = 'standby';
-      },
-    ],
-    [
-      "~ member n2: path the agent's home → /srv/n2 (refused)",
-      (s) => {
-        s.groups['main']!.members['n2']!.path = '/srv/n2';
-      },
-    ],
-    [
-      "~ member n2: volume the group's → far (refused)",
-      (s) => {
-        s.groups['main']!.members['n2']!.volume = 'far';
-      },
-    ],
+    ['~ volume main: path /srv/volume → /other (refused)', volume({ path: '/other' })],
+    ['~ host h1: address 127.0.0.1 → 10.0.0.1 (refused)', host({ address: '10.0.0.1' })],
+    ['~ host h1: port automatic → 7000 (refused)', host({ port: 7000 })],
+    ['~ member n2: host h2 → h3 (refused)', member('n2', { host: 'h3' })],
+    ['~ member n2: role replica → standby (refused)', member('n2', { role: 'standby' })],
+    ["~ member n2: path the agent's home → /srv/n2 (refused)", member('n2', { path: '/srv/n2' })],
+    ["~ member n2: volume the group's → far (refused)", member('n2', { volume: 'far' })],
     [
       '- member n1 (primary, refused)',
       (s) => {
         delete s.groups['main']!.members['n1'];
       },
     ],
-    [
-      '- group main (3 members, refused)',
-      (s) => {
-        s.groups = {};
-      },
-    ],
+    ['- group main (3 members, refused)', cluster({ groups: {} })],
   ])('%s', (line, change) => expect(refused(change)).toBe(line));
 
   it('a driver that was set explicitly', () => {
@@ -307,10 +254,7 @@ describe('a change that is impossible in a running cluster is refused', () => {
   });
 
   it('standby_of, unless the cluster was created with it; it may be omitted later', () => {
-    const of =
-      (name: string): Edit =>
-      (s) =>
-        void (s.standbyOf = name);
+    const of = (standbyOf: string) => cluster({ standbyOf });
     expect(refused(of('shop'))).toMatch(/standby_of none → shop/);
     expect(refused(of('shop'), of('store'))).toMatch(/standby_of store → shop/);
     expect(lines(demo(of('shop')), demo())).toEqual([]);
@@ -318,12 +262,7 @@ describe('a change that is impossible in a running cluster is refused', () => {
   });
 
   it('with the reason and an alternative', () => {
-    expect(
-      lines(
-        demo(),
-        demo((s) => (s.groups['main']!.members['n2']!.host = 'h3')),
-      ),
-    ).toEqual([
+    expect(lines(demo(), demo(member('n2', { host: 'h3' })))).toEqual([
       '~ member n2: host h2 → h3 (refused)',
       '    a member cannot move to another host',
       '    instead: restore `host: h2`, add a member with another name on h3, and remove n2 once the new member is streaming',

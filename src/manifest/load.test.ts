@@ -16,6 +16,11 @@ function load(text: string, options: Partial<LoadOptions> = {}): ClusterSpec {
   return loaded.spec;
 }
 
+function errorsIn(text: string) {
+  const loaded = loadManifest(text, { file: 'm.yaml', baseDir: '/srv/shop' });
+  return loaded.ok ? [] : loaded.errors;
+}
+
 const small = (members: string, group = ''): string =>
   `cluster: shop\nhosts: { h1: 127.0.0.1 }\nvolumes: { main: ./volume }\ngroups:\n  main: { volume: main, ${group} members: ${members} }\n`;
 
@@ -197,36 +202,16 @@ groups:
   });
 
   it.each([
-    ['archive: { source: primary },', 'groups.main.archive.to', '`to` is missing'],
-    [
-      'archive: "ftp://x/y",',
-      'groups.main.archive.to',
-      'ftp://x/y is neither a folder nor an s3://',
-    ],
-    ['archive: ./volume/wal,', 'groups.main.archive.to', 'is on volume `main`'],
-    [
-      'archive: { to: /w, source: logger },',
-      'groups.main.archive.source',
-      'group `main` has no logger',
-    ],
-    [
-      'archive: { to: /w, source: standby },',
-      'groups.main.archive.source',
-      '`source` cannot be "standby"',
-    ],
-    ['archive: { to: /w, flush: 10 },', 'groups.main.archive.flush', '`flush` cannot be 10'],
-    [
-      'archive: { to: /w, hosts: [h9] },',
-      'groups.main.archive.hosts.0',
-      'has no member on host `h9`',
-    ],
+    ['archive: { source: primary },', 'to', '`to` is missing'],
+    ['archive: "ftp://x/y",', 'to', 'ftp://x/y is neither a folder nor an s3://'],
+    ['archive: ./volume/wal,', 'to', 'is on volume `main`'],
+    ['archive: { to: /w, source: logger },', 'source', 'group `main` has no logger'],
+    ['archive: { to: /w, source: standby },', 'source', '`source` cannot be "standby"'],
+    ['archive: { to: /w, flush: 10 },', 'flush', '`flush` cannot be 10'],
+    ['archive: { to: /w, hosts: [h9] },', 'hosts.0', 'has no member on host `h9`'],
   ])('is refused with %s', (text, key, message) => {
-    const loaded = loadManifest(small('{ n1: primary }', text), {
-      file: 'm.yaml',
-      baseDir: '/srv/shop',
-    });
-    expect(loaded.ok ? [] : loaded.errors).toMatchObject([
-      { key, message: expect.stringContaining(message) },
+    expect(errorsIn(small('{ n1: primary }', text))).toMatchObject([
+      { key: `groups.main.archive.${key}`, message: expect.stringContaining(message) },
     ]);
   });
 
@@ -273,13 +258,8 @@ groups:
       checkSetting,
     });
     expect(seen).toEqual([['work_mem', '4MB', 16]]);
-    const refused = loadManifest(small('{ n1: primary }', 'settings: { fsync: off },'), {
-      file: 'm.yaml',
-      baseDir: '/',
-    });
-    expect(refused.ok ? [] : refused.errors.map((e) => e.key)).toEqual([
-      'groups.main.settings.fsync',
-    ]);
+    const errors = errorsIn(small('{ n1: primary }', 'settings: { fsync: off },'));
+    expect(errors.map((e) => e.key)).toEqual(['groups.main.settings.fsync']);
   });
 });
 
@@ -339,14 +319,8 @@ describe('loading an invalid manifest', () => {
   });
 
   it('reports errors of structure and consistency together, in the order of the file', () => {
-    const loaded = loadManifest(
-      small('{ n1: { host: h9, role: primary }, n2: { port: 1 }, n1: primary }').replace(
-        'shop',
-        'Shop',
-      ),
-      { file: 'm.yaml', baseDir: '/' },
-    );
-    expect(loaded.ok ? [] : loaded.errors.map((e) => e.key)).toEqual([
+    const text = small('{ n1: { host: h9, role: primary }, n2: { port: 1 }, n1: primary }');
+    expect(errorsIn(text.replace('shop', 'Shop')).map((e) => e.key)).toEqual([
       'cluster',
       'groups.main.members.n2.port',
       'groups.main.members.n1',
@@ -355,6 +329,8 @@ describe('loading an invalid manifest', () => {
 });
 
 const root = new URL('../../', import.meta.url);
+
+const example = (name: string) => readFileSync(new URL(`examples/${name}.yaml`, root), 'utf8');
 
 // Both files are generated. `npx vitest run --update src/manifest/load.test.ts` writes them again.
 describe('the files in the repository', () => {
@@ -383,7 +359,7 @@ describe('the files in the repository', () => {
   });
 
   it('examples/shared-storage.yaml has one primary and two replicas', () => {
-    const spec = load(readFileSync(new URL('examples/shared-storage.yaml', root), 'utf8'));
+    const spec = load(example('shared-storage'));
     expect(
       Object.values(spec.groups['main']!.members).map(
         (m) => `${m.role} on ${spec.hosts[m.host]!.address}`,
@@ -392,16 +368,11 @@ describe('the files in the repository', () => {
   });
 
   it('examples/site-b.yaml describes a standby site', () => {
-    const spec = load(readFileSync(new URL('examples/site-b.yaml', root), 'utf8'));
+    const spec = load(example('site-b'));
     expect(spec).toMatchObject({ cluster: 'three-b', standbyOf: 'three' });
-    expect(
-      load(readFileSync(new URL('examples/three-node.yaml', root), 'utf8')),
-    ).not.toHaveProperty('standbyOf');
+    expect(load(example('three-node'))).not.toHaveProperty('standbyOf');
     const itself = loadManifest(
-      readFileSync(new URL('examples/site-b.yaml', root), 'utf8').replace(
-        'standby_of: three',
-        'standby_of: three-b',
-      ),
+      example('site-b').replace('standby_of: three', 'standby_of: three-b'),
       { file: 'x', baseDir: '/' },
     );
     expect(itself).toMatchObject({
@@ -411,7 +382,7 @@ describe('the files in the repository', () => {
   });
 
   it('examples/three-node.yaml has three voters on three hosts, two of them with data', () => {
-    const spec = load(readFileSync(new URL('examples/three-node.yaml', root), 'utf8'));
+    const spec = load(example('three-node'));
     expect(spec.groups['main']).toMatchObject({ storage: 'local', volume: null, commit: 'quorum' });
     expect(
       Object.values(spec.groups['main']!.members).map((m) => `${m.role} on ${m.host}`),

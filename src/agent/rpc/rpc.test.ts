@@ -50,11 +50,13 @@ beforeAll(async () => {
 
 const ping = { cluster: 'c', clusterId: 'ours', host: 'h1', pid: 1, version: '0' };
 
+const UNREACHABLE = { code: 'agent-unreachable' };
+const FORBIDDEN = { code: 'permission' };
 const OPERATE = { method: 'POST', path: '/v1/operate' };
 
 async function serve(
   handlers: Handlers,
-  options: Partial<Pick<RpcServerOptions, 'identity' | 'log' | 'port' | 'trust' | 'limits'>> = {},
+  options: Partial<RpcServerOptions> = {},
 ): Promise<RpcServer> {
   const server = await startRpcServer({
     address: '127.0.0.1',
@@ -73,6 +75,8 @@ function client(port: number, identity: Identity = admin, host = 'h1'): RpcClien
   onTestFinished(() => made.close());
   return made;
 }
+
+const pingAt = (...to: Parameters<typeof client>) => client(...to).call('GET /v1/ping', {});
 
 /** A promise and what resolves it. */
 function deferred(): { promise: Promise<void>; resolve(): void } {
@@ -129,20 +133,18 @@ it('passes the query of a GET, the body of a POST, and the caller to the handler
 
 it('refuses a caller of another cluster, and one without a certificate', async () => {
   const { port } = await serve({ 'GET /v1/ping': async () => ping });
-  await expect(
-    client(port, { ...stranger, ca: h1.ca }).call('GET /v1/ping', {}),
-  ).rejects.toMatchObject({ code: 'agent-unreachable' });
+  await expect(pingAt(port, { ...stranger, ca: h1.ca })).rejects.toMatchObject(UNREACHABLE);
   expect(await rawCall({ port })).toMatch(/CERTIFICATE_REQUIRED|ECONNRESET/);
 });
 
 it('refuses an agent of another cluster, and one of another host', async () => {
   const theirs = await serve({ 'GET /v1/ping': async () => ping }, { identity: stranger });
-  await expect(client(theirs.port).call('GET /v1/ping', {})).rejects.toMatchObject({
+  await expect(pingAt(theirs.port)).rejects.toMatchObject({
     code: 'agent-unreachable',
     hint: expect.stringContaining('not of this cluster'),
   });
   const other = await serve({ 'GET /v1/ping': async () => ping }, { identity: h2 });
-  await expect(client(other.port).call('GET /v1/ping', {})).rejects.toMatchObject({
+  await expect(pingAt(other.port)).rejects.toMatchObject({
     code: 'agent-unreachable',
     hint: expect.stringContaining('Another agent'),
   });
@@ -150,9 +152,7 @@ it('refuses an agent of another cluster, and one of another host', async () => {
 
 it("does not accept the CLI's certificate as an agent's", async () => {
   const { port } = await serve({ 'GET /v1/ping': async () => ping }, { identity: admin });
-  await expect(client(port, h1, 'admin').call('GET /v1/ping', {})).rejects.toMatchObject({
-    code: 'agent-unreachable',
-  });
+  await expect(pingAt(port, h1, 'admin')).rejects.toMatchObject(UNREACHABLE);
 });
 
 it('keeps the connection, and resumes the session on a new one', async () => {
@@ -202,7 +202,7 @@ it('passes on the error of a handler, with its code and hint', async () => {
       });
     },
   });
-  const failure = client(port).call('GET /v1/ping', {});
+  const failure = pingAt(port);
   await expect(failure).rejects.toBeInstanceOf(PgorbitError);
   await expect(failure).rejects.toMatchObject({
     code: 'remove-primary',
@@ -223,7 +223,7 @@ it('answers an unexpected error with "internal", logs its stack, and keeps runni
     },
     { log },
   );
-  await expect(client(port).call('GET /v1/ping', {})).rejects.toMatchObject({
+  await expect(pingAt(port)).rejects.toMatchObject({
     code: 'internal',
     message: 'x is undefined',
   });
@@ -268,7 +268,7 @@ it('stops reading an oversized body at the limit', async () => {
   const outcome = await rawCall({ port, ...OPERATE, ...admin }, 'x'.repeat(3 * BODY_LIMIT));
   // The server closes the connection during the upload, so the answer may be lost.
   expect(outcome).toMatch(/status 400|ECONNRESET|EPIPE/);
-  expect(await client(port).call('GET /v1/ping', {})).toEqual(ping);
+  expect(await pingAt(port)).toEqual(ping);
 });
 
 it('returns a large answer completely', async () => {
@@ -309,7 +309,7 @@ it('survives connections that do not use TLS or are interrupted', async () => {
     socket.on('error', () => {});
     socket.on('close', () => resolve());
   });
-  expect(await client(port).call('GET /v1/ping', {})).toEqual(ping);
+  expect(await pingAt(port)).toEqual(ping);
 });
 
 it('aborts a long poll when its caller disconnects', async () => {
@@ -326,7 +326,7 @@ it('aborts a long poll when its caller disconnects', async () => {
 it('aborts long polls when it closes, and tells their callers', async () => {
   const poll = longPoll();
   const server = await serve(poll.handlers);
-  const calling = client(server.port).call('GET /v1/ping', {});
+  const calling = pingAt(server.port);
   calling.catch(() => undefined);
   await poll.began;
   await server.close();
@@ -338,7 +338,7 @@ it('aborts long polls when it closes, and tells their callers', async () => {
 
 it('closes in spite of connections that are idle or never finished their handshake', async () => {
   const server = await serve({ 'GET /v1/ping': async () => ping });
-  await client(server.port).call('GET /v1/ping', {});
+  await pingAt(server.port);
   const closed = deferred();
   await new Promise<void>((resolve, reject) => {
     const socket = connect(server.port, '127.0.0.1', () => resolve());
@@ -348,9 +348,7 @@ it('closes in spite of connections that are idle or never finished their handsha
   });
   await server.close();
   await closed.promise;
-  await expect(client(server.port).call('GET /v1/ping', {})).rejects.toMatchObject({
-    code: 'agent-unreachable',
-  });
+  await expect(pingAt(server.port)).rejects.toMatchObject(UNREACHABLE);
 });
 
 it('times out, and says that the call may still take effect', async () => {
@@ -379,7 +377,7 @@ it('applies the connection timeout to the handshake, but not to a slow answer', 
 it('names the address if the connection is refused', async () => {
   const { port, close } = await serve({});
   await close();
-  await expect(client(port).call('GET /v1/ping', {})).rejects.toMatchObject({
+  await expect(pingAt(port)).rejects.toMatchObject({
     code: 'agent-unreachable',
     message: expect.stringContaining(`127.0.0.1:${port}`),
     hint: expect.stringContaining('h1'),
@@ -403,7 +401,7 @@ it('ends running calls when the client is closed', async () => {
   running.catch(() => undefined);
   await poll.began;
   calling.close();
-  await expect(running).rejects.toMatchObject({ code: 'agent-unreachable' });
+  await expect(running).rejects.toMatchObject(UNREACHABLE);
 });
 
 it('reports a port that is in use, and an address of another machine', async () => {
@@ -501,27 +499,20 @@ it('lets another site make the calls between sites, and no others', async () => 
   const { port } = await serve(handlers);
   const other = client(port, site);
   expect(await other.call('GET /v1/site', { from: 'x' })).toMatchObject({ clusterId: 'ours' });
-  await expect(other.call('GET /v1/secrets', {})).rejects.toMatchObject({ code: 'permission' });
-  await expect(other.call('POST /v1/site/promote', { force: true })).rejects.toMatchObject({
-    code: 'permission',
-  });
+  await expect(other.call('GET /v1/secrets', {})).rejects.toMatchObject(FORBIDDEN);
+  await expect(other.call('POST /v1/site/promote', { force: true })).rejects.toMatchObject(
+    FORBIDDEN,
+  );
   expect(seen).toEqual(['site:other']);
 });
 
 it('refuses a stream from another site, because streams carry the consensus', async () => {
   const taken: string[] = [];
-  const server = await startRpcServer({
-    address: '127.0.0.1',
-    port: 0,
-    identity: h1,
-    handlers: {},
-    log: silentLog(),
-    accept: (caller) => {
-      taken.push(caller);
-      return 'not now';
-    },
-  });
-  onTestFinished(() => server.close());
+  const accept = (caller: string): string => {
+    taken.push(caller);
+    return 'not now';
+  };
+  const server = await serve({}, { accept });
   const open = (identity: Identity): Promise<unknown> =>
     openStream(
       { address: '127.0.0.1', port: server.port, host: 'h1' },
@@ -538,9 +529,7 @@ it("gives the certificate of a host's PostgreSQL servers no rights", async () =>
   const of = { host: 'h2', address: '127.0.0.2' };
   const cert = await certifyServer(authority, of, publicKeyOf(key));
   const { port } = await serve({ 'GET /v1/ping': async () => ping });
-  await expect(
-    client(port, { ca: h1.ca, cert, key }).call('GET /v1/ping', {}),
-  ).rejects.toBeInstanceOf(PgorbitError);
+  await expect(pingAt(port, { ca: h1.ca, cert, key })).rejects.toBeInstanceOf(PgorbitError);
   expect(kindOf('server:h2', 'h1')).toBe('guest');
   expect(kindOf('server:h2', 'h2')).toBe('guest');
 });
@@ -564,9 +553,7 @@ it("does not send a token's secret to a program with the certificate of PostgreS
     const request = { name: 'a', secret: 'hush', request: makeRequest('admin', makeKey()) };
     return askAsGuest(token, 'POST /v1/login', request);
   };
-  await expect(login({ ca: h1.ca, cert, key })).rejects.toMatchObject({
-    code: 'agent-unreachable',
-  });
+  await expect(login({ ca: h1.ca, cert, key })).rejects.toMatchObject(UNREACHABLE);
   expect(secrets).toEqual([]);
   await expect(login(h1)).rejects.toMatchObject({ code: 'token-invalid' });
   expect(secrets).toEqual(['hush']);
@@ -582,13 +569,11 @@ it('allows a host the calls for hosts, but not those for administrators', async 
     },
     'GET /v1/here': async () => ({ document: null, detached: [] }),
   });
-  expect(await client(port, h2).call('GET /v1/ping', {})).toEqual(ping);
+  expect(await pingAt(port, h2)).toEqual(ping);
   await expect(client(port, h2).call('GET /v1/secrets', {})).rejects.toEqual(
     errorWith('permission', 'h2 may not call "GET /v1/secrets"'),
   );
-  await expect(client(port, h2).call('GET /v1/here', {})).rejects.toMatchObject({
-    code: 'permission',
-  });
+  await expect(client(port, h2).call('GET /v1/here', {})).rejects.toMatchObject(FORBIDDEN);
   // The command line beside an agent may have nothing but that agent's certificate.
   expect(await client(port, h1).call('GET /v1/here', {})).toMatchObject({ document: null });
   expect(made).toEqual([]);
@@ -609,9 +594,9 @@ it('trusts only control hosts to name the caller of a forwarded call', async () 
   const passOn = (identity: Identity, onBehalfOf: string): Promise<unknown> =>
     client(port, identity).call('GET /v1/secrets', {}, { onBehalfOf });
   expect(await passOn(h2, 'admin')).toEqual({ secrets: null });
-  await expect(passOn(h2, 'site:other')).rejects.toMatchObject({ code: 'permission' });
+  await expect(passOn(h2, 'site:other')).rejects.toMatchObject(FORBIDDEN);
   for (const identity of [h1, site])
-    await expect(passOn(identity, 'admin')).rejects.toMatchObject({ code: 'agent-unreachable' });
+    await expect(passOn(identity, 'admin')).rejects.toMatchObject(UNREACHABLE);
   expect(callers).toEqual([['admin', 'h2']]);
 });
 
@@ -625,10 +610,8 @@ it('refuses the certificate of a removed host, also on open connections', async 
   expect(await removed.call('GET /v1/ping', {})).toEqual(ping);
   revoked = fingerprintOf(h2.cert);
   for (const calling of [removed, client(port, h2)])
-    await expect(calling.call('GET /v1/ping', {})).rejects.toMatchObject({
-      code: 'agent-unreachable',
-    });
-  expect(await client(port).call('GET /v1/ping', {})).toEqual(ping);
+    await expect(calling.call('GET /v1/ping', {})).rejects.toMatchObject(UNREACHABLE);
+  expect(await pingAt(port)).toEqual(ping);
 });
 
 it('tells unauthenticated callers their mistake, but nothing about the cluster', async () => {
@@ -701,10 +684,8 @@ it('limits unauthenticated connections, and still accepts authenticated ones', a
   await knock(5);
   expect(await first.call('GET /v1/ping', {})).toEqual(ping);
   // The connections with one certificate are limited, too.
-  await expect(client(port).call('GET /v1/ping', {})).rejects.toMatchObject({
-    code: 'agent-unreachable',
-  });
-  expect(await client(port, h2).call('GET /v1/ping', {})).toEqual(ping);
+  await expect(pingAt(port)).rejects.toMatchObject(UNREACHABLE);
+  expect(await pingAt(port, h2)).toEqual(ping);
 });
 
 it('closes an unauthenticated connection after a timeout, whatever it has sent', async () => {

@@ -1,6 +1,5 @@
-import { EventEmitter, once } from 'node:events';
+import { once } from 'node:events';
 import { connect as tcpConnect, createServer, type Socket } from 'node:net';
-import { createSecureContext } from 'node:tls';
 import { beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { type Log, silentLog } from '../../system/log.ts';
 import type { Identity } from '../identity/ca.ts';
@@ -13,6 +12,7 @@ import { AgentStreams } from './streams.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { listenOnLoopback } from '../../system/testing/fixtures.ts';
 import { rawCall } from '../testing/raw-call.ts';
+import { contextOf } from './client.ts';
 
 let identities: Record<string, Identity>;
 let admin: Identity;
@@ -93,15 +93,14 @@ interface Node {
   leads: boolean;
   /** Called before a frame is sent to the peer. */
   beforeSend: (peer: string) => void;
-  told: EventEmitter;
   /** What was logged. */
   log: { fields: Record<string, unknown>; message: string }[];
   stop(): Promise<void>;
 }
 
 /**
- * An agent's streams and its server. @param peers ports by host @param now the clock, for those
- * that are to be dead quickly
+ * An agent's streams and its server.
+ * @param peers the ports of the other agents, by host
  */
 async function node(
   self: string,
@@ -134,7 +133,6 @@ async function node(
     answers: [],
     leads: true,
     beforeSend: () => undefined,
-    told: new EventEmitter(),
     log: lines,
     server: await startRpcServer({
       address: '127.0.0.1',
@@ -177,6 +175,14 @@ async function agents(
   h1.streams.start();
   h2.streams.start();
   return { h1, h2, between };
+}
+
+/** Opens a stream without AgentStreams, and expects the agent of `host` to answer. */
+async function streamTo({ server }: Node, as = identities['h1']!, host = 'h2'): Promise<Socket> {
+  const target = { host, address: '127.0.0.1', port: server.port };
+  const { socket } = await openStream(target, contextOf(as), new AbortController().signal);
+  onTestFinished(() => void socket.destroy());
+  return socket;
 }
 
 const until = (what: () => void): Promise<void> =>
@@ -361,19 +367,9 @@ it('connects to an agent that joins, and disconnects from one that leaves', asyn
 
 it('takes the newer of two connections of a peer', async () => {
   const h2 = await node('h2', { h1: 1 });
-  const context = createSecureContext({ ...identities['h1']!, minVersion: 'TLSv1.3' });
-  const open = async (): Promise<Socket> => {
-    const { socket } = await openStream(
-      { host: 'h2', address: '127.0.0.1', port: h2.server.port },
-      context,
-      new AbortController().signal,
-    );
-    onTestFinished(() => void socket.destroy());
-    return socket;
-  };
-  const first = await open();
+  const first = await streamTo(h2);
   const closed = once(first.resume(), 'close');
-  const second = await open();
+  const second = await streamTo(h2);
   await closed;
   const told = once(second, 'data');
   h2.streams.send('h1', { n: 1 });
@@ -402,12 +398,7 @@ it.each([
   ],
 ])('closes a connection that receives %s, and logs the reason', async (_what, bytes, why) => {
   const h2 = await node('h2', { h1: 1 });
-  const context = createSecureContext({ ...identities['h1']!, minVersion: 'TLSv1.3' });
-  const { socket } = await openStream(
-    { host: 'h2', address: '127.0.0.1', port: h2.server.port },
-    context,
-    new AbortController().signal,
-  );
+  const socket = await streamTo(h2);
   socket.on('error', () => undefined);
   const closed = once(socket.resume(), 'close');
   socket.write(bytes);
@@ -431,16 +422,10 @@ it('continues if the handler of a message fails', async () => {
 
 it('accepts streams only from other agents of the cluster', async () => {
   const h2 = await node('h2', { h1: 1 });
-  const target = { host: 'h2', address: '127.0.0.1', port: h2.server.port };
-  const opened = (identity: Identity): Promise<unknown> =>
-    openStream(
-      target,
-      createSecureContext({ ...identity, minVersion: 'TLSv1.3' }),
-      new AbortController().signal,
-    ).then(({ socket }) => {
-      socket.destroy();
-      return 'opened';
-    });
+  const opened = async (identity: Identity): Promise<string> => {
+    (await streamTo(h2, identity)).destroy();
+    return 'opened';
+  };
   await expect(opened(admin)).rejects.toThrow('status 403');
   await expect(opened(identities['h2']!)).rejects.toThrow('status 403');
   await expect(opened({ ...stranger, ca: identities['h1']!.ca })).rejects.toThrow(
@@ -449,13 +434,7 @@ it('accepts streams only from other agents of the cluster', async () => {
   await expect(opened(identities['h1']!)).resolves.toBe('opened');
   // It may have joined while this agent was away.
   await expect(opened(identities['h3']!)).resolves.toBe('opened');
-  await expect(
-    openStream(
-      { ...target, host: 'h3' },
-      createSecureContext({ ...identities['h1']! }),
-      new AbortController().signal,
-    ),
-  ).rejects.toThrow(/h3/);
+  await expect(streamTo(h2, identities['h1'], 'h3')).rejects.toThrow(/h3/);
 });
 
 it('accepts a stream from an agent whose address it does not know', async () => {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { ArchiveStatus } from '../../model/api.ts';
+import type { ArchiveStatus, GroupStatus, MemberStatus } from '../../model/api.ts';
 import { groupStatus, memberStatus, statusDocument } from '../../decide/cluster/testing/specs.ts';
 import { renderFindings } from './doctor.ts';
 import { renderEvent } from './events.ts';
@@ -116,6 +116,9 @@ const STANDBY_SITE = {
   groups: [],
 };
 
+const statusText = (members: MemberStatus[], group: Partial<GroupStatus> = {}): string =>
+  renderStatus(statusDocument([groupStatus('main', members, group)]), PLAIN);
+
 describe('renderStatus', () => {
   it('shows the role of this site, the state of the other, and the lag', () => {
     const peer = {
@@ -215,10 +218,7 @@ describe('renderStatus', () => {
       memberStatus('n3', { role: 'logger', lagBytes: 512, lagMs: null }),
       memberStatus('n4', { role: 'standby' }),
     ];
-    const text = renderStatus(
-      statusDocument([groupStatus('main', members, { storage: 'local', commit: 'quorum' })]),
-      PLAIN,
-    );
+    const text = statusText(members, { storage: 'local', commit: 'quorum' });
     expect(text).toContain('storage local, commit quorum');
     expect(
       text
@@ -249,15 +249,8 @@ describe('renderStatus', () => {
         .filter((line) => /^ {2}n\d /.test(line))
         .map((line) => line.trim().split(/ {2,}/)[2]),
     ).toEqual(['no', 'no', 'no']);
-    expect(renderStatus(statusDocument([groupStatus('main', members)]), PLAIN)).not.toContain(
-      'VOTES',
-    );
-    expect(
-      renderStatus(
-        statusDocument([groupStatus('main', members, { commit: 'quorum', term: 0 })]),
-        PLAIN,
-      ),
-    ).not.toContain('VOTES');
+    expect(statusText(members)).not.toContain('VOTES');
+    expect(statusText(members, { commit: 'quorum', term: 0 })).not.toContain('VOTES');
   });
 
   it('shows how far WAL is archived, and why archiving is stuck', () => {
@@ -275,10 +268,7 @@ describe('renderStatus', () => {
       error: { code: 'volume-full', message: 'there is no room left', hint: 'make room' },
       gap: { timeline: 1, from: '0/3000000', to: '0/4000000' },
     };
-    const text = renderStatus(
-      statusDocument([groupStatus('main', [memberStatus('n1')], { archive })]),
-      PLAIN,
-    );
+    const text = statusText([memberStatus('n1')], { archive });
     expect(text.split('\n').slice(-5)).toEqual([
       '  WAL archive: h3 archives from n3 to /srv/wal, waiting, up to 0/5000000 (000000020000000000000004), behind by 2.0 kB, 1 min 5 s',
       '  ! archive: there is no room left',
@@ -287,25 +277,20 @@ describe('renderStatus', () => {
       '',
     ]);
     expect(
-      renderStatus(
-        statusDocument([
-          groupStatus('main', [], {
-            archive: {
-              ...archive,
-              host: null,
-              state: 'unknown',
-              source: null,
-              lsn: null,
-              segment: null,
-              lagBytes: null,
-              lagMs: null,
-              error: null,
-              gap: null,
-            },
-          }),
-        ]),
-        PLAIN,
-      ),
+      statusText([], {
+        archive: {
+          ...archive,
+          host: null,
+          state: 'unknown',
+          source: null,
+          lsn: null,
+          segment: null,
+          lagBytes: null,
+          lagMs: null,
+          error: null,
+          gap: null,
+        },
+      }),
     ).toContain('  WAL archive: nobody archives yet, unknown, nothing yet\n');
   });
 
