@@ -74,8 +74,10 @@ class HostServices<O, R extends ServiceRunner<O>> {
 
   /** Brings the runners in line with the documents. Calls run one after the other. */
   update(): Promise<void> {
-    this.#updating = this.#updating.then(() => this.#update());
-    return this.#updating;
+    const updated = this.#updating.then(() => this.#update());
+    // The caller gets the error, which must not prevent later updates.
+    this.#updating = updated.catch(() => undefined);
+    return updated;
   }
 
   /**

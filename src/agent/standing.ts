@@ -90,10 +90,13 @@ export class Standing {
     const agents = this.directory.list();
     if (agents !== before) {
       const text = `${JSON.stringify({ ...this.#options.config, agents }, null, 2)}\n`;
-      this.#writing = this.#writing.then(() =>
+      const written = this.#writing.then(() =>
         writeDurably(agentConfigFile(this.#options.dir), text),
       );
-      life.run('writing agent.json', () => this.#writing);
+
+      // A failed write is reported below, and must not prevent the later ones.
+      this.#writing = written.catch(() => undefined);
+      life.run('writing agent.json', () => written);
     }
     const ca = view.authority === null ? null : trusted(view.authority);
     if (ca !== null && ca !== this.credentials.identity.ca)
