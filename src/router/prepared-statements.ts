@@ -5,9 +5,8 @@
  */
 import { cstring, int16, message } from '../wire/buffer.ts';
 import type { Backend } from './backend.ts';
-import { traitsAt } from './outline.ts';
 import { endOfName, nameAt, NOTHING } from './requests.ts';
-import type { Traits } from './statement.ts';
+import { traitsAt, type Traits } from './statement.ts';
 
 const HEAD = 5;
 

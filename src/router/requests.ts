@@ -1,7 +1,5 @@
 /** Finds the statements in the messages that a client sends together. */
-import { traitsAt } from './outline.ts';
-import { recentText } from './recent-texts.ts';
-import { PARSED_BYTES, type Traits } from './statement.ts';
+import { traitsAt, PARSED_BYTES, type Traits } from './statement.ts';
 
 const HEAD = 5;
 const STATEMENT = 'S'.charCodeAt(0);
@@ -32,7 +30,7 @@ export function statementsIn(
       case 'P': {
         const first = endOfName(bytes, body, end);
         const traits = traitsAt(bytes, first + 1, bytes.indexOf(0, first + 1));
-        (parsed ??= new Map()).set(recentText(bytes, body, first), traits);
+        (parsed ??= new Map()).set(bytes.toString('utf8', body, first), traits);
         mentioned.push(traits);
         break;
       }
@@ -90,4 +88,4 @@ export function endOfName(bytes: Buffer, from: number, end: number): number {
 
 /** The name that begins at `from`, in a message that ends at `end`. */
 export const nameAt = (bytes: Buffer, from: number, end: number): string =>
-  recentText(bytes, from, endOfName(bytes, from, end));
+  bytes.toString('utf8', from, endOfName(bytes, from, end));

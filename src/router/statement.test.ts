@@ -1,6 +1,5 @@
 import { beforeAll, describe, expect, it } from 'vitest';
-import { traitsAt } from './outline.ts';
-import { loadParser, traitsOf } from './statement.ts';
+import { traitsAt, loadParser, traitsOf } from './statement.ts';
 
 beforeAll(loadParser);
 
@@ -77,7 +76,7 @@ describe('the traits of a statement', () => {
     expect(traitsOf(text).beginsReadOnly).toBe(readOnly);
   });
 
-  it('are the same when the statement is recognized by its outline', () => {
+  it('are the same when the statement is recognized by its shape', () => {
     const parts = [
       '1',
       '2.5e3',

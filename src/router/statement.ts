@@ -75,6 +75,12 @@ const known = new Map<string, Traits>();
 /** Loads the parser, which traitsOf() needs. */
 export const loadParser = loadModule;
 
+/** Returns the traits of the statement from `from` to `end`, which may not have arrived completely. */
+export function traitsAt(bytes: Buffer, from: number, end: number): Traits {
+  const readable = from <= end && end < bytes.length && end - from <= PARSED_BYTES;
+  return traitsOf(readable ? bytes.toString('utf8', from, end) : null);
+}
+
 /** @param text the text of a Query or Parse message, or null if it is longer than PARSED_BYTES */
 export function traitsOf(text: string | null): Traits {
   if (text === null) return ANYTHING;
@@ -117,10 +123,6 @@ export function shapeOf(text: string): string {
   }
   return shape + text.slice(from);
 }
-
-/** Whether shapeOf() removes the literals of the statement. */
-export const hasPlainLiterals = (text: string): boolean =>
-  [...text.matchAll(LITERALS)].every((match) => match[2] === undefined);
 
 /** The strings and numbers that shapeOf() removes, as they are written, with their places. */
 export function literalsIn(text: string): { at: number; text: string }[] {
