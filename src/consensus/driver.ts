@@ -4,7 +4,7 @@
  * heartbeats, and a leader that can't write loses its leadership.
  */
 import type { CasResult } from './store.ts';
-import type { Clock } from './clock.ts';
+import type { Clock } from '../system/clock.ts';
 import { mandateTicks } from './core/state.ts';
 import { Raft, type RaftBrief, type RaftStatus } from './core/raft.ts';
 import type { ConfChange, Message, Ready } from './core/types.ts';

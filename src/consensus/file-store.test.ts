@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { FileLog } from './log/file-log.ts';
 import { RaftStore } from './raft-store.ts';
-import { temporaryFolder } from '../system/testing/fixtures.ts';
+import { rethrow, temporaryFolder } from '../system/testing/fixtures.ts';
 
 let dir: string;
 let store: RaftStore;
@@ -21,12 +21,8 @@ async function open(): Promise<RaftStore> {
     timing: { tickMs: 5, heartbeatMs: 10, electionMs: 50 },
     compactAfter: { entries: 10, characters: 1e9 },
     transport: { send: () => {}, onMessage: () => {} },
-    onFatal: (error) => {
-      throw error;
-    },
-    onError: (error) => {
-      throw error;
-    },
+    onFatal: rethrow,
+    onError: rethrow,
   });
   if (storage.blank) await next.bootstrap(['solo']);
   next.start();

@@ -16,12 +16,9 @@ const again = (why: string): LeaderReply => ({ kind: 'again', why });
 
 export class LeaderRequests {
   readonly #self: string;
-  readonly #driver: Pick<Driver, 'status' | 'propose' | 'proposeConf' | 'transfer'>;
+  readonly #driver: Driver;
 
-  constructor(
-    self: string,
-    driver: Pick<Driver, 'status' | 'propose' | 'proposeConf' | 'transfer'>,
-  ) {
+  constructor(self: string, driver: Driver) {
     this.#self = self;
     this.#driver = driver;
   }

@@ -4,7 +4,7 @@
  * takes itself for the leader, even before its first timer or message after waking up.
  */
 import type { Leadership } from './store.ts';
-import type { Clock } from './clock.ts';
+import type { Clock } from '../system/clock.ts';
 import type { RaftStatus } from './core/raft.ts';
 
 export interface LeadershipSource {

@@ -1,5 +1,5 @@
 /** Requests to other agents that wait for a reply. */
-import type { Clock } from './clock.ts';
+import type { Clock } from '../system/clock.ts';
 import type { LeaderReply } from './wire.ts';
 
 interface Open {

@@ -7,7 +7,7 @@ import { randomBytes, randomInt } from 'node:crypto';
 import { PgorbitError } from '../system/errors.ts';
 import type { CasResult, Leadership, StateStore, Versioned } from './store.ts';
 import { PendingRequests } from './pending-requests.ts';
-import { systemClock, type Clock } from './clock.ts';
+import { CLOCK, type Clock } from '../system/clock.ts';
 import type { Conf } from './core/types.ts';
 import { Driver, type Timing } from './driver.ts';
 import { LeaderRequests } from './leader-requests.ts';
@@ -18,7 +18,6 @@ import { StateMachine, type CasCommand } from './state-machine.ts';
 import { Watchers } from './watchers.ts';
 import {
   asWire,
-  fromWire,
   parseEnvelope,
   WIRE_VERSION,
   type LeaderReply,
@@ -77,7 +76,7 @@ export class RaftStore implements StateStore {
     this.#options = {
       timing: {},
       requestMs: 10_000,
-      clock: systemClock,
+      clock: CLOCK,
       random: (limit) => randomInt(limit),
       run: randomBytes(6).toString('hex'),
       compactAfter: { entries: 1000, characters: 8 * 1024 * 1024 },
@@ -189,10 +188,7 @@ export class RaftStore implements StateStore {
     return answer.result;
   }
 
-  watch(
-    prefix: string,
-    onChange: (document: Versioned | { key: string; revision: number; value: null }) => void,
-  ): () => void {
+  watch(prefix: string, onChange: (document: Versioned) => void): () => void {
     return this.#watchers.watch(prefix, onChange);
   }
 
@@ -389,7 +385,7 @@ export class RaftStore implements StateStore {
     }
     const message = parsed.envelope;
     if (!mayVote && !this.#isFromLearner(message)) return;
-    if (message.kind === 'raft') this.#driver!.receive(fromWire(message.message));
+    if (message.kind === 'raft') this.#driver!.receive(message.message);
     if (message.kind === 'answer') this.#pending.answered(from, message.id, message.answer);
     if (message.kind === 'ask') this.#serve(from, message.id, message.ask);
   }

@@ -3,7 +3,7 @@
  * arrive while a query to the leader is in progress share the next query, because the leader may
  * have answered the present one before they arrived.
  */
-import type { Clock } from './clock.ts';
+import type { Clock } from '../system/clock.ts';
 import type { Driver } from './driver.ts';
 
 interface Batch {
@@ -12,7 +12,7 @@ interface Batch {
 }
 
 export class ReadBarrier {
-  readonly #driver: Pick<Driver, 'readIndex' | 'forget'>;
+  readonly #driver: Driver;
   readonly #clock: Clock;
   readonly #prefix: string;
   readonly #timeoutMs: number;
@@ -21,12 +21,7 @@ export class ReadBarrier {
   #count = 0;
   #stopped = false;
 
-  constructor(
-    driver: Pick<Driver, 'readIndex' | 'forget'>,
-    clock: Clock,
-    prefix: string,
-    timeoutMs: number,
-  ) {
+  constructor(driver: Driver, clock: Clock, prefix: string, timeoutMs: number) {
     this.#driver = driver;
     this.#clock = clock;
     this.#prefix = prefix;

@@ -80,24 +80,16 @@ describe('StateMachine', () => {
       key: constantFrom('a', 'b', 'c'),
       revision: nat(6),
       value: option(nat(3)),
-    });
+    }).map(({ id, key, revision, value }) => cas(`${id}`, key, revision, value));
     assert(
       property(array(command, { maxLength: 40 }), nat(40), (commands, cut) => {
         const whole = new StateMachine();
-        const results = commands.map(
-          ({ id, key, revision, value }) => whole.apply(cas(`${id}`, key, revision, value)).result,
-        );
+        const results = commands.map((data) => whole.apply(data).result);
         const first = new StateMachine();
-        for (const { id, key, revision, value } of commands.slice(0, cut))
-          first.apply(cas(`${id}`, key, revision, value));
+        for (const data of commands.slice(0, cut)) first.apply(data);
         const second = new StateMachine();
         second.restore(first.snapshot());
-        const rest = commands
-          .slice(cut)
-          .map(
-            ({ id, key, revision, value }) =>
-              second.apply(cas(`${id}`, key, revision, value)).result,
-          );
+        const rest = commands.slice(cut).map((data) => second.apply(data).result);
         expect(rest).toEqual(results.slice(cut));
         expect(second.snapshot()).toBe(whole.snapshot());
       }),

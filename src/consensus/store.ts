@@ -38,13 +38,10 @@ export interface StateStore {
    */
   compareAndSet(key: string, revision: number, value: unknown): Promise<CasResult>;
   /**
-   * Calls `onChange` for each present document, then for each change. Returns a function that ends
-   * it.
+   * Calls `onChange` for each present document, then for each change. A deleted document has the
+   * value null. Returns a function that ends the watch.
    */
-  watch(
-    prefix: string,
-    onChange: (document: Versioned | { key: string; revision: number; value: null }) => void,
-  ): () => void;
+  watch(prefix: string, onChange: (document: Versioned) => void): () => void;
   leadership(): Leadership;
   onLeadership(onChange: (leadership: Leadership) => void): () => void;
 }

@@ -5,7 +5,7 @@
 import type { Versioned } from './store.ts';
 import type { Change, StateMachine } from './state-machine.ts';
 
-type Listener = (document: Versioned | { key: string; revision: number; value: null }) => void;
+type Listener = (document: Versioned) => void;
 
 export class Watchers {
   readonly #machine: StateMachine;

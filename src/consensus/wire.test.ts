@@ -12,6 +12,8 @@ const PINNED: Record<number, string> = {
   1: 'feb0ad8335cad5e07f1e9296bdaacfb2',
 };
 
+const header = { from: 'a', to: 'b', term: 3 };
+
 describe('the wire format', () => {
   it('has the shape that is pinned for its version', () => {
     const hash = createHash('sha256')
@@ -21,22 +23,13 @@ describe('the wire format', () => {
   });
 
   it("accepts the core's messages after a round trip through JSON", () => {
-    const message = asWire({
-      from: 'a',
-      to: 'b',
-      term: 3,
-      type: 'heartbeat',
-      commit: 2,
-      at: 9,
-      round: 1,
-    });
+    const message = asWire({ ...header, type: 'heartbeat', commit: 2, at: 9, round: 1 });
     expect(parseEnvelope(JSON.parse(JSON.stringify(message)))).toEqual({
       ok: true,
       envelope: message,
     });
   });
 
-  const header = { from: 'a', to: 'b', term: 3 };
   const frequent: Message[] = [
     { ...header, type: 'heartbeat', commit: 2, at: 9, round: 1 },
     { ...header, type: 'heartbeat-reply', at: 9, round: 1 },
@@ -99,30 +92,8 @@ describe('the wire format', () => {
   it.each([
     [null, /version undefined/],
     [{ v: 2, kind: 'raft' }, /version 2/],
-    [
-      {
-        v: 1,
-        kind: 'raft',
-        message: {
-          type: 'vote',
-          from: 'a',
-          to: 'b',
-          term: -1,
-          lastIndex: 0,
-          lastTerm: 0,
-          force: true,
-        },
-      },
-      /term/,
-    ],
-    [
-      {
-        v: 1,
-        kind: 'raft',
-        message: { type: 'timeout-now', from: 'a', to: 'b', term: 1, more: 1 },
-      },
-      /more/,
-    ],
+    [asWire({ ...header, type: 'vote', term: -1, lastIndex: 0, lastTerm: 0, force: true }), /term/],
+    [asWire({ ...header, type: 'timeout-now', more: 1 } as never), /more/],
   ])('refuses %j', (value, why) => {
     expect(parseEnvelope(value)).toMatchObject({
       ok: false,

@@ -165,5 +165,3 @@ export function parseEnvelope(
 
 /** The core's messages and those on the wire have the same type. */
 export const asWire = (message: Message): Envelope => ({ v: WIRE_VERSION, kind: 'raft', message });
-export const fromWire = (message: Extract<Envelope, { kind: 'raft' }>['message']): Message =>
-  message;

@@ -1,20 +1,14 @@
 /** What pgorbit's accounts may do, and what others can do to them, on real servers. */
-import { readFile, rm, writeFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Client } from 'pg';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { SecretsDocument } from '../model/spec.ts';
 import { setUpAccounts } from './accounts.ts';
-import { listEngines } from './find.ts';
 import { SqlSession, superuserSettings } from './sql.ts';
 import { INVALID, VALID } from './testing/access-rules.ts';
-import {
-  makeInstance,
-  PASSWORD,
-  scratchFolder,
-  testEngines,
-  type Instance,
-} from './testing/scratch.ts';
+import { makeInstance, PASSWORD, testEngines, type Instance } from './testing/scratch.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 const secrets: SecretsDocument = {
   agent: { user: 'admin', password: PASSWORD },
@@ -23,16 +17,14 @@ const secrets: SecretsDocument = {
   monitor: { user: 'monitor', password: 'monitor-password' },
 };
 
-const home = await scratchFolder();
-afterAll(() => rm(home, { recursive: true, force: true }));
-await listEngines(home);
+const home = temporaryFolder(afterAll);
 
 describe.each(await testEngines(home))('PostgreSQL $version', (engine) => {
   let instance: Instance;
   beforeAll(async () => {
     instance = await makeInstance(home, `pg${engine.major}`, engine, { cgroup: false });
     await instance.start({ log_statement: 'ddl', max_connections: '20' });
-    await vi.waitFor(() => instance.connect().query('select 1'), { timeout: 60_000 });
+    await instance.ready();
     await setUpAccounts(instance.connect(), secrets);
   });
   afterAll(() => instance.destroy());
@@ -128,7 +120,7 @@ describe.each(await testEngines(home))('PostgreSQL $version', (engine) => {
 
   test('the replication account cannot read a database, even by logical replication', async () => {
     await connect({ ...secrets.replication, replication: 'true', database: 'replication' });
-    for (const host of ['127.0.0.1', instance.folder])
+    for (const host of ['127.0.0.1', instance.socketDir])
       for (const more of [{}, { replication: 'database' }])
         await expect(
           connect({ ...secrets.replication, host, database: 'postgres', ...more }),

@@ -8,7 +8,7 @@ import type { Sql } from './sql.ts';
 /** A random password of 144 bits, in letters that need no quoting anywhere. */
 export const drawPassword = (): string => randomBytes(18).toString('base64url');
 
-/** So many former passwords are kept. */
+/** How many former passwords are kept. */
 const FORMER_AT_MOST = 8;
 
 /** The same accounts with other passwords. */
@@ -130,14 +130,14 @@ const connecting = ({ agent, replication }: SecretsDocument): string[] => [
   replication.user,
 ];
 
-/** Those of them that ALTER ROLE gave settings, which might keep them from their work. */
+/** The settings that ALTER ROLE has given to these accounts, which might hinder their work. */
 export const withSettings = (
   secrets: SecretsDocument,
   all: readonly SessionSettings[],
 ): SessionSettings[] =>
   all.filter(({ role }) => role !== null && connecting(secrets).includes(role));
 
-/** Of an account that exists. */
+/** Changes the password of an existing account. */
 export async function setPassword(sql: Sql, { user, password }: Account): Promise<void> {
   await sql.query(`alter role ${quoteIdent(user)} with password '${verifier(password)}'`);
 }

@@ -1,9 +1,8 @@
 /** Finds the extension Citus in an installation of PostgreSQL. */
-import { execFile } from 'node:child_process';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { readText } from '../system/durable.ts';
 import { settingsIn } from './config.ts';
+import { run } from '../system/programs.ts';
 
 /** Earlier releases cannot send CREATE DATABASE to the other nodes. */
 export const OLDEST_CITUS = 13.1;
@@ -14,7 +13,7 @@ export const OLDEST_CITUS = 13.1;
  */
 export async function citusIn(bin: string, tools: ReadonlySet<string>): Promise<string | null> {
   if (!tools.has('pg_config')) return null;
-  const { stdout } = await promisify(execFile)(join(bin, 'pg_config'), ['--sharedir']);
+  const { stdout } = await run(join(bin, 'pg_config'), ['--sharedir']);
   const control = await readText(join(stdout.trim(), 'extension', 'citus.control'));
   const [release = ''] = (settingsIn(control ?? '').get('default_version') ?? '').split('-');
   return Number(release) >= OLDEST_CITUS ? release : null;

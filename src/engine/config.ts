@@ -6,7 +6,7 @@
 import { join } from 'node:path';
 import { PgorbitError } from '../system/errors.ts';
 import { readText } from '../system/durable.ts';
-import { replaceFile, replaceIfDifferent } from '../system/files.ts';
+import { replaceFile } from '../system/files.ts';
 import { isProtected, refusalOf } from './settings.ts';
 
 export const CONFIG_FILE = 'pgorbit.conf';
@@ -55,7 +55,9 @@ export function renderConfig(input: ConfigInput): string {
  * changed. PostgreSQL applies the new values when it is reloaded or restarted.
  */
 export async function writeConfig(dataDir: string, text: string): Promise<boolean> {
-  const changed = await replaceIfDifferent(join(dataDir, CONFIG_FILE), text);
+  const file = join(dataDir, CONFIG_FILE);
+  const changed = (await readText(file)) !== text;
+  if (changed) await replaceFile(file, text);
   return (await ensureInclude(dataDir)) || changed;
 }
 

@@ -24,7 +24,7 @@ import { controlFile, readControlFile, type ControlData } from './control.ts';
 import { renderIdent } from './hba.ts';
 import { initdb, type InitdbOptions } from './initdb.ts';
 import { readLeftWal, type LeftWal, type Successor } from './left-wal.ts';
-import { pidFileOf, type PidFile } from './pidfile.ts';
+import { readPidFile, type PidFile } from './pidfile.ts';
 import { forgetReserved, reserveTimelines } from './reserve-timelines.ts';
 import { rewind, type RewindOptions, type RewindResult } from './rewind/rewind.ts';
 import type { AskSource } from './rewind/source.ts';
@@ -134,7 +134,7 @@ const look = task(
     const config = join(dataDir, CONFIG_FILE);
     const [standbySignal, pidFile, text, control, changes] = await Promise.all([
       exists(join(dataDir, 'standby.signal')),
-      pidFileOf(dataDir),
+      readPidFile(dataDir),
       keptText(config).catch(() => null),
       kept
         .of(file, () => readControlFile(dataDir))

@@ -1,21 +1,19 @@
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { mkdir, readdir, readlink, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, readlink, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { promisify } from 'node:util';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 import { sleep } from '../system/lifecycle.ts';
 import { installEmbedded, removeEngines } from './embedded.ts';
 import { findEngine, listEngines } from './find.ts';
-import { scratchFolder } from './testing/scratch.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
+import { run } from '../system/programs.ts';
 
-const run = promisify(execFile);
 let home: string;
-beforeEach(async () => {
-  home = await scratchFolder();
+beforeEach(() => {
+  home = temporaryFolder();
 });
-afterEach(() => rm(home, { recursive: true, force: true }));
 
 test('two processes that copy the embedded PostgreSQL at the same time get one complete copy', async () => {
   const umask = process.umask(0o077);
@@ -63,17 +61,15 @@ test('a removal that is killed leaves no incomplete copy that could be used', as
 });
 
 test('finds the requested version, and uses the embedded PostgreSQL only if no other fits', async () => {
+  const find = (version: number | null, bin: string | null) =>
+    findEngine({ kind: 'postgres', version, bin }, home);
   const engines = await listEngines(home);
   for (const { major, bin } of engines) {
-    expect((await findEngine({ kind: 'postgres', version: major, bin: null }, home)).major).toBe(
-      major,
-    );
-    expect((await findEngine({ kind: 'postgres', version: null, bin }, home)).source).toBe(
-      'folder',
-    );
-    await expect(
-      findEngine({ kind: 'postgres', version: major === 15 ? 16 : 15, bin }, home),
-    ).rejects.toMatchObject({ code: 'engine-missing' });
+    expect((await find(major, null)).major).toBe(major);
+    expect((await find(null, bin)).source).toBe('folder');
+    await expect(find(major === 15 ? 16 : 15, bin)).rejects.toMatchObject({
+      code: 'engine-missing',
+    });
   }
   const installed = engines
     .filter((engine) => engine.source !== 'embedded')
@@ -81,7 +77,7 @@ test('finds the requested version, and uses the embedded PostgreSQL only if no o
   const embedded = engines
     .filter((engine) => engine.source === 'embedded')
     .map((engine) => engine.major);
-  const best = await findEngine({ kind: 'postgres', version: null, bin: null }, home);
+  const best = await find(null, null);
   expect(best.major).toBe(installed.length > 0 ? Math.max(...installed) : embedded[0]);
   expect(best.tools.has('initdb')).toBe(true);
 });

@@ -1,25 +1,16 @@
-import { rm } from 'node:fs/promises';
+import { setImmediate } from 'node:timers/promises';
 import { spawn } from 'node:child_process';
-import { afterAll, afterEach, describe, expect, test } from 'vitest';
+import { afterAll, beforeEach, describe, expect, test, vi } from 'vitest';
 import { sleep } from '../system/lifecycle.ts';
 import { fence, postgresProcessesIn } from './fence.ts';
 import type { Engine } from './find.ts';
 import { identify, isAlive } from '../system/proc.ts';
-import type { Postmaster } from './postmaster.ts';
-import { SqlSession } from './sql.ts';
-import { isReady } from './testing/ready.ts';
-import {
-  makeInstance,
-  PASSWORD,
-  scratchFolder,
-  testEngines,
-  type Instance,
-} from './testing/scratch.ts';
+import { makeInstance, testEngines, type Instance } from './testing/scratch.ts';
 import { EVERYTHING } from '../system/testing/long-tests.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
 
-const home = await scratchFolder();
+const home = temporaryFolder(afterAll);
 const engines = await testEngines(home);
-afterAll(() => rm(home, { recursive: true, force: true }));
 
 const cases = engines.flatMap((engine, i) =>
   (EVERYTHING ? [true, false] : [i % 2 === 0]).map(
@@ -29,32 +20,21 @@ const cases = engines.flatMap((engine, i) =>
 
 describe.each(cases)('PostgreSQL %s', (_, engine: Engine, withCgroup) => {
   let instance: Instance;
-  let postmaster: Postmaster | undefined;
-  afterEach(async () => {
-    postmaster?.release();
-    postmaster = undefined;
-    await instance.destroy();
-  });
-  const target = (): { host: string; port: number; user: string; password: string } => ({
-    host: '127.0.0.1',
-    port: instance.port,
-    user: 'admin',
-    password: PASSWORD,
-  });
-  const begin = async (): Promise<Postmaster> => {
+  beforeEach(async () => {
     instance = await makeInstance(home, `f${engine.major}`, engine, { cgroup: withCgroup });
-    postmaster = await instance.start();
-    while (!(await isReady(target()))) await sleep(20);
-    return postmaster;
-  };
+    return () => instance.destroy();
+  });
+  const fenced = () => fence(instance.dataDir, instance.cgroup);
+  const NOTHING = { killed: 0, how: 'nothing-ran' };
 
   test('no commit is acknowledged after the fence, and no acknowledged commit is lost', async () => {
-    const running = await begin();
+    const running = await instance.start();
+    await instance.ready();
     const admin = instance.connect();
     await admin.query('CREATE TABLE public.t (n int)');
     const seen = { fenced: false, acknowledged: 0, late: 0 };
     const writers = Array.from({ length: 4 }, async () => {
-      const sql = new SqlSession(target());
+      const sql = instance.connect();
       try {
         for (;;) {
           await sql.query('INSERT INTO public.t VALUES (1)');
@@ -63,21 +43,15 @@ describe.each(cases)('PostgreSQL %s', (_, engine: Engine, withCgroup) => {
         }
       } catch {
         // The fence closes the connection.
-      } finally {
-        await sql.close();
       }
     });
     while (seen.acknowledged < 200) await sleep(5);
-    const result = await fence(instance.dataDir, instance.cgroup);
+    const result = await fenced();
     expect(postgresProcessesIn(instance.dataDir)).toEqual([]);
     // Give the responses that the kernel had already delivered time to be read. Anything after that
     // would be an acknowledgement after the fence.
-    await new Promise((settled) => {
-      setImmediate(settled);
-    });
-    await new Promise((settled) => {
-      setImmediate(settled);
-    });
+    await setImmediate();
+    await setImmediate();
     seen.fenced = true;
     await Promise.all(writers);
     expect(seen.late).toBe(0);
@@ -85,14 +59,10 @@ describe.each(cases)('PostgreSQL %s', (_, engine: Engine, withCgroup) => {
     expect(result.how).toBe(instance.cgroup === null ? 'processes' : 'cgroup');
     expect(isAlive(running.id)).toBe(false);
     await running.exited;
-    expect(await fence(instance.dataDir, instance.cgroup)).toEqual({
-      killed: 0,
-      how: 'nothing-ran',
-    });
+    expect(await fenced()).toEqual(NOTHING);
 
-    running.release();
-    postmaster = await instance.start();
-    while (!(await isReady(target()))) await sleep(20);
+    await instance.start();
+    await instance.ready();
     const [row] = await instance
       .connect()
       .query<{ n: number }>('SELECT count(*)::int AS n FROM public.t');
@@ -100,44 +70,33 @@ describe.each(cases)('PostgreSQL %s', (_, engine: Engine, withCgroup) => {
   });
 
   test('kills backends that outlive their postmaster, but not a shell in the data directory', async () => {
-    const running = await begin();
-    const sql = new SqlSession(target());
+    const running = await instance.start();
+    await instance.ready();
+    const sql = instance.connect();
     // This loop does not notice that the postmaster has died, whereas pg_sleep would.
     const busy = sql
       .query('DO $$ BEGIN LOOP END LOOP; END $$', [], { timeoutMs: 60_000 })
       .catch((error: unknown) => error);
-    const [backend] = await (async () => {
-      for (;;) {
-        const rows = await instance
-          .connect()
-          .query<{ pid: number }>(
-            "SELECT pid FROM pg_stat_activity WHERE query LIKE 'DO %' AND state = 'active'",
-          );
-        if (rows.length > 0) return rows;
-      }
-    })();
-    const id = identify(backend!.pid)!;
+    const admin = instance.connect();
+    const find = "SELECT pid FROM pg_stat_activity WHERE query LIKE 'DO %' AND state = 'active'";
+    const { pid } = await vi.waitUntil(async () => (await admin.query(find))[0], 60_000);
+    const id = identify(Number(pid))!;
     const shell = spawn('sleep', ['600'], { cwd: instance.dataDir, stdio: 'ignore' });
     try {
       process.kill(running.id.pid, 'SIGKILL');
       await running.exited;
       expect(isAlive(id)).toBe(true);
-      const result = await fence(instance.dataDir, instance.cgroup);
+      const result = await fenced();
       expect(result.killed).toBeGreaterThan(0);
       expect(isAlive(id)).toBe(false);
       expect(identify(shell.pid!)).not.toBeNull();
       expect(await busy).toBeInstanceOf(Error);
     } finally {
       shell.kill('SIGKILL');
-      await sql.close();
     }
   });
 
   test('kills nothing if the server is not running', async () => {
-    instance = await makeInstance(home, `f${engine.major}`, engine, { cgroup: withCgroup });
-    expect(await fence(instance.dataDir, instance.cgroup)).toEqual({
-      killed: 0,
-      how: 'nothing-ran',
-    });
+    expect(await fenced()).toEqual(NOTHING);
   });
 });

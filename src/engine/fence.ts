@@ -5,9 +5,8 @@
  * starts no new backends.
  */
 import { readFileSync } from 'node:fs';
-import { PgorbitError } from '../system/errors.ts';
 import { sleep } from '../system/lifecycle.ts';
-import type { Cgroup } from '../system/cgroup.ts';
+import { KILL_WITHIN_MS, notKilled, type Cgroup } from '../system/cgroup.ts';
 import {
   allPids,
   childrenOf,
@@ -25,8 +24,6 @@ export interface FenceResult {
   killed: number;
   how: 'cgroup' | 'processes' | 'nothing-ran';
 }
-
-const KILL_WITHIN_MS = 15_000;
 
 /**
  * Finds the running `postgres` processes whose working directory is the data directory. Device and
@@ -97,13 +94,7 @@ async function killByScan(dataDir: string): Promise<number> {
     while (all.some(isAlive)) {
       if (performance.now() > end) {
         const left = all.filter(isAlive).map((id) => id.pid);
-        throw new PgorbitError(
-          'fence-failed',
-          `processes ${left.join(', ')} of ${dataDir} did not exit within ${KILL_WITHIN_MS / 1000} s of SIGKILL`,
-          {
-            hint: 'they are blocked in the kernel, usually by a disk: see `cat /proc/PID/stack`, repair the disk or restart the host',
-          },
-        );
+        throw notKilled(left, dataDir);
       }
       await sleep(2);
     }

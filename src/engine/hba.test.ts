@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { hbaAddress, renderHba, renderIdent } from './hba.ts';
+import { hbaAddress, renderHba, renderIdent, type HbaInput } from './hba.ts';
 import { isEdited } from './sealed-file.ts';
 
 const input = {
@@ -12,18 +12,19 @@ const input = {
   clients: [],
   tls: false,
 };
-const linesOf = (text: string): string[] =>
-  text.split('\n').filter((line) => line !== '' && !line.startsWith('#'));
+const linesOf = (patch: Partial<HbaInput>): string[] =>
+  renderHba({ ...input, ...patch })
+    .split('\n')
+    .filter((line) => line !== '' && !line.startsWith('#'));
 const scram = 'scram-sha-256';
 
 test('members may replicate, clients may not, everyone needs SCRAM, and the replication user gets nothing else', () => {
-  const text = renderHba({
-    ...input,
+  const lines = linesOf({
     memberAddresses: ['10.0.0.2', '127.0.0.1', 'fd00::2', '10.0.0.2', 'db1.example.org'],
     clients: ['samenet', '192.168.0.0/16'],
   });
   const near = ['127.0.0.1/32', '::1/128', '10.0.0.2/32', 'db1.example.org', 'fd00::2/128'];
-  expect(linesOf(text).map((line) => line.split('\t'))).toEqual([
+  expect(lines.map((line) => line.split('\t'))).toEqual([
     ['local', 'replication', 'repl', scram],
     ['local', 'all', 'repl', 'reject'],
     ['local', 'all', 'agent,monitor', scram],
@@ -45,7 +46,7 @@ test('members may replicate, clients may not, everyone needs SCRAM, and the repl
 
 test("the manifest's rules come before the default, and can't lock pgorbit out", () => {
   const rule = 'host all all all reject';
-  const lines = linesOf(renderHba({ ...input, rules: [rule], clients: ['all'] }));
+  const lines = linesOf({ rules: [rule], clients: ['all'] });
   const at = lines.indexOf(rule);
   expect(at).toBeLessThan(lines.indexOf(`host\tall\tall\tall\t${scram}`));
   for (const own of [
@@ -60,31 +61,26 @@ test("routers get through the manifest's rules, which they apply themselves", ()
   const rule = 'host all all all reject';
   const memberAddresses = ['10.0.0.2'];
   const line = `host\tall\tall\t10.0.0.2/32\t${scram}`;
-  const lines = linesOf(renderHba({ ...input, rules: [rule], routers: true, memberAddresses }));
+  const lines = linesOf({ rules: [rule], routers: true, memberAddresses });
   expect(lines.slice(0, lines.indexOf(rule))).toContain(line);
-  const without = linesOf(renderHba({ ...input, rules: [rule], memberAddresses }));
+  const without = linesOf({ rules: [rule], memberAddresses });
   expect(without.slice(0, without.indexOf(rule))).not.toContain(line);
 });
 
 test('members that copy logical slots reach the database postgres, and no other', () => {
-  const lines = linesOf(
-    renderHba({ ...input, logicalSlots: true, memberAddresses: ['10.0.0.2'], clients: ['all'] }),
-  );
+  const lines = linesOf({ logicalSlots: true, memberAddresses: ['10.0.0.2'], clients: ['all'] });
   const allowed = lines.indexOf('host\tpostgres\trepl\t10.0.0.2/32\tscram-sha-256');
   expect(allowed).toBeGreaterThan(0);
   expect(lines.indexOf('host\tall,replication\trepl\tall\treject')).toBeGreaterThan(allowed);
 });
 
 test('connections from other machines need TLS', () => {
-  const lines = linesOf(
-    renderHba({
-      ...input,
-      logicalSlots: true,
-      memberAddresses: ['10.0.0.2', '127.0.0.1'],
-      clients: ['all'],
-      tls: true,
-    }),
-  );
+  const lines = linesOf({
+    logicalSlots: true,
+    memberAddresses: ['10.0.0.2', '127.0.0.1'],
+    clients: ['all'],
+    tls: true,
+  });
   const without = lines.filter((line) => line.startsWith('host\t') && !line.endsWith('\treject'));
   expect(new Set(without.map((line) => line.split('\t')[3]))).toEqual(
     new Set(['127.0.0.1/32', '::1/128']),

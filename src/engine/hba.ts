@@ -69,53 +69,33 @@ export function renderHba(input: HbaInput): string {
   const kind = (address: string): string =>
     input.tls && !loopback.includes(address) ? 'hostssl' : 'host';
   const scram = 'scram-sha-256';
-  const rows = (lines: string[][]): string[] => lines.map((line) => line.join('\t'));
-  return sealed('pg_hba', [
-    '# For pgorbit:',
-    ...rows([
-      ['local', 'replication', replication, scram],
-      ['local', 'all', replication, 'reject'],
-      ['local', 'all', own, scram],
-      ...near.flatMap((address) => [
-        [kind(address), 'replication', replication, address, scram],
-        ...(input.logicalSlots ? [[kind(address), 'postgres', replication, address, scram]] : []),
-        [kind(address), 'all', own, address, scram],
-      ]),
-      ['host', 'all,replication', replication, 'all', 'reject'],
-    ]),
-    ...(input.citus
-      ? [
-          '# For the other nodes of Citus:',
-          ...rows(
-            near.map((address) => [
-              'hostssl',
-              'all',
-              'all',
-              address,
-              'trust',
-              'clientcert=verify-ca',
-            ]),
-          ),
-        ]
-      : []),
-    ...(input.rules.length === 0
-      ? []
-      : [
-          ...(input.routers
-            ? [
-                '# For the clients of routers:',
-                ...rows(members.map((address) => [kind(address), 'all', 'all', address, scram])),
-              ]
-            : []),
-          '# From the manifest:',
-          ...input.rules,
-        ]),
-    '# For all others:',
-    ...rows([
-      ['local', 'all', 'all', scram],
-      ...[...near, ...clients].map((address) => [kind(address), 'all', 'all', address, scram]),
-    ]),
-  ]);
+  const lines = ['# For pgorbit:'];
+  const add = (...fields: string[]): void => void lines.push(fields.join('\t'));
+  add('local', 'replication', replication, scram);
+  add('local', 'all', replication, 'reject');
+  add('local', 'all', own, scram);
+  for (const address of near) {
+    add(kind(address), 'replication', replication, address, scram);
+    if (input.logicalSlots) add(kind(address), 'postgres', replication, address, scram);
+    add(kind(address), 'all', own, address, scram);
+  }
+  add('host', 'all,replication', replication, 'all', 'reject');
+  if (input.citus) {
+    lines.push('# For the other nodes of Citus:');
+    for (const address of near)
+      add('hostssl', 'all', 'all', address, 'trust', 'clientcert=verify-ca');
+  }
+  if (input.rules.length > 0) {
+    if (input.routers) {
+      lines.push('# For the clients of routers:');
+      for (const address of members) add(kind(address), 'all', 'all', address, scram);
+    }
+    lines.push('# From the manifest:', ...input.rules);
+  }
+  lines.push('# For all others:');
+  add('local', 'all', 'all', scram);
+  for (const address of [...near, ...clients]) add(kind(address), 'all', 'all', address, scram);
+  return sealed('pg_hba', lines);
 }
 
 /** The whole pg_ident.conf. pgorbit needs no mappings of its own. */

@@ -1,15 +1,12 @@
 /** Runs initdb with pgorbit's options. */
-import { execFile } from 'node:child_process';
 import { chmod, mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { PgorbitError } from '../system/errors.ts';
 import { cleanEnvironment } from '../system/environment.ts';
 import { syncTree } from '../system/files.ts';
 import type { Engine } from './find.ts';
-
-const run = promisify(execFile);
+import { run } from '../system/programs.ts';
 
 export interface InitdbOptions {
   engine: Pick<Engine, 'bin' | 'version'>;
@@ -18,21 +15,11 @@ export interface InitdbOptions {
   superuser: string;
   /** The password of the superuser. */
   password: string;
-  /** The default is UTF8. */
-  encoding?: string;
-  /** The default is C.UTF-8, or C if the system does not have C.UTF-8. */
-  locale?: string;
-  /** Additional arguments of initdb. */
-  extra?: readonly string[];
 }
 
-let defaultLocale: Promise<string> | undefined;
-function findLocale(): Promise<string> {
-  defaultLocale ??= run('locale', ['-a']).then(
-    ({ stdout }) => (/^C\.utf-?8$/im.test(stdout) ? 'C.UTF-8' : 'C'),
-    () => 'C',
-  );
-  return defaultLocale;
+async function findLocale(): Promise<string> {
+  const { stdout } = await run('locale', ['-a']).catch(() => ({ stdout: '' }));
+  return /^C\.utf-?8$/im.test(stdout) ? 'C.UTF-8' : 'C';
 }
 
 /**
@@ -61,22 +48,15 @@ export async function initdb(options: InitdbOptions): Promise<void> {
     const passwordFile = join(secret, 'password');
     await writeFile(passwordFile, `${options.password}\n`, { mode: 0o600 });
     const args = [
-      '-D',
-      dataDir,
-      '--username',
-      options.superuser,
-      '--pwfile',
-      passwordFile,
-      '--auth',
-      'scram-sha-256',
-      '--encoding',
-      options.encoding ?? 'UTF8',
-      '--locale',
-      options.locale ?? (await findLocale()),
+      `--pgdata=${dataDir}`,
+      `--username=${options.superuser}`,
+      `--pwfile=${passwordFile}`,
+      '--auth=scram-sha-256',
+      '--encoding=UTF8',
+      `--locale=${await findLocale()}`,
       '--data-checksums',
       '--no-sync',
       '--no-instructions',
-      ...(options.extra ?? []),
     ];
     await run(join(engine.bin, 'initdb'), args, {
       cwd: '/',
@@ -84,19 +64,14 @@ export async function initdb(options: InitdbOptions): Promise<void> {
       maxBuffer: 16 * 1024 * 1024,
     });
   } catch (error) {
-    if (error instanceof PgorbitError) throw error;
-    throw explainInitdb(dataDir, engine, error);
+    throw explainInitdb(options, error);
   } finally {
     await rm(secret, { recursive: true, force: true });
   }
   await syncTree(dataDir);
 }
 
-function explainInitdb(
-  dataDir: string,
-  engine: InitdbOptions['engine'],
-  error: unknown,
-): PgorbitError {
+function explainInitdb({ dataDir, engine }: InitdbOptions, error: unknown): PgorbitError {
   const output = String((error as { stderr?: unknown }).stderr ?? '') || (error as Error).message;
   const lines = output
     .split('\n')

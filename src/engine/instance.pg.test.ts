@@ -1,39 +1,22 @@
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chown, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
-import { afterAll, afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { sleep } from '../system/lifecycle.ts';
+import { text } from 'node:stream/consumers';
+import { afterAll, beforeEach, describe, expect, test } from 'vitest';
 import { readControlFile } from './control.ts';
 import type { Engine } from './find.ts';
 import { readPidFile } from './pidfile.ts';
-import { adoptPostgres, startPostgres, stopPostgres, type Postmaster } from './postmaster.ts';
+import { adoptPostgres, startPostgres, stopPostgres } from './postmaster.ts';
 import { isAlive } from '../system/proc.ts';
-import { isReady } from './testing/ready.ts';
-import {
-  makeInstance,
-  PASSWORD,
-  scratchFolder,
-  testEngines,
-  type Instance,
-} from './testing/scratch.ts';
+import { makeInstance, testEngines, type Instance } from './testing/scratch.ts';
 import { EVERYTHING } from '../system/testing/long-tests.ts';
-import { errorWith } from '../system/testing/fixtures.ts';
+import { errorWith, temporaryFolder } from '../system/testing/fixtures.ts';
+import { run } from '../system/programs.ts';
 
-const run = promisify(execFile);
-
-const home = await scratchFolder();
+const home = temporaryFolder(afterAll);
 const engines = await testEngines(home);
-afterAll(() => rm(home, { recursive: true, force: true }));
-
-async function untilReady(instance: Instance): Promise<void> {
-  while (
-    !(await isReady({ host: '127.0.0.1', port: instance.port, user: 'admin', password: PASSWORD }))
-  )
-    await sleep(20);
-}
 
 test('this machine has the PostgreSQL versions that these tests need', () => {
   expect(engines.map((engine) => engine.major)).toEqual(expect.arrayContaining([18]));
@@ -45,19 +28,11 @@ describe.each(
     .map((engine) => [`${engine.version} ${engine.source}`, engine] as const),
 )('PostgreSQL %s', (_, engine: Engine) => {
   let instance: Instance;
-  const left: Postmaster[] = [];
   beforeEach(async () => {
     instance = await makeInstance(home, `m${engine.major}`, engine, { cgroup: true });
+    return () => instance.destroy();
   });
-  afterEach(async () => {
-    for (const postmaster of left.splice(0)) postmaster.release();
-    await instance.destroy();
-  });
-  const start = async (settings?: Record<string, string>): Promise<Postmaster> => {
-    const postmaster = await instance.start(settings);
-    left.push(postmaster);
-    return postmaster;
-  };
+  const start: Instance['start'] = (settings) => instance.start(settings);
 
   test('starts in its cgroup, as its user and with the given settings, and stops', async () => {
     const postmaster = await start({ work_mem: '5MB' });
@@ -65,7 +40,7 @@ describe.each(
     expect((await instance.cgroup?.pids()) ?? [postmaster.id.pid]).toContain(postmaster.id.pid);
     const status = await readFile(`/proc/${postmaster.id.pid}/status`, 'utf8');
     expect(status).toContain(`Uid:\t${instance.account.user?.uid ?? process.getuid?.()}\t`);
-    await untilReady(instance);
+    await instance.ready();
 
     const sql = instance.connect();
     const shown = await sql.query<{ name: string; setting: string }>(
@@ -93,33 +68,16 @@ describe.each(
     await expect(sql.query('SELECT 1')).rejects.toThrow(/ECONNREFUSED/);
 
     const again = await start();
-    await untilReady(instance);
+    await instance.ready();
     expect(await sql.query('SELECT 1 AS one')).toEqual([{ one: 1 }]);
     expect(await stopPostgres(again, 'immediate', 30_000)).toBe(true);
     expect((await readControlFile(instance.dataDir)).state).toBe('in production');
   });
 
   test('is adopted after its agent has died, and its exit is noticed', async () => {
-    const {
-      engine: { tools: _tools, ...plain },
-      cgroup,
-      dataDir,
-      port,
-      logFile,
-      account: { user },
-      folder,
-    } = instance;
-    const options = {
-      engine: plain,
-      dataDir,
-      port,
-      listen: ['127.0.0.1'],
-      socketDir: folder,
-      logFile,
-      user,
-      cgroup: null,
-      cgroupName: cgroup === null ? null : `test-${process.pid}/m${engine.major}`,
-    };
+    const { cgroup, dataDir } = instance;
+    const cgroupName = cgroup === null ? null : `test-${process.pid}/m${engine.major}`;
+    const options = { ...instance, cgroupName };
     const agent = spawn(
       process.execPath,
       [
@@ -130,15 +88,12 @@ describe.each(
       ],
       { stdio: ['ignore', 'pipe', 'inherit'] },
     );
-    let output = '';
-    agent.stdout.on('data', (chunk: Buffer) => {
-      output += chunk.toString();
-    });
+    const output = text(agent.stdout);
     expect(await once(agent, 'exit')).toEqual([null, 'SIGKILL']);
 
-    await untilReady(instance);
+    await instance.ready();
     const adopted = await adoptPostgres(dataDir, instance.account);
-    expect(adopted?.id.pid).toBe(Number(output));
+    expect(adopted?.id.pid).toBe(Number(await output));
     await instance.connect().query('CREATE TABLE public.after_the_agent ()');
     expect(await stopPostgres(adopted!, 'fast', 30_000)).toBe(true);
     await adopted!.exited;
@@ -159,15 +114,11 @@ describe.each(
 
   test('reports the reasons why it cannot start', async () => {
     const taken = createServer();
-    await new Promise<void>((resolve) => {
-      taken.listen(instance.port, '127.0.0.1', resolve);
-    });
+    await once(taken.listen(instance.port, '127.0.0.1'), 'listening');
     try {
       await expect(start()).rejects.toEqual(errorWith('port-in-use', String(instance.port)));
     } finally {
-      await new Promise((resolve) => {
-        taken.close(resolve);
-      });
+      await once(taken.close(), 'close');
     }
     await expect(start({ shared_buffers: '900TB' })).rejects.toMatchObject({
       code: expect.stringMatching(/shared-memory|setting-refused/),
@@ -184,12 +135,7 @@ describe.each(
     const first = await start();
     await expect(instance.start({ port: '1' })).rejects.toMatchObject({ code: 'port-in-use' });
     await expect(
-      startPostgres({
-        ...instance,
-        port: instance.port + 1,
-        listen: [],
-        socketDir: instance.folder,
-      }),
+      startPostgres({ ...instance, port: instance.port + 1, listen: [] }),
     ).rejects.toEqual(errorWith('locked', String(first.id.pid)));
     expect(isAlive(first.id)).toBe(true);
   });
@@ -205,26 +151,16 @@ describe.each(
 
   test('reads the same values from the control file as pg_controldata', async () => {
     const postmaster = await start();
-    await untilReady(instance);
+    await instance.ready();
     const sql = instance.connect();
-    const [server] = await sql.query<{
-      system_identifier: string;
-      redo_lsn: string;
-      timeline_id: number;
-      checkpoint_lsn: string;
-      pg_control_version: number;
-      catalog_version_no: number;
-    }>(
-      'SELECT s.system_identifier::text, s.pg_control_version, s.catalog_version_no, c.redo_lsn, c.timeline_id, c.checkpoint_lsn FROM pg_control_system() s, pg_control_checkpoint() c',
+    const [server] = await sql.query(
+      `SELECT s.system_identifier::text AS "systemIdentifier", s.pg_control_version AS "pgControlVersion",
+         s.catalog_version_no AS "catalogVersion", c.redo_lsn AS redo, c.timeline_id AS timeline,
+         c.checkpoint_lsn AS checkpoint FROM pg_control_system() s, pg_control_checkpoint() c`,
     );
     const control = await readControlFile(instance.dataDir);
     expect(control).toMatchObject({
-      systemIdentifier: server!.system_identifier,
-      pgControlVersion: server!.pg_control_version,
-      catalogVersion: server!.catalog_version_no,
-      checkpoint: server!.checkpoint_lsn,
-      redo: server!.redo_lsn,
-      timeline: server!.timeline_id,
+      ...server,
       state: 'in production',
       walLevel: 'replica',
       minRecoveryPoint: '0/0',
@@ -240,16 +176,8 @@ describe.each(
     const { stdout } = await run(join(engine.bin, 'pg_controldata'), [instance.dataDir], {
       env: { LC_ALL: 'C', TZ: 'UTC' },
     });
-    const says = new Map(
-      stdout
-        .trim()
-        .split('\n')
-        .map((line) => [
-          line.slice(0, line.indexOf(':')),
-          line.slice(line.indexOf(':') + 1).trim(),
-        ]),
-    );
-    expect({
+    const says = Object.fromEntries(stdout.split('\n').map((line) => line.split(/: */)));
+    expect(says).toMatchObject({
       'pg_control version number': String(after.pgControlVersion),
       'Catalog version number': String(after.catalogVersion),
       'Database system identifier': after.systemIdentifier,
@@ -269,28 +197,6 @@ describe.each(
       'Database block size': String(after.blockSize),
       'Bytes per WAL segment': String(after.walSegmentSize),
       'Data page checksum version': String(after.dataChecksumVersion),
-    }).toEqual(Object.fromEntries([...says].filter(([name]) => COMPARED.has(name))));
+    });
   });
 });
-
-const COMPARED = new Set([
-  'pg_control version number',
-  'Catalog version number',
-  'Database system identifier',
-  'Database cluster state',
-  'Latest checkpoint location',
-  "Latest checkpoint's REDO location",
-  "Latest checkpoint's TimeLineID",
-  'Minimum recovery ending location',
-  "Min recovery ending loc's timeline",
-  'wal_level setting',
-  'wal_log_hints setting',
-  'max_connections setting',
-  'max_worker_processes setting',
-  'max_wal_senders setting',
-  'max_prepared_xacts setting',
-  'max_locks_per_xact setting',
-  'Database block size',
-  'Bytes per WAL segment',
-  'Data page checksum version',
-]);

@@ -6,13 +6,15 @@ import { join } from 'node:path';
 import { task } from '../system/account.ts';
 import { readText } from '../system/durable.ts';
 
+const STATUSES = ['starting', 'stopping', 'ready', 'standby'] as const;
+
 export interface PidFile {
   pid: number;
   port: number;
   /** The first address on which the server listens, or "". */
   listen: string;
   /** Null until the server has created its shared memory and bound its ports. */
-  status: 'starting' | 'stopping' | 'ready' | 'standby' | null;
+  status: (typeof STATUSES)[number] | null;
 }
 
 /**
@@ -28,23 +30,16 @@ export function parsePidFile(text: string): PidFile | null {
     pid,
     port: Number(lines[3] ?? 0),
     listen: lines[5] ?? '',
-    status:
-      status === 'starting' || status === 'stopping' || status === 'ready' || status === 'standby'
-        ? status
-        : null,
+    status: STATUSES.find((known) => known === status) ?? null,
   };
 }
 
-/** Reads postmaster.pid of a data directory, or returns null if it does not exist. */
+/** Reads postmaster.pid of a data directory, or returns null if it cannot be read. */
 export async function readPidFile(dataDir: string): Promise<PidFile | null> {
-  const text = await readText(join(dataDir, 'postmaster.pid'));
+  const text = await readText(join(dataDir, 'postmaster.pid')).catch(() => null);
   return text === null ? null : parsePidFile(text);
 }
 
-/** Like readPidFile, but returns null also if the file cannot be read. */
-export const pidFileOf = (dataDir: string): Promise<PidFile | null> =>
-  readPidFile(dataDir).catch(() => null);
-
 export const pidFileTask = task('pid-file', ({ dataDir }: { dataDir: string }) =>
-  pidFileOf(dataDir),
+  readPidFile(dataDir),
 );

@@ -3,16 +3,15 @@ import { writeFileSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgorbitError } from '../system/errors.ts';
-import { sleep } from '../system/lifecycle.ts';
+import { Bell, sleep } from '../system/lifecycle.ts';
 import type { Cgroup } from '../system/cgroup.ts';
 import { type WatchedProcess, launch, watch } from '../system/watched-process.ts';
 import { explainStartFailure } from './explain.ts';
 import { readTail } from '../system/files.ts';
-import type { Engine } from './find.ts';
 import type { Account } from '../system/account.ts';
 import type { OsUser } from '../system/os-user.ts';
 import { pidFileTask } from './pidfile.ts';
-import { checkBeforeStart } from './preflight.ts';
+import { checkBeforeStart, type Plan } from './preflight.ts';
 import {
   belongsTo,
   folderKey,
@@ -25,19 +24,11 @@ import {
 import { reach } from '../system/reach.ts';
 import { guardTablespacesTask } from './tablespaces.ts';
 
-export interface StartOptions {
-  engine: Engine;
-  dataDir: string;
-  port: number;
-  /** The addresses on which the server listens. If there are none, it uses only Unix sockets. */
-  listen: readonly string[];
-  socketDir: string;
+export interface StartOptions extends Plan {
   /**
    * The agent opens this file, so that it may be in a folder where PostgreSQL's user cannot write.
    */
   logFile: string;
-  /** The account that owns the data directory and runs the server. */
-  account: Account;
   cgroup: Cgroup | null;
   /** Passed on the command line, so that they override all configuration files. */
   settings?: Record<string, string>;
@@ -208,12 +199,8 @@ export async function stopPostgres(
 ): Promise<boolean> {
   if (!isAlive(postmaster.id)) return true;
   sendSignal(postmaster.id.pid, SIGNALS[mode]);
-  const enough = new AbortController();
-  const forward = (): void => enough.abort();
-  signal?.addEventListener('abort', forward, { once: true });
-  if (signal?.aborted) enough.abort();
-  void postmaster.exited.then(forward);
-  await sleep(timeoutMs, enough.signal);
-  signal?.removeEventListener('abort', forward);
+  const exit = new Bell();
+  void postmaster.exited.then(() => exit.ring());
+  await exit.wait(timeoutMs, signal);
   return !isAlive(postmaster.id);
 }

@@ -1,4 +1,5 @@
 /** Cheap checks before PostgreSQL is started, whose errors explain how to solve the problem. */
+import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -12,12 +13,14 @@ import { reach } from '../system/reach.ts';
 /** The size of sun_path (see unix(7)), without the final NUL. */
 const LONGEST_SOCKET = 107;
 
-interface Plan {
+export interface Plan {
   engine: Engine;
   dataDir: string;
   port: number;
+  /** The addresses on which the server listens. If there are none, it uses only Unix sockets. */
   listen: readonly string[];
   socketDir: string;
+  /** The account that owns the data directory and runs the server. */
   account: Account;
 }
 
@@ -114,13 +117,8 @@ async function checkOwner({ dataDir, account: { user } }: Plan): Promise<void> {
 async function checkPort(address: string, port: number): Promise<void> {
   const server = createServer();
   try {
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', reject);
-      server.listen(
-        { port, exclusive: true, ...(address === '*' ? {} : { host: address }) },
-        resolve,
-      );
-    });
+    server.listen({ port, exclusive: true, ...(address === '*' ? {} : { host: address }) });
+    await once(server, 'listening');
   } catch (error) {
     if (errnoOf(error) !== 'EADDRINUSE') return;
     throw new PgorbitError(
@@ -131,10 +129,6 @@ async function checkPort(address: string, port: number): Promise<void> {
         cause: error,
       },
     );
-  } finally {
-    if (server.listening)
-      await new Promise((resolve) => {
-        server.close(resolve);
-      });
   }
+  await once(server.close(), 'close');
 }

@@ -3,12 +3,12 @@
  * of each option, prints one setting and exits. It needs no data directory, and root may run it
  * (see PostmasterMain in src/backend/postmaster/postmaster.c).
  */
-import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { cleanEnvironment } from '../system/environment.ts';
 import type { Engine } from './find.ts';
 import { PgorbitError } from '../system/errors.ts';
 import type { ClusterSpec } from '../model/spec.ts';
+import { run } from '../system/programs.ts';
 
 /** Throws `setting-refused` with all settings of `spec` that this PostgreSQL does not accept. */
 export async function refuseBadSettings(engine: Engine, spec: ClusterSpec): Promise<void> {
@@ -55,16 +55,14 @@ export function reservesAll(settings: Readonly<Record<string, string>>): string 
 /** The server's error message about these settings, or null. */
 function complaint(engine: Engine, settings: readonly [string, string][]): Promise<string | null> {
   const options = settings.flatMap(([name, value]) => ['-c', `${name}=${value}`]);
-  return new Promise((resolve) => {
-    execFile(
-      join(engine.bin, 'postgres'),
-      ['-C', 'max_connections', '-D', '/', '-c', 'config_file=/dev/null', ...options],
-      { env: cleanEnvironment(), timeout: 20_000 },
-      (error, _stdout, stderr) => {
-        resolve(error === null ? null : parseComplaint(stderr, settings));
-      },
-    );
-  });
+  return run(
+    join(engine.bin, 'postgres'),
+    ['-C', 'max_connections', '-D', '/', '-c', 'config_file=/dev/null', ...options],
+    { env: cleanEnvironment(), timeout: 20_000 },
+  ).then(
+    () => null,
+    ({ stderr }: { stderr: string }) => parseComplaint(stderr, settings),
+  );
 }
 
 /** Joins the server's FATAL and HINT messages. */

@@ -20,7 +20,7 @@ export interface SqlTarget {
   database?: string;
   /** 2000 when it is left out. */
   connectTimeoutMs?: number;
-  /** Where the server is on another machine; left out: no TLS. */
+  /** How TLS is used if the server is on another machine. By default it is not used. */
   remoteTls?: RemoteTls | undefined;
   /** Further settings of the session, such as `jit=off`. */
   settings?: readonly string[];
@@ -42,8 +42,8 @@ const QUERY_TIMEOUT_MS = 5_000;
 const CLOSE_TIMEOUT_MS = 1_000;
 
 /**
- * What ALTER ROLE, ALTER DATABASE or the server's configuration say of these is not for pgorbit's
- * own sessions: settings of the connection win over all of them.
+ * The settings of pgorbit's own sessions. They are sent with the connection, so that they override
+ * ALTER ROLE, ALTER DATABASE and the server's configuration.
  */
 export const OWN_SETTINGS = [
   'statement_timeout=0',
@@ -78,10 +78,7 @@ export const TOO_MANY_CONNECTIONS = '53300';
  */
 const AWAY = /^(?:08...|57P..|ECONN[A-Z]+|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|EPIPE)$/;
 
-/**
- * True where an error of a session says that the server is not there at the moment, and nothing of
- * what it was asked.
- */
+/** Whether an error means that the server is unavailable, rather than that a statement has failed. */
 export function isAway(error: unknown): boolean {
   if (error instanceof PgorbitError) return error.code === 'timed-out';
   if (!(error instanceof Error)) return false;
@@ -153,7 +150,7 @@ export class SqlSession {
       return (await Promise.race([answer, late])).rows;
     } catch (error) {
       if (error instanceof PgorbitError) {
-        answer.catch(() => undefined); // told already: the statement's own end comes with the cut
+        answer.catch(() => undefined); // The caller gets the timeout instead.
         this.#drop(pending);
         cut(client);
       }

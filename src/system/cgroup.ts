@@ -30,7 +30,17 @@ export interface Cgroup {
 }
 
 const TOP = 'pgorbit';
-const KILL_WITHIN_MS = 15_000;
+export const KILL_WITHIN_MS = 15_000;
+
+export const notKilled = (pids: number[], where: string): PgorbitError =>
+  new PgorbitError(
+    'fence-failed',
+    `processes ${pids.join(', ')} in ${where} did not exit within ${KILL_WITHIN_MS / 1000} s of SIGKILL`,
+    {
+      hint: 'they are blocked in the kernel, usually by a disk: see `cat /proc/PID/stack`, repair the disk or restart the host',
+    },
+  );
+
 /**
  * Errors that mean that this machine does not allow pgorbit to create cgroups: the hierarchy is
  * read-only or belongs to somebody else, as in many containers.
@@ -154,15 +164,7 @@ function cgroupAt(top: string, path: string): Cgroup {
         () => false,
       );
       if (!killed) for (const pid of await pids()) sendSignal(pid, 'SIGKILL');
-      if (performance.now() > end) {
-        throw new PgorbitError(
-          'fence-failed',
-          `processes ${(await pids()).join(', ')} in ${path} did not exit within ${KILL_WITHIN_MS / 1000} s of SIGKILL`,
-          {
-            hint: 'they are blocked in the kernel, usually by a disk: see `cat /proc/PID/stack`, repair the disk or restart the host',
-          },
-        );
-      }
+      if (performance.now() > end) throw notKilled(await pids(), path);
     }
   }
 

@@ -8,6 +8,7 @@ export interface Clock {
   after(ms: number, run: () => void): () => void;
 }
 
+/** CLOCK_MONOTONIC. It keeps running while a process is stopped, but not while the machine sleeps. */
 export const CLOCK: Clock = {
   now: () => performance.now(),
   after(ms, run) {

@@ -1,19 +1,12 @@
 import { readFile, rm, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { KeptReads, writeDurably } from './durable.ts';
 import { temporaryFolder } from './testing/fixtures.ts';
 
-let dir: string;
-beforeEach(() => {
-  dir = temporaryFolder();
-});
-afterEach(async () => {
-  vi.restoreAllMocks();
-});
-
 it('reads a file again if it was replaced, changed, or written very recently', async () => {
-  const file = join(dir, 'small');
+  onTestFinished(() => void vi.restoreAllMocks());
+  const file = join(temporaryFolder(), 'small');
   const kept = new KeptReads();
   let reads = 0;
   const read = (): Promise<string | null> =>

@@ -1,26 +1,22 @@
 import { appendFileSync, readFileSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it } from 'vitest';
+import { beforeEach, expect, it } from 'vitest';
 import type { EventDraft } from './event.ts';
 import { EventLog } from './event-log.ts';
-import { temporaryFolder } from './testing/fixtures.ts';
+import { rethrow, temporaryFolder } from './testing/fixtures.ts';
 
 const draft = (message: string): EventDraft => ({ level: 'info', kind: 'member-joined', message });
 
-function open(file: string, limit?: number): EventLog {
-  return new EventLog({
-    file,
-    host: 'h1',
-    now: () => 0,
-    onError: (error) => {
-      throw error;
-    },
-    ...(limit === undefined ? {} : { limit }),
-  });
-}
+let file: string;
+beforeEach(() => {
+  file = join(temporaryFolder(), 'events');
+});
+const open = (options: { limit?: number } = {}): EventLog =>
+  new EventLog({ file, host: 'h1', now: () => 0, onError: rethrow, ...options });
+const messagesIn = (log: EventLog): string[] => log.after(0, 10).map((event) => event.message);
 
 it('adds time, sequence and host', () => {
-  const log = open(join(temporaryFolder(), 'events'));
+  const log = open();
   expect(log.sequence).toBe(0);
   expect(log.append({ ...draft('n1 joined'), group: 'main', member: 'n1' })).toEqual({
     time: '1970-01-01T00:00:00.000Z',
@@ -36,7 +32,7 @@ it('adds time, sequence and host', () => {
 });
 
 it('returns the events after a sequence number, up to a limit', () => {
-  const log = open(join(temporaryFolder(), 'events'));
+  const log = open();
   for (let n = 1; n <= 10; n++) log.append(draft(`event ${n}`));
   expect(log.after(7, 100).map((event) => event.sequence)).toEqual([8, 9, 10]);
   expect(log.after(0, 3).map((event) => event.sequence)).toEqual([1, 2, 3]);
@@ -44,55 +40,48 @@ it('returns the events after a sequence number, up to a limit', () => {
 });
 
 it('continues the numbering after a restart, and still has the earlier events', () => {
-  const file = join(temporaryFolder(), 'events');
-  open(file).append(draft('before'));
-  const again = open(file);
+  open().append(draft('before'));
+  const again = open();
   expect(again.append(draft('after')).sequence).toBe(2);
-  expect(again.after(0, 10).map((event) => event.message)).toEqual(['before', 'after']);
+  expect(messagesIn(again)).toEqual(['before', 'after']);
 });
 
 it('ignores a line that is incomplete after a crash, and starts a new one', () => {
-  const file = join(temporaryFolder(), 'events');
-  const first = open(file);
+  const first = open();
   first.append(draft('one'));
   first.append(draft('two'));
   truncateSync(file, statSync(file).size - 10);
-  const second = open(file);
-  expect(second.after(0, 10).map((event) => event.message)).toEqual(['one']);
+  const second = open();
+  expect(messagesIn(second)).toEqual(['one']);
   second.append(draft('three'));
-  expect(
-    open(file)
-      .after(0, 10)
-      .map((event) => event.message),
-  ).toEqual(['one', 'three']);
+  expect(messagesIn(open())).toEqual(['one', 'three']);
   appendFileSync(file, '\0\0\0');
-  expect(open(file).sequence).toBe(2);
+  expect(open().sequence).toBe(2);
 });
 
 it('keeps two files of limited size, and continues the numbering', () => {
-  const file = join(temporaryFolder(), 'events');
-  const log = open(file, 2_000);
+  const log = open({ limit: 2_000 });
   for (let n = 1; n <= 1_000; n++) log.append(draft(`event ${n}`));
   expect(statSync(file).size).toBeLessThanOrEqual(2_000);
   expect(statSync(`${file}.1`).size).toBeLessThanOrEqual(2_000);
   // These events come from the files, which contain fewer than the memory.
-  const sequences = open(file, 2_000)
+  const sequences = open({ limit: 2_000 })
     .after(0, 1_000)
     .map((event) => event.sequence);
   expect(sequences.at(-1)).toBe(1_000);
   expect(sequences).toEqual(sequences.map((_, index) => sequences[0]! + index));
-  expect(open(file, 2_000).append(draft('next')).sequence).toBe(1_001);
+  expect(open({ limit: 2_000 }).append(draft('next')).sequence).toBe(1_001);
 });
 
 it('reads older events than it holds in memory from the files', () => {
-  const log = open(join(temporaryFolder(), 'events'));
+  const log = open();
   for (let n = 1; n <= 500; n++) log.append(draft(`event ${n}`));
   expect(log.after(0, 1_000).length).toBe(500);
   expect(log.after(2, 1).map((event) => event.message)).toEqual(['event 3']);
 });
 
 it('wakes waiting callers, and stops waiting when the caller aborts', async () => {
-  const log = open(join(temporaryFolder(), 'events'));
+  const log = open();
   const waiting = log.wait(0, 60_000);
   const caller = new AbortController();
   const leaving = log.wait(0, 60_000, caller.signal);
@@ -105,7 +94,7 @@ it('wakes waiting callers, and stops waiting when the caller aborts', async () =
 });
 
 it('continues for a follower whose last event was lost in a crash', async () => {
-  const log = open(join(temporaryFolder(), 'events'));
+  const log = open();
   log.append(draft('one'));
   const waiting = log.wait(7, 60_000);
   log.append(draft('two'));
@@ -126,7 +115,6 @@ it('still returns events that it could not write', () => {
 });
 
 it('writes one JSON document per line', () => {
-  const file = join(temporaryFolder(), 'events');
-  open(file).append(draft('two\nlines'));
+  open().append(draft('two\nlines'));
   expect(readFileSync(file, 'utf8').split('\n').length).toBe(2);
 });

@@ -4,7 +4,7 @@
  */
 import { appendFileSync, readFileSync, renameSync, statSync } from 'node:fs';
 import { errnoOf } from './errors.ts';
-import { sleep } from './lifecycle.ts';
+import { Bell } from './lifecycle.ts';
 import type { EventDraft, OrbitEvent } from './event.ts';
 
 export interface EventLogOptions {
@@ -38,7 +38,7 @@ export class EventLog {
   #sequence: number;
   /** The newest events in order, without gaps. */
   #recent: OrbitEvent[];
-  readonly #waiters = new Set<() => void>();
+  readonly #waiters = new Set<Bell>();
 
   constructor(options: EventLogOptions) {
     this.#options = options;
@@ -75,7 +75,7 @@ export class EventLog {
     this.#write(`${JSON.stringify(event)}\n`);
     this.#recent.push(event);
     if (this.#recent.length > RECENT) this.#recent.shift();
-    for (const wake of this.#waiters) wake();
+    for (const waiter of this.#waiters) waiter.ring();
     return event;
   }
 
@@ -100,14 +100,11 @@ export class EventLog {
     // A follower may have received events that were lost from the file in a crash. It continues
     // with the next event.
     const after = Math.min(afterSequence, this.#sequence);
-    if (this.#sequence === after && !signal?.aborted) {
-      const waiting = new AbortController();
-      const wake = (): void => waiting.abort();
-      this.#waiters.add(wake);
-      signal?.addEventListener('abort', wake, { once: true });
-      await sleep(ms, waiting.signal);
-      signal?.removeEventListener('abort', wake);
-      this.#waiters.delete(wake);
+    if (this.#sequence === after) {
+      const appended = new Bell();
+      this.#waiters.add(appended);
+      await appended.wait(ms, signal);
+      this.#waiters.delete(appended);
     }
     return this.after(after, 1000);
   }
@@ -125,7 +122,7 @@ export class EventLog {
     } catch (error) {
       // If the disk is full, part of the line may have been written.
       this.#torn = true;
-      this.#size = sizeOf(this.#options.file);
+      this.#size = statSync(this.#options.file, { throwIfNoEntry: false })?.size ?? 0;
       this.#options.onError(error, 'writing the event log');
     }
   }
@@ -150,8 +147,4 @@ function readText(file: string): string {
     if (errnoOf(error) === 'ENOENT') return '';
     throw error;
   }
-}
-
-function sizeOf(file: string): number {
-  return statSync(file, { throwIfNoEntry: false })?.size ?? 0;
 }

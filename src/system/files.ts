@@ -1,11 +1,9 @@
 /** Functions for the files of PostgreSQL and other long-running processes. */
-import { execFile } from 'node:child_process';
 import { open } from 'node:fs/promises';
-import { promisify } from 'node:util';
-import { readText, writeDurably } from './durable.ts';
+import { writeDurably } from './durable.ts';
 import { ifMissing } from './errors.ts';
+import { run } from './programs.ts';
 
-const run = promisify(execFile);
 const TAIL_BYTES = 16_384;
 
 /**
@@ -62,14 +60,4 @@ export async function readTail(file: string, from = 0): Promise<string> {
 /** Replaces a small file of PostgreSQL durably. It gets the same owner as its folder. */
 export function replaceFile(file: string, text: string): Promise<void> {
   return writeDurably(file, text, { asFolderOwner: true });
-}
-
-/**
- * Like replaceFile, but does nothing if the file already has this text. Returns whether the file
- * was changed.
- */
-export async function replaceIfDifferent(file: string, text: string): Promise<boolean> {
-  if ((await readText(file)) === text) return false;
-  await replaceFile(file, text);
-  return true;
 }

@@ -1,13 +1,6 @@
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { Bell, inStep, Lifecycle } from './lifecycle.ts';
-
-let life: Lifecycle;
-beforeEach(() => {
-  life = new Lifecycle((error) => {
-    throw error;
-  });
-});
-afterEach(() => life.stop());
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { Bell, inStep, Lifecycle, sleep } from './lifecycle.ts';
+import { rethrow } from './testing/fixtures.ts';
 
 it('aligns waits of at least half a second, and does not change shorter ones', () => {
   for (const now of [0, 123.4, 250, 999.9, 77_777.7]) {
@@ -21,6 +14,8 @@ it('aligns waits of at least half a second, and does not change shorter ones', (
 });
 
 it('after a call that returned false, waits until it is woken', async () => {
+  const life = new Lifecycle(rethrow);
+  onTestFinished(() => life.stop());
   let rounds = 0;
   const woken = new Bell();
   life.every(
@@ -34,9 +29,7 @@ it('after a call that returned false, waits until it is woken', async () => {
   );
   await vi.waitFor(() => expect(rounds).toBe(2), { interval: 1 });
   // Wait for at least ten intervals of a running loop.
-  await new Promise((resolve) => {
-    setTimeout(resolve, 50);
-  });
+  await sleep(50);
   expect(rounds).toBe(2);
   woken.ring();
   await vi.waitFor(() => expect(rounds).toBeGreaterThan(3), { interval: 1 });

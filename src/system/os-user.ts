@@ -2,14 +2,11 @@
  * Chooses the user that runs PostgreSQL if pgorbit runs as root, because PostgreSQL refuses to run
  * as root.
  */
-import { execFile } from 'node:child_process';
 import { lchown, readdir } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { PgorbitError } from './errors.ts';
-
-const run = promisify(execFile);
+import { run } from './programs.ts';
 
 export interface OsUser {
   name: string;

@@ -1,9 +1,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import {
   childrenOf,
   folderKey,
@@ -15,32 +14,28 @@ import {
   withDescendants,
 } from './proc.ts';
 import { sleep } from './lifecycle.ts';
+import { temporaryFolder } from './testing/fixtures.ts';
 
 test('identifies a running process, even if its name contains special characters', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'pgorbit-test-'));
-  const odd = join(folder, 'x) R 1 (');
+  const odd = join(temporaryFolder(), 'x) R 1 (');
   symlinkSync('/bin/sleep', odd);
   const child = spawn(odd, ['600']);
-  try {
-    await once(child, 'spawn');
-    const id = identify(child.pid!)!;
-    expect(id.startTime).toMatch(/^\d+$/);
-    expect(parentOf(id.pid)).toBe(process.pid);
-    expect(childrenOf(process.pid)).toContain(id.pid);
-    expect(withDescendants([process.pid])).toEqual(expect.arrayContaining([process.pid, id.pid]));
-    expect(isAlive(id)).toBe(true);
-    expect(isAlive({ ...id, startTime: String(Number(id.startTime) + 1) })).toBe(false);
-    expect(isAlive({ ...id, bootId: 'another' })).toBe(false);
-    expect(runsProgram(process.pid, 'postgres')).toBe(false);
-    child.kill('SIGKILL');
-    await once(child, 'exit');
-    expect(isAlive(id)).toBe(false);
-    expect(identify(id.pid)).toBeNull();
-    expect(sendSignal(id.pid, 'SIGKILL')).toBe(false);
-  } finally {
-    child.kill('SIGKILL');
-    rmSync(folder, { recursive: true });
-  }
+  onTestFinished(() => void child.kill('SIGKILL'));
+  await once(child, 'spawn');
+  const id = identify(child.pid!)!;
+  expect(id.startTime).toMatch(/^\d+$/);
+  expect(parentOf(id.pid)).toBe(process.pid);
+  expect(childrenOf(process.pid)).toContain(id.pid);
+  expect(withDescendants([process.pid])).toEqual(expect.arrayContaining([process.pid, id.pid]));
+  expect(isAlive(id)).toBe(true);
+  expect(isAlive({ ...id, startTime: String(Number(id.startTime) + 1) })).toBe(false);
+  expect(isAlive({ ...id, bootId: 'another' })).toBe(false);
+  expect(runsProgram(process.pid, 'postgres')).toBe(false);
+  child.kill('SIGKILL');
+  await once(child, 'exit');
+  expect(isAlive(id)).toBe(false);
+  expect(identify(id.pid)).toBeNull();
+  expect(sendSignal(id.pid, 'SIGKILL')).toBe(false);
 });
 
 test('a zombie is not alive', async () => {
@@ -48,15 +43,12 @@ test('a zombie is not alive', async () => {
   const parent = spawn('/bin/sh', ['-c', 'sleep 0 & echo $!; exec sleep 600'], {
     stdio: ['ignore', 'pipe', 'ignore'],
   });
-  try {
-    const [chunk] = (await once(parent.stdout, 'data')) as [Buffer];
-    const pid = Number(chunk.toString());
-    while (identify(pid) !== null) await sleep(5);
-    expect(sendSignal(pid, 'SIGCONT')).toBe(true);
-    expect(childrenOf(parent.pid!)).not.toContain(pid);
-  } finally {
-    parent.kill('SIGKILL');
-  }
+  onTestFinished(() => void parent.kill('SIGKILL'));
+  const [chunk] = (await once(parent.stdout, 'data')) as [Buffer];
+  const pid = Number(chunk.toString());
+  while (identify(pid) !== null) await sleep(5);
+  expect(sendSignal(pid, 'SIGCONT')).toBe(true);
+  expect(childrenOf(parent.pid!)).not.toContain(pid);
 });
 
 test('identifies a folder regardless of its path', () => {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { identify } from './proc.ts';
 import { alreadyRuns, lockFolder, ownerOf, type ProcessLock } from './process-lock.ts';
-import type { Request } from '../engine/testing/lock-contender.ts';
+import type { Request } from './testing/lock-contender.ts';
 import { temporaryFolder } from './testing/fixtures.ts';
 
 interface Details {
@@ -28,7 +28,7 @@ const lock = (port = 1): Promise<ProcessLock<Details>> =>
 
 it('only one of many processes takes over the lock of a dead owner', async () => {
   const contenders = Array.from({ length: 6 }, () =>
-    fork(new URL('../engine/testing/lock-contender.ts', import.meta.url), {
+    fork(new URL('./testing/lock-contender.ts', import.meta.url), {
       execArgv: ['--import', 'tsx'],
     }),
   );

@@ -1,5 +1,10 @@
-/** Finds pgorbit's programs, which scripts/build.mjs builds. */
+/** Finds pgorbit's programs, which scripts/build.mjs builds, and runs other programs. */
+import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+
+/** Runs a program and returns its output. If it fails, the error has the field `stderr`. */
+export const run = promisify(execFile);
 
 export type Program =
   | 'agent'

@@ -1,19 +1,14 @@
-import { execFile } from 'node:child_process';
 import { mkdir, mkdtemp, readFile, rename, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
-import { promisify } from 'node:util';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { sleep } from './lifecycle.ts';
 import { fence } from '../engine/fence.ts';
 import { giveTo, postgresOsUser, type OsUser } from './os-user.ts';
 import { adoptPostgres } from '../engine/postmaster.ts';
 import { folderKey } from './proc.ts';
 import { mountPoints, reach, release } from './reach.ts';
-import { isReady } from '../engine/testing/ready.ts';
-import { makeInstance, PASSWORD, testEngines } from '../engine/testing/scratch.ts';
-
-const run = promisify(execFile);
+import { makeInstance, testEngines } from '../engine/testing/scratch.ts';
+import { run } from './programs.ts';
 
 // Bind mounts and files of other users need root.
 describe.skipIf(process.getuid?.() !== 0)(
@@ -115,15 +110,7 @@ describe.skipIf(process.getuid?.() !== 0)(
       const instance = await makeInstance(join(closed, 'home'), 'm', engine!, { cgroup: true });
       try {
         const postmaster = await instance.start();
-        while (
-          !(await isReady({
-            host: instance.folder,
-            port: instance.port,
-            user: 'admin',
-            password: PASSWORD,
-          }))
-        )
-          await sleep(20);
+        await instance.ready(instance.socketDir);
         const adopted = await adoptPostgres(instance.dataDir, instance.account);
         expect(adopted?.id).toEqual(postmaster.id);
         adopted?.release();

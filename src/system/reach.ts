@@ -4,15 +4,13 @@
  * bind-mounted to /run/pgorbit/<hash>/dir, inside a folder that only this user may enter.
  */
 import { folderKey } from './proc.ts';
-import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { lstat, mkdir, readFile, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
-import { promisify } from 'node:util';
 import { PgorbitError, errnoOf } from './errors.ts';
 import type { OsUser } from './os-user.ts';
+import { run } from './programs.ts';
 
-const run = promisify(execFile);
 const RUN = '/run/pgorbit';
 
 /**

@@ -23,16 +23,13 @@ const LOG_LIMIT = 64 * 1024 * 1024;
  * copied synchronously, so that only lines written within the last microseconds may be lost.
  */
 export async function rotateLog(file: string, limit: number = LOG_LIMIT): Promise<boolean> {
-  if (!(await isLarger(file, limit))) return false;
+  const found = await stat(file).catch(ifMissing(null));
+  if (found === null || found.size <= limit) return false;
   const aside = `${file}.1.tmp`;
   await copyFile(file, aside, constants.COPYFILE_FICLONE);
   finish(file, aside);
   renameSync(aside, `${file}.1`);
   return true;
-}
-
-async function isLarger(file: string, limit: number): Promise<boolean> {
-  return ((await stat(file).catch(ifMissing(null)))?.size ?? 0) > limit;
 }
 
 /** Copies the lines added in the meantime, and truncates the log. */

@@ -17,12 +17,10 @@ interface Host {
   up: boolean;
 }
 
-export interface ClusterOptions {
+export interface ClusterOptions extends Pick<RaftStoreOptions, 'compactAfter' | 'requestMs'> {
   seed?: number;
   /** Percentage of messages that are lost. */
   loss?: number;
-  compactAfter?: { entries: number; characters: number };
-  requestMs?: number;
 }
 
 export class TestCluster {
@@ -179,10 +177,7 @@ export class TestCluster {
         if (this.hosts.get(name)?.up) this.fatal.push({ host: name, error });
       },
       onError: (error) => this.errors.push(error),
-      ...(this.#options.compactAfter === undefined
-        ? {}
-        : { compactAfter: this.#options.compactAfter }),
-      ...(this.#options.requestMs === undefined ? {} : { requestMs: this.#options.requestMs }),
+      ...this.#options,
     };
     const store = new RaftStore(options);
     const host: Host = { store, storage, told: store.leadership(), up: true };

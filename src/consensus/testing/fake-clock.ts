@@ -2,7 +2,7 @@
  * A clock that only advances on request. Timers fire in order, and all resulting work is done
  * before the next one.
  */
-import type { Clock } from '../clock.ts';
+import type { Clock } from '../../system/clock.ts';
 
 interface Timer {
   at: number;

@@ -1,51 +1,32 @@
 import { expect, it, describe } from 'vitest';
 import { missing, pendingRestarts } from './health.ts';
 import { groupStatus, memberStatus, statusDocument, twoMembers } from './testing/specs.ts';
+import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 
 const base = twoMembers();
+const missingWith = (members: MemberStatus[], patch: Partial<GroupStatus> = {}): string[] =>
+  missing(statusDocument([groupStatus('main', members, patch)]), base);
 
 describe('missing', () => {
   const up = [memberStatus('n1', { role: 'primary', state: 'running' }), memberStatus('n2')];
 
   it('is empty if all members are healthy', () => {
-    expect(missing(statusDocument([groupStatus('main', up)]), base)).toEqual([]);
+    expect(missingWith(up)).toEqual([]);
   });
 
   it('names members that are absent, not ready, or not yet removed', () => {
     expect(missing(statusDocument([]), base)).toEqual(['group main is not known yet']);
-    expect(missing(statusDocument([groupStatus('main', up.slice(0, 1))]), base)).toEqual([
-      'n2 is not made yet',
-    ]);
+    expect(missingWith(up.slice(0, 1))).toEqual(['n2 is not made yet']);
     expect(
-      missing(
-        statusDocument([
-          groupStatus('main', [
-            up[0]!,
-            memberStatus('n2', { state: 'attaching', step: 'cloning n1' }),
-          ]),
-        ]),
-        base,
-      ),
+      missingWith([up[0]!, memberStatus('n2', { state: 'attaching', step: 'cloning n1' })]),
     ).toEqual(['n2 is attaching (cloning n1)']);
-    expect(
-      missing(statusDocument([groupStatus('main', [...up, memberStatus('n3')])]), base),
-    ).toEqual(['n3 is being removed']);
-    expect(
-      missing(statusDocument([groupStatus('main', up, { state: 'down', reason: 'why' })]), base),
-    ).toEqual(['group main is down: why']);
+    expect(missingWith([...up, memberStatus('n3')])).toEqual(['n3 is being removed']);
+    expect(missingWith(up, { state: 'down', reason: 'why' })).toEqual(['group main is down: why']);
   });
 
   it('does not count a primary that is still streaming as ready', () => {
     expect(
-      missing(
-        statusDocument([
-          groupStatus('main', [
-            memberStatus('n1', { role: 'primary', state: 'streaming' }),
-            up[1]!,
-          ]),
-        ]),
-        base,
-      ),
+      missingWith([memberStatus('n1', { role: 'primary', state: 'streaming' }), up[1]!]),
     ).toHaveLength(1);
   });
 

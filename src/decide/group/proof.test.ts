@@ -23,12 +23,9 @@ const names = (scene: Scene): (string | undefined)[] =>
 describe('after an election', () => {
   it('members that promised are proven at once, and another one when it reaches the new timeline', () => {
     const scene = elections();
-    for (const [name, lsn] of [
-      ['n3', '0/300'],
-      ['n4', '0/200'],
-      ['n5', '0/100'],
-    ] as const)
-      promise(scene, name, lsn);
+    promise(scene, 'n3', '0/300');
+    promise(scene, 'n4', '0/200');
+    promise(scene, 'n5', '0/100');
     expect(scene.decide().promotion).toMatchObject({ phase: 'promote', candidate: 'n3' });
     scene.report('n3', { goalTerm: 2, step: 'promoting' });
     scene.decide();

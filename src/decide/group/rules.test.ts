@@ -1,11 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { down, memberRecord, memberSpec, reportOn, Scene } from './testing/build.ts';
-import type {
-  GroupRecord,
-  OperateRequest,
-  Operation,
-  PromisedPosition,
-} from '../../model/record.ts';
+import type { GroupRecord, OperateRequest, PromisedPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { RULES } from './rules.ts';
 
@@ -15,6 +10,13 @@ const promotion = {
   planned: false,
   attempts: 0,
   operation: null,
+};
+const FORCE = { kind: 'promote', group: 'main', member: 'n3', force: true } as const;
+/** The leading agent has never heard from the primary. */
+const withoutPrimary = (): Scene => {
+  const scene = new Scene();
+  delete scene.reports['n1'];
+  return scene;
 };
 const failover = (): Scene => {
   const scene = new Scene().report('n1', down(false));
@@ -27,12 +29,8 @@ class Quorum extends Scene {
   constructor(patch: Partial<GroupRecord> = { voters: ['n1', 'n2', 'n3'] }) {
     super();
     Object.assign(this.spec, { storage: 'local', volume: null, commit: 'quorum' });
-    this.spec.members['n3'] = memberSpec('n3', { role: 'logger' });
-    this.record = {
-      ...this.record!,
-      ...patch,
-      members: { ...this.record!.members, n3: memberRecord('n3', { role: 'logger' }) },
-    };
+    Object.assign(this.record!, patch);
+    this.add('n3', 'logger');
     this.followed('ANY 1 ("n2@1", "n3@1")');
   }
 
@@ -114,22 +112,16 @@ const TESTS: Record<string, () => void> = {
     const scene = failover();
     scene.report('n2', { inRecovery: false, term: 1, goalTerm: 2 });
     expect(scene.decide().primary, 'its data are not marked with the new term yet').toBeNull();
-    scene.report('n2', {
-      term: 2,
-      timeline: 3,
-      history: [
-        { timeline: 2, begin: '0/80' },
-        { timeline: 3, begin: '0/90' },
-      ],
-    });
+    const history = [
+      { timeline: 2, begin: '0/80' },
+      { timeline: 3, begin: '0/90' },
+    ];
+    scene.report('n2', { term: 2, timeline: 3, history });
     expect(scene.decide()).toMatchObject({
       primary: 'n2',
       promotion: null,
       term: 2,
-      timelines: [
-        { timeline: 2, begin: '0/80' },
-        { timeline: 3, begin: '0/90' },
-      ],
+      timelines: history,
       members: {
         n1: { incarnation: 2, joined: false, goal: { kind: 'follow', upstream: { member: 'n2' } } },
         n3: { incarnation: 1 },
@@ -173,9 +165,8 @@ const TESTS: Record<string, () => void> = {
     damaged.report('n2', { failures: 2, goalTerm: 2, error: unreadable });
     expect(damaged.decide().promotion).toMatchObject({ candidate: 'n3', primary: 'n1' });
     damaged.report('n2', down(true)).report('n3', { failures: 2, goalTerm: 3, error: unreadable });
-    damaged.decide();
     expect(
-      damaged.decide(500).promotion,
+      damaged.wait(500).promotion,
       'restarting the old primary would hide the missing WAL',
     ).toMatchObject({ candidate: 'n2', predecessors: [{ member: 'n1' }, { member: 'n3' }] });
   },
@@ -208,11 +199,9 @@ const TESTS: Record<string, () => void> = {
       members: { n1: { restarts: 2 } },
     });
     const gone = new Scene().report('n1', { ...down(false), cleanStop: null, incarnation: 0 });
-    gone.decide();
-    expect(gone.decide(2_000).primary, 'its agent has not looked for data yet').toBe('n1');
+    expect(gone.wait(2_000).primary, 'its agent has not looked for data yet').toBe('n1');
     gone.report('n1', { empty: true, restarts: 0 });
-    gone.decide();
-    expect(gone.decide(2_000), 'without data it cannot be restarted').toMatchObject({
+    expect(gone.wait(2_000), 'without data it cannot be restarted').toMatchObject({
       term: 2,
       promotion: { candidate: 'n2', primary: 'n1' },
     });
@@ -223,8 +212,7 @@ const TESTS: Record<string, () => void> = {
       empty: true,
       restarts: 0,
     });
-    lonely.decide();
-    expect(lonely.decide(60_000).members['n1']?.restarts, 'a restart would not help').toBe(1);
+    expect(lonely.wait(60_000).members['n1']?.restarts, 'a restart would not help').toBe(1);
     const alone = new Scene(['n1']).report('n1', { ...down(false), failures: 3 });
     expect(
       alone.decide().members['n1']?.restarts,
@@ -234,8 +222,7 @@ const TESTS: Record<string, () => void> = {
   },
   'primary-silent'() {
     const scene = new Scene().quiet('n1');
-    scene.decide();
-    expect(scene.decide(10_000).primary, 'its replicas still stream from it').toBe('n1');
+    expect(scene.wait(10_000).primary, 'its replicas still stream from it').toBe('n1');
     scene.report('n2', { streamingFrom: null }).report('n3', { streamingFrom: null });
     expect(scene.decide()).toMatchObject({
       term: 2,
@@ -364,8 +351,7 @@ const TESTS: Record<string, () => void> = {
   prefer() {
     const scene = new Quorum();
     scene.spec.preferredPrimary = 'n2';
-    scene.decide();
-    expect(scene.decide(29_000).operation).toBeNull();
+    expect(scene.wait(29_000).operation).toBeNull();
     expect(scene.decide(2_000).operation).toMatchObject({
       kind: 'switchover',
       from: 'n1',
@@ -389,8 +375,7 @@ const TESTS: Record<string, () => void> = {
   },
   reinitialize() {
     const scene = new Scene().report('n2', { streamingFrom: null });
-    scene.decide();
-    expect(scene.decide(9_000).members['n2']?.incarnation).toBe(1);
+    expect(scene.wait(9_000).members['n2']?.incarnation).toBe(1);
     expect(scene.decide(2_000).members['n2']).toMatchObject({
       incarnation: 2,
       reinitAttempts: 1,
@@ -402,23 +387,20 @@ const TESTS: Record<string, () => void> = {
       streamingFrom: null,
       error: { code: 'host-unreachable', message: 'x' },
     });
-    apart.decide();
     expect(
-      apart.decide(60_000).members['n2']?.incarnation,
+      apart.wait(60_000).members['n2']?.incarnation,
       'the network is the problem, not the data',
     ).toBe(1);
     apart.report('n2', { streamingFrom: null, error: null });
-    apart.decide();
     expect(
-      apart.decide(9_000).members['n2']?.incarnation,
+      apart.wait(9_000).members['n2']?.incarnation,
       'the time without a connection does not count',
     ).toBe(1);
     expect(apart.decide(2_000).members['n2']?.incarnation).toBe(2);
     const full = new Scene().report('n2', { streamingFrom: null });
     const problem = { level: 'warning' as const, message: 'x', hint: 'y', since: '' };
     full.report('n1', { problems: [{ ...problem, code: 'replicas-refused' }] });
-    full.decide();
-    expect(full.decide(60_000).members['n2']?.incarnation, 'new data would not help').toBe(1);
+    expect(full.wait(60_000).members['n2']?.incarnation, 'new data would not help').toBe(1);
   },
   switchover() {
     const scene = new Scene();
@@ -444,10 +426,7 @@ const TESTS: Record<string, () => void> = {
     });
     const lost = new Scene();
     lost.ask({ kind: 'switchover', group: 'main', to: 'n3' });
-    lost.record!.operation = {
-      ...(lost.record!.operation as Extract<Operation, { kind: 'switchover' }>),
-      step: 'stop',
-    };
+    Object.assign(lost.record!.operation!, { step: 'stop' });
     lost.decide();
     lost.report('n1', { ...down(true), reached: 'stop' }).report('n3', down(true));
     expect(lost.decide(), 'a replica that is down is not promoted').toMatchObject({
@@ -459,16 +438,14 @@ const TESTS: Record<string, () => void> = {
     });
   },
   promote() {
-    const scene = new Scene();
-    delete scene.reports['n1'];
-    scene.ask({ kind: 'promote', group: 'main', member: 'n3', force: true });
+    const scene = withoutPrimary();
+    scene.ask(FORCE);
     expect(scene.decide()).toMatchObject({
       term: 2,
       promotion: { candidate: 'n3', predecessors: [{ member: 'n1' }], planned: false },
     });
-    const gone = new Scene();
-    delete gone.reports['n1'];
-    gone.ask({ kind: 'promote', group: 'main', member: 'n3', force: true });
+    const gone = withoutPrimary();
+    gone.ask(FORCE);
     gone.report('n3', down(true));
     expect(gone.decide()).toMatchObject({
       term: 1,
@@ -478,15 +455,8 @@ const TESTS: Record<string, () => void> = {
     });
   },
   'promote-accept-loss'() {
-    const ask = {
-      kind: 'promote',
-      group: 'main',
-      member: 'n3',
-      force: true,
-      acceptLoss: true,
-    } as const;
-    const dead = new Scene();
-    delete dead.reports['n1'];
+    const ask = { ...FORCE, acceptLoss: true };
+    const dead = withoutPrimary();
     dead.ask(ask);
     expect(
       dead.decide(),
@@ -532,8 +502,7 @@ const TESTS: Record<string, () => void> = {
       acceptLoss: false,
     });
 
-    const twice = new Scene();
-    delete twice.reports['n1'];
+    const twice = withoutPrimary();
     delete twice.reports['n2'];
     twice.ask(ask);
     twice.decide();
@@ -621,8 +590,7 @@ const TESTS: Record<string, () => void> = {
   'reclone-needed'() {
     const scene = new Scene();
     scene.shares = { n1: 0.9, n2: 0.9 };
-    scene.decide();
-    expect(scene.decide(59_000).operation).toBeNull();
+    expect(scene.wait(59_000).operation).toBeNull();
     expect(scene.decide(2_000)).toMatchObject({
       operation: { kind: 'reclone', current: 'n2', cut: false },
       members: { n2: { goal: { kind: 'drain', patient: true } } },
@@ -675,13 +643,7 @@ it('a switchover does not lose logical slots that are to be copied, unless a use
     operation: null,
     results: [{ ok: false, message: expect.stringContaining('logical slots new yet') }],
   });
-  const forced = requested({
-    kind: 'promote',
-    group: 'main',
-    member: 'n3',
-    force: true,
-    acceptLoss: false,
-  });
+  const forced = requested({ ...FORCE, acceptLoss: false });
   expect(forced.member('n1').goal.kind).toBe('stop');
 });
 
@@ -780,20 +742,14 @@ describe('an election on local storage', () => {
     scene.report('n1', down(false));
     scene.decide();
     delete scene.spec.members['n3'];
-    for (const [name, lsn] of [
-      ['n2', '0/100'],
-      ['n3', '0/200'],
-    ] as const)
+    for (const [name, lsn] of Object.entries({ n2: '0/100', n3: '0/200' }))
       scene.report(name, { goalTerm: 2, promised: { term: 2, timeline: 1, lsn } });
     scene.record!.members['n3'] = memberRecord('n3', { goal: { kind: 'remove' } });
     return scene.report('n1', { goalTerm: 2 });
   }
 
   it('does not take WAL of a promotion by hand for the most recent', () => {
-    const scene = new Quorum();
-    scene.spec.members['n3'] = memberSpec('n3');
-    scene.record!.members['n3'] = memberRecord('n3');
-    scene.lose();
+    const scene = new Quorum().add('n3', 'replica').lose();
     const byHand = (begin: string): PromisedPosition => ({
       timeline: 2,
       lsn: '0/400',
@@ -835,19 +791,14 @@ describe('an election on local storage', () => {
       });
     }
 
-    function afterWaiting(scene: Quorum): GroupRecord {
-      scene.decide();
-      return scene.decide(2_000);
-    }
-
     it('elects another member that has the WAL up to the fork', () => {
-      const record = afterWaiting(astray().promise('n2', '0/200').promise('n3', '0/0'));
+      const record = astray().promise('n2', '0/200').promise('n3', '0/0').wait(2_000);
       expect(record.promotion).toMatchObject({ phase: 'promote', candidate: 'n2', timeline: 3 });
       expect(record.promotion?.acceptAstray).toBeUndefined();
     });
 
     it('elects it if no other member has that WAL', () => {
-      const { members } = afterWaiting(astray().promise('n2', '0/150').promise('n3', '0/0'));
+      const { members } = astray().promise('n2', '0/150').promise('n3', '0/0').wait(2_000);
       expect(members['n1']?.goal).toMatchObject({
         kind: 'promote',
         acceptAstray: true,
@@ -857,15 +808,15 @@ describe('an election on local storage', () => {
 
     it('waits while another voter may have commits from after the fork', () => {
       const scene = astray().promise('n2', '0/200');
-      expect(afterWaiting(scene).promotion?.phase).toBe('promise');
+      expect(scene.wait(2_000).promotion?.phase).toBe('promise');
       scene.report('n3', { promised: { term: 2, timeline: 2, lsn: '0/300' } });
-      expect(afterWaiting(scene).promotion?.phase).toBe('promise');
+      expect(scene.wait(2_000).promotion?.phase).toBe('promise');
     });
 
     it('waits if it has not begun a timeline', () => {
       const scene = astray().promise('n2', '0/200').promise('n3', '0/0');
       scene.record!.timelines = forks;
-      expect(afterWaiting(scene).promotion?.phase).toBe('promise');
+      expect(scene.wait(2_000).promotion?.phase).toBe('promise');
     });
   });
 
@@ -1004,8 +955,7 @@ describe('a request', () => {
     const scene = new Scene();
     scene.ask({ kind: 'promote', group: 'main', member: 'n2', force: false });
     expect(scene.record?.operation).toMatchObject({ kind: 'switchover', from: 'n1', to: 'n2' });
-    const dead = new Scene();
-    delete dead.reports['n1'];
+    const dead = withoutPrimary();
     expect(() => dead.ask({ kind: 'promote', group: 'main', member: 'n2', force: false })).toThrow(
       /fences the data of n1/,
     );

@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest';
-import { down, memberRecord, memberSpec, Scene } from './testing/build.ts';
+import { down, Scene } from './testing/build.ts';
 
 /** s1 is a standby of the group n1, n2; `source` is its source in the manifest. */
 function withStandby(source: string | null, joined = true): Scene {
-  const scene = new Scene(['n1', 'n2']);
-  scene.spec.members['s1'] = memberSpec('s1', { role: 'standby', source });
-  scene.record!.members['s1'] = memberRecord('s1', { role: 'standby', joined });
-  scene.report('s1', { inRecovery: true, streamingFrom: joined ? 'x:1' : null });
-  return scene;
+  const scene = new Scene(['n1', 'n2']).add('s1', 'standby', source);
+  scene.member('s1').joined = joined;
+  return scene.report('s1', { inRecovery: true, streamingFrom: joined ? 'x:1' : null });
 }
+const STREAMING = { pid: 7, ready: true, inRecovery: true, streamingFrom: 'x:1' };
+const POSITION = { timeline: 1, lsn: '0/100', received: '0/100' };
 const upstreamOf = (scene: Scene): string | null => {
   const { goal } = scene.member('s1');
   return goal.kind === 'follow' ? goal.upstream.member : null;
@@ -40,21 +40,13 @@ describe("a standby's source", () => {
     scene.report('s1', { streamingFrom: 'x:1' });
     scene.decide();
     scene.report('n2', down(false));
-    scene.decide();
-    scene.decide(4_000);
+    scene.wait(4_000);
     expect(upstreamOf(scene), 'the outage is still short').toBe('n2');
     scene.decide(2_000);
     expect(upstreamOf(scene)).toBe('n1');
     expect(scene.member('n1').goal).toMatchObject({ slots: ['pgorbit_n2', 'pgorbit_s1'] });
-    scene.report('n2', {
-      pid: 7,
-      ready: true,
-      inRecovery: true,
-      streamingFrom: 'x:1',
-      state: 'streaming',
-    });
-    scene.decide();
-    scene.decide(9_000);
+    scene.report('n2', { ...STREAMING, state: 'streaming' });
+    scene.wait(9_000);
     expect(upstreamOf(scene)).toBe('n1');
     scene.decide(2_000);
     expect(upstreamOf(scene)).toBe('n2');
@@ -68,11 +60,8 @@ describe("a standby's source", () => {
 
   /** s1 is at 0/100, and the logger's WAL begins at `oldest`. */
   function withLogger(oldest: string | null, joined = true): Scene {
-    const scene = withStandby('logger', joined);
-    scene.spec.members['l1'] = memberSpec('l1', { role: 'logger' });
-    scene.record!.members['l1'] = memberRecord('l1', { role: 'logger' });
-    scene.report('l1', { inRecovery: null, streamingFrom: 'x:1', oldest });
-    return scene;
+    const scene = withStandby('logger', joined).add('l1', 'logger');
+    return scene.report('l1', { inRecovery: null, streamingFrom: 'x:1', oldest });
   }
 
   it('that is a logger is used only after the data were copied from a replica, while the primary provides the WAL', () => {
@@ -87,17 +76,8 @@ describe("a standby's source", () => {
     expect(scene.member('n1').goal).toMatchObject({
       slots: ['pgorbit_l1', 'pgorbit_n2', 'pgorbit_s1'],
     });
-    scene.report('s1', {
-      pid: 7,
-      ready: true,
-      inRecovery: true,
-      streamingFrom: 'x:1',
-      timeline: 1,
-      lsn: '0/100',
-      received: '0/100',
-    });
-    scene.decide();
-    scene.decide(11_000);
+    scene.report('s1', { ...STREAMING, ...POSITION });
+    scene.wait(11_000);
     expect(scene.member('s1').goal).toMatchObject({
       upstream: { member: 'l1' },
       base: { member: 'n2' },
@@ -107,44 +87,30 @@ describe("a standby's source", () => {
   });
 
   it.each([
-    ["begins after the standby's position", 'begins after what the standby has'],
+    ['0/200', 'begins after what the standby has'],
     [null, 'has no WAL'],
   ])('is not a logger whose WAL begins at %s: it %s', (oldest, _why) => {
     const scene = withLogger(oldest);
-    scene.decide();
-    scene.decide(60_000);
+    scene.wait(60_000);
     expect(upstreamOf(scene)).toBe('n1');
   });
 
   it('that is a logger is kept while the standby restarts, and replaced once the logger has purged WAL that the standby needs', () => {
     const scene = withLogger('0/80');
-    scene.decide();
-    scene.decide(11_000);
+    scene.wait(11_000);
     expect(upstreamOf(scene)).toBe('l1');
     scene.cascades['s1'] = 'l1';
     scene.report('s1', { ...down(false), timeline: null, lsn: null, received: null });
-    scene.decide();
-    scene.decide(20_000);
+    scene.wait(20_000);
     expect(upstreamOf(scene)).toBe('l1');
-    scene.report('s1', {
-      pid: 7,
-      ready: true,
-      inRecovery: true,
-      streamingFrom: null,
-      timeline: 1,
-      lsn: '0/100',
-      received: '0/100',
-    });
+    scene.report('s1', { ...STREAMING, streamingFrom: null, ...POSITION });
     scene.report('l1', { oldest: '0/200' });
-    scene.decide();
-    scene.decide(6_000);
+    scene.wait(6_000);
     expect(upstreamOf(scene)).toBe('n1');
   });
 
   it('is never a member that follows it', () => {
-    const scene = withStandby('s2', false);
-    scene.spec.members['s2'] = memberSpec('s2', { role: 'standby', source: 's1' });
-    scene.record!.members['s2'] = memberRecord('s2', { role: 'standby' });
+    const scene = withStandby('s2', false).add('s2', 'standby', 's1');
     scene.report('s2', { inRecovery: true, streamingFrom: 'x:1' });
     scene.decide();
     const goals = ['s1', 's2'].map((name) => scene.member(name).goal);
@@ -178,7 +144,6 @@ describe("a standby's source", () => {
     scene.decide();
     scene.cascades['s1'] = 'n2';
     scene.report('s1', { streamingFrom: 'x:1' });
-    scene.decide();
-    expect(scene.decide(60_000).members['s1']).toMatchObject({ incarnation: 1 });
+    expect(scene.wait(60_000).members['s1']).toMatchObject({ incarnation: 1 });
   });
 });

@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest';
 import { Scene, down, memberSpec } from './testing/build.ts';
-import { acceptRequest } from './request.ts';
 import type { SiteUpstream, SiteView } from './site-view.ts';
 
 const upstream = (patch: Partial<SiteUpstream> = {}): SiteUpstream => ({
@@ -83,8 +82,7 @@ describe('a group on a standby site', () => {
   test('never promotes a member when another one fails', () => {
     const scene = standby();
     scene.report('n1', { ...down(false), goalTerm: 2 });
-    scene.decide();
-    expect(scene.decide(2_000)).toMatchObject({ primary: 'n1', promotion: null });
+    expect(scene.wait(2_000)).toMatchObject({ primary: 'n1', promotion: null });
     expect(scene.decide(2_000)).toMatchObject({
       primary: 'n2',
       promotion: null,
@@ -105,20 +103,17 @@ describe('a group on a standby site', () => {
   test('waits for a leader whose data are being copied or rewound', () => {
     const scene = standby();
     scene.report('n1', { ...down(false), state: 'attaching', goalTerm: 2 });
-    scene.decide();
-    expect(scene.decide(60_000).primary).toBe('n1');
+    expect(scene.wait(60_000).primary).toBe('n1');
   });
 
   test('reinitializes a leader that does not stream for long, but only while the other site has a primary', () => {
     const scene = standby();
     scene.report('n1', { streamingFrom: null });
     scene.site = view({ upstream: upstream({ writable: false }) });
-    scene.decide();
-    scene.decide(600_000);
+    scene.wait(600_000);
     expect(scene.member('n1').incarnation).toBe(1);
     scene.site = view();
-    scene.decide();
-    scene.decide(29_000);
+    scene.wait(29_000);
     expect(scene.member('n1').incarnation).toBe(1);
     scene.decide(2_000);
     expect(scene.member('n1')).toMatchObject({ incarnation: 2, reinitMethod: 'rewind' });
@@ -144,9 +139,7 @@ describe('a group on a standby site', () => {
       { kind: 'switchover', group: 'main', to: null },
       { kind: 'promote', group: 'main', member: 'n2', force: true },
     ] as const) {
-      expect(() => acceptRequest(scene.input(), scene.record!, request, 'x')).toThrow(
-        /standby site/,
-      );
+      expect(() => scene.ask(request)).toThrow(/standby site/);
     }
   });
 });
@@ -212,36 +205,26 @@ describe('a group whose site becomes the standby site', () => {
 });
 
 describe('while a site hands over, a group', () => {
+  const handingOver = (handOver: SiteView['handOver']): SiteView =>
+    view({ role: 'primary', side: 1, handOver, peerSlot: 'pgorbit_site_b', upstream: null });
+
   test('runs a checkpoint and stops its primary, and does not fail over', () => {
     const scene = new Scene();
-    scene.site = view({
-      role: 'primary',
-      side: 1,
-      handOver: 'checkpoint',
-      peerSlot: 'pgorbit_site_b',
-      upstream: null,
-    });
+    scene.site = handingOver('checkpoint');
     scene.decide();
     expect(scene.member('n1').goal).toEqual({ kind: 'checkpoint' });
     scene.site = { ...scene.site, handOver: 'stop' };
     scene.decide();
     expect(scene.member('n1').goal).toEqual({ kind: 'stop' });
     scene.report('n1', { ...down(false) });
-    scene.decide();
-    expect(scene.decide(60_000)).toMatchObject({ primary: 'n1', promotion: null, term: 1 });
+    expect(scene.wait(60_000)).toMatchObject({ primary: 'n1', promotion: null, term: 1 });
     scene.quiet('n1');
     expect(scene.decide(60_000)).toMatchObject({ primary: 'n1', promotion: null });
   });
 
   test('restarts the stopped primary, with a slot for the other site, if the hand-over is canceled', () => {
     const scene = new Scene();
-    scene.site = view({
-      role: 'primary',
-      side: 1,
-      handOver: 'stop',
-      peerSlot: 'pgorbit_site_b',
-      upstream: null,
-    });
+    scene.site = handingOver('stop');
     scene.report('n1', { ...down(true), reached: 'stop' });
     scene.decide();
     scene.site = { ...scene.site, handOver: null };

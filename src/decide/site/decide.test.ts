@@ -122,22 +122,13 @@ describe('the standby site', () => {
 
   test('ignores a hand-over that is incomplete, meant for another cluster, or already declined', () => {
     const all = { main: facts('unknown', '0/200') };
-    const none = (
-      own: SiteDocument,
-      of: Partial<HandOver>,
-      role: 'primary' | 'standby' = 'standby',
-    ): void => {
-      expect(
-        decide(
-          own,
-          answer({ role, handOver: { epoch: 2, to: 'id-a', step: 'done', ends, ...of } }),
-          all,
-        ).document,
-      ).toBe(own);
-    };
-    none(site('standby'), { step: 'stop' }, 'primary');
-    none(site('standby'), { to: 'id-c' });
-    none(site('standby', { epoch: 2, declined: 2 }), {});
+    const done = handOver({ to: 'id-a', step: 'done', ends });
+    for (const [own, of] of [
+      [site('standby'), answer({ role: 'primary', handOver: { ...done, step: 'stop' } })],
+      [site('standby'), answer({ handOver: { ...done, to: 'id-c' } })],
+      [site('standby', { epoch: 2, declined: 2 }), offered],
+    ] as const)
+      expect(decide(own, of, all).document).toBe(own);
   });
 
   test('becomes the primary site again only if the other site has declined this very hand-over', () => {
@@ -184,35 +175,20 @@ describe('a user', () => {
   });
 
   test.each([
-    ['the other site does not answer', null, facts('ready'), /does not answer/],
-    [
-      'the other site does not know the present epoch yet',
-      answer({ epoch: 0 }),
-      facts('ready'),
-      /not a standby site/,
-    ],
-    [
-      'the other site is not a standby',
-      answer({ role: 'primary', epoch: 0 }),
-      facts('ready'),
-      /not a standby site/,
-    ],
-    [
-      'a group of the other site does not stream',
-      answer({}, { streaming: false }),
-      facts('ready'),
-      /does not stream/,
-    ],
-    ['a group of the other site lags', answer({}), facts('ready', '0/4000000'), /lags by 64 MB/],
-    [
-      'the other site lacks a group',
-      { ...answer({}), groups: {} },
-      facts('ready'),
-      /has no group main/,
-    ],
-    ['a group has no primary', answer({}), facts('unknown'), /no running primary/],
-  ])('is refused a switchover if %s', (_why, of, group, message) => {
-    expect(() => switchover(ask(site('primary'), of, group), 'shop-b')).toThrow(message);
+    ['does not answer', null, /does not answer/],
+    ['does not know the present epoch yet', answer({ epoch: 0 }), /not a standby site/],
+    ['is not a standby', answer({ role: 'primary', epoch: 0 }), /not a standby site/],
+    ['has a group that does not stream', answer({}, { streaming: false }), /does not stream/],
+    ['lacks a group', { ...answer({}), groups: {} }, /has no group main/],
+  ])('is refused a switchover if the other site %s', (_why, of, message) => {
+    expect(() => switchover(ask(site('primary'), of), 'shop-b')).toThrow(message);
+  });
+
+  test.each([
+    ['is far ahead of the other site', facts('ready', '0/4000000'), /lags by 64 MB/],
+    ['has no primary', facts('unknown'), /no running primary/],
+  ])('is refused a switchover if a group %s', (_why, group, message) => {
+    expect(() => switchover(ask(site('primary'), answer({}), group), 'shop-b')).toThrow(message);
   });
 
   test('cancels a hand-over by a request to the site that would have taken over', () => {

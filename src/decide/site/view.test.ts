@@ -64,51 +64,25 @@ describe('the state of a group during a hand-over', () => {
     expect(facts(scene.report('n1', { stoppedAt: end }))).toMatchObject({ state: 'stopped', end });
   });
 
-  test.each<[string, (scene: Scene) => unknown, string]>([
-    ['the primary crashed', (scene) => scene.report('n1', down(false)), 'failed'],
-    [
-      'it is not known yet how the primary went down',
-      (scene) => scene.report('n1', { ...down(false), cleanStop: null }),
-      'unknown',
-    ],
-    [
-      'the primary stopped in an earlier term',
-      (scene) =>
-        scene.report('n1', {
-          ...down(true),
-          reached: 'stop',
-          stoppedAt: { timeline: 1, lsn: '0/1' },
-          goalTerm: 0,
-        }),
-      'unknown',
-    ],
-    [
-      'the primary stopped without a request',
-      (scene) =>
-        scene.report('n1', {
-          ...down(true),
-          reached: 'stop',
-          stoppedAt: { timeline: 1, lsn: '0/1' },
-        }),
-      'unknown',
-    ],
-    [
-      'the data belong to another incarnation',
-      (scene) => scene.report('n1', { incarnation: 0 }),
-      'unknown',
-    ],
-    [
-      'a promotion is in progress',
-      (scene) => {
-        scene.report('n1', down(false));
-        scene.decide();
-      },
-      'unknown',
-    ],
-  ])('is correct when %s', (_why, change, state) => {
-    const scene = new Scene();
-    change(scene);
-    expect(facts(scene).state).toBe(state);
+  const stopped = {
+    ...down(true),
+    reached: 'stop',
+    stoppedAt: { timeline: 1, lsn: '0/1' },
+  } as const;
+  test.each([
+    ['it is not known yet how the primary went down', { ...down(false), cleanStop: null }],
+    ['the primary stopped in an earlier term', { ...stopped, goalTerm: 0 }],
+    ['the primary stopped without a request', stopped],
+    ['the data belong to another incarnation', { incarnation: 0 }],
+  ])('is unknown if %s', (_why, report) => {
+    expect(facts(new Scene().report('n1', report)).state).toBe('unknown');
+  });
+
+  test('is failed after a crash of the primary, and unknown during the promotion', () => {
+    const scene = new Scene().report('n1', down(false));
+    expect(facts(scene).state).toBe('failed');
+    scene.decide();
+    expect(facts(scene).state).toBe('unknown');
   });
 });
 
@@ -141,23 +115,18 @@ describe('what the decision about a group knows about the sites', () => {
   });
 
   test('the other site has a slot here as long as it may need WAL from this one', () => {
+    const viewOf = (own: SiteDocument) => siteView('main', 'shop', own, null, 0);
     const ends = { main: { timeline: 1, lsn: '0/1' } };
     const handOver = { epoch: 2, to: 'id-b', step: 'stop' as const, ends: {} };
-    expect(siteView('main', 'shop', site('primary', { handOver }), null, 0)).toMatchObject({
+    expect(viewOf(site('primary', { handOver }))).toMatchObject({
       handOver: 'stop',
       handedOver: false,
       peerSlot: 'pgorbit_site_shop_b',
     });
     expect(
-      siteView(
-        'main',
-        'shop',
-        site('standby', { handOver: { ...handOver, step: 'done', ends } }),
-        null,
-        0,
-      ),
+      viewOf(site('standby', { handOver: { ...handOver, step: 'done', ends } })),
     ).toMatchObject({ handOver: null, handedOver: true, peerSlot: 'pgorbit_site_shop_b' });
-    expect(siteView('main', 'shop', site('primary', { ends }), null, 0)).toMatchObject({
+    expect(viewOf(site('primary', { ends }))).toMatchObject({
       end: { lsn: '0/1' },
       peerSlot: 'pgorbit_site_shop_b',
     });

@@ -1,7 +1,7 @@
 /** Carries out the plan of a rewind, except for pg_wal and the control file. */
 import { type FileHandle, mkdir, open, rm, rmdir, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
-import { errnoOf } from '../../system/errors.ts';
+import { ifMissing } from '../../system/errors.ts';
 import type { Range, RewindPlan } from './plan.ts';
 import type { RewindSource } from './source.ts';
 
@@ -140,13 +140,7 @@ class Writer {
    */
   async #open(piece: Piece): Promise<FileHandle | null> {
     const file = join(this.#dataDir, piece.path);
-    try {
-      const handle = await open(file, piece.fresh ? 'w' : 'r+', this.#mode);
-      return handle;
-    } catch (error) {
-      if (piece.fresh || errnoOf(error) !== 'ENOENT') throw error;
-      return null;
-    }
+    return piece.fresh ? open(file, 'w', this.#mode) : open(file, 'r+').catch(ifMissing(null));
   }
 }
 

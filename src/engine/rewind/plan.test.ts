@@ -3,6 +3,12 @@ import { blockFile, isExcluded, isRelationFile } from './paths.ts';
 import { type RewindPlan, planRewind } from './plan.ts';
 
 const B = 8192;
+const FILE = 'base/5/1';
+const range = (first: number, count: number) => ({
+  path: FILE,
+  offset: first * B,
+  length: count * B,
+});
 const plan = (
   target: Record<string, number | null>,
   source: Record<string, number | null>,
@@ -16,65 +22,38 @@ const plan = (
 
 describe('the plan for relation files', () => {
   it('copies the changed blocks of files of equal size, and joins adjacent ones', () => {
-    const found = plan(
-      { 'base/5/16384': 10 * B },
-      { 'base/5/16384': 10 * B },
-      { 'base/5/16384': [7, 2, 3, 9, 8] },
-    );
-    expect(found.ranges).toEqual([
-      { path: 'base/5/16384', offset: 2 * B, length: 2 * B },
-      { path: 'base/5/16384', offset: 7 * B, length: 3 * B },
-    ]);
+    const found = plan({ [FILE]: 10 * B }, { [FILE]: 10 * B }, { [FILE]: [7, 2, 3, 9, 8] });
+    expect(found.ranges).toEqual([range(2, 2), range(7, 3)]);
     expect([found.bytes, found.files, found.copies, found.truncations]).toEqual([5 * B, 1, [], []]);
   });
 
   it('copies a missing tail, and requests no block twice', () => {
-    const found = plan(
-      { 'base/5/1': 4 * B },
-      { 'base/5/1': 6 * B },
-      { 'base/5/1': [1, 3, 4, 5, 8] },
-    );
-    expect(found.ranges).toEqual([
-      { path: 'base/5/1', offset: B, length: B },
-      { path: 'base/5/1', offset: 3 * B, length: B },
-      { path: 'base/5/1', offset: 4 * B, length: 2 * B },
-    ]);
+    const found = plan({ [FILE]: 4 * B }, { [FILE]: 6 * B }, { [FILE]: [1, 3, 4, 5, 8] });
+    expect(found.ranges).toEqual([range(1, 1), range(3, 1), range(4, 2)]);
   });
 
   it('starts the tail at a block boundary if a crash left an incomplete block', () => {
-    const found = plan({ 'base/5/1': 4 * B + 100 }, { 'base/5/1': 6 * B }, { 'base/5/1': [4] });
-    expect(found.ranges).toEqual([{ path: 'base/5/1', offset: 4 * B, length: 2 * B }]);
-    expect(plan({ 'base/5/1': 4 * B + 100 }, { 'base/5/1': 4 * B }).truncations).toEqual([
-      { path: 'base/5/1', size: 4 * B },
+    const found = plan({ [FILE]: 4 * B + 100 }, { [FILE]: 6 * B }, { [FILE]: [4] });
+    expect(found.ranges).toEqual([range(4, 2)]);
+    expect(plan({ [FILE]: 4 * B + 100 }, { [FILE]: 4 * B }).truncations).toEqual([
+      { path: FILE, size: 4 * B },
     ]);
   });
 
   it('truncates a longer file, and copies the changed blocks of the rest', () => {
-    const found = plan({ 'base/5/1': 6 * B }, { 'base/5/1': 2 * B }, { 'base/5/1': [1, 2, 5] });
-    expect(found.truncations).toEqual([{ path: 'base/5/1', size: 2 * B }]);
-    expect(found.ranges).toEqual([{ path: 'base/5/1', offset: B, length: B }]);
+    const found = plan({ [FILE]: 6 * B }, { [FILE]: 2 * B }, { [FILE]: [1, 2, 5] });
+    expect(found.truncations).toEqual([{ path: FILE, size: 2 * B }]);
+    expect(found.ranges).toEqual([range(1, 1)]);
     expect(found.files).toBe(1);
   });
 
   it('copies everything after the point at which a file was once truncated', () => {
-    const found = plan(
-      { 'base/5/1': 9 * B },
-      { 'base/5/1': 8 * B },
-      { 'base/5/1': [1, 4, 6] },
-      { 'base/5/1': 4 },
-    );
-    expect(found.ranges).toEqual([
-      { path: 'base/5/1', offset: B, length: B },
-      { path: 'base/5/1', offset: 4 * B, length: 4 * B },
-    ]);
-    expect(found.truncations).toEqual([{ path: 'base/5/1', size: 8 * B }]);
+    const found = plan({ [FILE]: 9 * B }, { [FILE]: 8 * B }, { [FILE]: [1, 4, 6] }, { [FILE]: 4 });
+    expect(found.ranges).toEqual([range(1, 1), range(4, 4)]);
+    expect(found.truncations).toEqual([{ path: FILE, size: 8 * B }]);
     const size = 131_072 * B;
-    const large = plan(
-      { 'base/5/1': size, 'base/5/1.1': 9 * B, 'base/5/1.2': B },
-      { 'base/5/1': size, 'base/5/1.1': 9 * B, 'base/5/1.2': B },
-      {},
-      { 'base/5/1': 131_077 },
-    );
+    const segments = { [FILE]: size, 'base/5/1.1': 9 * B, 'base/5/1.2': B };
+    const large = plan(segments, segments, {}, { [FILE]: 131_077 });
     expect(large.ranges).toEqual([
       { path: 'base/5/1.1', offset: 5 * B, length: 4 * B },
       { path: 'base/5/1.2', offset: 0, length: B },
@@ -82,7 +61,7 @@ describe('the plan for relation files', () => {
   });
 
   it('ignores files that neither side has any more', () => {
-    expect(plan({}, {}, { 'base/5/1': [0] })).toMatchObject({ bytes: 0, files: 0, ranges: [] });
+    expect(plan({}, {}, { [FILE]: [0] })).toMatchObject({ bytes: 0, files: 0, ranges: [] });
   });
 });
 
@@ -157,31 +136,13 @@ describe('the plan for other files', () => {
 });
 
 describe('paths', () => {
-  it('depend on tablespace, database and segment', () => {
-    expect(
-      blockFile({ tablespace: 1663, database: 5, relation: 16384, block: 131_071 }, 'PG_15_1'),
-    ).toEqual({
-      path: 'base/5/16384',
-      block: 131_071,
-    });
-    expect(
-      blockFile({ tablespace: 1663, database: 5, relation: 16384, block: 262_145 }, 'PG_15_1'),
-    ).toEqual({
-      path: 'base/5/16384.2',
-      block: 1,
-    });
-    expect(
-      blockFile({ tablespace: 1664, database: 0, relation: 1262, block: 0 }, 'PG_15_1'),
-    ).toEqual({
-      path: 'global/1262',
-      block: 0,
-    });
-    expect(blockFile({ tablespace: 16500, database: 5, relation: 1, block: 0 }, 'PG_15_1')).toEqual(
-      {
-        path: 'pg_tblspc/16500/PG_15_1/5/1',
-        block: 0,
-      },
-    );
+  it.each([
+    [1663, 5, 16384, 131_071, { path: 'base/5/16384', block: 131_071 }],
+    [1663, 5, 16384, 262_145, { path: 'base/5/16384.2', block: 1 }],
+    [1664, 0, 1262, 0, { path: 'global/1262', block: 0 }],
+    [16500, 5, 1, 0, { path: 'pg_tblspc/16500/PG_15_1/5/1', block: 0 }],
+  ])('are found for %i/%i/%i, block %i', (tablespace, database, relation, block, expected) => {
+    expect(blockFile({ tablespace, database, relation, block }, 'PG_15_1')).toEqual(expected);
   });
 
   it('of main forks are distinguished from all others', () => {

@@ -42,21 +42,20 @@ async function refused(target: TestPostgres, source: TestPostgres): Promise<stri
   return `${code}: ${message}`;
 }
 
-/** Changes a byte of the control file and updates its checksum while `work` runs. */
-async function withControl(
-  server: TestPostgres,
+/** Like refused(), while the target's control file is changed and has a matching checksum. */
+async function refusedWith(
+  target: TestPostgres,
+  source: TestPostgres,
   change: (bytes: Buffer) => void,
-  run: () => Promise<void>,
-): Promise<void> {
-  const file = join(server.data, 'global/pg_control');
+): Promise<string> {
+  const file = join(target.data, 'global/pg_control');
   const before = readFileSync(file);
   const bytes = Buffer.from(before);
   change(bytes);
   const crcAt = bytes.readUInt32LE(8) === 1800 ? 292 : 288;
   bytes.writeUInt32LE(crc32c(bytes.subarray(0, crcAt)), crcAt);
   writeFileSync(file, bytes);
-  await run();
-  writeFileSync(file, before);
+  return refused(target, source).finally(() => writeFileSync(file, before));
 }
 
 const SEGMENT = 1 << 24;
@@ -79,31 +78,15 @@ describe.skipIf(!Number.isFinite(newest))('an unsafe rewind', () => {
     await old.kill();
     const control = await readControlFile(old.data);
 
-    await withControl(
-      old,
-      (bytes) => bytes.writeUInt32LE(0, 252),
-      async () =>
-        expect(await refused(old, next)).toMatch(
-          /^unsafe: .*neither data checksums nor wal_log_hints/,
-        ),
-    );
-    await withControl(
-      old,
-      (bytes) => bytes.writeBigUInt64LE(9n, 0),
-      async () => expect(await refused(old, next)).toMatch(/^other-cluster: .*database system 9/),
-    );
-    await withControl(
-      old,
-      (bytes) => {
-        bytes.writeBigUInt64LE(0x7000_0000n, 136);
-        bytes.writeUInt32LE(1, 144);
-      },
-      async () => {
-        expect(await refused(old, next)).toMatch(
-          /^wal-invalid: .*may contain changes up to 0\/70000000/,
-        );
-      },
-    );
+    const noChecksums = await refusedWith(old, next, (bytes) => bytes.writeUInt32LE(0, 252));
+    expect(noChecksums).toMatch(/^unsafe: .*neither data checksums nor wal_log_hints/);
+    const otherSystem = await refusedWith(old, next, (bytes) => bytes.writeBigUInt64LE(9n, 0));
+    expect(otherSystem).toMatch(/^other-cluster: .*database system 9/);
+    const ahead = await refusedWith(old, next, (bytes) => {
+      bytes.writeBigUInt64LE(0x7000_0000n, 136);
+      bytes.writeUInt32LE(1, 144);
+    });
+    expect(ahead).toMatch(/^wal-invalid: .*may contain changes up to 0\/70000000/);
 
     symlinkSync('/tmp', join(old.data, 'base/16500'));
     expect(await refused(old, next)).toMatch(/^unsafe: .*neither a file nor a folder/);
@@ -124,10 +107,8 @@ describe.skipIf(!Number.isFinite(newest))('an unsafe rewind', () => {
     expect(await refused(old, next)).toMatch(/^wal-invalid: .*holds no valid WAL record/);
     renameSync(join(old.dir, 'aside'), file);
 
-    const abort = new AbortController();
     const reason = new Error('enough');
-    abort.abort(reason);
-    await expect(rewindTo(old, next, { signal: abort.signal })).rejects.toBe(reason);
+    await expect(rewindTo(old, next, { signal: AbortSignal.abort(reason) })).rejects.toBe(reason);
 
     expect((await rewindTo(old, next)).how).toBe('rewound');
     await follow(old, next);

@@ -1,25 +1,11 @@
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { startLoad } from '../../wal/testing/load.ts';
-import { TestPostgres, command, suiteVersions } from '../../wal/testing/postgres.ts';
+import { command, suiteVersions } from '../../wal/testing/postgres.ts';
 import { caughtUp, follow, makePair, promote, rewindTo, expectSame } from './testing/pair.ts';
 import { work } from './testing/workload.ts';
 import { EVERYTHING } from '../../system/testing/long-tests.ts';
 import { sleep } from '../../system/lifecycle.ts';
-
-/**
- * Starts a primary and a standby with common history. Its last part comes after the standby's last
- * restartpoint.
- */
-async function started(
-  version: number,
-  seed: number,
-  settings: Record<string, string | number> = {},
-): Promise<{ old: TestPostgres; next: TestPostgres }> {
-  const pair = await makePair(version, settings);
-  await work(pair.old, seed, 25, { checkpoints: true });
-  return pair;
-}
 
 describe.each(suiteVersions(15))('a rewound PostgreSQL %i', (version) => {
   it.each(
@@ -31,7 +17,9 @@ describe.each(suiteVersions(15))('a rewound PostgreSQL %i', (version) => {
   )(
     'has the same contents as its new primary (seed $seed, $end, checkpoints after the fork: $checkpoints)',
     async ({ seed, end, checkpoints }) => {
-      const { old, next } = await started(version, seed);
+      const { old, next } = await makePair(version);
+      // The last part of the common history comes after the standby's last restartpoint.
+      await work(old, seed, 25, { checkpoints: true });
       const load = await startLoad(old, 3);
       while (load.acknowledged() < 100) await sleep(10);
       await promote(next);

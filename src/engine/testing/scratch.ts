@@ -1,29 +1,22 @@
 /** Creates PostgreSQL instances in temporary folders for tests. */
-import { postgresAccount, type Account } from '../../system/account.ts';
+import { postgresAccount } from '../../system/account.ts';
 import { makeData } from '../../volume/data-folder.ts';
 import { openDataDirectory } from '../data-directory.ts';
-import { chmod, mkdir, mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { renderConfig } from '../config.ts';
-import { openCgroup, type Cgroup } from '../../system/cgroup.ts';
+import { openCgroup } from '../../system/cgroup.ts';
 import { fence } from '../fence.ts';
 import { listEngines, type Engine } from '../find.ts';
 import { renderHba, renderIdent } from '../hba.ts';
 import { giveTo } from '../../system/os-user.ts';
-import { startPostgres, type Postmaster } from '../postmaster.ts';
+import { startPostgres, type Postmaster, type StartOptions } from '../postmaster.ts';
 import { DEFAULT_SETTINGS } from '../settings.ts';
 import { SqlSession } from '../sql.ts';
 import { freePort } from '../../wal/testing/postgres.ts';
+import { vi } from 'vitest';
 
 export const PASSWORD = "it's \\ secret";
-
-/** Creates a temporary folder that every user may enter. */
-export async function scratchFolder(): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'pgorbit-test-'));
-  await chmod(folder, 0o755);
-  return folder;
-}
 
 /** One installation of each major version on this machine. */
 export async function testEngines(home: string): Promise<Engine[]> {
@@ -31,15 +24,10 @@ export async function testEngines(home: string): Promise<Engine[]> {
   return [...byMajor.values()];
 }
 
-export interface Instance {
-  folder: string;
-  dataDir: string;
-  logFile: string;
-  port: number;
-  engine: Engine;
-  account: Account;
-  cgroup: Cgroup | null;
+export interface Instance extends StartOptions {
   start(settings?: Record<string, string>): Promise<Postmaster>;
+  /** Waits until the server answers queries. */
+  ready(host?: string): Promise<void>;
   connect(): SqlSession;
   /** Kills the server and deletes the folder. */
   destroy(): Promise<void>;
@@ -93,37 +81,29 @@ export async function makeInstance(
     false,
   );
 
+  const listen = ['127.0.0.1'];
+  const plan = { engine, dataDir, port, listen, socketDir: folder, logFile, account, cgroup };
+  const started: Postmaster[] = [];
+  const connect = (host = '127.0.0.1'): SqlSession => {
+    const session = new SqlSession({ host, port, user: 'admin', password: PASSWORD });
+    sessions.push(session);
+    return session;
+  };
   return {
-    folder,
-    dataDir,
-    logFile,
-    port,
-    engine,
-    account,
-    cgroup,
-    start: (extra = {}) =>
-      startPostgres({
-        engine,
-        dataDir,
-        port,
-        listen: ['127.0.0.1'],
-        socketDir: folder,
-        logFile,
-        account,
-        cgroup,
-        settings: extra,
-      }),
-    connect: () => {
-      const session = new SqlSession({
-        host: '127.0.0.1',
-        port,
-        user: 'admin',
-        password: PASSWORD,
-      });
-      sessions.push(session);
-      return session;
+    ...plan,
+    connect,
+    start: async (extra = {}) => {
+      const postmaster = await startPostgres({ ...plan, settings: extra });
+      started.push(postmaster);
+      return postmaster;
+    },
+    ready: async (host) => {
+      const session = connect(host);
+      await vi.waitFor(() => session.query('select 1'), { timeout: 120_000 });
+      await session.close();
     },
     destroy: async () => {
+      for (const postmaster of started) postmaster.release();
       await Promise.all(sessions.map((session) => session.close()));
       await fence(dataDir, cgroup);
       await cgroup?.remove();

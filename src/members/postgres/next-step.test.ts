@@ -200,9 +200,9 @@ function allowed(goal: Goal, { data, process, fencedTerm }: Facts, step: Step): 
 }
 
 describe('from any state of a member', () => {
-  it.each(GOALS.map((goal) => [goal.kind, goal] as const))(
-    'the goal %s is reached, refused for a known reason, or waits for an expected event',
-    (_, goal) => {
+  it.each(GOALS)(
+    'the goal $kind is reached, refused for a known reason, or waits for an expected event',
+    (goal) => {
       const all = [...everything()];
       expect(all.length).toBeGreaterThan(500);
       expect(
@@ -213,9 +213,9 @@ describe('from any state of a member', () => {
     },
   );
 
-  it.each(GOALS.map((goal) => [goal.kind, goal] as const))(
-    'no step towards %s deletes, moves, starts or accepts writes where it may not',
-    (_, goal) => {
+  it.each(GOALS)(
+    'no step towards $kind deletes, moves, starts or accepts writes where it may not',
+    (goal) => {
       const steps = [...everything()].map((start) => ({
         start,
         step: nextStep({ goal, member, term: TERM, facts: start }),
@@ -225,80 +225,61 @@ describe('from any state of a member', () => {
   );
 });
 
+const WAIT: Step = { do: 'nothing', reached: false };
+const REACHED: Step = { do: 'nothing', reached: true };
+const STOP: Step = { do: 'stop', mode: 'fast' };
+const STOP_NOW: Step = { do: 'stop', mode: 'immediate' };
+const START: Step = { do: 'start', as: 'primary' };
+const DOWN = { process: 'none', inRecovery: null } as const;
+const RECOVERING = { data: standby, inRecovery: true };
+const EXPIRED = { leased: false, mayGoOn: false };
+
 describe('the next step', () => {
   it('stops a primary as soon as its lease expires, and starts none without a lease', () => {
-    expect(next('primary', { leased: false, mayGoOn: false })).toEqual({
-      do: 'stop',
-      mode: 'immediate',
-    });
-    expect(next('primary', { leased: false, mayGoOn: false, process: 'starting' })).toEqual({
-      do: 'stop',
-      mode: 'immediate',
-    });
-    expect(
-      next('primary', { leased: false, mayGoOn: false, process: 'none', startedFor: 2 }),
-    ).toEqual({ do: 'nothing', reached: false });
+    expect(next('primary', EXPIRED)).toEqual(STOP_NOW);
+    expect(next('primary', { ...EXPIRED, process: 'starting' })).toEqual(STOP_NOW);
+    expect(next('primary', { ...EXPIRED, process: 'none', startedFor: 2 })).toEqual(WAIT);
     expect(
       next('primary', { leased: false, current: false }),
       'found by an agent that has just begun',
-    ).toEqual({ do: 'nothing', reached: false });
+    ).toEqual(WAIT);
     expect(
       next('primary', { leased: false, process: 'none', startedFor: 2 }),
       'nothing is started on trust',
-    ).toEqual({ do: 'nothing', reached: false });
+    ).toEqual(WAIT);
   });
 
   it('ignores orders from a term before the promised one', () => {
-    for (const goal of GOALS)
-      expect(
-        nextStep({ goal, member, term: TERM, facts: postgresFacts({ promisedTerm: TERM + 1 }) }),
-      ).toEqual({ do: 'nothing', reached: false });
+    for (const goal of GOALS) expect(next(goal.kind, { promisedTerm: TERM + 1 })).toEqual(WAIT);
   });
 
   it('waits until the agent has the latest orders', () => {
-    for (const goal of GOALS)
-      expect(
-        nextStep({ goal, member, term: TERM, facts: postgresFacts({ current: false }) }),
-      ).toEqual({
-        do: 'nothing',
-        reached: false,
-      });
+    for (const goal of GOALS) expect(next(goal.kind, { current: false })).toEqual(WAIT);
   });
 
   it('promises once a term, and never while it accepts writes or is about to follow', () => {
-    expect(next('promise', { data: standby, inRecovery: true })).toEqual({ do: 'promise' });
-    expect(next('promise')).toEqual({ do: 'stop', mode: 'immediate' });
+    expect(next('promise', RECOVERING)).toEqual({ do: 'promise' });
+    expect(next('promise')).toEqual(STOP_NOW);
     expect(
-      next('promise', { data: standby, inRecovery: true, promotionAsked: true }),
+      next('promise', { ...RECOVERING, promotionAsked: true }),
       'a promotion can not be taken back',
-    ).toEqual({ do: 'stop', mode: 'immediate' });
-    expect(next('follow', { data: standby, inRecovery: true, promotionAsked: true })).toEqual({
-      do: 'stop',
-      mode: 'immediate',
-    });
-    expect(next('promise', { data: standby, process: 'starting', inRecovery: null })).toEqual({
-      do: 'nothing',
-      reached: false,
-    });
-    expect(next('promise', { process: 'none', inRecovery: null, promisedTerm: TERM })).toEqual({
+    ).toEqual(STOP_NOW);
+    expect(next('follow', { ...RECOVERING, promotionAsked: true })).toEqual(STOP_NOW);
+    expect(next('promise', { data: standby, process: 'starting', inRecovery: null })).toEqual(WAIT);
+    expect(next('promise', { ...DOWN, promisedTerm: TERM })).toEqual({
       do: 'promise',
     });
     expect(
       next('promise', {
-        process: 'none',
-        inRecovery: null,
+        ...DOWN,
         promisedTerm: TERM,
         promised: { term: TERM, timeline: 1, lsn: '0/1' },
       }),
-    ).toEqual({ do: 'nothing', reached: true });
+    ).toEqual(REACHED);
   });
 
   it('rewinds outdated data if requested and possible, and copies them again otherwise', () => {
-    const old = {
-      data: { ...standby, incarnation: 1 },
-      process: 'none' as const,
-      inRecovery: null,
-    };
+    const old = { data: { ...standby, incarnation: 1 }, ...DOWN };
     const renewed = (reinitMethod: 'rewind' | 'copy', patch: Partial<Facts> = {}): Step =>
       nextStep({
         goal: goalOf('follow'),
@@ -307,48 +288,39 @@ describe('the next step', () => {
         facts: postgresFacts({ ...old, ...patch }),
       });
     expect(renewed('rewind')).toEqual({ do: 'rewind' });
-    expect(renewed('rewind', { process: 'ready' })).toEqual({ do: 'stop', mode: 'fast' });
+    expect(renewed('rewind', { process: 'ready' })).toEqual(STOP);
     expect(renewed('rewind', { rewindFailed: true })).toEqual({ do: 'set-aside' });
     expect(renewed('rewind', { data: null, debris: true })).toEqual({ do: 'set-aside' });
     expect(renewed('copy')).toEqual({ do: 'set-aside' });
   });
 
   it('starts a primary whose data a user has turned into a standby', () => {
-    const stopped = { data: standby, process: 'none' as const, inRecovery: null, startedFor: 2 };
-    expect(next('primary', stopped)).toEqual({ do: 'start', as: 'primary' });
-    expect(next('primary', { data: standby, inRecovery: true })).toEqual({
-      do: 'stop',
-      mode: 'fast',
-    });
+    const stopped = { data: standby, ...DOWN, startedFor: 2 };
+    expect(next('primary', stopped)).toEqual(START);
+    expect(next('primary', RECOVERING)).toEqual(STOP);
     const earlier = { ...stopped, data: { ...standby, term: TERM - 1 } };
     expect(next('primary', earlier)).toMatchObject({ error: { code: 'unsafe' } });
   });
 
   it('starts a primary once for each requested restart', () => {
-    expect(next('primary', { process: 'none', startedFor: 2 })).toEqual({
-      do: 'start',
-      as: 'primary',
-    });
-    expect(next('primary', { process: 'none', startedFor: 3 })).toEqual({
-      do: 'nothing',
-      reached: false,
-    });
-    expect(next('primary', { startedFor: 2 })).toEqual({ do: 'stop', mode: 'fast' });
+    expect(next('primary', { process: 'none', startedFor: 2 })).toEqual(START);
+    expect(next('primary', { process: 'none', startedFor: 3 })).toEqual(WAIT);
+    expect(next('primary', { startedFor: 2 })).toEqual(STOP);
   });
 
   it('turns a former primary into a standby before it takes over', () => {
     const old = { incarnation: 2, term: TERM - 1, standbySignal: false, cleanStop: false };
     expect(next('promote', { process: 'none', data: old })).toEqual({ do: 'start', as: 'standby' });
-    expect(next('promote', { data: old })).toEqual({ do: 'stop', mode: 'fast' });
+    expect(next('promote', { data: old })).toEqual(STOP);
     expect(next('promote', { process: 'none' }), 'promoted in this term before it crashed').toEqual(
-      { do: 'start', as: 'primary' },
+      START,
     );
   });
 
   it('never follows with data to which it has written on its own', () => {
     expect(next('follow')).toEqual({ do: 'stop', mode: 'fast', astray: true });
-    const stopped = { process: 'none' as const, inRecovery: null, astray: true };
-    expect(next('follow', stopped)).toEqual({ do: 'nothing', reached: false });
+    const stopped = { ...DOWN, astray: true };
+    expect(next('follow', stopped)).toEqual(WAIT);
     expect(next('promote', stopped), 'nor is it promoted').toMatchObject({
       error: { code: 'unsafe' },
     });
@@ -358,16 +330,13 @@ describe('the next step', () => {
   });
 
   it('drops the slots of an old primary when it follows', () => {
-    expect(next('follow', { data: standby, inRecovery: true, slots: false })).toEqual({
+    expect(next('follow', { ...RECOVERING, slots: false })).toEqual({
       do: 'sync-slots',
     });
   });
 
   it('speeds up a shutdown in progress if the member is needed again', () => {
-    expect(next('follow', { data: standby, process: 'stopping' })).toEqual({
-      do: 'stop',
-      mode: 'fast',
-    });
+    expect(next('follow', { data: standby, process: 'stopping' })).toEqual(STOP);
   });
 
   it('discards data that were set aside once the member streams or is the primary', () => {
@@ -382,9 +351,6 @@ describe('the next step', () => {
 
   it('removes data that were set aside together with the member', () => {
     expect(next('remove', { data: null, process: 'none', aside: true })).toEqual({ do: 'remove' });
-    expect(next('remove', { data: null, process: 'none' })).toEqual({
-      do: 'nothing',
-      reached: true,
-    });
+    expect(next('remove', { data: null, process: 'none' })).toEqual(REACHED);
   });
 });

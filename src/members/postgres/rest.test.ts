@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { ARCHIVE_SLOT } from '../../decide/group/goals.ts';
 import { restAsFollower, restAsPrimary } from './rest.ts';
+import { GOAL } from '../testing/build.ts';
 
 it.each([
   ['all are there', ['pgorbit_n2', 'pgorbit_n3'], 2, 60_000, 1_000],
@@ -10,13 +11,7 @@ it.each([
 ])(
   'a primary is polled more often while others wait for it: %s',
   (_, slots, followers, changedFor, ms) => {
-    expect(
-      restAsPrimary(
-        { kind: 'primary', slots, synchronousNames: '', change: 3 },
-        followers,
-        changedFor,
-      ),
-    ).toBe(ms);
+    expect(restAsPrimary({ ...GOAL.primary, slots, change: 3 }, followers, changedFor)).toBe(ms);
   },
 );
 
@@ -27,15 +22,5 @@ it.each([
   ['it has no vote yet', 'n2@0', 100, 200],
   ['and its name ends in the same figure', 'n2@10', 100, 1_000],
 ])('a follower is polled more often while others wait for it: %s', (_, name, heardMs, ms) => {
-  expect(
-    restAsFollower(
-      {
-        kind: 'follow',
-        upstream: { member: 'n1', address: '127.0.0.1', port: 1 },
-        slot: 's',
-        name,
-      },
-      heardMs,
-    ),
-  ).toBe(ms);
+  expect(restAsFollower({ ...GOAL.follow, name }, heardMs)).toBe(ms);
 });

@@ -1,5 +1,5 @@
-import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { spawnSync } from 'node:child_process';
+import { mkdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
 import {
@@ -60,11 +60,7 @@ describe('the restore script', () => {
     expect(restore('00000002.history')).toBe(1);
   });
 
-  it("may be run by PostgreSQL's user", () => {
-    expect(
-      execFileSync('stat', ['-c', '%a', join(home, 'restore.sh')])
-        .toString()
-        .trim(),
-    ).toBe('755');
+  it("may be run by PostgreSQL's user", async () => {
+    expect((await stat(join(home, 'restore.sh'))).mode & 0o7777).toBe(0o755);
   });
 });

@@ -28,6 +28,11 @@ export function cleanUpIn(hook: (run: () => Promise<void>) => void): (() => unkn
   return steps;
 }
 
+/** A handler for errors that a test does not expect. */
+export function rethrow(error: unknown): never {
+  throw error;
+}
+
 /** The error with which a promise is rejected, or the text `no error`. */
 export const errorOf = (promise: Promise<unknown>): Promise<unknown> =>
   promise.then(

@@ -161,21 +161,11 @@ export class Scene {
           flush: this.flush,
           synchronous: false,
         }));
-    const seen: Record<string, Seen> = {
-      ...this.#quiet,
-      ...Object.fromEntries(
-        Object.entries(this.reports).map(([name, report]) => [
-          name,
-          {
-            report: {
-              ...report,
-              followers: followersOf(report.inRecovery === false ? null : name),
-            },
-            at: this.now,
-          },
-        ]),
-      ),
-    };
+    const seen = { ...this.#quiet };
+    for (const [name, report] of Object.entries(this.reports)) {
+      const followers = followersOf(report.inRecovery === false ? null : name);
+      seen[name] = { report: { ...report, followers }, at: this.now };
+    }
     return {
       spec: this.spec,
       record: this.record,
@@ -214,6 +204,19 @@ export class Scene {
     this.events = decision.events.map(({ kind }) => kind);
     if (this.record === null) throw new Error('no record was decided');
     return this.record;
+  }
+
+  /** Decides now, which starts the timers, and again after `ms`. */
+  wait(ms: number): GroupRecord {
+    this.decide();
+    return this.decide(ms);
+  }
+
+  /** Adds a member to both the manifest and the record, or replaces it. */
+  add(name: string, role: MemberRecord['role'], source: string | null = null): this {
+    this.spec.members[name] = memberSpec(name, { role, source });
+    this.record!.members[name] = memberRecord(name, { role });
+    return this;
   }
 
   /** Starts an operation, as a user would. */

@@ -34,7 +34,6 @@ export const conninfo = (server: TestPostgres): string =>
  */
 export async function makePair(
   version: number,
-
   settings: Record<string, string | number> = {},
 ): Promise<{ old: TestPostgres; next: TestPostgres }> {
   const old = await TestPostgres.create(version, { settings: { ...SETTINGS, ...settings } });
@@ -115,11 +114,10 @@ export async function follow(target: TestPostgres, source: TestPostgres): Promis
  */
 export async function contents(server: TestPostgres): Promise<string[]> {
   const lines: string[] = [];
-  for (const database of await names(
-    server,
-    'postgres',
-    `select datname from pg_database where datallowconn and datconnlimit <> -2 order by 1`,
-  )) {
+  const databases = await server.value(
+    `select string_agg(datname, ' ' order by datname) from pg_database where datallowconn and datconnlimit <> -2`,
+  );
+  for (const database of databases.split(' ')) {
     const client = new Client({ host: '127.0.0.1', port: server.port, user: 'postgres', database });
     await client.connect();
     try {
@@ -177,18 +175,6 @@ async function valuesOf(client: Client, queries: string[]): Promise<string[]> {
     `select array[(${queries.join('), (')})]`,
   );
   return rows[0]!.array;
-}
-
-async function names(server: TestPostgres, database: string, sql: string): Promise<string[]> {
-  const client = new Client({ host: '127.0.0.1', port: server.port, user: 'postgres', database });
-  await client.connect();
-  try {
-    return (await client.query<string[]>({ text: sql, rowMode: 'array' })).rows.map(
-      (row) => row[0]!,
-    );
-  } finally {
-    await client.end();
-  }
 }
 
 export async function expectSame(a: TestPostgres, b: TestPostgres): Promise<void> {

@@ -1,20 +1,7 @@
 /** For tests: runs random statements of all kinds that change files. */
 import type { Client } from 'pg';
 import type { TestPostgres } from '../../../wal/testing/postgres.ts';
-
-/**
- * A generator of random numbers from 0 to `n` - 1, which are always the same for one seed
- * (mulberry32).
- */
-export function random(seed: number): (n: number) => number {
-  let state = seed;
-  return (n) => {
-    state = (state + 0x6d2b79f5) | 0;
-    let t = Math.imul(state ^ (state >>> 15), 1 | state);
-    t = (t + Math.imul(t ^ (t >>> 7), 61 | t)) ^ t;
-    return ((t ^ (t >>> 14)) >>> 0) % n;
-  };
-}
+import { seeded } from '../../../system/testing/random.ts';
 
 type Pick = (n: number) => number;
 const rows = (r: Pick, table: string): string =>
@@ -89,7 +76,7 @@ export async function work(
   steps: number,
   options: { checkpoints: boolean },
 ): Promise<void> {
-  const r = random(seed);
+  const r = seeded(seed);
   const client = await server.connect();
   await client.query(`set lock_timeout = '200ms'; set maintenance_work_mem = '64MB'`);
   for (let step = 0; step < steps; step++) {

@@ -37,6 +37,7 @@ const three = (): ViewMember[] => [
   member('n3', { role: 'logger', lsn: null, received: '0/280', timeline: null }),
 ];
 const of = (groups: ViewGroup[]): ViewDocument => ({ cluster: 'shop', groups });
+const fileOf = (self: string, ...groups: ViewGroup[]) => statusFile(of(groups), 'main', self, []);
 const only = <T>(rows: T[]): T => {
   expect(rows).toHaveLength(1);
   return rows[0]!;
@@ -45,7 +46,7 @@ const only = <T>(rows: T[]): T => {
 describe('pgorbit.members', () => {
   test('lists every group of the cluster, and marks the local member', () => {
     const other = group([member('n1', { role: 'primary' })], { name: 'other', commit: 'async' });
-    const { members } = statusFile(of([group(three()), other]), 'main', 'n1', []);
+    const { members } = fileOf('n1', group(three()), other);
     expect(members.map((row) => [row.group, row.member, row.is_self])).toEqual([
       ['main', 'n1', true],
       ['main', 'n2', false],
@@ -55,17 +56,8 @@ describe('pgorbit.members', () => {
   });
 
   test('shows unknown values as null', () => {
-    const rows = statusFile(
-      of([
-        group([
-          member('n1'),
-          member('n2', { voter: false, received: '0/50', lagMs: null, lagBytes: null }),
-        ]),
-      ]),
-      'main',
-      'n2',
-      [],
-    ).members;
+    const n2 = member('n2', { voter: false, received: '0/50', lagMs: null, lagBytes: null });
+    const rows = fileOf('n2', group([member('n1'), n2])).members;
     expect(rows[0]).toMatchObject({ voter: true, received: null, lag_ms: 0 });
     expect(rows[1]).toMatchObject({
       voter: false,
@@ -86,7 +78,7 @@ describe('the polar views', () => {
       member('n4', { role: 'standby', voter: false, address: 'fe80::1' }),
       member('n5', { voter: false }),
     ];
-    expect(statusFile(of([group(members)]), 'main', 'n2', []).polar_cluster).toEqual([
+    expect(fileOf('n2', group(members)).polar_cluster).toEqual([
       { server_id: 1, ip_port: '10.0.0.1:5431', match_index: String(0x300), role: 2 },
       { server_id: 2, ip_port: '10.0.0.1:5432', match_index: String(0x200), role: 0 },
       { server_id: 3, ip_port: '10.0.0.1:5433', match_index: String(0x280), role: 0 },
@@ -102,9 +94,7 @@ describe('the polar views', () => {
       member('n3', { voter: false, role: 'standby' }),
     ];
     expect(
-      statusFile(of([group(members, { commit: 'async' })]), 'main', 'n1', []).polar_cluster.map(
-        (row) => row.role,
-      ),
+      fileOf('n1', group(members, { commit: 'async' })).polar_cluster.map((row) => row.role),
     ).toEqual([2, 0, 3]);
   });
 
@@ -114,7 +104,7 @@ describe('the polar views', () => {
       member('n2', { state: 'promoting' }),
       member('n3'),
     ];
-    const file = statusFile(of([group(members, { primary: null })]), 'main', 'n2', []);
+    const file = fileOf('n2', group(members, { primary: null }));
     expect(file.polar_cluster.map((row) => row.role)).toEqual([0, 1, 0]);
     expect(only(file.polar_consensus)).toMatchObject({
       state: 2,
@@ -133,7 +123,7 @@ describe('the polar views', () => {
 
   test('show the position of a majority of the voters as committed', () => {
     const consensus = (members: ViewMember[], patch: Partial<ViewGroup> = {}) =>
-      only(statusFile(of([group(members, patch)]), 'main', 'n1', []).polar_consensus);
+      only(fileOf('n1', group(members, patch)).polar_consensus);
     expect(consensus(three())).toEqual({
       state: 1,
       term: 7,
@@ -144,28 +134,23 @@ describe('the polar views', () => {
       flushed_lsn: '0/300',
       flushed_tli: 2,
     });
-    // A majority is three of four voters.
-    expect(consensus([...three(), member('n4', { lsn: '0/290' })]).synced_lsn).toBe('0/280');
-    expect(
-      consensus([...three(), member('n4', { role: 'standby', voter: false, lsn: '0/290' })])
-        .synced_lsn,
-    ).toBe('0/280'); // no voter
-    expect(
-      consensus([three()[0]!, member('n2', { lsn: null }), member('n3', { lsn: null })]).synced_lsn,
-    ).toBeNull();
-    expect(
-      consensus([three()[0]!, member('n2', { lsn: '0/90' })], { commit: 'async' }).synced_lsn,
-    ).toBe('0/300');
-    expect(
-      consensus([member('n1', { lsn: 'A/0' }), member('n2', { lsn: '9/FFFFFFFF' })]).synced_lsn,
-    ).toBe('9/FFFFFFFF'); // as numbers, not as text
+    const synced = (...members: ViewMember[]) => consensus(members).synced_lsn;
+    const n1 = three()[0]!;
+    const n4 = member('n4', { lsn: '0/290' });
+    expect(synced(...three(), n4), 'a majority is three of four voters').toBe('0/280');
+    expect(synced(...three(), { ...n4, role: 'standby', voter: false })).toBe('0/280');
+    expect(synced(n1, member('n2', { lsn: null }), member('n3', { lsn: null }))).toBeNull();
+    const n2 = member('n2', { lsn: '0/90' });
+    expect(consensus([n1, n2], { commit: 'async' }).synced_lsn).toBe('0/300');
+    // Positions are compared as numbers, not as text.
+    expect(synced({ ...n1, lsn: 'A/0' }, { ...n2, lsn: '9/FFFFFFFF' })).toBe('9/FFFFFFFF');
   });
 
   test('show only the other members if the local member is unknown', () => {
-    const file = statusFile(of([group(three())]), 'main', 'n9', []);
+    const file = fileOf('n9', group(three()));
     expect(file.polar_cluster).toHaveLength(3);
     expect([file.polar_consensus, file.polar_member]).toEqual([[], []]);
-    expect(statusFile(of([]), 'main', 'n1', [])).toMatchObject({
+    expect(fileOf('n1')).toMatchObject({
       members: [],
       polar_cluster: [],
       polar_consensus: [],

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
 import { REFRESH_MS, ViewsFeed } from './feed.ts';
 import { STATUS_FILE, writeStatusFile } from './file.ts';
-import { temporaryFolder } from '../../../system/testing/fixtures.ts';
+import { rethrow, temporaryFolder } from '../../../system/testing/fixtures.ts';
 
 let folder: string;
 let dataDir: string;
@@ -16,17 +16,14 @@ beforeEach(async () => {
 
 const initialised = (): Promise<void> => writeFile(join(dataDir, 'PG_VERSION'), '18\n');
 const read = async (): Promise<{ cluster: string; as_of: string }> =>
-  JSON.parse(await readFile(join(dataDir, STATUS_FILE), 'utf8')) as {
-    cluster: string;
-    as_of: string;
-  };
+  JSON.parse(await readFile(join(dataDir, STATUS_FILE), 'utf8'));
+const write = (to: string, value: object): Promise<boolean> =>
+  openAccount(null).run(writeStatusFile, { dataDir: to, value });
 
 test('writes nothing into a folder that is missing, or must be empty for initdb or a copy', async () => {
-  expect(await openAccount(null).run(writeStatusFile, { dataDir: dataDir, value: {} })).toBe(false);
+  expect(await write(dataDir, {})).toBe(false);
   expect(await readdir(dataDir)).toEqual([]);
-  expect(
-    await openAccount(null).run(writeStatusFile, { dataDir: join(folder, 'nowhere'), value: {} }),
-  ).toBe(false);
+  expect(await write(join(folder, 'nowhere'), {})).toBe(false);
 });
 
 test('writes a complete, private file, even if a crash left a temporary one', async () => {
@@ -34,9 +31,7 @@ test('writes a complete, private file, even if a crash left a temporary one', as
   const target = join(folder, 'elsewhere');
   await writeFile(target, 'untouched');
   await symlink(target, join(dataDir, `pgsql_tmp_${STATUS_FILE}`));
-  expect(await openAccount(null).run(writeStatusFile, { dataDir: dataDir, value: { a: 1 } })).toBe(
-    true,
-  );
+  expect(await write(dataDir, { a: 1 })).toBe(true);
   expect(await readFile(join(dataDir, STATUS_FILE), 'utf8')).toBe('{"a":1}\n');
   expect((await stat(join(dataDir, STATUS_FILE))).mode & 0o777).toBe(0o600);
   expect(await readFile(target, 'utf8')).toBe('untouched');
@@ -50,9 +45,7 @@ test('writes a changed document at once, and an unchanged one only when the file
     account: openAccount(null),
     now: () => clock.now,
     date: () => new Date(clock.now),
-    onError: (error) => {
-      throw error;
-    },
+    onError: rethrow,
   });
   const update = (cluster: string): Promise<void> =>
     feed.update({ cluster, groups: [] }, [], [{ group: 'main', member: 'n1', dataDir }]);

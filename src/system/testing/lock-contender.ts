@@ -2,8 +2,8 @@
  * A child process for tests. It locks the requested folder at the requested time and reports the
  * result. It keeps the lock until the parent asks it to release it.
  */
-import { toReport } from '../../system/errors.ts';
-import { alreadyRuns, lockFolder, type ProcessLock } from '../../system/process-lock.ts';
+import { toReport } from '../errors.ts';
+import { alreadyRuns, lockFolder, type ProcessLock } from '../process-lock.ts';
 
 export type Request = { dir: string; file: string; at: number } | 'release';
 
