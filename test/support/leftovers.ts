@@ -13,6 +13,7 @@ import { adoptPostgres } from '../../src/engine/postmaster.ts';
 import { allPids, identify, isAlive, sendSignal, type ProcessId } from '../../src/system/proc.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
 import { runProgram } from './program.ts';
+import { quit } from '../../src/engine/testing/quit.ts';
 
 export interface Leftovers {
   agents: { dir: string; id: ProcessId }[];
@@ -69,6 +70,7 @@ export async function clearLeftovers(
 ): Promise<void> {
   await endAgents(folder);
   for (const id of findRouters(folder)) await kill(id, 'router');
+  await Promise.all((await findPostmasters([folder, ...volumes])).map(({ id }) => quit(id)));
   // Kills all processes in the cgroup, including the backends of a postmaster that is already dead.
   for (const name of await cgroupsOf(folder)) {
     const cgroup = await findCgroup(name);
@@ -164,7 +166,7 @@ function homeOf(pid: number): string | null {
 
 async function findPostmasters(roots: readonly string[]): Promise<Leftovers['postmasters']> {
   const found = new Map<number, Leftovers['postmasters'][number]>();
-  for (const file of roots.flatMap((root) => filesNamed(root, 'postmaster.pid', 7))) {
+  for (const file of roots.flatMap((root) => filesNamed(root, 'postmaster.pid', 9))) {
     const dataDir = file.slice(0, -'/postmaster.pid'.length);
     const postmaster = await adoptPostgres(dataDir, await postgresAccount());
     postmaster?.release();

@@ -15,6 +15,7 @@ import { DEFAULT_SETTINGS } from '../settings.ts';
 import { SqlSession } from '../sql.ts';
 import { freePort } from '../../wal/testing/postgres.ts';
 import { vi } from 'vitest';
+import { quit } from './quit.ts';
 
 export const PASSWORD = "it's \\ secret";
 
@@ -105,6 +106,7 @@ export async function makeInstance(
     destroy: async () => {
       for (const postmaster of started) postmaster.release();
       await Promise.all(sessions.map((session) => session.close()));
+      for (const { id } of started) await quit(id);
       await fence(dataDir, cgroup);
       await cgroup?.remove();
       await rm(folder, { recursive: true, force: true });

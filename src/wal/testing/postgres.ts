@@ -22,6 +22,7 @@ import { fromTemplate } from './template.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { childrenOf, identify, sendSignal } from '../../system/proc.ts';
 import { SqlSession } from '../../engine/sql.ts';
+import { quit } from '../../engine/testing/quit.ts';
 
 const run = promisify(execFile);
 const embedded = fileURLToPath(
@@ -252,7 +253,7 @@ export class TestPostgres {
   async kill(): Promise<void> {
     const pid = this.pid;
     if (pid === null) return;
-    process.kill(pid, 'SIGSTOP'); // no new children
+    sendSignal(pid, 'SIGSTOP'); // no new children
     const all = [...childrenOf(pid), pid];
     for (const one of all) sendSignal(one, 'SIGKILL');
     while (all.some((one) => identify(one) !== null)) await sleep(2);
@@ -284,6 +285,8 @@ export class TestPostgres {
 
   /** Kills what still runs and deletes the files. */
   async destroy(): Promise<void> {
+    const { pid } = this;
+    if (pid !== null) await quit(identify(pid));
     await this.kill();
     rmSync(this.dir, { recursive: true, force: true });
   }
