@@ -12,25 +12,12 @@ export interface Checksum {
 }
 
 export function makeChecksum(algorithm: ChecksumAlgorithm): Checksum {
-  if (algorithm === 'CRC32C') return new Crc32c();
+  if (algorithm === 'CRC32C') {
+    const sum = new Crc32cStream();
+    // The manifest contains the four bytes in the machine's byte order.
+    const hex = (): string => Buffer.from(Uint32Array.of(sum.finish()).buffer).toString('hex');
+    return { update: (piece) => void sum.update(piece), hex };
+  }
   const hash = createHash(algorithm.toLowerCase());
   return { update: (piece) => void hash.update(piece), hex: () => hash.digest('hex') };
-}
-
-class Crc32c implements Checksum {
-  readonly #sum = new Crc32cStream();
-
-  update(piece: Buffer): void {
-    this.#sum.update(piece);
-  }
-
-  /**
-   * The manifest contains the four bytes in the server's byte order, which is little-endian on
-   * every platform that pgorbit supports.
-   */
-  hex(): string {
-    const bytes = Buffer.allocUnsafe(4);
-    bytes.writeUInt32LE(this.#sum.finish());
-    return bytes.toString('hex');
-  }
 }

@@ -5,7 +5,6 @@ import { writeDurably } from '../../system/durable.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { syncTree } from '../../system/files.ts';
 import { MANIFEST_FILE } from './manifest.ts';
-import { Slabs } from './slabs.ts';
 import type { BackupTarget, Tree } from './target.ts';
 import { TreeWriter } from './writer.ts';
 
@@ -31,7 +30,7 @@ export class FolderTarget implements BackupTarget {
   }
 
   open(onWritten: () => void, onFailure: (error: unknown) => void): Tree {
-    return new TreeWriter(this.where, new Slabs(), onWritten, onFailure);
+    return new TreeWriter(this.where, onWritten, onFailure);
   }
 
   sync(): Promise<void> {

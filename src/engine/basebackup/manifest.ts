@@ -71,12 +71,7 @@ export function parseManifest(bytes: Buffer): Manifest {
   checkOwnChecksum(bytes, parsed.data['Manifest-Checksum']);
   const files = new Map<string, ManifestFile>();
   for (const entry of parsed.data.Files) {
-    const {
-      Path: plain,
-      'Encoded-Path': encoded,
-      'Checksum-Algorithm': name,
-      Checksum: checksum,
-    } = entry;
+    const { Path: plain, 'Encoded-Path': encoded } = entry;
     if ((plain === undefined) === (encoded === undefined))
       throw damaged('a file has no name, or has two names');
     const path =
@@ -84,7 +79,8 @@ export function parseManifest(bytes: Buffer): Manifest {
         ? Buffer.from(plain!).toString('latin1')
         : Buffer.from(encoded, 'hex').toString('latin1');
     if (files.has(path)) throw damaged(`it names ${path} twice`);
-    files.set(path, { path, size: entry.Size, checksum: checksumOf(path, name, checksum) });
+    const checksum = checksumOf(path, entry['Checksum-Algorithm'], entry.Checksum);
+    files.set(path, { path, size: entry.Size, checksum });
   }
   // The number may be too large for JSON.parse(), so it is taken from the text. The order of the
   // fields is fixed.

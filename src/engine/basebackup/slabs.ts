@@ -18,18 +18,14 @@ interface Slab {
 }
 
 export class Slabs {
-  #current: Slab = fresh();
   readonly #free: Slab[] = [];
   readonly #byMemory = new Map<ArrayBufferLike, Slab>();
-
-  constructor() {
-    this.#byMemory.set(this.#current.memory.buffer, this.#current);
-  }
+  #current = this.#add();
 
   /** Aligns the next copy to the start of a page. */
   beginPage(): void {
     this.#current.used = Math.min(
-      this.#current.memory.length,
+      SLAB_BYTES,
       Math.ceil(this.#current.used / PAGE_BYTES) * PAGE_BYTES,
     );
   }
@@ -41,9 +37,7 @@ export class Slabs {
    */
   copy(bytes: Uint8Array, behind: Buffer | undefined): Buffer {
     const goesOn =
-      behind !== undefined &&
-      behind.buffer === this.#current.memory.buffer &&
-      this.#current.used < this.#current.memory.length;
+      behind?.buffer === this.#current.memory.buffer && this.#current.used < SLAB_BYTES;
     const { memory, used } = this.#room();
     const length = Math.min(bytes.length, memory.length - used);
     memory.set(length === bytes.length ? bytes : bytes.subarray(0, length), used);
@@ -60,7 +54,7 @@ export class Slabs {
   }
 
   #room(): Slab {
-    if (this.#current.used === this.#current.memory.length) {
+    if (this.#current.used === SLAB_BYTES) {
       const full = this.#current;
       this.#current = this.#free.pop() ?? this.#add();
       this.#recycle(full);
@@ -76,12 +70,8 @@ export class Slabs {
   }
 
   #add(): Slab {
-    const slab = fresh();
+    const slab = { memory: Buffer.allocUnsafeSlow(SLAB_BYTES), used: 0, held: 0 };
     this.#byMemory.set(slab.memory.buffer, slab);
     return slab;
   }
-}
-
-function fresh(): Slab {
-  return { memory: Buffer.allocUnsafeSlow(SLAB_BYTES), used: 0, held: 0 };
 }

@@ -1,7 +1,7 @@
 /** Compares a base backup with its manifest, by the rules of pg_verifybackup. */
 import { open, readdir, readFile, stat } from 'node:fs/promises';
 import { eachOf } from '../../system/each-of.ts';
-import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { errnoOf, PgorbitError, toReport } from '../../system/errors.ts';
 import { inside } from '../../system/files.ts';
 import { makeChecksum } from './checksum.ts';
 import { type Manifest, type ManifestFile, MANIFEST_FILE, parseManifest } from './manifest.ts';
@@ -65,21 +65,16 @@ export async function verifyFiles(
   files: BackupFiles,
   options: VerifyOptions = {},
 ): Promise<Problem[]> {
+  let bytes: Buffer | undefined;
   let manifest: Manifest;
   try {
-    manifest = parseManifest(await readManifest(files));
+    bytes = await files.manifest();
+    manifest = parseManifest(bytes);
   } catch (error) {
-    if (error instanceof Unreachable) throw error.cause;
-    return [
-      {
-        path: MANIFEST_FILE,
-        kind: 'manifest',
-        message:
-          error instanceof PgorbitError
-            ? error.message
-            : `${MANIFEST_FILE} cannot be read: ${messageOf(error)}`,
-      },
-    ];
+    if (!(error instanceof PgorbitError)) return [unreadable(MANIFEST_FILE, 'manifest', error)];
+    // The store is not accessible, which says nothing about the backup.
+    if (bytes === undefined) throw error;
+    return [{ path: MANIFEST_FILE, kind: 'manifest', message: error.message }];
   }
   const problems: Problem[] = [];
   const found = await files.list(isIgnored, problems);
@@ -110,17 +105,6 @@ export async function verifyFiles(
   return problems;
 }
 
-async function readManifest(files: BackupFiles): Promise<Buffer> {
-  try {
-    return await files.manifest();
-  } catch (error) {
-    throw error instanceof PgorbitError ? new Unreachable('', { cause: error }) : error;
-  }
-}
-
-/** Distinguishes an inaccessible store from a missing manifest. */
-class Unreachable extends Error {}
-
 async function checkSums(
   source: BackupFiles,
   files: readonly ManifestFile[],
@@ -145,11 +129,7 @@ async function checkSums(
     } catch (error) {
       options.signal?.throwIfAborted();
       if (error instanceof PgorbitError) throw error;
-      problems.push({
-        path,
-        kind: 'unreadable',
-        message: `${path} cannot be read: ${messageOf(error)}`,
-      });
+      problems.push(unreadable(path, 'unreadable', error));
     }
     done += size;
     options.onProgress?.(done, total);
@@ -170,12 +150,6 @@ class FolderFiles implements BackupFiles {
     return readFile(inside(this.#dir, MANIFEST_FILE));
   }
 
-  async list(skip: (path: string) => boolean, problems: Problem[]): Promise<Map<string, number>> {
-    const found = new Map<string, number>();
-    await this.#list('', found, problems, skip);
-    return found;
-  }
-
   async *read(path: string, signal?: AbortSignal): AsyncIterable<Buffer> {
     const handle = await open(inside(this.#dir, path), 'r');
     try {
@@ -193,29 +167,28 @@ class FolderFiles implements BackupFiles {
   /**
    * Follows symbolic links, as pg_verifybackup does. Anything but files and folders is a problem.
    */
-  async #list(
-    folder: string,
-    found: Map<string, number>,
-    problems: Problem[],
+  async list(
     skip: (path: string) => boolean,
-  ): Promise<void> {
+    problems: Problem[],
+    folder = '',
+    found = new Map<string, number>(),
+  ): Promise<Map<string, number>> {
     for (const name of await readdir(inside(this.#dir, folder), { encoding: 'latin1' })) {
       const path = folder === '' ? name : `${folder}/${name}`;
       if (skip(path)) continue;
       try {
         const info = await stat(inside(this.#dir, path));
-        if (info.isDirectory()) await this.#list(path, found, problems, skip);
+        if (info.isDirectory()) await this.list(skip, problems, path, found);
         else if (info.isFile()) found.set(path, info.size);
         else
           problems.push({ path, kind: 'extra', message: `${path} is neither a file nor a folder` });
       } catch (error) {
-        problems.push({
-          path,
-          kind: errnoOf(error) === 'ENOENT' ? 'missing' : 'unreadable',
-          message: `${path} cannot be read: ${messageOf(error)}`,
-        });
+        problems.push(
+          unreadable(path, errnoOf(error) === 'ENOENT' ? 'missing' : 'unreadable', error),
+        );
       }
     }
+    return found;
   }
 }
 
@@ -223,6 +196,6 @@ function isIgnored(path: string): boolean {
   return IGNORED.has(path.split('/', 1)[0]!);
 }
 
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+function unreadable(path: string, kind: Problem['kind'], error: unknown): Problem {
+  return { path, kind, message: `${path} cannot be read: ${toReport(error).message}` };
 }

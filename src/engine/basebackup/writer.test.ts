@@ -1,7 +1,6 @@
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
-import { Slabs } from './slabs.ts';
 import { TreeWriter } from './writer.ts';
 import { temporaryFolder, openFilesBelow } from '../../system/testing/fixtures.ts';
 
@@ -12,7 +11,7 @@ beforeEach(() => {
   dir = temporaryFolder();
   failures = [];
   const onError = (error: unknown): unknown => failures.push(error);
-  writer = new TreeWriter(dir, new Slabs(), () => {}, onError);
+  writer = new TreeWriter(dir, () => {}, onError);
 });
 
 const arriving = Buffer.alloc(60_000);

@@ -2,10 +2,11 @@
  * Writes the files of a base backup as they arrive: a few at a time, in large pieces, with limited
  * memory.
  */
-import { constants, mkdirSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
-import type { Slabs } from './slabs.ts';
+import { Slabs } from './slabs.ts';
 import type { Sink, Tree } from './target.ts';
+import { inside } from '../../system/files.ts';
 
 /**
  * Node runs file operations in a pool of four threads, and a slow disk can occupy a thread for a
@@ -32,8 +33,8 @@ const BACKLOG = { most: 16 * 1024 * 1024, resume: 8 * 1024 * 1024 };
 
 export class TreeWriter implements Tree {
   readonly limits = BACKLOG;
-  readonly #root: Buffer;
-  readonly #memory: Slabs;
+  readonly #root: string;
+  readonly #memory = new Slabs();
   readonly #onWritten: () => void;
   readonly #onFailure: (error: unknown) => void;
   readonly #running = new Set<Promise<void>>();
@@ -45,18 +46,11 @@ export class TreeWriter implements Tree {
   #failed = false;
 
   /**
-   * @param memory holds the data until they are written.
    * @param onWritten is called when the backlog has become smaller.
    * @param onFailure receives the first error. Nothing is written after it.
    */
-  constructor(
-    root: string,
-    memory: Slabs,
-    onWritten: () => void,
-    onFailure: (error: unknown) => void,
-  ) {
-    this.#root = Buffer.from(`${root}/`);
-    this.#memory = memory;
+  constructor(root: string, onWritten: () => void, onFailure: (error: unknown) => void) {
+    this.#root = root;
     this.#onWritten = onWritten;
     this.#onFailure = onFailure;
   }
@@ -70,8 +64,7 @@ export class TreeWriter implements Tree {
    * (Latin-1). Throws system errors.
    */
   folder(path: string): void {
-    const full = this.#full(path);
-    mkdirSync(full, { mode: 0o700 });
+    mkdirSync(inside(this.#root, path), { mode: 0o700 });
   }
 
   /** Creates a file with mode 0600. */
@@ -81,7 +74,9 @@ export class TreeWriter implements Tree {
     const sink = new FileSink(this.#memory, (bytes) => {
       this.#backlog += bytes;
     });
-    const done = this.#write(this.#full(path), sink).finally(() => this.#running.delete(done));
+    const done = this.#write(inside(this.#root, path), sink).finally(() =>
+      this.#running.delete(done),
+    );
     this.#running.add(done);
     return sink;
   }
@@ -93,7 +88,6 @@ export class TreeWriter implements Tree {
     await Promise.all(this.#running);
   }
 
-  /** Stops writing. Files that are still open are closed as they are. */
   abandon(): void {
     this.#failed = true;
     for (const wake of this.#waiting.splice(0)) wake();
@@ -129,18 +123,14 @@ export class TreeWriter implements Tree {
   }
 
   async #writeAll(path: Buffer, sink: FileSink): Promise<void> {
-    const handle = await open(
-      path,
-      constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL,
-      0o600,
-    );
+    const handle = await open(path, 'wx', 0o600);
     let writingBack = Promise.resolve();
     try {
       let ahead = 0;
       for (;;) {
         const piece = await sink.take();
         if (piece === null || this.#failed) return;
-        await append(handle, piece);
+        await handle.appendFile(piece);
         this.#backlog -= piece.length;
         this.#memory.release(piece);
         this.#onWritten();
@@ -165,10 +155,6 @@ export class TreeWriter implements Tree {
     } finally {
       this.#writesBack = false;
     }
-  }
-
-  #full(path: string): Buffer {
-    return Buffer.concat([this.#root, Buffer.from(path, 'latin1')]);
   }
 }
 
@@ -216,9 +202,4 @@ export class FileSink implements Sink {
     this.#wake = null;
     return this.#pieces.shift() ?? null;
   }
-}
-
-/** Appends the whole piece. A single write may write only part of it. */
-async function append(handle: FileHandle, piece: Buffer): Promise<void> {
-  for (let done = 0; done < piece.length;) done += (await handle.write(piece, done)).bytesWritten;
 }

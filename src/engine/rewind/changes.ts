@@ -1,10 +1,10 @@
 /** Collects the blocks that WAL records have changed (like parsexlog.c of pg_rewind). */
-import { PgorbitError } from '../../system/errors.ts';
 import { type DecodedRecord, decodeRecord } from '../../wal/blocks.ts';
 import { type Lsn, formatLsn } from '../../system/lsn.ts';
 import { RM_XLOG_ID } from '../../wal/record.ts';
 import type { WalkedRecord } from '../../wal/walker.ts';
 import { blockFile } from './paths.ts';
+import { refusal } from './refusal.ts';
 
 /**
  * The position of a checkpoint record, and the required fields of CheckPoint (see
@@ -124,11 +124,8 @@ function refuseUnknown(record: WalkedRecord, { rmid, info }: DecodedRecord): voi
   const special = KNOWN_SPECIAL[rmid];
   const unknown = (info & SPECIAL_UPDATE) !== 0 && !special?.types.includes(info & special.mask);
   if (!unknown && rmid < MIN_CUSTOM_RMID) return;
-  throw new PgorbitError(
+  throw refusal(
     'wal-invalid',
     `the WAL record at ${formatLsn(record.start)} (resource manager ${rmid}, type ${info}) may change files in a way that pgorbit does not support`,
-    {
-      hint: 'reinitialize this member',
-    },
   );
 }

@@ -2,7 +2,6 @@
  * Plans what a rewind does with each file, given the lists of files of both sides and the blocks
  * that WAL has changed.
  */
-import { PgorbitError } from '../../system/errors.ts';
 import type { Changes } from './changes.ts';
 import {
   BLOCK,
@@ -12,6 +11,7 @@ import {
   isTargetsOwn,
   segmentOf,
 } from './paths.ts';
+import { refusal } from './refusal.ts';
 
 /**
  * Files and folders by path relative to the data directory, with the size of a file in bytes, or
@@ -76,11 +76,7 @@ export function planRewind(target: Listing, source: Listing, changes: Changes): 
       else plan.copies.push({ path, size: theirs });
     } else if (mine === null || theirs === null) {
       if (mine !== theirs) {
-        throw new PgorbitError(
-          'unsafe',
-          `${path} is a folder on one side and a file on the other`,
-          { hint: 'reinitialize this member' },
-        );
+        throw refusal('unsafe', `${path} is a folder on one side and a file on the other`);
       }
     } else if (isRelationFile(path)) {
       planRelation(plan, path, mine, theirs, changes);

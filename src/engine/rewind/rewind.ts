@@ -34,8 +34,7 @@ import {
   versionFolder,
 } from './walk.ts';
 import { type CutOptions, type Fork, cutWal } from './wal-cut.ts';
-
-const FRESH = 'reinitialize this member';
+import { refusal } from './refusal.ts';
 
 export interface RewindOptions {
   /** The data directory of the member. Its server must not be running. */
@@ -98,11 +97,7 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
   const { history, text } = await source.history(timeline);
   const common = forkPoint(targetHistory, history);
   if (common === null)
-    throw new PgorbitError(
-      'wal-invalid',
-      `${dataDir} and ${options.sourceName} have no timeline in common`,
-      { hint: FRESH },
-    );
+    throw refusal('wal-invalid', `${dataDir} and ${options.sourceName} have no timeline in common`);
   const { walSegmentSize: segmentSize } = control;
   const reader = new SegmentReader(walDir, targetHistory, segmentSize);
   try {
@@ -118,10 +113,9 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
     };
     if (common.lsn === null) {
       if (end <= (await source.insertEnd(segmentSize))) return nothing;
-      throw new PgorbitError(
+      throw refusal(
         'wal-invalid',
         `${dataDir} has WAL up to ${formatLsn(end)} on timeline ${timeline}, which is more than that of its primary ${options.sourceName}`,
-        { hint: FRESH },
       );
     }
     const fork: Fork = { timeline: common.timeline, lsn: common.lsn };
@@ -164,14 +158,7 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
 
     await options.beforeWriting();
     const bytes = await perform(options, source, sourceControl, plan, start, cut);
-    return {
-      fork: formatLsn(fork.lsn),
-      from,
-      to: timeline,
-      bytes,
-      files: plan.files,
-      how: 'rewound',
-    };
+    return { ...nothing, fork: formatLsn(fork.lsn), bytes, files: plan.files, how: 'rewound' };
   } finally {
     await reader.close();
   }
@@ -266,10 +253,9 @@ async function startForBoth(
 async function ownHistory(walDir: string, timeline: number): Promise<TimelineHistory> {
   const history = await readHistory(walDir, timeline);
   if (timeline !== 1 && history.parents.length === 0) {
-    throw new PgorbitError(
+    throw refusal(
       'wal-invalid',
       `${walDir} has no ${historyFileName(timeline)}, so that the start of this timeline is unknown`,
-      { hint: FRESH },
     );
   }
   return history;

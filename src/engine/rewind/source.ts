@@ -10,6 +10,7 @@ import { sleep } from '../../system/lifecycle.ts';
 import { type ControlData, parseControlFile } from '../control.ts';
 import type { Sql } from '../sql.ts';
 import type { Listing, Range } from './plan.ts';
+import { refusal } from './refusal.ts';
 
 const QUERY_TIMEOUT_MS = 60_000;
 const CHECKPOINT_TIMEOUT_MS = 600_000;
@@ -98,10 +99,7 @@ export class RewindSource {
     if (timeline === 1) return { history: { timeline, parents: [] }, text: '' };
     const name = historyFileName(timeline);
     const text = await this.historyText(timeline);
-    if (text === null)
-      throw new PgorbitError('wal-invalid', `${this.name} has no pg_wal/${name}`, {
-        hint: 'reinitialize this member',
-      });
+    if (text === null) throw refusal('wal-invalid', `${this.name} has no pg_wal/${name}`);
     return { history: parseHistory(timeline, text, `${name} of ${this.name}`), text };
   }
 
@@ -153,12 +151,9 @@ export class RewindSource {
   async requireSegment(name: string, lsn: Lsn): Promise<void> {
     const [row] = await this.#query<{ there: boolean }>('exists', [name]);
     if (row!.there) return;
-    throw new PgorbitError(
+    throw refusal(
       'wal-invalid',
       `${this.name} has removed the WAL from ${formatLsn(lsn)} on, which this member needs`,
-      {
-        hint: 'reinitialize this member',
-      },
     );
   }
 

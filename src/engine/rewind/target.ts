@@ -6,8 +6,7 @@ import { exists } from '../../system/durable.ts';
 import type { ControlData } from '../control.ts';
 import { BLOCK } from './paths.ts';
 import type { Listing } from './plan.ts';
-
-const FRESH = 'reinitialize this member';
+import { refusal } from './refusal.ts';
 
 /**
  * Throws in the same cases as pg_rewind: `other-cluster` if the database systems differ, `unsafe`
@@ -29,7 +28,7 @@ export async function checkTarget(
     );
   }
   const refuse = (why: string): PgorbitError =>
-    new PgorbitError('unsafe', `${dataDir} cannot be rewound: ${why}`, { hint: FRESH });
+    refusal('unsafe', `${dataDir} cannot be rewound: ${why}`);
   if (
     target.pgControlVersion !== source.pgControlVersion ||
     target.catalogVersion !== source.catalogVersion
@@ -71,10 +70,9 @@ export async function listTarget(dataDir: string, version: string): Promise<List
       } else if (found.isFile()) {
         listing.set(path, found.size);
       } else {
-        throw new PgorbitError(
+        throw refusal(
           'unsafe',
           `${join(dataDir, path)} is neither a file nor a folder, and cannot be rewound`,
-          { hint: FRESH },
         );
       }
     }

@@ -15,6 +15,7 @@ import {
   checkpointOf,
   turnsFullPageWritesOff,
 } from './changes.ts';
+import { refusal } from './refusal.ts';
 
 const FRESH = 'reinitialize this member';
 
@@ -128,10 +129,9 @@ export async function readTarget(
     },
   });
   const broken = (what: string): PgorbitError =>
-    new PgorbitError(
+    refusal(
       'wal-invalid',
       `the WAL in ${reader.walDir} can be read only to ${formatLsn(end)} (${stop ?? 'stopped'}), ${what}`,
-      { hint: FRESH },
     );
   const { redo } = first ?? { redo: null };
   if (redo !== start.redo)
@@ -151,10 +151,9 @@ export async function readTarget(
       throw broken(`but continues in ${segment.name}, so that it is damaged in between`);
   }
   if (torn || !(first as unknown as CheckpointRecord).fullPageWrites) {
-    throw new PgorbitError(
+    throw refusal(
       'unsafe',
       `${reader.walDir} was written with full_page_writes off, so that torn pages cannot be repaired`,
-      { hint: FRESH },
     );
   }
   return { end, changed };
