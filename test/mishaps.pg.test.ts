@@ -28,6 +28,8 @@ beforeAll(async () => {
     quorumManifest({
       cluster: 'mishaps',
       version: 18,
+      // By default, the primary loses its lease if a busy machine delays the agents for 1.6 s.
+      electionTimeout: '15s',
       settings: { max_wal_senders: 5, wal_level: 'logical' },
       firstPort: cluster.firstPort,
     }),
@@ -35,12 +37,10 @@ beforeAll(async () => {
   await cluster.waitHealthy({ members: 3 });
 });
 afterAll(() => cluster?.destroy());
-// The tests expect n1 as the primary. On a busy machine, an earlier mishap can end in a failover.
+// No mishap may cause a failover.
 beforeEach(async () => {
-  if ((await cluster.group()).primary === 'n1') return;
-  console.warn(`n1 is no longer the primary:\n${await cluster.story()}`);
-  await cluster.must('switchover', '--to', 'n1');
-  await cluster.waitHealthy({ members: 3 });
+  if ((await cluster.group()).primary !== 'n1')
+    throw new Error(`n1 is no longer the primary:\n${await cluster.story()}`);
 });
 
 async function dataOf(member: string): Promise<{ data: string; programs: string; user: object }> {

@@ -32,6 +32,7 @@ export interface ManifestOptions extends CommonOptions {
 export interface QuorumManifestOptions extends CommonOptions {
   /** The `archive` of the group in the manifest. */
   archive?: string;
+  electionTimeout?: string;
 }
 
 /**
@@ -65,6 +66,9 @@ export function quorumManifest(options: QuorumManifestOptions): string {
     ['primary', 'replica', 'logger'],
     [
       'groups:\n  main:\n    storage: local\n    commit: quorum',
+      ...(options.electionTimeout === undefined
+        ? []
+        : [`    election_timeout: ${options.electionTimeout}`]),
       ...(options.archive === undefined ? [] : [`    archive: ${options.archive}`]),
     ],
   );
