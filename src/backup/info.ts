@@ -92,29 +92,28 @@ export function decodeInfo(text: Buffer, where: string): BackupInfo {
   try {
     value = JSON.parse(text.toString('utf8')) as typeof value;
   } catch (cause) {
-    throw damaged(where, 'it is no JSON document', cause);
+    throw damaged(`${where} is damaged: it is not a JSON document`, cause);
   }
   const parsed = FORMAT.safeParse(value?.backup);
-  if (!parsed.success)
-    throw damaged(
-      where,
-      `${parsed.error.issues[0]!.path.join('.')}: ${parsed.error.issues[0]!.message}`,
-      parsed.error,
-    );
-  if (value.sha256 !== sumOf(parsed.data)) throw damaged(where, 'its checksum does not match');
+  if (!parsed.success) {
+    const { path, message } = parsed.error.issues[0]!;
+    throw damaged(`${where} is damaged: ${path.join('.')}: ${message}`, parsed.error);
+  }
+  if (value.sha256 !== sumOf(parsed.data))
+    throw damaged(`${where} is damaged: its checksum does not match`);
   return parsed.data;
 }
 
 /** The SHA-256 of the document without spaces. FORMAT puts the keys in a fixed order. */
 function sumOf(info: BackupInfo): string {
-  return createHash('sha256')
-    .update(JSON.stringify(FORMAT.parse(info)))
-    .digest('hex');
+  return sha256(JSON.stringify(FORMAT.parse(info)));
 }
 
-function damaged(where: string, what: string, cause?: unknown): PgorbitError {
-  return new PgorbitError('backup-damaged', `${where} is damaged: ${what}`, {
-    hint: 'use another backup: `pgorbit backup ls`',
-    cause,
-  });
+export const sha256 = (data: string | Buffer): string =>
+  createHash('sha256').update(data).digest('hex');
+
+/** The error for a backup that can't be restored. */
+export function damaged(message: string, cause?: unknown): PgorbitError {
+  const hint = 'use another backup: `pgorbit backup ls`';
+  return new PgorbitError('backup-damaged', message, { hint, cause });
 }

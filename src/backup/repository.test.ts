@@ -9,6 +9,7 @@ import { lockFile } from './lock.ts';
 import { pruneBackups, removeBackup } from './remove.ts';
 import { chooseSystem, openRepository, SystemFolder } from './repository.ts';
 import { errorOf, temporaryFolder, errorWith } from '../system/testing/fixtures.ts';
+import type { Store } from './store.ts';
 
 let dir: string;
 beforeEach(() => {
@@ -37,10 +38,7 @@ const INFO: BackupInfo = {
   settings: { work_mem: '8MB' },
 };
 
-async function withBackups(
-  store: FolderStore,
-  infos: Partial<BackupInfo>[],
-): Promise<SystemFolder> {
+async function withBackups(store: Store, infos: Partial<BackupInfo>[]): Promise<SystemFolder> {
   const system = new SystemFolder(store, 'shop-main-7');
   for (const one of infos)
     await store.put(

@@ -15,7 +15,7 @@
  */
 import { PgorbitError } from '../system/errors.ts';
 import { FolderStore } from './folder-store.ts';
-import { type BackupInfo, INFO_FILE, decodeInfo, isLabel } from './info.ts';
+import { type BackupInfo, INFO_FILE, decodeInfo, isLabel, damaged } from './info.ts';
 import { nameOf, type Held, type Store } from './store.ts';
 
 const MARK = 'pgorbit-backups.json';
@@ -25,11 +25,6 @@ const MARK = 'pgorbit-backups.json';
  * created if the place is empty or missing. Throws PgorbitError `not-ours` if the place holds
  * something else, and `no-such-backup` if there is no repository.
  */
-export async function openRepository(
-  where: string,
-  options?: { make?: boolean },
-): Promise<FolderStore>;
-export async function openRepository(where: Store, options?: { make?: boolean }): Promise<Store>;
 export async function openRepository(
   where: Store | string,
   options: { make?: boolean } = {},
@@ -84,8 +79,8 @@ export class SystemFolder {
     this.name = name;
   }
 
-  static nameOf(cluster: string, group: string, systemIdentifier: string): string {
-    return `${cluster}-${group}-${systemIdentifier}`;
+  static of(store: Store, cluster: string, group: string, systemIdentifier: string): SystemFolder {
+    return new SystemFolder(store, `${cluster}-${group}-${systemIdentifier}`);
   }
 
   /** All database systems in a repository, sorted by name. */
@@ -131,9 +126,7 @@ export class SystemFolder {
       throw new PgorbitError('no-such-backup', `there is no backup ${label} in ${this.path()}`, {
         hint: '`pgorbit backup ls` lists the backups',
       });
-    throw new PgorbitError('backup-damaged', `${this.store.path(key)} is missing`, {
-      hint: 'use another backup: `pgorbit backup ls`',
-    });
+    throw damaged(`${this.store.path(key)} is missing`);
   }
 
   /**

@@ -1,11 +1,8 @@
 /** Takes a full or an incremental backup of a running server, and stores it in a repository. */
-import { createHash } from 'node:crypto';
 import { type BaseBackupProgress, baseBackup } from '../engine/basebackup/basebackup.ts';
 import { MANIFEST_FILE } from '../engine/basebackup/manifest.ts';
 import { PgorbitError } from '../system/errors.ts';
-import type { TimelineHistory } from '../wal/history.ts';
-import { ReplicationClient } from '../wire/replication-client.ts';
-import type { ArchiveSource } from './archive/session.ts';
+import { type ArchiveSource, withSource } from './archive/session.ts';
 import { explainStore } from './folder-store.ts';
 import { generationAt } from './incremental/lineage.ts';
 import {
@@ -14,10 +11,10 @@ import {
   chooseParent,
   explainRefusal,
 } from './incremental/parent.ts';
-import { type BackupInfo, INFO_FILE, encodeInfo, labelOf } from './info.ts';
+import { type BackupInfo, INFO_FILE, encodeInfo, labelOf, sha256 } from './info.ts';
 import { nameOf, type Store } from './store.ts';
 import { SystemFolder } from './repository.ts';
-import { type Identity, identifyServer } from '../wal/receive.ts';
+import { identifyServer } from '../wal/receive.ts';
 import { sumOfPieces } from './sums.ts';
 
 export interface TakeOptions {
@@ -75,11 +72,13 @@ export async function takeBackup(
   options: TakeOptions,
 ): Promise<{ system: SystemFolder; info: BackupInfo }> {
   const { store, cluster, group, source } = options;
-  const { identity, history } = await identify(options);
-  const system = new SystemFolder(
-    store,
-    SystemFolder.nameOf(cluster, group, identity.systemIdentifier),
-  );
+  const login = { ...source, applicationName: 'pgorbit backup', timeoutMs: CONNECT_MS };
+  const { identity, history } = await withSource(login, options.signal, async (client) => {
+    const server = await identifyServer(client);
+    if (options.incremental === null) return { identity: server, history: null };
+    return { identity: server, history: await askForIncremental(client, source.member, server) };
+  });
+  const system = SystemFolder.of(store, cluster, group, identity.systemIdentifier);
   const held = await system.lock(`a backup of ${cluster}`);
   const signal = AbortSignal.any([options.signal, held.lost]);
   try {
@@ -136,9 +135,7 @@ export async function takeBackup(
         startedAt: startedAt.toISOString(),
         stoppedAt: (await options.serverNow()).toISOString(),
         bytes: result.bytes,
-        manifestSha256: createHash('sha256')
-          .update((await store.get(`${data}/${MANIFEST_FILE}`)) ?? '')
-          .digest('hex'),
+        manifestSha256: sha256((await store.get(`${data}/${MANIFEST_FILE}`)) ?? ''),
         wal: await walOf(store, `${data}/pg_wal`, signal),
         settings: options.settings,
         ...options.access,
@@ -170,29 +167,6 @@ function explainBreak(error: unknown): unknown {
     hint: 'nothing of it was kept; run it again once the server answers (`pgorbit status`)',
     cause: error,
   });
-}
-
-/** Identifies the server. For an incremental backup, also reads the server's timeline history. */
-async function identify({
-  source,
-  incremental,
-  signal,
-}: TakeOptions): Promise<{ identity: Identity; history: TimelineHistory | null }> {
-  signal.throwIfAborted();
-  const client = await ReplicationClient.connect(
-    { ...source, applicationName: 'pgorbit backup', timeoutMs: CONNECT_MS },
-    signal,
-  );
-  try {
-    const identity = await identifyServer(client);
-    return {
-      identity,
-      history:
-        incremental === null ? null : await askForIncremental(client, source.member, identity),
-    };
-  } finally {
-    client.destroy();
-  }
 }
 
 async function freeLabel(

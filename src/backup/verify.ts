@@ -1,14 +1,13 @@
 /** Checks a backup and the WAL that was archived after it, file by file. */
-import { createHash } from 'node:crypto';
 import { basename, dirname } from 'node:path';
 import { MANIFEST_FILE } from '../engine/basebackup/manifest.ts';
 import { verifyBackup, verifyFiles } from '../engine/basebackup/verify.ts';
-import { errnoOf, PgorbitError } from '../system/errors.ts';
+import { errnoOf, PgorbitError, hasCode } from '../system/errors.ts';
 import { parseHistoryFileName } from '../wal/history.ts';
 import { type Chain, walChain } from './chain.ts';
 import { FolderStore } from './folder-store.ts';
 import { type Generation, checkLineage, generationAt, lineageOf } from './incremental/lineage.ts';
-import type { BackupInfo } from './info.ts';
+import { type BackupInfo, sha256 } from './info.ts';
 import type { SystemFolder } from './repository.ts';
 import { StoredFiles } from './stored-files.ts';
 import { sumOf, sumOfPieces } from './sums.ts';
@@ -54,15 +53,10 @@ export async function verifyStored(
   label: string,
   options: VerifyOptions = {},
 ): Promise<Verdict> {
-  const info = await system.info(label);
-  const { lineage, problems } = await checkAll(system, info, options);
-  const chain = await triedChain(system, info, problems);
-  if (chain !== null)
-    problems.push(
-      ...missingOf(system, chain),
-      ...(await checkArchive(system, info, chain, options)),
-    );
-  return { info, lineage, chain, problems };
+  const verdict = await outlineStored(system, label, options);
+  const { info, chain, problems } = verdict;
+  if (chain !== null) problems.push(...(await checkArchive(system, info, chain, options)));
+  return verdict;
 }
 
 /**
@@ -70,80 +64,46 @@ export async function verifyStored(
  * exist, and whether the name of a WAL segment is missing. A restore from a store that is not a
  * folder begins with this check, and verifies the data after fetching them, so that each file is
  * read only once. Throws the same errors as verifyStored.
+ * @param data if given, the data files are read and checked too
  */
-export async function outlineStored(system: SystemFolder, label: string): Promise<Verdict> {
+export async function outlineStored(
+  system: SystemFolder,
+  label: string,
+  data?: VerifyOptions,
+): Promise<Verdict> {
   const info = await system.info(label);
   const problems: StoredProblem[] = [];
-  const lineage = await triedLineage(system, info, problems);
-  const chain = await triedChain(system, info, problems);
-  if (chain !== null) problems.push(...missingOf(system, chain));
-  return { info, lineage, chain, problems };
-}
-
-/**
- * Null if it can't be determined which WAL belongs to the backup. The reason is added to
- * `problems`.
- */
-async function triedChain(
-  system: SystemFolder,
-  info: BackupInfo,
-  problems: StoredProblem[],
-): Promise<Chain | null> {
-  try {
-    return await chainOf(system, info);
-  } catch (error) {
+  const noteDamage = (error: unknown): null => {
+    if (!hasCode(error, 'backup-damaged', 'wal-invalid')) throw error;
+    problems.push({ path: system.path('backups', label), kind: 'backup', message: error.message });
+    return null;
+  };
+  const alone = [generationAt(system.store, system.dataKey(info.label), info)];
+  const lineage = (await lineageOf(system, info).catch(noteDamage)) ?? alone;
+  if (data !== undefined) {
+    problems.push(...(await checkAll(system, lineage, data)));
+    if (lineage.length > 1 && problems.length === 0) await checkLineage(lineage).catch(noteDamage);
+  }
+  const chain = await chainOf(system, info).catch((error: unknown) => {
     if (!(error instanceof PgorbitError) || error.code === 'permission') throw error;
     problems.push({ path: system.path('wal'), kind: 'backup', message: error.message });
     return null;
+  });
+  for (const name of chain?.missing ?? []) {
+    const path = system.path('wal', name);
+    const message = `${path} is missing: WAL that was archived later can't be replayed without it`;
+    problems.push({ path, kind: 'wal', message });
   }
+  return { info, lineage, chain, problems };
 }
 
-/**
- * Only the backup itself if one on which it builds is missing or was replaced. The reason is added
- * to `problems`.
- */
-async function triedLineage(
-  system: SystemFolder,
-  info: BackupInfo,
-  problems: StoredProblem[],
-): Promise<Generation[]> {
-  return (
-    (await tried(system, info, problems, () => lineageOf(system, info))) ?? [
-      generationAt(system.store, system.dataKey(info.label), info),
-    ]
-  );
-}
-
-async function tried<T>(
-  system: SystemFolder,
-  { label }: BackupInfo,
-  problems: StoredProblem[],
-  work: () => Promise<T>,
-): Promise<T | null> {
-  try {
-    return await work();
-  } catch (error) {
-    if (
-      !(error instanceof PgorbitError) ||
-      (error.code !== 'backup-damaged' && error.code !== 'wal-invalid')
-    )
-      throw error;
-    problems.push({ path: system.path('backups', label), kind: 'backup', message: error.message });
-    return null;
-  }
-}
-
-/**
- * Checks the files of the backup and of all backups on which it builds. If all files are intact,
- * also checks that the backups fit together.
- */
+/** Checks the files of each backup of a lineage. */
 async function checkAll(
   system: SystemFolder,
-  info: BackupInfo,
+  lineage: readonly Generation[],
   options: VerifyOptions,
-): Promise<{ lineage: Generation[]; problems: StoredProblem[] }> {
+): Promise<StoredProblem[]> {
   const problems: StoredProblem[] = [];
-  const lineage = await triedLineage(system, info, problems);
   const total = lineage.reduce((sum, one) => sum + one.info.bytes, 0);
   let before = 0;
   for (const one of lineage) {
@@ -152,9 +112,7 @@ async function checkAll(
     problems.push(...(await checkData(system, one, { ...options, onProgress })));
     before += one.info.bytes;
   }
-  if (lineage.length > 1 && problems.length === 0)
-    await tried(system, info, problems, () => checkLineage(lineage));
-  return { lineage, problems };
+  return problems;
 }
 
 /**
@@ -198,10 +156,7 @@ export async function checkData(
   const add = (path: string, message: string): void =>
     void problems.push({ path, kind: 'backup', message });
   const manifest = await store.get(`${data}/${MANIFEST_FILE}`).catch(() => null);
-  if (
-    manifest !== null &&
-    createHash('sha256').update(manifest).digest('hex') !== info.manifestSha256
-  )
+  if (manifest !== null && sha256(manifest) !== info.manifestSha256)
     add(
       `${dir}/${MANIFEST_FILE}`,
       `${dir}/${MANIFEST_FILE} is not the one that was written with the backup`,
@@ -230,18 +185,6 @@ export async function checkData(
     }
   }
   return problems;
-}
-
-/** Reports each missing segment. */
-function missingOf(system: SystemFolder, chain: Chain): StoredProblem[] {
-  return chain.missing.map((name) => {
-    const file = system.path('wal', name);
-    return {
-      path: file,
-      kind: 'wal',
-      message: `${file} is missing: WAL that was archived later can't be replayed without it`,
-    };
-  });
 }
 
 async function checkArchive(

@@ -37,7 +37,7 @@ export interface Task<I, O> {
 }
 
 export interface TaskOptions {
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
   onProgress?: (value: never) => void;
   answer?: (question: string, input: never) => Promise<unknown>;
 }

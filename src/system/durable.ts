@@ -1,5 +1,5 @@
 /** Writes small files atomically and durably. */
-import type { PathLike } from 'node:fs';
+import { type PathLike, closeSync, fsyncSync, openSync, renameSync, writeFileSync } from 'node:fs';
 import { randomBytes } from 'node:crypto';
 import { lstat, open, readFile, rename, rm, stat, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
@@ -61,6 +61,23 @@ export async function writeDurably(
  */
 export async function syncFolder(folder: string): Promise<void> {
   await withFile(folder, 'r', (handle) => handle.sync());
+}
+
+/** Like writeDurably(), for a process that may block and is the only writer of the file. */
+export function writeDurablySync(file: string, text: string): void {
+  writeFileSync(file + TEMPORARY, Buffer.from(text), { mode: 0o600, flush: true });
+  renameSync(file + TEMPORARY, file);
+  flushSync(dirname(file));
+}
+
+/** Flushes a file or a folder to disk. */
+export function flushSync(path: string): void {
+  const fd = openSync(path, 'r');
+  try {
+    fsyncSync(fd);
+  } finally {
+    closeSync(fd);
+  }
 }
 
 /** The text of the file, or null if it does not exist. */

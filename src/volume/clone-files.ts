@@ -7,7 +7,6 @@ import {
   constants,
   copyFile,
   mkdir,
-  open,
   readFile,
   readlink,
   rm,
@@ -20,6 +19,7 @@ import { errnoOf } from '../system/errors.ts';
 import type { CloneOptions, CloneResult } from './driver.ts';
 import { canReadExtents, countExtents } from './extents.ts';
 import { CONTROL_FILE, type PlannedEntry } from './plan-clone.ts';
+import { withFile } from '../system/durable.ts';
 
 /**
  * Node runs file operations in a pool of four threads, and cloning one file can take seconds. Half
@@ -141,39 +141,18 @@ async function copyBytes(
   entry: PlannedEntry,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  const input = await open(from, 'r');
-  try {
-    const output = await open(to, 'wx', entry.mode);
-    try {
-      const buffer = Buffer.allocUnsafe(Math.min(CHUNK, Math.max(entry.size, 1)));
+  const buffer = Buffer.allocUnsafe(Math.min(CHUNK, entry.size));
+  await withFile(from, 'r', (input) =>
+    withFile(to, 'wx', async (output) => {
       for (let at = 0; at < entry.size;) {
         signal?.throwIfAborted();
-        const { bytesRead } = await input.read(
-          buffer,
-          0,
-          Math.min(buffer.length, entry.size - at),
-          at,
-        );
+        const { bytesRead } = await input.read(buffer, 0, Math.min(CHUNK, entry.size - at), at);
         if (bytesRead === 0) break;
-        await writeAll(output, buffer.subarray(0, bytesRead), at);
+        await output.writeFile(buffer.subarray(0, bytesRead));
         at += bytesRead;
       }
-    } finally {
-      await output.close();
-    }
-  } finally {
-    await input.close();
-  }
-}
-
-async function writeAll(
-  output: Awaited<ReturnType<typeof open>>,
-  bytes: Buffer,
-  at: number,
-): Promise<void> {
-  for (let done = 0; done < bytes.length;) {
-    done += (await output.write(bytes, done, bytes.length - done, at + done)).bytesWritten;
-  }
+    }),
+  );
 }
 
 /**

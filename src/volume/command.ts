@@ -31,20 +31,12 @@ export function run(
   args: readonly string[],
   options: { signal?: AbortSignal | undefined } = {},
 ): Promise<CommandResult> {
+  const env = { ...process.env, PATH: searchPath(), LC_ALL: 'C' };
   return new Promise((resolve, reject) => {
-    execFile(
-      program,
-      args,
-      {
-        env: { ...process.env, PATH: searchPath(), LC_ALL: 'C' },
-        maxBuffer: MAX_OUTPUT,
-        ...(options.signal ? { signal: options.signal } : {}),
-      },
-      (error, stdout, stderr) => {
-        if (error && typeof error.code !== 'number') reject(error);
-        else resolve({ code: typeof error?.code === 'number' ? error.code : 0, stdout, stderr });
-      },
-    );
+    execFile(program, args, { ...options, env, maxBuffer: MAX_OUTPUT }, (error, stdout, stderr) => {
+      if (error && typeof error.code !== 'number') reject(error);
+      else resolve({ code: typeof error?.code === 'number' ? error.code : 0, stdout, stderr });
+    });
   });
 }
 

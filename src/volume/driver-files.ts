@@ -27,7 +27,7 @@ export const filesDriver = (name: 'reflink' | 'copy', account: Account): Driver 
       cloneDataTask,
       { source: data, target: await dataIn(target, account), reflink: name === 'reflink' },
       {
-        ...(signal === undefined ? {} : { signal }),
+        signal,
         onProgress: ({ done, total }: { done: number; total: number }) => onProgress?.(done, total),
       },
     );

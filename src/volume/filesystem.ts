@@ -1,12 +1,9 @@
 /** Recognises file systems by the magic numbers of statfs(2) (include/uapi/linux/magic.h). */
 import { statfs } from 'node:fs/promises';
 
-const BTRFS_MAGIC = 0x9123683e;
-const XFS_MAGIC = 0x58465342;
-
 const NAMES = new Map<number, string>([
-  [BTRFS_MAGIC, 'btrfs'],
-  [XFS_MAGIC, 'xfs'],
+  [0x9123683e, 'btrfs'],
+  [0x58465342, 'xfs'],
   [0xef53, 'ext4'],
   [0x01021994, 'tmpfs'],
   [0x794c7630, 'overlayfs'],
@@ -26,16 +23,13 @@ const NAMES = new Map<number, string>([
 /** File systems that only one machine at a time can mount. */
 const ONE_MACHINE = new Set(['btrfs', 'xfs', 'ext4', 'tmpfs', 'zfs', 'f2fs', 'bcachefs']);
 
-function fileSystemName(magic: number): string {
-  return NAMES.get(magic) ?? `file system 0x${magic.toString(16)}`;
-}
-
 /**
  * The name of the file system that contains `path`. ext2 and ext3 have the same magic number as
  * ext4.
  */
 export async function fileSystemOf(path: string): Promise<string> {
-  return fileSystemName(Number((await statfs(path)).type));
+  const { type } = await statfs(path);
+  return NAMES.get(type) ?? `file system 0x${type.toString(16)}`;
 }
 
 export async function isOneMachineOnly(path: string): Promise<boolean> {

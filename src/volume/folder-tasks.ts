@@ -12,12 +12,7 @@ import { ifMissing, PgorbitError } from '../system/errors.ts';
 import { ownTablespaces } from './own-tablespaces.ts';
 import { planClone } from './plan-clone.ts';
 import { measureFiles } from './usage.ts';
-import { shareWal } from './wal-share.ts';
-
-/** @throws `setting-refused` if the data directory has WAL outside of it. */
-export const checkSource = task('check-clone-source', ({ data }: { data: string }) =>
-  refuseOutsideLinks(data),
-);
+import { shareWal, type ShareWalOptions } from './wal-share.ts';
 
 export const cloneDataTask = task(
   'clone-data',
@@ -66,14 +61,8 @@ export const measureTask = task('measure-files', measureFiles);
 
 export const shareWalTask = task(
   'share-wal',
-  (
-    {
-      source,
-      target,
-      ...options
-    }: { source: string; target: string; upTo: string; bytesPerSecond: number | null },
-    { signal },
-  ) => shareWal(source, target, { ...options, signal }),
+  (input: ShareWalOptions & { source: string; target: string }, { signal }) =>
+    shareWal(input.source, input.target, { ...input, signal }),
 );
 
 const namesIn = (folder: string): Promise<string[]> =>
@@ -84,7 +73,7 @@ const namesIn = (folder: string): Promise<string[]> =>
  * would contain links to the source's files, and two servers would write to them.
  * @throws `setting-refused` if a folder such as pg_wal is elsewhere.
  */
-async function refuseOutsideLinks(data: string): Promise<void> {
+export const checkSource = task('check-clone-source', async ({ data }: { data: string }) => {
   for (const name of ['pg_wal', 'base', 'global', 'pg_tblspc']) {
     const info = await lstat(join(data, name)).catch(ifMissing(null));
     if (!info?.isSymbolicLink()) continue;
@@ -94,4 +83,4 @@ async function refuseOutsideLinks(data: string): Promise<void> {
       { hint: 'stop the member and move the folder back into its place' },
     );
   }
-}
+});

@@ -24,7 +24,15 @@ import {
   type ImageFs,
   type ImageRecord,
 } from './image-record.ts';
-import { attachLoop, detachLoop, listMounts, loopsOf, mountDevice, must, unmount } from './loop.ts';
+import {
+  attachLoop,
+  detachLoop,
+  listMounts,
+  loopsOf,
+  mountDevice,
+  mustRun,
+  unmount,
+} from './loop.ts';
 
 const MIB = 1024 * 1024;
 const GIB = 1024 * MIB;
@@ -150,16 +158,12 @@ export async function growImage(imageFile: string, size: number): Promise<ImageR
     await truncate(record.image, now);
     throw error;
   }
-  must(
-    await run('losetup', ['-c', await attachLoop(record.image)]),
-    `could not resize the loop device of ${record.image}`,
-  );
-  must(
-    record.fs === 'btrfs'
-      ? await run('btrfs', ['filesystem', 'resize', 'max', record.mountPoint])
-      : await run('xfs_growfs', [record.mountPoint]),
-    `could not grow the file system on ${record.mountPoint}`,
-  );
+  const { image, mountPoint, fs } = record;
+  const device = await attachLoop(image);
+  await mustRun(`could not resize the loop device of ${image}`, 'losetup', ['-c', device]);
+  const failure = `could not grow the file system on ${mountPoint}`;
+  if (fs === 'btrfs') await mustRun(failure, 'btrfs', ['filesystem', 'resize', 'max', mountPoint]);
+  else await mustRun(failure, 'xfs_growfs', [mountPoint]);
   const grown = { ...record, size };
   await writeImageRecord(grown);
   return grown;
@@ -300,7 +304,7 @@ async function makeFileSystem(
     fs === 'btrfs'
       ? ['-q', '-K', '-U', uuid, image]
       : ['-q', '-K', '-m', `crc=1,reflink=1,uuid=${uuid}`, image];
-  must(await run(`mkfs.${fs}`, args, { signal }), `could not make ${fs} in ${image}`);
+  await mustRun(`could not make ${fs} in ${image}`, `mkfs.${fs}`, args, { signal });
 }
 
 async function requireRoot(): Promise<void> {

@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { PgorbitError } from '../system/errors.ts';
 import { complaint, run, type CommandResult } from './command.ts';
+import type { ImageFs } from './image-record.ts';
 
 export interface Mount {
   mountPoint: string;
@@ -36,31 +37,23 @@ export async function listMounts(): Promise<Mount[]> {
 
 /** The loop devices that the image is attached to: normally one or none. */
 export async function loopsOf(imageFile: string): Promise<string[]> {
-  const { stdout } = must(
-    await run('losetup', ['-n', '-O', 'NAME', '-j', imageFile]),
-    `could not list the loop devices of ${imageFile}`,
-  );
-  return stdout
-    .split('\n')
-    .map((line) => line.trim())
-    .filter(Boolean);
+  const args = ['-n', '-O', 'NAME', '-j', imageFile];
+  const names = await mustRun(`could not list the loop devices of ${imageFile}`, 'losetup', args);
+  return names.match(/\S+/g) ?? [];
 }
 
 /** Returns the image's loop device, and attaches the image first if it has none. */
 export async function attachLoop(imageFile: string): Promise<string> {
   const [existing] = await loopsOf(imageFile);
   if (existing !== undefined) return existing;
-  const { stdout } = must(
-    await run('losetup', ['--nooverlap', '-f', '--show', imageFile]),
-    `could not attach ${imageFile} to a loop device`,
-  );
-  return stdout.trim();
+  const args = ['--nooverlap', '-f', '--show', imageFile];
+  return (await mustRun(`could not attach ${imageFile} to a loop device`, 'losetup', args)).trim();
 }
 
 export async function detachLoop(device: string): Promise<void> {
   const detached = await run('losetup', ['-d', device]);
   if (detached.code === 0 || /No such device/i.test(detached.stderr)) return;
-  must(detached, `could not detach ${device}`);
+  throw failed(`could not detach ${device}`, detached);
 }
 
 /**
@@ -78,15 +71,9 @@ const MOUNT_OPTIONS = {
   xfs: 'noatime,nodiscard,nosuid,nodev,allocsize=1m',
 } as const;
 
-export async function mountDevice(
-  device: string,
-  mountPoint: string,
-  fs: 'btrfs' | 'xfs',
-): Promise<void> {
-  must(
-    await run('mount', ['-t', fs, '-o', MOUNT_OPTIONS[fs], device, mountPoint]),
-    `could not mount ${device} on ${mountPoint}`,
-  );
+export async function mountDevice(device: string, mountPoint: string, fs: ImageFs): Promise<void> {
+  const args = ['-t', fs, '-o', MOUNT_OPTIONS[fs], device, mountPoint];
+  await mustRun(`could not mount ${device} on ${mountPoint}`, 'mount', args);
 }
 
 /** @throws `volume-failed` while the file system is in use. */
@@ -98,10 +85,15 @@ export async function unmount(mountPoint: string): Promise<void> {
   });
 }
 
-/** Returns the result if the program succeeded. @throws `volume-failed` otherwise. */
-export function must(result: CommandResult, what: string): CommandResult {
-  if (result.code === 0) return result;
-  throw new PgorbitError('volume-failed', `${what}: ${complaint(result)}`, {
+/** Runs a program and returns its output. @throws `volume-failed` with `what` if it fails */
+export async function mustRun(what: string, ...command: Parameters<typeof run>): Promise<string> {
+  const result = await run(...command);
+  if (result.code !== 0) throw failed(what, result);
+  return result.stdout;
+}
+
+function failed(what: string, result: CommandResult): PgorbitError {
+  return new PgorbitError('volume-failed', `${what}: ${complaint(result)}`, {
     hint: 'run `pgorbit doctor` to see what this host lacks for volumes in image files',
   });
 }

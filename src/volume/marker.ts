@@ -72,23 +72,11 @@ export async function readMarker(dir: string): Promise<Marker | null> {
   if (text !== null) {
     const marker = parseMarker(text);
     if (marker) return marker;
-    throw new PgorbitError(
-      'not-ours',
-      `${dir} is not a folder that pgorbit made: ${MARKER_FILE} in it is not a marker`,
-      {
-        hint: 'move it away, or give the member another volume',
-      },
-    );
+    throw notOurs(`${dir} is not a folder that pgorbit made: ${MARKER_FILE} in it is not a marker`);
   }
   const entries = await readdir(dir).catch(ifMissing([]));
   if (entries.every(isLitter)) return null;
-  throw new PgorbitError(
-    'not-ours',
-    `${dir} has content that pgorbit did not make (no ${MARKER_FILE} in it)`,
-    {
-      hint: 'move it away, or give the member another volume',
-    },
-  );
+  throw notOurs(`${dir} has content that pgorbit did not make (no ${MARKER_FILE} in it)`);
 }
 
 /**
@@ -102,25 +90,24 @@ export async function readOwnMarker(
   const marker = await readMarker(dir);
   if (marker === null) return null;
   if (marker.clusterId !== owner.clusterId) {
-    throw new PgorbitError(
-      'not-ours',
+    throw notOurs(
       `${dir} belongs to another cluster (${marker.cluster}, id ${marker.clusterId})`,
-      {
-        hint: 'move it away, or give this cluster another name or volume',
-      },
+      'move it away, or give this cluster another name or volume',
     );
   }
   if (marker.group !== owner.group || marker.member !== owner.member) {
-    throw new PgorbitError(
-      'not-ours',
+    throw notOurs(
       `${dir} belongs to member ${marker.member} of group ${marker.group}, not to ${owner.member} of ${owner.group}`,
-      {
-        hint: 'move it back to where it belongs',
-      },
+      'move it back to where it belongs',
     );
   }
   return marker;
 }
+
+const notOurs = (
+  message: string,
+  hint = 'move it away, or give the member another volume',
+): Error => new PgorbitError('not-ours', message, { hint });
 
 /** Whether the file is a temporary one that a crash left while the marker was being written. */
 function isLitter(name: string): boolean {

@@ -15,7 +15,7 @@ import { errnoOf, PgorbitError, ifMissing } from '../system/errors.ts';
 import type { DriverName } from '../model/spec.ts';
 import { btrfsDriver } from './driver-btrfs.ts';
 import { filesDriver } from './driver-files.ts';
-import type { CloneOptions, CloneResult, Driver } from './driver.ts';
+import type { CloneOptions, CloneResult } from './driver.ts';
 import type { Marker } from './marker.ts';
 import { buildFolder, moveFolder, removeFolder } from './member-folder.ts';
 import { chooseDriver } from './probe.ts';
@@ -102,24 +102,16 @@ export async function openVolume(
       cause: error,
     });
   });
-  const { driver: name, why } = await chooseDriver(root, wanted);
-  const driver = name === 'btrfs' ? btrfsDriver(account) : filesDriver(name, account);
-  return makeVolume(root, driver, why, account);
-}
-
-function makeVolume(path: string, driver: Driver, why: string, account: Account): Volume {
-  const inside = (dir: string): Promise<string> => insideOf(path, dir);
+  const { driver: chosen, why } = await chooseDriver(root, wanted);
+  const driver = chosen === 'btrfs' ? btrfsDriver(account) : filesDriver(chosen, account);
+  const inside = (dir: string): Promise<string> => insideOf(root, dir);
   const ownTablespaces = async (dir: string, signal?: AbortSignal): Promise<string[]> =>
-    account.run(
-      ownTablespacesTask,
-      { data: await dataIn(dir, account) },
-      signal === undefined ? {} : { signal },
-    );
+    account.run(ownTablespacesTask, { data: await dataIn(dir, account) }, { signal });
   /** The account can replace pg_wal by a link, which root must not resolve. */
   const walIn = async (walDir: string): Promise<string> =>
     join(await reach(await inside(dirname(walDir)), account.user), basename(walDir));
   return {
-    path,
+    path: root,
     driver: driver.name,
     why,
     atomicClone: driver.atomicClone,
@@ -143,7 +135,7 @@ function makeVolume(path: string, driver: Driver, why: string, account: Account)
     removeMember: async (dir) => removeFolder(driver, await inside(dir)),
     moveMember: async (from, to) => moveFolder(await inside(from), await inside(to)),
     async usage(members) {
-      const fs = await statfs(path);
+      const fs = await statfs(root);
       const reached = await Promise.all(
         members.map(async ({ name, dir }) => ({ name, dir: await reach(dir, account.user) })),
       );
@@ -152,7 +144,7 @@ function makeVolume(path: string, driver: Driver, why: string, account: Account)
         free: fs.bavail * fs.bsize,
         occupied: (fs.blocks - fs.bfree) * fs.bsize,
         ...(await account.run(measureTask, {
-          volume: path,
+          volume: root,
           driver: driver.name,
           members: reached,
         })),
@@ -161,15 +153,8 @@ function makeVolume(path: string, driver: Driver, why: string, account: Account)
     shareWal: async (sourceWalDir, targetWalDir, options) => {
       if (driver.name === 'copy') return { segments: 0, freed: 0 };
       const { signal, ...rest } = options;
-      return account.run(
-        shareWalTask,
-        {
-          source: await walIn(sourceWalDir),
-          target: await walIn(targetWalDir),
-          ...rest,
-        },
-        signal === undefined ? {} : { signal },
-      );
+      const [source, target] = [await walIn(sourceWalDir), await walIn(targetWalDir)];
+      return account.run(shareWalTask, { source, target, ...rest }, { signal });
     },
   };
 }

@@ -8,17 +8,7 @@
  * If the replica has recycled the segment in the meantime, the old segment reappears. The next
  * restartpoint removes it (RemoveOldXlogFiles in src/backend/access/transam/xlog.c).
  */
-import {
-  chmod,
-  constants,
-  copyFile,
-  lstat,
-  open,
-  readdir,
-  rename,
-  rm,
-  utimes,
-} from 'node:fs/promises';
+import { chmod, constants, copyFile, lstat, readdir, rename, rm, utimes } from 'node:fs/promises';
 import type { BigIntStats } from 'node:fs';
 import { join } from 'node:path';
 import { ifMissing } from '../system/errors.ts';
@@ -78,7 +68,7 @@ export async function shareWal(
   options: ShareWalOptions,
 ): Promise<ShareWalResult> {
   const { signal } = options;
-  const pace = new Pace(options.bytesPerSecond ?? Infinity, signal);
+  const pace = paceOf(options);
   const names = shareable(await readdir(sourceDir), await readdir(targetDir), options.upTo);
   const seesExtents = await canReadExtents();
   const result = { segments: 0, freed: 0 };
@@ -88,7 +78,7 @@ export async function shareWal(
     const target = join(targetDir, name);
     const gain = seesExtents ? await ownBytes(source, target) : null;
     if (gain === 0 || (gain === null && known.has(await pairKey(source, target)))) continue;
-    const freed = await shareSegment(source, target, join(targetDir, ASIDE), pace, signal).catch(
+    const freed = await shareSegment(source, target, join(targetDir, ASIDE), pace).catch(
       ifMissing(0),
     );
     if (freed === 0) continue;
@@ -140,17 +130,16 @@ async function shareSegment(
   target: string,
   aside: string,
   pace: Pace,
-  signal: AbortSignal | undefined,
 ): Promise<number> {
   const [from, to] = await Promise.all([lstatIfThere(source), lstatIfThere(target)]);
   if (!from?.isFile() || !to?.isFile() || from.size !== to.size || from.size === 0n) return 0;
-  if (!(await sameBytes(source, target, Number(from.size), pace, signal))) return 0;
+  if (!(await sameBytes(source, target, Number(from.size), pace))) return 0;
   await rm(aside, { force: true });
   try {
     await copyFile(source, aside, constants.COPYFILE_FICLONE_FORCE | constants.COPYFILE_EXCL);
     await chmod(aside, Number(to.mode) & 0o7777);
     await utimes(aside, Number(to.atimeMs) / 1000, Number(to.mtimeMs) / 1000);
-    await flush(aside);
+    await withFile(aside, 'r+', (handle) => handle.sync());
     const unchanged =
       isSame(from, await lstatIfThere(source)) && isSame(to, await lstatIfThere(target));
     if (!unchanged) return 0;
@@ -170,60 +159,39 @@ function isSame(before: BigIntStats, now: BigIntStats | null): boolean {
   );
 }
 
-async function sameBytes(
-  a: string,
-  b: string,
-  size: number,
-  pace: Pace,
-  signal: AbortSignal | undefined,
-): Promise<boolean> {
+async function sameBytes(a: string, b: string, size: number, pace: Pace): Promise<boolean> {
   const [left, right] = [Buffer.allocUnsafe(CHUNK), Buffer.allocUnsafe(CHUNK)];
-  const first = await open(a, 'r');
-  try {
-    const second = await open(b, 'r');
-    try {
+  return withFile(a, 'r', (first) =>
+    withFile(b, 'r', async (second) => {
       for (let at = 0; at < size; at += CHUNK) {
-        if (signal?.aborted) return false;
         const [x, y] = await Promise.all([
           first.read(left, 0, CHUNK, at),
           second.read(right, 0, CHUNK, at),
         ]);
         if (x.bytesRead !== y.bytesRead || x.bytesRead !== Math.min(CHUNK, size - at)) return false;
         if (left.compare(right, 0, y.bytesRead, 0, x.bytesRead) !== 0) return false;
-        await pace.spent(x.bytesRead);
+        if (!(await pace(x.bytesRead))) return false;
       }
       return true;
-    } finally {
-      await second.close();
-    }
-  } finally {
-    await first.close();
-  }
-}
-
-async function flush(file: string): Promise<void> {
-  await withFile(file, 'r+', (handle) => handle.sync());
+    }),
+  );
 }
 
 async function lstatIfThere(path: string): Promise<BigIntStats | null> {
   return await lstat(path, { bigint: true }).catch(ifMissing(null));
 }
 
-/** Limits the rate of reading by sleeping. */
-class Pace {
-  readonly #rate: number;
-  readonly #signal: AbortSignal | undefined;
-  #owed = 0;
+/** To be called after each read. Sleeps to limit the rate, and returns false after an abort. */
+type Pace = (bytes: number) => Promise<boolean>;
 
-  constructor(bytesPerSecond: number, signal: AbortSignal | undefined) {
-    this.#rate = bytesPerSecond;
-    this.#signal = signal;
-  }
-
-  async spent(bytes: number): Promise<void> {
-    this.#owed += (bytes / this.#rate) * 1000;
-    if (this.#owed < 20) return;
-    await sleep(this.#owed, this.#signal);
-    this.#owed = 0;
-  }
+function paceOf({ bytesPerSecond, signal }: ShareWalOptions): Pace {
+  let owedMs = 0;
+  return async (bytes) => {
+    owedMs += (bytes / (bytesPerSecond ?? Infinity)) * 1000;
+    if (owedMs >= 20) {
+      await sleep(owedMs, signal);
+      owedMs = 0;
+    }
+    return signal?.aborted !== true;
+  };
 }

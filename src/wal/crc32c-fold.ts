@@ -177,14 +177,7 @@ function assemble(): Uint8Array {
     0x0b,
   ];
   return Uint8Array.from([
-    0x00,
-    0x61,
-    0x73,
-    0x6d,
-    1,
-    0,
-    0,
-    0,
+    ...Buffer.from('\0asm\x01\0\0\0'), // the magic number and version 1
     ...section(1, [[0x60, ...list([[i32], [i32]]), ...list([])]]),
     ...section(3, [[0]]),
     ...section(5, [[0, ...leb(Math.ceil((PIECE_AT + LEFT_BYTES + FOLD_BYTES.most) / PAGE))]]),

@@ -5,34 +5,16 @@
  */
 import { FOLD_BYTES, fold, Folding } from './crc32c-fold.ts';
 
-const SLICES = 8;
-
-function makeTables(): Int32Array[] {
-  const tables = Array.from({ length: SLICES }, () => new Int32Array(256));
-  for (let byte = 0; byte < 256; byte++) {
+/** The state to which each byte leads from state 0, if `zeros` zero bytes follow it. */
+const tableOf = (zeros: number): Int32Array =>
+  Int32Array.from({ length: 256 }, (_, byte) => {
     let crc = byte;
-    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0x82f63b78 : 0);
-    tables[0]![byte] = crc;
-  }
-  for (let slice = 1; slice < SLICES; slice++) {
-    for (let byte = 0; byte < 256; byte++) {
-      const previous = tables[slice - 1]![byte]!;
-      tables[slice]![byte] = (previous >>> 8) ^ tables[0]![previous & 0xff]!;
-    }
-  }
-  return tables;
-}
+    for (let bit = 0; bit < 8 * (zeros + 1); bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0x82f63b78 : 0);
+    return crc;
+  });
 
-const [T0, T1, T2, T3, T4, T5, T6, T7] = makeTables() as [
-  Int32Array,
-  Int32Array,
-  Int32Array,
-  Int32Array,
-  Int32Array,
-  Int32Array,
-  Int32Array,
-  Int32Array,
-];
+const [T0, T1, T2, T3] = [tableOf(0), tableOf(1), tableOf(2), tableOf(3)];
+const [T4, T5, T6, T7] = [tableOf(4), tableOf(5), tableOf(6), tableOf(7)];
 
 /** The state before the first byte (INIT_CRC32C). */
 export const CRC32C_INIT = -1;

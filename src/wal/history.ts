@@ -114,11 +114,10 @@ export function switchpointOf(history: TimelineHistory, timeline: number): Lsn |
  * there is none.
  */
 export function successorOf(history: TimelineHistory, timeline: number): WalPoint | null {
-  const left = switchpointOf(history, timeline);
-  const next = timelineSpans(history).find(
-    (span) => span.timeline > timeline && span.begin === left,
-  );
-  return left === null || next === undefined ? null : { timeline: next.timeline, lsn: left };
+  const index = history.parents.findIndex((parent) => parent.timeline === timeline);
+  if (index < 0) return null;
+  const next = history.parents[index + 1] ?? history;
+  return { timeline: next.timeline, lsn: history.parents[index]!.switchpoint };
 }
 
 /**

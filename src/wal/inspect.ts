@@ -75,7 +75,7 @@ export const verifyWalTask = task(
   'verify-wal',
   async (place: WalPlace, { signal }): Promise<WalCheck> => {
     const { dir, shown } = await segmentsIn(place);
-    const { timeline, end, records, gaps, damaged } = await verifyWal(dir, { signal });
+    const { timeline, end, records, gaps, damaged } = await verifyWal(dir, signal);
     return {
       dir: shown,
       timeline,

@@ -111,6 +111,13 @@ export async function fetchHistory(
 export const startReplication = (from: WalPoint, slot?: string | null): string =>
   `START_REPLICATION ${slot ? `SLOT "${slot}" ` : ''}PHYSICAL ${formatLsn(from.lsn)} TIMELINE ${from.timeline}`;
 
+/** @throws PgorbitError `wal-invalid` unless WAL at `lsn` continues what has been written */
+export function requireNext(lsn: Lsn, written: Lsn | null): void {
+  if (lsn === written) return;
+  const due = formatLsn(written ?? 0n);
+  throw new PgorbitError('wal-invalid', `WAL came for ${formatLsn(lsn)}, and ${due} was due`);
+}
+
 /** The destination of received WAL. If a method throws, the stream ends. */
 export interface WalSink {
   /** Takes WAL that begins at `start`. `data` is valid until the next `afterRead` returns. */
@@ -143,8 +150,6 @@ export interface WalStreamOptions {
   silenceMs: number;
   /** The interval between regular status messages, in ms. */
   statusMs: number;
-  /** The time of a monotonic clock, in ms. */
-  now: () => number;
 }
 
 /**
@@ -155,8 +160,8 @@ export class WalStream {
   readonly #client: ReplicationClient;
   readonly #sink: WalSink;
   readonly #options: WalStreamOptions;
-  /** The time at which the server last sent a message, as returned by `now`. */
-  heardAt: number;
+  /** The time at which the server last sent a message, by performance.now(). */
+  heardAt = performance.now();
   /** The end of the server's WAL, as last reported by the server. 0 before the first report. */
   serverEnd: Lsn = 0n;
   #status = new StatusMessage();
@@ -169,7 +174,6 @@ export class WalStream {
     this.#client = client;
     this.#sink = sink;
     this.#options = options;
-    this.heardAt = options.now();
   }
 
   /** Resolves when the server ends the timeline. Throws if the connection is lost. */
@@ -222,13 +226,13 @@ export class WalStream {
   }
 
   #tick(): void {
-    const { now, silenceMs } = this.#options;
+    const { silenceMs } = this.#options;
     if (this.#paused) {
-      this.heardAt = now();
+      this.heardAt = performance.now();
       this.#paused = this.#sink.isFull?.() === true;
       if (!this.#paused) this.#client.resume();
     }
-    const silent = now() - this.heardAt;
+    const silent = performance.now() - this.heardAt;
     if (silent > silenceMs)
       throw new PgorbitError(
         'host-unreachable',
@@ -238,7 +242,7 @@ export class WalStream {
   }
 
   #take({ type, payload }: { type: string; payload: Buffer }): void {
-    this.heardAt = this.#options.now();
+    this.heardAt = performance.now();
     if (type === 'c') {
       this.#sink.end();
       this.#client.endStream();

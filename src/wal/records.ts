@@ -4,7 +4,7 @@ import { type SegmentReader, readFirstHeader } from './files.ts';
 import { timelineSpans } from './history.ts';
 import { type Lsn, formatLsn, segmentEnd, segmentStart } from '../system/lsn.ts';
 import { WAL_PAGE, decodePageHeader, firstRecordOffset } from './page.ts';
-import type { ScanStop } from './scan.ts';
+import { type ScanStop, feedWalker } from './scan.ts';
 import { RecordWalker, type WalkedRecord } from './walker.ts';
 
 export interface ReadRecordsOptions {
@@ -20,8 +20,6 @@ export interface ReadRecordsOptions {
   signal: AbortSignal;
 }
 
-const CHUNK = 1 << 20;
-
 /**
  * Reads the records from `start` to the last valid record.
  * @throws PgorbitError `wal-invalid` if no record begins at `start`, or if a file cannot be read;
@@ -31,7 +29,7 @@ export async function readRecords(
   reader: SegmentReader,
   options: ReadRecordsOptions,
 ): Promise<{ end: Lsn; stop: ScanStop | null }> {
-  const { start, until, systemIdentifier, onRecord, signal } = options;
+  const { start, systemIdentifier, onRecord } = options;
   const header = await readFirstHeader(reader.path(start));
   const walker = new RecordWalker({
     start,
@@ -41,21 +39,7 @@ export async function readRecords(
     onRecord,
     timelines: new Set(timelineSpans(reader.history).map((span) => span.timeline)),
   });
-  const buffer = Buffer.allocUnsafe(CHUNK);
-  let stop: ScanStop | null = null;
-  while (stop === null && (until === undefined || walker.end < until)) {
-    signal.throwIfAborted();
-    if (walker.skipping) walker.skipToSegment();
-    const at = walker.nextPage;
-    const wanted = Math.min(
-      CHUNK - Number(at % BigInt(CHUNK)),
-      Number(segmentEnd(at, reader.segmentSize) - at),
-    );
-    const got = await reader.read(at, buffer.subarray(0, wanted));
-    if (got === null) stop = 'no-segment';
-    else if (!walker.feed(buffer.subarray(0, got - (got % WAL_PAGE)))) stop = walker.stop;
-    else if (got < wanted && !walker.skipping) stop = 'short';
-  }
+  const stop = await feedWalker(reader, walker, options);
   if (walker.records === 0) {
     throw new PgorbitError(
       'wal-invalid',

@@ -259,18 +259,29 @@ async function walk(
     systemIdentifier: start.systemIdentifier,
     timelines: new Set(timelineSpans(reader.history).map((span) => span.timeline)),
   });
-  let buffers: [Buffer, Buffer] = [Buffer.allocUnsafe(CHUNK), Buffer.allocUnsafe(CHUNK)];
-  const first = buffers[0].subarray(0, WAL_PAGE);
+  const first = Buffer.allocUnsafe(WAL_PAGE);
   const segment = segmentStart(start.lsn, reader.segmentSize);
   if (
     (await reader.read(segment, first)) !== WAL_PAGE ||
     walker.checkHeader(first, segment) !== null
   )
     return null;
+  const stop = (await feedWalker(reader, walker, options))!;
+  const { end, last, timeline, records } = walker;
+  return records === 0 ? null : { end, last, timeline, start: start.lsn, records, stop };
+}
+
+/** Reads pages for the walker. Returns why the WAL ends, or null if `until` was reached before. */
+export async function feedWalker(
+  reader: SegmentReader,
+  walker: RecordWalker,
+  options: { until?: Lsn; signal?: AbortSignal | undefined },
+): Promise<ScanStop | null> {
+  let buffers: [Buffer, Buffer] = [Buffer.allocUnsafe(CHUNK), Buffer.allocUnsafe(CHUNK)];
   let stop: ScanStop | null = null;
   let ahead: { at: Lsn; got: Promise<number | null> } | null = null;
   try {
-    while (stop === null) {
+    while (stop === null && (options.until === undefined || walker.end < options.until)) {
       options.signal?.throwIfAborted();
       if (walker.skipping) walker.skipToSegment();
       const at = walker.nextPage;
@@ -279,16 +290,14 @@ async function walk(
         walker.records === 0 ? SEARCH_CHUNK : CHUNK,
       );
       const into = buffers[0].subarray(0, wanted);
-      const got: number | null =
-        ahead?.at === at ? await ahead.got : await settle(ahead, () => reader.read(at, into));
+      // An unneeded read-ahead has to finish first, because the next read may close its file.
+      if (ahead?.at !== at) await ahead?.got.catch(() => {});
+      const got: number | null = await (ahead?.at === at ? ahead.got : reader.read(at, into));
       ahead = null;
-      if (got === null) {
-        stop = 'no-segment';
-        break;
-      }
+      if (got === null) return 'no-segment';
       // The next chunk of the same segment is read while the current chunk is checked, except
       // for the first one, in which the WAL often ends.
-      const next = at + BigInt(wanted);
+      const next: Lsn = at + BigInt(wanted);
       if (walker.records > 0 && got === wanted && segmentOffset(next, reader.segmentSize) !== 0) {
         const size = chunkLength(next, reader.segmentSize);
         const reading = reader.read(next, buffers[1].subarray(0, size));
@@ -302,15 +311,7 @@ async function walk(
   } finally {
     await ahead?.got.catch(() => {});
   }
-  if (walker.records === 0) return null;
-  return {
-    end: walker.end,
-    last: walker.last,
-    timeline: walker.timeline,
-    start: start.lsn,
-    records: walker.records,
-    stop,
-  };
+  return stop;
 }
 
 /**
@@ -319,18 +320,6 @@ async function walk(
  */
 function chunkLength(at: Lsn, segmentSize: number): number {
   return Math.min(CHUNK - Number(at % BigInt(CHUNK)), Number(segmentEnd(at, segmentSize) - at));
-}
-
-/**
- * Runs `read` after an unneeded read-ahead has finished, because `read` may close the file of the
- * read-ahead.
- */
-async function settle<T>(
-  ahead: { got: Promise<unknown> } | null,
-  read: () => Promise<T>,
-): Promise<T> {
-  await ahead?.got.catch(() => {});
-  return await read();
 }
 
 async function laterSegment(reader: SegmentReader, end: Lsn, start: Start): Promise<string | null> {

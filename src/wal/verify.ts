@@ -1,7 +1,7 @@
 /** Reads all WAL of a directory and reports gaps and damage, for `pgorbit wal verify`. */
 import { PgorbitError } from '../system/errors.ts';
 import { readHistory, segmentTimeline } from './files.ts';
-import { type TimelineHistory, timelineSpans } from './history.ts';
+import type { TimelineHistory } from './history.ts';
 import type { Lsn } from '../system/lsn.ts';
 import { type WalListing, type WalSegment, listWal } from './ls.ts';
 import { type ScanStop, scanAfter } from './scan.ts';
@@ -36,22 +36,13 @@ export interface WalVerdict {
 }
 
 /**
- * Checks every record of `timeline` and its ancestors. The default is the newest timeline of the
- * directory. The end of the WAL, after which no segment has been written, is neither a gap nor
- * damage.
+ * Checks every record of the directory's newest timeline and its ancestors. The end of the WAL,
+ * after which no segment has been written, is neither a gap nor damage.
  */
-export async function verifyWal(
-  dir: string,
-  options: { timeline?: number; signal?: AbortSignal } = {},
-): Promise<WalVerdict> {
+export async function verifyWal(dir: string, signal?: AbortSignal): Promise<WalVerdict> {
   const listing = await listWal(dir);
-  const timeline =
-    options.timeline ??
-    Math.max(
-      ...listing.segments
-        .filter((segment) => segment.state === 'written')
-        .map((segment) => segment.timeline),
-    );
+  const written = listing.segments.filter((segment) => segment.state === 'written');
+  const timeline = Math.max(...written.map((segment) => segment.timeline));
   if (!Number.isFinite(timeline))
     throw new PgorbitError('wal-invalid', `${dir} holds no written WAL segment`);
   const history = await readHistory(dir, timeline);
@@ -65,20 +56,15 @@ export async function verifyWal(
     damaged: [],
   };
   for (const [index, run] of runs.entries())
-    await verifyRun(verdict, run, index === runs.length - 1, options.signal);
+    await verifyRun(verdict, run, index === runs.length - 1, signal);
   return verdict;
 }
 
 /** The written segments that belong to `history`, ordered by position. */
 function segmentsFor(listing: WalListing, history: TimelineHistory): WalSegment[] {
-  const spans = new Set(timelineSpans(history).map((span) => span.timeline));
   return listing.segments
     .filter((s) => s.kind === 'segment' && s.state !== 'recycled' && s.state !== 'empty')
-    .filter(
-      (s) =>
-        spans.has(s.timeline) &&
-        s.timeline === segmentTimeline(history, s.start, listing.segmentSize),
-    )
+    .filter((s) => s.timeline === segmentTimeline(history, s.start, listing.segmentSize))
     .sort((a, b) => (a.start < b.start ? -1 : 1));
 }
 

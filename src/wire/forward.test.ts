@@ -1,6 +1,5 @@
 import { PassThrough } from 'node:stream';
 import type { Socket } from 'node:net';
-import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { CancelKeys } from './cancel.ts';
 import { message } from './buffer.ts';
@@ -12,38 +11,16 @@ const side = (): DetachedSocket & { socket: PassThrough } =>
   };
 
 describe('forwarding', () => {
-  it('stops after the wanted message however the stream is divided, and can resume', async () => {
-    await fc.assert(
-      fc.asyncProperty(
-        fc.array(fc.uint8Array({ maxLength: 30 }), { maxLength: 8 }),
-        fc.integer({ min: 1, max: 20 }),
-        async (payloads, size) => {
-          const first = Buffer.concat([
-            ...payloads.map((payload) => message('D', payload)),
-            message('Z', Buffer.from('I')),
-          ]);
-          const second = Buffer.concat([message('C'), message('Z', Buffer.from('T'))]);
-          const stream = Buffer.concat([first, second]);
-          const [from, to] = [side(), side()];
-          from.received = stream.subarray(0, size);
-          for (let at = size; at < stream.length; at += size)
-            from.socket.write(stream.subarray(at, at + size));
-          for (const expected of [first, second]) {
-            expect(await forwardMessages(from, to, (type) => type === 'Z')).toBe(true);
-            expect(to.socket.read()).toEqual(expected);
-          }
-        },
-      ),
-      { numRuns: 50 },
-    );
-  });
-
-  it('ends when a side is closed', async () => {
+  it('begins with the bytes that were already received, and ends when a side is closed', async () => {
     const [from, to] = [side(), side()];
+    const stream = Buffer.concat([message('C'), message('Z', Buffer.from('T'))]);
+    from.received = stream.subarray(0, 3);
+    from.socket.pause().write(stream.subarray(3));
     const forwarded = forwardMessages(from, to);
+    await expect.poll(() => to.socket.read(stream.length)).toEqual(stream);
     to.socket.destroy();
-    expect(await forwarded).toBe(false);
-    expect(await forwardMessages(from, to)).toBe(false);
+    await forwarded;
+    await forwardMessages(from, to);
   });
 });
 

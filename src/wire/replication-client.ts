@@ -26,8 +26,8 @@ const COPY_IN_BYTES = 64 * 1024;
 export class ReplicationClient extends ClientConnection {
   static override readonly parameters = { database: 'replication', replication: 'true' };
 
-  /** Runs one replication command. */
-  async command(text: string): Promise<Answer> {
+  /** Runs one replication command. `input` is sent if it reads data from the client (CopyIn). */
+  async command(text: string, input: Buffer = Buffer.alloc(0)): Promise<Answer> {
     this.write(query(text));
     const rows: (string | null)[][] = [];
     let error: UpstreamError | null = null;
@@ -37,30 +37,13 @@ export class ReplicationClient extends ClientConnection {
       else if (type === 'E') error = new UpstreamError(this.where, parseError(payload));
       else if (type === 'W') return { kind: 'copy-both' };
       else if (type === 'H') return { kind: 'copy-out', rows };
-      else if (type === 'Z') {
+      else if (type === 'G') {
+        for (let at = 0; at < input.length; at += COPY_IN_BYTES)
+          this.write(copyData(input.subarray(at, at + COPY_IN_BYTES)));
+        this.write(copyDone());
+      } else if (type === 'Z') {
         if (error) throw error;
         return { kind: 'rows', rows };
-      }
-    }
-  }
-
-  /**
-   * Runs a command that reads data from the client (CopyIn), and sends `bytes`. Throws the same
-   * errors as command().
-   */
-  async copyIn(text: string, bytes: Buffer): Promise<void> {
-    this.write(query(text));
-    let error: UpstreamError | null = null;
-    for (;;) {
-      const { type, payload } = await this.next();
-      if (type === 'G') {
-        for (let at = 0; at < bytes.length; at += COPY_IN_BYTES)
-          this.write(copyData(bytes.subarray(at, at + COPY_IN_BYTES)));
-        this.write(copyDone());
-      } else if (type === 'E') error = new UpstreamError(this.where, parseError(payload));
-      else if (type === 'Z') {
-        if (error) throw error;
-        return;
       }
     }
   }

@@ -7,11 +7,11 @@ import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { explainStore } from '../folder-store.ts';
-import { SystemFolder } from '../repository.ts';
-import type { Held, Store } from '../store.ts';
-import { type OpenArchive, openArchive } from './open.ts';
+import type { SystemFolder } from '../repository.ts';
+import type { Store } from '../store.ts';
+import { OpenArchive } from './open.ts';
 import { type ArchiveSource, archiveSession, dropSlot } from './session.ts';
-import type { ArchivePosition } from './writer.ts';
+import type { WalPoint } from '../../wal/history.ts';
 
 export interface ArchiverOptions {
   store: Store;
@@ -23,7 +23,6 @@ export interface ArchiverOptions {
    */
   find: () => Promise<{ source: ArchiveSource; others: ArchiveSource[] }>;
   onEvent: (event: ArchiveEvent) => void;
-  now: () => number;
   signal: AbortSignal;
 }
 
@@ -54,88 +53,50 @@ export function slotOf(store: Store): string {
 export async function runArchiver(options: ArchiverOptions): Promise<void> {
   const { store, signal, onEvent } = options;
   const slot = slotOf(store);
-  let held: (Held & { name: string }) | null = null;
-  let archive: OpenArchive | null = null;
+  const archive = new OpenArchive({ ...options, lock: (_, key, what) => store.lock(key, what) });
   let waiting = '';
   let announced = '';
-  // A member that was down when the source changed still has its old slot when it returns. Members
-  // that can't be reached are tried again later.
+  // Slots on former sources retain WAL there. A member that was down when the source changed still
+  // has its slot when it returns, so members that can't be reached are tried again later.
   const life = new Lifecycle(() => {});
-  life.every(SWEEP_MS, 'dropping old slots', async () =>
-    leaveOthers((await options.find()).others, slot, life.signal),
-  );
+  life.every(SWEEP_MS, 'dropping old slots', async () => {
+    const { others } = await options.find();
+    await Promise.allSettled(others.map((one) => dropSlot(one, slot, life.signal)));
+  });
   try {
     while (!signal.aborted) {
       let streamed = false;
       try {
         const { source, others } = await options.find();
-        let system: SystemFolder | null = null;
-        const session = archiveSession({
+        await archiveSession({
           source,
           slot: { name: slot, make: true },
-          now: options.now,
           signal,
-          open: async (identity) => {
-            system = new SystemFolder(
-              store,
-              SystemFolder.nameOf(options.cluster, options.group, identity.systemIdentifier),
-            );
-            await archive?.close();
-            archive = null;
-            if (held?.name !== system.name || held.lost.aborted) {
-              await held?.release();
-              held = null;
-              const { lost, release } = await store.lock(
-                system.key('archive.lock'),
-                `the archiver of ${options.cluster}`,
-              );
-              held = { name: system.name, lost, release };
-            }
-            archive = await openArchive(
-              system,
-              identity.segmentSize,
-              () => [source, ...others],
-              held.lost,
-            );
-            return archive.writer;
+          open: async ({ systemIdentifier, segmentSize }) => {
+            await archive.lock(store, systemIdentifier);
+            return archive.newWriter(segmentSize, () => [source, ...others]);
           },
-          wanted: async () => (system === null ? null : newestBackupEnd(system)),
+          wanted: () => newestBackupEnd(archive.system!),
           onStreaming: ({ timeline }) => {
             streamed = true;
-            onEvent({
-              kind: 'streaming',
-              member: source.member,
-              timeline,
-              slot,
-              dir: system === null ? store.where : system.path('wal'),
-            });
+            const dir = archive.system!.path('wal');
+            onEvent({ kind: 'streaming', member: source.member, timeline, slot, dir });
           },
-          onFlushed: (writer) => {
-            const lsn = `${writer.timeline}:${formatLsn(writer.flushed)}`;
-            if (lsn !== announced)
-              onEvent({
-                kind: 'archived',
-                timeline: writer.timeline,
-                lsn: formatLsn(writer.flushed),
-              });
-            if (lsn !== announced) waiting = '';
-            announced = lsn;
+          onFlushed: ({ timeline, flushed }) => {
+            const lsn = formatLsn(flushed);
+            if (announced === `${timeline}:${lsn}`) return;
+            onEvent({ kind: 'archived', timeline, lsn });
+            waiting = '';
+            announced = `${timeline}:${lsn}`;
           },
         });
-        await session;
       } catch (error) {
         if (signal.aborted) break;
         const told = explain(error, store.where);
         // A lock that was lost while the store could not be reached is taken again, unless another
         // process holds it by then.
-        const lost = (held as Held | null)?.lost.aborted === true;
-        if (
-          (told.code === 'locked' && !lost) ||
-          told.code === 'wal-invalid' ||
-          told.code === 'permission' ||
-          told.code === 'not-ours'
-        )
-          throw told;
+        if (told.code === 'locked' && archive.held?.lost.aborted !== true) throw told;
+        if (['wal-invalid', 'permission', 'not-ours'].includes(told.code)) throw told;
         if (told.message !== waiting) onEvent({ kind: 'waiting', error: told });
         waiting = told.message;
       }
@@ -143,29 +104,16 @@ export async function runArchiver(options: ArchiverOptions): Promise<void> {
     }
   } finally {
     await life.stop();
-    await (archive as OpenArchive | null)?.close();
-    await (held as Held | null)?.release();
+    await archive.close();
   }
 }
 
 /** Where the newest complete backup ends; null if there is no backup. */
-export async function newestBackupEnd(system: SystemFolder): Promise<ArchivePosition | null> {
+export async function newestBackupEnd(system: SystemFolder): Promise<WalPoint | null> {
   const label = (await system.labels()).at(-1);
   if (label === undefined) return null;
   const { timeline, stopLsn } = await system.info(label);
   return { timeline, lsn: parseLsn(stopLsn) - 1n };
-}
-
-/**
- * Drops the archiver's slots on former sources, because they retain WAL there. A member that does
- * not answer is tried again the next time.
- */
-async function leaveOthers(
-  others: readonly ArchiveSource[],
-  slot: string,
-  signal: AbortSignal,
-): Promise<void> {
-  await Promise.allSettled(others.map((one) => dropSlot(one, slot, signal)));
 }
 
 /** Turns an error of the archiver into a PgorbitError with a message for the user. */

@@ -7,9 +7,9 @@ import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { identifyServer, startReplication } from '../../wal/receive.ts';
 import { sentAt, StatusMessage } from '../../wire/replication.ts';
-import { ReplicationClient } from '../../wire/replication-client.ts';
+import type { ReplicationClient } from '../../wire/replication-client.ts';
 import type { SystemFolder } from '../repository.ts';
-import type { ArchiveSource } from './session.ts';
+import { type ArchiveSource, withSource } from './session.ts';
 import type { ArchiveWriter } from './writer.ts';
 
 /** All commits until `at` are before this position. */
@@ -67,34 +67,23 @@ async function askPrimary(
   signal: AbortSignal,
 ): Promise<Complete | null> {
   for (const server of servers) {
-    const answer = await ask(server, signal).catch(() => null);
+    const limit = AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
+    const answer = await withSource(server, limit, ask).catch(() => null);
     if (answer !== null) return answer;
   }
   return null;
 }
 
 /** Returns null if the server is not a primary. */
-async function ask(server: ArchiveSource, signal: AbortSignal): Promise<Complete | null> {
-  const limit = AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
-  const client = await ReplicationClient.connect(
-    { ...server, applicationName: 'pgorbit archive', timeoutMs: TIMEOUT_MS },
-    limit,
-  );
-  const cut = (): void => client.destroy();
-  limit.addEventListener('abort', cut, { once: true });
-  try {
-    if (client.parameters.get('in_hot_standby') !== 'off') return null;
-    const asked = performance.now();
-    const { timeline, position } = await identifyServer(client);
-    await client.command(startReplication({ timeline, lsn: position }));
-    const status = { write: 0n, flush: 0n, apply: 0n, replyRequested: true };
-    client.write(new StatusMessage().encode(status, Date.now()));
-    const { type, payload } = await client.next();
-    if (type !== 'd') return null;
-    const at = sentAt(payload) - (performance.now() - asked);
-    return { at, timeline, lsn: formatLsn(position) };
-  } finally {
-    limit.removeEventListener('abort', cut);
-    client.destroy();
-  }
+async function ask(client: ReplicationClient): Promise<Complete | null> {
+  if (client.parameters.get('in_hot_standby') !== 'off') return null;
+  const asked = performance.now();
+  const { timeline, position } = await identifyServer(client);
+  await client.command(startReplication({ timeline, lsn: position }));
+  const status = { write: 0n, flush: 0n, apply: 0n, replyRequested: true };
+  client.write(new StatusMessage().encode(status, Date.now()));
+  const { type, payload } = await client.next();
+  if (type !== 'd') return null;
+  const at = sentAt(payload) - (performance.now() - asked);
+  return { at, timeline, lsn: formatLsn(position) };
 }

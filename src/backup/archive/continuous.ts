@@ -7,15 +7,16 @@ import type { ArchiveProgress, ArchiveGap } from '../../model/report.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, type Lsn, segmentName, parseLsn } from '../../system/lsn.ts';
 import type { Grant } from '../lock.ts';
-import { SystemFolder } from '../repository.ts';
+import type { SystemFolder } from '../repository.ts';
 import type { Identity } from '../../wal/receive.ts';
 import type { Store } from '../store.ts';
 import { explain, newestBackupEnd } from './archiver.ts';
 import { holdArchive, type Held, Superseded } from './hold.ts';
 import { Missing } from './missing.ts';
-import { type OpenArchive, openArchive } from './open.ts';
+import { OpenArchive } from './open.ts';
 import { type ArchiveSource, archiveSession, WalGone } from './session.ts';
-import type { ArchivePosition, ArchiveWriter } from './writer.ts';
+import type { ArchiveWriter } from './writer.ts';
+import type { WalPoint } from '../../wal/history.ts';
 
 /** What the archiver is to do now; it may change while it runs. */
 export interface ArchiveOrders {
@@ -105,24 +106,24 @@ class Continuous {
   );
   #progress = BEGINNING;
   #store: Store | null = null;
-  #system: SystemFolder | null = null;
-  #held: Held | null = null;
-  #archive: OpenArchive | null = null;
+  readonly #archive: OpenArchive<Held>;
 
   constructor(options: ContinuousOptions) {
     this.#options = options;
+    this.#archive = new OpenArchive({
+      ...options,
+      lock: (...at) => holdArchive(...at, options.grant),
+    });
     this.#behind = new Behind(options.now);
     this.#missing = new Missing(options.now);
     this.#life.every(GAP_LOOK_MS, 'checking whether the gap still matters', async () => {
-      if (this.#progress.gap !== null && this.#system !== null)
-        this.#tell({ gap: await readGap(this.#system) });
+      if (this.#progress.gap !== null) this.#tell({ gap: await readGap(this.#archive.system!) });
     });
   }
 
   async stop(): Promise<void> {
     await this.#life.stop();
-    await this.#archive?.close();
-    await this.#held?.release();
+    await this.#archive.close();
   }
 
   /** Streams from one source until the connection ends. Returns whether any WAL arrived. */
@@ -137,18 +138,17 @@ class Continuous {
     }, LOOK_MS);
     let streamed = false;
     try {
-      this.#store ??= await this.#options.open(this.#held === null);
+      this.#store ??= await this.#options.open(this.#archive.held === null);
       await archiveSession({
         source,
         slot: source.slot === null ? null : { name: source.slot, make: false },
         signal: AbortSignal.any([signal, cut.signal]),
-        now: () => performance.now(),
         // A store that is not a folder decides itself when to upload an incomplete segment.
         flushMs: this.#store.local('.') === null ? Math.min(flushMs, FLUSH_MS) : flushMs,
         start: this.#missing.start(orders().sources.map(({ member }) => member)),
         open: (identity) => this.#open(identity),
-        wanted: async () => (this.#system === null ? null : newestBackupEnd(this.#system)),
-        check: () => this.#held?.check(),
+        wanted: () => newestBackupEnd(this.#archive.system!),
+        check: () => this.#archive.held?.check(),
         onStreaming: (from) => {
           streamed = true;
           this.#streams(source.member, from);
@@ -165,35 +165,15 @@ class Continuous {
   }
 
   async #open({ systemIdentifier, segmentSize }: Identity): Promise<ArchiveWriter> {
-    const { cluster, group, grant, orders } = this.#options;
-    const store = this.#store!;
-    const system = new SystemFolder(store, SystemFolder.nameOf(cluster, group, systemIdentifier));
-    await this.#archive?.close();
-    this.#archive = null;
-    if (this.#held?.lost.aborted !== false || this.#system?.name !== system.name) {
-      await this.#held?.release();
-      this.#held = null;
-      this.#held = await holdArchive(
-        store,
-        system.key('archive.lock'),
-        `the archiver of ${cluster}`,
-        grant,
-      );
-      this.#system = system;
-      this.#tell({ gap: await readGap(system) });
-    }
-    this.#held.check();
-    this.#archive = await openArchive(
-      system,
-      segmentSize,
-      () => orders().sources,
-      this.#held.lost,
-      orders().flushMs,
-    );
-    return this.#archive.writer;
+    const { orders } = this.#options;
+    const archive = this.#archive;
+    if (await archive.lock(this.#store!, systemIdentifier))
+      this.#tell({ gap: await readGap(archive.system!) });
+    archive.held!.check();
+    return archive.newWriter(segmentSize, () => orders().sources, orders().flushMs);
   }
 
-  #streams(source: string, from: ArchivePosition): void {
+  #streams(source: string, from: WalPoint): void {
     const gap = this.#missing.found(from);
     this.#tell({ state: 'streaming', source, timeline: from.timeline, error: null });
     if (gap === null) return;
@@ -203,8 +183,7 @@ class Continuous {
       to: formatLsn(gap.to.lsn),
     };
     this.#tell({ gap: told });
-    const system = this.#system!;
-    this.#life.run('recording the gap', () => writeGap(system, told));
+    this.#life.run('recording the gap', () => writeGap(this.#archive.system!, told));
   }
 
   #flushed(writer: ArchiveWriter, sourceEnd: Lsn, streamed: boolean): void {

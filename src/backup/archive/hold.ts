@@ -13,16 +13,13 @@ import type { Held as StoreLock, Store } from '../store.ts';
 /** An archiver of the group with a higher epoch is running: this archiver has to end. */
 export class Superseded extends PgorbitError {}
 
-export interface Held {
-  /** Aborts when the lock is lost. From then on `check` always throws. */
-  readonly lost: AbortSignal;
+export interface Held extends StoreLock {
   /**
    * Must be called before WAL is reported as archived. Throws Superseded if an archiver with a
    * higher epoch is running, PgorbitError `locked` if the lock was lost otherwise, and the errors
    * of the store.
    */
   check(): void;
-  release(): Promise<void>;
 }
 
 /**

@@ -3,7 +3,7 @@
  * except for its clock.
  */
 import type { SessionOptions } from './session.ts';
-import type { ArchivePosition } from './writer.ts';
+import type { WalPoint } from '../../wal/history.ts';
 
 /** When every member has reported for this long, ms, that it lacks the WAL, it is lost. */
 export const GONE_MS = 5_000;
@@ -13,7 +13,7 @@ export const UNHEARD_MS = 600_000;
 export class Missing {
   readonly #now: () => number;
   readonly #lacking = new Set<string>();
-  #first: { due: ArchivePosition; at: number } | null = null;
+  #first: { due: WalPoint; at: number } | null = null;
   #triedBackup = false;
 
   /** @param now ms */
@@ -27,7 +27,7 @@ export class Missing {
   }
 
   /** `member` answered, and lacks the WAL from `due` on. */
-  lacks(member: string, due: ArchivePosition): void {
+  lacks(member: string, due: WalPoint): void {
     this.#first ??= { due, at: this.#now() };
     this.#lacking.add(member);
   }
@@ -47,7 +47,7 @@ export class Missing {
   }
 
   /** WAL is received again, from `from` on. Returns the range that is permanently missing, or null. */
-  found(from: ArchivePosition): { from: ArchivePosition; to: ArchivePosition } | null {
+  found(from: WalPoint): { from: WalPoint; to: WalPoint } | null {
     const first = this.#first;
     this.#first = null;
     this.#lacking.clear();

@@ -1,60 +1,82 @@
 /** The open archive of one database system, in any kind of store. */
 import { mkdir } from 'node:fs/promises';
-import type { SystemFolder } from '../repository.ts';
+import { SystemFolder } from '../repository.ts';
 import { watchComplete } from './complete.ts';
 import type { ArchiveSource } from './session.ts';
 import { StoredArchive } from './stored.ts';
 import { type ArchiveWriter, FolderArchive } from './writer.ts';
+import type { Held, Store } from '../store.ts';
+import type { Lifecycle } from '../../system/lifecycle.ts';
 
-export interface OpenArchive {
-  writer: ArchiveWriter;
-  /** Resolves when nothing is written any more. */
-  close(): Promise<void>;
+export interface OpenArchiveOptions<Lock> {
+  cluster: string;
+  group: string;
+  /** Takes the lock `key` of the store. `what` describes this process to others. */
+  lock: (store: Store, key: string, what: string) => Promise<Lock>;
 }
 
-/**
- * @param servers the members among which the primary is
- * @param lost aborts when another process may be writing to the archive.
- * @param partialMs is how often an incomplete segment is uploaded to a store that is not a folder,
- * ms.
- */
-export async function openArchive(
-  system: SystemFolder,
-  segmentSize: number,
-  servers: () => readonly ArchiveSource[],
-  lost: AbortSignal,
-  partialMs?: number,
-): Promise<OpenArchive> {
-  const opened = await openWriter(system, segmentSize, lost, partialMs);
-  const complete = watchComplete(system, opened.writer, servers);
-  return {
-    writer: opened.writer,
-    async close() {
-      await complete.stop();
-      await opened.close();
-    },
-  };
-}
+/** Keeps the lock of the archive from one connection to the next. Each has its own writer. */
+export class OpenArchive<Lock extends Held> {
+  system: SystemFolder | null = null;
+  held: Lock | null = null;
+  readonly #options: OpenArchiveOptions<Lock>;
+  #writer: ArchiveWriter | null = null;
+  #complete: Lifecycle | null = null;
 
-async function openWriter(
-  system: SystemFolder,
-  segmentSize: number,
-  lost: AbortSignal,
-  partialMs: number | undefined,
-): Promise<OpenArchive> {
-  const { store } = system;
-  const [wal, sums] = [store.local(system.key('wal')), store.local(system.key('sums'))];
-  if (wal === null || sums === null) {
-    const writer = new StoredArchive({
-      system,
-      segmentSize,
-      names: await system.archived(),
-      lost,
-      partialMs,
-    });
-    return { writer, close: () => writer.stop() };
+  constructor(options: OpenArchiveOptions<Lock>) {
+    this.#options = options;
   }
-  for (const folder of [wal, sums]) await mkdir(folder, { recursive: true, mode: 0o711 });
-  const writer = new FolderArchive(wal, sums, segmentSize);
-  return { writer, close: async () => writer.close() };
+
+  /** Ends the previous writer, and takes the lock unless it is still held. Returns whether it did. */
+  async lock(store: Store, systemIdentifier: string): Promise<boolean> {
+    const { cluster, group, lock } = this.#options;
+    const system = SystemFolder.of(store, cluster, group, systemIdentifier);
+    await this.#endWriter();
+    const isHeld = this.held?.lost.aborted === false && this.system?.name === system.name;
+    if (!isHeld) {
+      await this.held?.release();
+      this.held = null;
+      this.held = await lock(store, system.key('archive.lock'), `the archiver of ${cluster}`);
+    }
+    this.system = system;
+    return !isHeld;
+  }
+
+  /**
+   * To be called after lock().
+   * @param servers the members among which the primary is
+   * @param partialMs how often an incomplete segment is uploaded to a store that is not a folder
+   */
+  async newWriter(
+    segmentSize: number,
+    servers: () => readonly ArchiveSource[],
+    partialMs?: number,
+  ): Promise<ArchiveWriter> {
+    const system = this.system!;
+    const { store } = system;
+    const [wal, sums] = [store.local(system.key('wal')), store.local(system.key('sums'))];
+    if (wal === null || sums === null) {
+      const { lost } = this.held!;
+      const names = await system.archived();
+      this.#writer = new StoredArchive({ system, segmentSize, names, lost, partialMs });
+    } else {
+      for (const folder of [wal, sums]) await mkdir(folder, { recursive: true, mode: 0o711 });
+      this.#writer = new FolderArchive(wal, sums, segmentSize);
+    }
+    this.#complete = watchComplete(system, this.#writer, servers);
+    return this.#writer;
+  }
+
+  /** Resolves when nothing is written any more, and the lock is released. */
+  async close(): Promise<void> {
+    await this.#endWriter();
+    await this.held?.release();
+  }
+
+  async #endWriter(): Promise<void> {
+    await this.#complete?.stop();
+    if (this.#writer instanceof StoredArchive) await this.#writer.stop();
+    else this.#writer?.close();
+    this.#writer = null;
+  }
 }

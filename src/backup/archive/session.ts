@@ -3,7 +3,12 @@
  * archive ends, and follows the server's timelines.
  */
 import { PgorbitError } from '../../system/errors.ts';
-import { type TimelineHistory, successorOf, switchpointOf } from '../../wal/history.ts';
+import {
+  type TimelineHistory,
+  successorOf,
+  switchpointOf,
+  type WalPoint,
+} from '../../wal/history.ts';
 import {
   type Identity,
   WalStream,
@@ -12,10 +17,10 @@ import {
   startReplication,
 } from '../../wal/receive.ts';
 import { formatLsn, type Lsn, segmentStart } from '../../system/lsn.ts';
-import { UpstreamError } from '../../wire/client.ts';
+import { UpstreamError, type ConnectOptions } from '../../wire/client.ts';
 import type { RemoteTls } from '../../wire/remote-tls.ts';
 import { type Answer, ReplicationClient, isMissingFile } from '../../wire/replication-client.ts';
-import type { ArchivePosition, ArchiveWriter } from './writer.ts';
+import type { ArchiveWriter } from './writer.ts';
 
 export interface ArchiveSource {
   member: string;
@@ -33,7 +38,7 @@ export interface SessionOptions {
   /** Opens the archive of this database system. */
   open: (identity: Identity) => Promise<ArchiveWriter>;
   /** Where the newest backup ends. */
-  wanted: () => Promise<ArchivePosition | null>;
+  wanted: () => Promise<WalPoint | null>;
   /**
    * Where to begin. `archive`: where the archive ends, even if a newer backup ends later; an empty
    * archive begins as with `backup`. `backup` (the default): where the archive or the newest backup
@@ -41,14 +46,13 @@ export interface SessionOptions {
    */
   start?: 'archive' | 'backup' | 'now';
   /** Called when WAL from `from` on begins to arrive, or at once if the archive is up to date. */
-  onStreaming: (from: ArchivePosition) => void;
+  onStreaming: (from: WalPoint) => void;
   /** `sourceEnd` is the last known end of the server's flushed WAL. */
   onFlushed: (writer: ArchiveWriter, sourceEnd: Lsn) => void;
   /** Throws if this archiver has lost the right to write. */
   check?: () => void;
   /** How often received WAL is flushed, ms. The default is FLUSH_MS. */
   flushMs?: number;
-  now: () => number;
   signal: AbortSignal;
 }
 
@@ -60,9 +64,9 @@ const FLUSH_MS = 1_000;
 
 /** The server has already removed the WAL that the archive needs next. */
 export class WalGone extends PgorbitError {
-  readonly due: ArchivePosition;
+  readonly due: WalPoint;
 
-  constructor(due: ArchivePosition, message: string, options: { hint: string; cause: unknown }) {
+  constructor(due: WalPoint, message: string, options: { hint: string; cause: unknown }) {
     super('wal-invalid', message, options);
     this.due = due;
   }
@@ -73,33 +77,45 @@ const DUPLICATE_OBJECT = '42710';
 const UNDEFINED_OBJECT = '42704';
 const OBJECT_IN_USE = '55006';
 
+/** Connects to the server for the duration of `work`. The signal closes the connection. */
+export async function withSource<T>(
+  source: ArchiveSource & Partial<ConnectOptions>,
+  signal: AbortSignal,
+  work: (client: ReplicationClient) => Promise<T>,
+): Promise<T> {
+  signal.throwIfAborted();
+  const options = { applicationName: 'pgorbit archive', timeoutMs: CONNECT_MS, ...source };
+  const client = await ReplicationClient.connect(options, signal);
+  const cut = (): void => client.destroy();
+  signal.addEventListener('abort', cut, { once: true });
+  try {
+    signal.throwIfAborted();
+    return await work(client);
+  } finally {
+    signal.removeEventListener('abort', cut);
+    client.destroy();
+  }
+}
+
 /**
  * Never resolves. Throws when the connection is lost, and WalGone (`wal-invalid`) when the server
  * no longer has the WAL that the archive needs next.
  */
-export async function archiveSession(options: SessionOptions): Promise<never> {
-  const { source, signal } = options;
-  signal.throwIfAborted();
-  const client = await ReplicationClient.connect(
-    { ...source, applicationName: 'pgorbit archive', timeoutMs: CONNECT_MS },
-    signal,
-  );
-  const cut = (): void => client.destroy();
-  signal.addEventListener('abort', cut, { once: true });
-  let writer: ArchiveWriter | null = null;
+export const archiveSession = (options: SessionOptions): Promise<never> =>
+  withSource(options.source, options.signal, (client) => followTimelines(options, client));
+
+async function followTimelines(options: SessionOptions, client: ReplicationClient): Promise<never> {
+  const identity = await identifyServer(client);
+  const writer = await options.open(identity);
   try {
-    signal.throwIfAborted();
-    const identity = await identifyServer(client);
-    writer = await options.open(identity);
     if (options.slot?.make === true) await makeSlot(client, options.slot.name);
-    const archive = writer;
     const history = await fetchHistory(
       client,
       identity.timeline,
       () => false,
-      (timeline, text) => archive.saveHistory(timeline, text),
+      (timeline, text) => writer.saveHistory(timeline, text),
     );
-    let at: ArchivePosition | null = await startOf(options, writer, identity, history);
+    let at: WalPoint | null = await startOf(options, writer, identity, history);
     for (; at !== null; at = successorOf(history, at.timeline)) {
       writer.begin(at);
       const left = switchpointOf(history, at.timeline);
@@ -112,9 +128,7 @@ export async function archiveSession(options: SessionOptions): Promise<never> {
       `${client.where} ended its timeline ${history.timeline}`,
     );
   } finally {
-    signal.removeEventListener('abort', cut);
-    client.destroy();
-    writer?.close();
+    writer.close();
   }
 }
 
@@ -124,18 +138,12 @@ export async function dropSlot(
   slot: string,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const client = await ReplicationClient.connect(
-    { ...source, applicationName: 'pgorbit archive', timeoutMs: CONNECT_MS },
-    signal,
-  );
   try {
-    await client.command(`DROP_REPLICATION_SLOT "${slot}"`);
+    await withSource(source, signal, (client) => client.command(`DROP_REPLICATION_SLOT "${slot}"`));
     return true;
   } catch (error) {
     if (error instanceof UpstreamError && error.state === UNDEFINED_OBJECT) return false;
     throw error;
-  } finally {
-    client.destroy();
   }
 }
 
@@ -153,7 +161,7 @@ async function startOf(
   writer: ArchiveWriter,
   identity: Identity,
   history: TimelineHistory,
-): Promise<ArchivePosition> {
+): Promise<WalPoint> {
   const size = writer.segmentSize;
   const newest = writer.end();
   const now = { timeline: identity.timeline, lsn: segmentStart(identity.position, size) };
@@ -178,8 +186,8 @@ async function startOf(
 /** The end of the archive or of the newest backup; null: the server's present position. */
 async function wantedStart(
   { start = 'backup', wanted }: SessionOptions,
-  end: ArchivePosition | null,
-): Promise<ArchivePosition | null> {
+  end: WalPoint | null,
+): Promise<WalPoint | null> {
   if (start === 'now') return null;
   if (start === 'archive' && end !== null) return end;
   const backup = await wanted();
@@ -229,7 +237,6 @@ async function streamTimeline(
         isCut: () => options.signal.aborted,
         silenceMs: SILENCE_MS,
         statusMs: options.flushMs ?? FLUSH_MS,
-        now: options.now,
       },
     );
     await stream.run();
@@ -246,7 +253,7 @@ async function streamTimeline(
 async function beginStream(
   { slot }: SessionOptions,
   client: ReplicationClient,
-  from: ArchivePosition,
+  from: WalPoint,
 ): Promise<Answer> {
   try {
     return await client.command(startReplication(from, slot?.name));

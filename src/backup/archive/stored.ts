@@ -8,11 +8,12 @@
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { Bell, Lifecycle } from '../../system/lifecycle.ts';
-import { historyFileName, type TimelineHistory } from '../../wal/history.ts';
-import { type Lsn, formatLsn, segmentName, segmentStart } from '../../system/lsn.ts';
+import { historyFileName, type TimelineHistory, type WalPoint } from '../../wal/history.ts';
+import { type Lsn, segmentName, segmentStart } from '../../system/lsn.ts';
 import type { SystemFolder } from '../repository.ts';
 import { sumOf } from '../sums.ts';
-import { type ArchivePosition, type ArchiveWriter, PARTIAL, archiveEnd } from './writer.ts';
+import { type ArchiveWriter, PARTIAL, archiveEnd } from './writer.ts';
+import { requireNext } from '../../wal/receive.ts';
 
 /** No more WAL is received while this many bytes wait to be uploaded. */
 const MOST_WAITING = 64 * 1024 * 1024;
@@ -43,11 +44,11 @@ export class StoredArchive implements ArchiveWriter {
   readonly #bell = new Bell();
   readonly #tasks: Task[] = [];
   #failure: unknown = null;
-  #timeline = 0;
+  timeline = 0;
   #segment: Buffer | null = null;
   #start: Lsn = 0n;
-  #written: Lsn = 0n;
-  #flushed: Lsn = 0n;
+  written: Lsn = 0n;
+  flushed: Lsn = 0n;
   #hurried = false;
   #partAt = -Infinity;
 
@@ -61,15 +62,6 @@ export class StoredArchive implements ArchiveWriter {
     this.#life.run('archiving', (signal) => this.#ship(signal));
   }
 
-  get timeline(): number {
-    return this.#timeline;
-  }
-  get written(): Lsn {
-    return this.#written;
-  }
-  get flushed(): Lsn {
-    return this.#flushed;
-  }
   get full(): boolean {
     return (
       this.#tasks.reduce((sum, { bytes }) => sum + bytes.length, 0) >=
@@ -77,44 +69,40 @@ export class StoredArchive implements ArchiveWriter {
     );
   }
 
-  end(history: TimelineHistory | null = null): ArchivePosition | null {
+  end(history: TimelineHistory | null = null): WalPoint | null {
     return archiveEnd(this.#options.names, this.segmentSize, history);
   }
 
   /**
    * Complete segments of the previous timeline are still uploaded, but no longer change `flushed`.
    */
-  begin(at: ArchivePosition): void {
-    this.#timeline = at.timeline;
+  begin(at: WalPoint): void {
+    this.timeline = at.timeline;
     this.#segment = null;
-    this.#start = this.#written = this.#flushed = segmentStart(at.lsn, this.segmentSize);
+    this.#start = this.written = this.flushed = segmentStart(at.lsn, this.segmentSize);
     this.#partAt = -Infinity;
   }
 
   write(lsn: Lsn, data: Uint8Array): void {
     this.#check();
-    if (lsn !== this.#written)
-      throw new PgorbitError(
-        'wal-invalid',
-        `WAL came for ${formatLsn(lsn)}, and ${formatLsn(this.#written)} was due`,
-      );
+    requireNext(lsn, this.written);
     for (let at = 0; at < data.length;) {
       if (this.#segment === null) {
         this.#segment = Buffer.allocUnsafeSlow(this.segmentSize);
-        this.#start = this.#written;
+        this.#start = this.written;
       }
-      const offset = Number(this.#written - this.#start);
+      const offset = Number(this.written - this.#start);
       const count = Math.min(data.length - at, this.segmentSize - offset);
       this.#segment.set(data.subarray(at, at + count), offset);
-      this.#written += BigInt(count);
+      this.written += BigInt(count);
       at += count;
       if (offset + count === this.segmentSize) {
         this.#add({
           kind: 'segment',
-          name: segmentName(this.#timeline, this.#start, this.segmentSize),
+          name: segmentName(this.timeline, this.#start, this.segmentSize),
           bytes: this.#segment,
-          timeline: this.#timeline,
-          end: this.#written,
+          timeline: this.timeline,
+          end: this.written,
         });
         this.#segment = null;
       }
@@ -160,17 +148,17 @@ export class StoredArchive implements ArchiveWriter {
       if (task !== undefined) {
         await this.#put(task);
         this.#tasks.shift();
-        if (task.kind === 'segment' && task.timeline === this.#timeline && task.end > this.#flushed)
-          this.#flushed = task.end;
+        if (task.kind === 'segment' && task.timeline === this.timeline && task.end > this.flushed)
+          this.flushed = task.end;
       } else if (this.#partIsDue()) await this.#putPart();
       else await this.#bell.wait(IDLE_MS, signal);
     }
   }
 
   #partIsDue(): boolean {
-    if (this.#flushed === this.#written) this.#hurried = false;
+    if (this.flushed === this.written) this.#hurried = false;
     return (
-      this.#flushed < this.#written &&
+      this.flushed < this.written &&
       this.#segment !== null &&
       (this.#hurried || performance.now() - this.#partAt >= (this.#options.partialMs ?? PARTIAL_MS))
     );
@@ -178,14 +166,14 @@ export class StoredArchive implements ArchiveWriter {
 
   async #putPart(): Promise<void> {
     const { system } = this.#options;
-    const [timeline, end] = [this.#timeline, this.#written];
+    const [timeline, end] = [this.timeline, this.written];
     const bytes = Buffer.from(this.#segment!.subarray(0, Number(end - this.#start)));
     this.#partAt = performance.now();
     await system.store.put(
       system.key('wal', `${segmentName(timeline, this.#start, this.segmentSize)}${PARTIAL}`),
       bytes,
     );
-    if (timeline === this.#timeline && end > this.#flushed) this.#flushed = end;
+    if (timeline === this.timeline && end > this.flushed) this.flushed = end;
   }
 
   /** The checksum is uploaded first, so that no complete segment lacks one. */

@@ -1,6 +1,7 @@
-import { existsSync, mkdirSync, readFileSync, readdirSync } from 'node:fs';
-import { join } from 'node:path';
-import { beforeEach, describe, expect, it } from 'vitest';
+import fs, { existsSync, mkdirSync, readFileSync, readdirSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { join, basename } from 'node:path';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { sumOf } from '../sums.ts';
 import { FolderArchive, archiveEnd } from './writer.ts';
 import { temporaryFolder } from '../../system/testing/fixtures.ts';
@@ -80,6 +81,23 @@ describe('FolderArchive', () => {
     expect(part.subarray(0, 120)).toEqual(
       Buffer.concat([bytes(50, 2), bytes(50, 1), bytes(20, 0)]),
     );
+  });
+
+  it('flushes each file to disk before it is renamed, and its folder afterwards', () => {
+    const flushed: string[] = [];
+    const fsync = vi.spyOn(fs, 'fsyncSync').mockImplementation((fd) => {
+      flushed.push(basename(fs.readlinkSync(`/proc/self/fd/${fd}`)).replace(/^\d+/, ''));
+    });
+    syncBuiltinESMExports();
+    onTestFinished(() => {
+      fsync.mockRestore();
+      syncBuiltinESMExports();
+    });
+    const writer = open();
+    writer.saveHistory(2, '1\t0/300000\tx\n');
+    writer.begin({ timeline: 2, lsn: 0x300000n });
+    writer.write(0x300000n, bytes(MB, 1));
+    expect(flushed).toEqual(['.history.tmp', 'wal', '.partial', '.tmp', 'sums', 'wal']);
   });
 
   it('accepts only contiguous WAL', () => {

@@ -13,29 +13,18 @@ import {
   readFileSync,
   readdirSync,
   renameSync,
-  writeFileSync,
   writeSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { PgorbitError, errnoOf } from '../../system/errors.ts';
-import { historyFileName, type TimelineHistory } from '../../wal/history.ts';
-import {
-  type Lsn,
-  formatLsn,
-  parseSegmentName,
-  segmentName,
-  segmentStart,
-} from '../../system/lsn.ts';
-import { fsyncDir } from '../../wal/logger/state.ts';
-import { RunningSum } from '../sums.ts';
+import { errnoOf } from '../../system/errors.ts';
+import { historyFileName, type TimelineHistory, type WalPoint } from '../../wal/history.ts';
+import { type Lsn, parseSegmentName, segmentName, segmentStart } from '../../system/lsn.ts';
+import { formatSum } from '../sums.ts';
+import { flushSync, writeDurablySync } from '../../system/durable.ts';
+import { crc32c } from '../../wal/crc32c.ts';
+import { requireNext } from '../../wal/receive.ts';
 
 export const PARTIAL = '.partial';
-
-export interface ArchivePosition {
-  timeline: number;
-  /** The start of the first incomplete segment. */
-  lsn: Lsn;
-}
 
 /**
  * Where an archive continues, by the names in it: after the last complete segment of its newest
@@ -46,8 +35,8 @@ export function archiveEnd(
   names: readonly string[],
   segmentSize: number,
   history: TimelineHistory | null = null,
-): ArchivePosition | null {
-  let end: ArchivePosition | null = null;
+): WalPoint | null {
+  let end: WalPoint | null = null;
   for (const name of names) {
     const whole = !name.endsWith(PARTIAL);
     const id = parseSegmentName(whole ? name : name.slice(0, -PARTIAL.length), segmentSize);
@@ -81,9 +70,9 @@ export interface ArchiveWriter {
   readonly full: boolean;
 
   /** Where the archive continues, on `history` if given. Null for an empty archive. */
-  end(history?: TimelineHistory): ArchivePosition | null;
+  end(history?: TimelineHistory): WalPoint | null;
   /** Begins at the start of the segment that holds `at`: an incomplete segment is written again. */
-  begin(at: ArchivePosition): void;
+  begin(at: WalPoint): void;
   /**
    * Appends WAL at `lsn`, which must be the end of the last write. Throws `wal-invalid`, and the
    * errors of writing.
@@ -102,12 +91,12 @@ export class FolderArchive implements ArchiveWriter {
   readonly dir: string;
   readonly #sumsDir: string;
   readonly segmentSize: number;
-  #timeline = 0;
+  timeline = 0;
   #fd: number | null = null;
   #start: Lsn = 0n;
-  #written: Lsn = 0n;
-  #flushed: Lsn = 0n;
-  #sum = new RunningSum();
+  written: Lsn = 0n;
+  flushed: Lsn = 0n;
+  #sum = 0;
 
   constructor(dir: string, sumsDir: string, segmentSize: number) {
     this.dir = dir;
@@ -115,35 +104,21 @@ export class FolderArchive implements ArchiveWriter {
     this.segmentSize = segmentSize;
   }
 
-  get timeline(): number {
-    return this.#timeline;
-  }
-  get written(): Lsn {
-    return this.#written;
-  }
-  get flushed(): Lsn {
-    return this.#flushed;
-  }
-
-  end(history: TimelineHistory | null = null): ArchivePosition | null {
+  end(history: TimelineHistory | null = null): WalPoint | null {
     return archiveEnd(readdirSync(this.dir), this.segmentSize, history);
   }
 
-  begin(at: ArchivePosition): void {
+  begin(at: WalPoint): void {
     this.close();
-    this.#timeline = at.timeline;
-    this.#written = this.#flushed = segmentStart(at.lsn, this.segmentSize);
+    this.timeline = at.timeline;
+    this.written = this.flushed = segmentStart(at.lsn, this.segmentSize);
   }
 
   write(lsn: Lsn, data: Uint8Array): void {
-    if (lsn !== this.#written)
-      throw new PgorbitError(
-        'wal-invalid',
-        `WAL came for ${formatLsn(lsn)}, and ${formatLsn(this.#written)} was due`,
-      );
+    requireNext(lsn, this.written);
     for (let at = 0; at < data.length;) {
       const fd = this.#open();
-      const offset = Number(this.#written - this.#start);
+      const offset = Number(this.written - this.#start);
       const done = writeSync(
         fd,
         data,
@@ -151,8 +126,8 @@ export class FolderArchive implements ArchiveWriter {
         Math.min(data.length - at, this.segmentSize - offset),
         offset,
       );
-      this.#sum.add(data.subarray(at, at + done));
-      this.#written += BigInt(done);
+      this.#sum = crc32c(data.subarray(at, at + done), this.#sum);
+      this.written += BigInt(done);
       at += done;
       if (offset + done === this.segmentSize) this.#finish();
     }
@@ -163,9 +138,9 @@ export class FolderArchive implements ArchiveWriter {
   }
 
   flush(): void {
-    if (this.#flushed === this.#written) return;
+    if (this.flushed === this.written) return;
     if (this.#fd !== null) fdatasyncSync(this.#fd);
-    this.#flushed = this.#written;
+    this.flushed = this.written;
   }
 
   /** Stores a history file, unless it is there already. */
@@ -176,8 +151,7 @@ export class FolderArchive implements ArchiveWriter {
     } catch (error) {
       if (errnoOf(error) !== 'ENOENT') throw error;
     }
-    writeWhole(file, text);
-    fsyncDir(this.dir);
+    writeDurablySync(file, text);
   }
 
   close(): void {
@@ -186,13 +160,13 @@ export class FolderArchive implements ArchiveWriter {
   }
 
   get #name(): string {
-    return segmentName(this.#timeline, this.#start, this.segmentSize);
+    return segmentName(this.timeline, this.#start, this.segmentSize);
   }
 
   #open(): number {
     if (this.#fd !== null) return this.#fd;
-    this.#start = this.#written;
-    this.#sum = new RunningSum();
+    this.#start = this.written;
+    this.#sum = 0;
     const file = join(this.dir, `${this.#name}${PARTIAL}`);
     try {
       // WAL that an earlier server wrote after a fork stays until it is overwritten.
@@ -209,16 +183,9 @@ export class FolderArchive implements ArchiveWriter {
   #finish(): void {
     fsyncSync(this.#fd!);
     this.close();
-    writeWhole(join(this.#sumsDir, this.#name), `${this.#sum.hex()}\n`);
-    fsyncDir(this.#sumsDir);
+    writeDurablySync(join(this.#sumsDir, this.#name), `${formatSum(this.#sum)}\n`);
     renameSync(join(this.dir, `${this.#name}${PARTIAL}`), join(this.dir, this.#name));
-    fsyncDir(this.dir);
-    this.#flushed = this.#written;
+    flushSync(this.dir);
+    this.flushed = this.written;
   }
-}
-
-function writeWhole(file: string, text: string): void {
-  const aside = `${file}.tmp`;
-  writeFileSync(aside, text, { mode: 0o600, flush: true });
-  renameSync(aside, file);
 }

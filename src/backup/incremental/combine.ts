@@ -13,7 +13,6 @@ import {
   type WrittenFile,
   formatManifest,
 } from '../../engine/basebackup/manifest.ts';
-import { PgorbitError } from '../../system/errors.ts';
 import { type Destination, cloneFile, copyData } from '../restore/copy.ts';
 import { standsFor } from './header.ts';
 import { LABEL_FILE, wholeLabel } from './label.ts';
@@ -21,6 +20,7 @@ import { type Descent, type Generation, checkLineage } from './lineage.ts';
 import { mendMap } from './mend.ts';
 import { partsOf, rebuildFile } from './rebuild.ts';
 import { tableOf } from './visibility.ts';
+import { damaged } from '../info.ts';
 
 export interface CombineOptions extends Destination {
   /** The full backup first. The caller has already verified the files against their manifests. */
@@ -44,10 +44,8 @@ export async function combineBackups(options: CombineOptions): Promise<void> {
   const sums = new Map<string, ManifestFile['checksum']>();
   const files: WrittenFile[] = [];
   await copyData({
+    ...options,
     from: newest.dir,
-    to,
-    signal,
-    onProgress: options.onProgress,
     instead: (path) => {
       const whole = standsFor(path);
       return whole === null
@@ -87,19 +85,10 @@ async function rebuild(
 ): Promise<ManifestFile['checksum']> {
   const parts = partsOf(all, path);
   if (parts.at(-1)?.whole !== true)
-    throw new PgorbitError(
-      'backup-damaged',
-      `${all[0]!.dir}/${path} is missing: later backups contain only its changes`,
-      { hint: 'use another backup: `pgorbit backup ls`' },
-    );
+    throw damaged(`${all[0]!.dir}/${path} is missing: later backups contain only its changes`);
   const table = tableOf(path);
-  const built = await rebuildFile(
-    parts,
-    to,
-    CHECKSUMS,
-    signal,
-    table === null ? null : mendMap(all, table),
-  );
+  const mend = table === null ? null : mendMap(all, table);
+  const built = await rebuildFile(parts, to, CHECKSUMS, signal, mend);
   if (!('copyOf' in built)) return { algorithm: CHECKSUMS, hex: built.hex };
   const { file } = parts[built.copyOf]!;
   await cloneFile(file, to);

@@ -12,7 +12,7 @@
  * Numbers are little-endian, as on all platforms on which pgorbit runs.
  */
 import type { FileHandle } from 'node:fs/promises';
-import { PgorbitError } from '../../system/errors.ts';
+import { damaged } from '../info.ts';
 
 const PREFIX = 'INCREMENTAL.';
 const MAGIC = 0xd3ae1f0d;
@@ -64,24 +64,24 @@ export function headerBytes(count: number): number {
 export async function readHeader(handle: FileHandle, where: string): Promise<Header> {
   const { size } = await handle.stat();
   const fixed = await readExactly(handle, 0, FIXED_BYTES, where);
-  if (fixed.readUInt32LE(0) !== MAGIC) throw damaged(where, 'its header is invalid');
+  if (fixed.readUInt32LE(0) !== MAGIC) throw invalid(where, 'its header is invalid');
   const count = fixed.readUInt32LE(4);
   const truncation = fixed.readUInt32LE(8);
   if (count > SEGMENT_BLOCKS || truncation > SEGMENT_BLOCKS)
-    throw damaged(
+    throw invalid(
       where,
       `it lists ${Math.max(count, truncation)} blocks, and a file has at most ${SEGMENT_BLOCKS}`,
     );
   const dataAt = headerBytes(count);
   if (size !== dataAt + count * BLOCK_BYTES)
-    throw damaged(
+    throw invalid(
       where,
       `it has ${size} bytes, and with ${count} blocks it would have ${dataAt + count * BLOCK_BYTES}`,
     );
   const numbers = await readExactly(handle, FIXED_BYTES, 4 * count, where);
   const blocks = Uint32Array.from({ length: count }, (_, index) => numbers.readUInt32LE(4 * index));
   if (blocks.some((block) => block >= SEGMENT_BLOCKS) || new Set(blocks).size !== count)
-    throw damaged(where, 'its block numbers are invalid');
+    throw invalid(where, 'its block numbers are invalid');
   return { blocks, truncation, dataAt };
 }
 
@@ -95,14 +95,11 @@ export async function readExactly(
 ): Promise<Buffer> {
   for (let done = 0; done < length;) {
     const { bytesRead } = await handle.read(into, done, length - done, at + done);
-    if (bytesRead === 0) throw damaged(where, `it ends after ${at + done} bytes`);
+    if (bytesRead === 0) throw invalid(where, `it ends after ${at + done} bytes`);
     done += bytesRead;
   }
   return into.subarray(0, length);
 }
 
-function damaged(where: string, what: string): PgorbitError {
-  return new PgorbitError('backup-damaged', `${where} is not a valid incremental file: ${what}`, {
-    hint: 'use another backup: `pgorbit backup ls`',
-  });
-}
+const invalid = (where: string, what: string): Error =>
+  damaged(`${where} is not a valid incremental file: ${what}`);

@@ -2,9 +2,9 @@
  * The file backup_label says where a backup begins, and where the backup begins on which an
  * incremental one builds (backend/access/transam/xlogbackup.c). Pure.
  */
-import { PgorbitError } from '../../system/errors.ts';
 import type { WalPoint } from '../../wal/history.ts';
 import { parseLsn } from '../../system/lsn.ts';
+import { damaged } from '../info.ts';
 
 export const LABEL_FILE = 'backup_label';
 
@@ -20,11 +20,7 @@ export function parseLabel(text: string, where: string): BackupLabel {
   const point = (lsn: string | null, timeline: string | null, what: string): WalPoint | null => {
     if (lsn === null && timeline === null) return null;
     if (lsn === null || timeline === null)
-      throw new PgorbitError(
-        'backup-damaged',
-        `${where} is damaged: it does not say ${what} in full`,
-        { hint: 'use another backup: `pgorbit backup ls`' },
-      );
+      throw damaged(`${where} is damaged: it does not say ${what} in full`);
     return { timeline: Number(timeline), lsn: parseLsn(lsn) };
   };
   const start = point(
@@ -32,12 +28,7 @@ export function parseLabel(text: string, where: string): BackupLabel {
     find(/^START TIMELINE: (\d+)$/m),
     'where the backup begins',
   );
-  if (start === null)
-    throw new PgorbitError(
-      'backup-damaged',
-      `${where} is damaged: it does not say where the backup begins`,
-      { hint: 'use another backup: `pgorbit backup ls`' },
-    );
+  if (start === null) throw damaged(`${where} is damaged: it does not say where the backup begins`);
   return {
     start,
     from: point(

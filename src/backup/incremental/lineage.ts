@@ -2,13 +2,12 @@
  * The lineage of a backup: the backup itself, and all backups on which it builds. Finds these
  * backups, and checks that they fit together.
  */
-import { createHash } from 'node:crypto';
 import { type Manifest, MANIFEST_FILE, parseManifest } from '../../engine/basebackup/manifest.ts';
 import { type ControlData, parseControlFile } from '../../engine/control.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { hasCode } from '../../system/errors.ts';
 import { historyFileName, isAncestor, parseHistory } from '../../wal/history.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
-import type { BackupInfo } from '../info.ts';
+import { type BackupInfo, damaged, sha256 } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Store } from '../store.ts';
 import { BLOCK_BYTES, incrementalOf, standsFor } from './header.ts';
@@ -41,9 +40,6 @@ export interface Descent extends Generation {
 }
 
 const CONTROL_FILE = 'global/pg_control';
-const HINT = 'use another backup: `pgorbit backup ls`';
-const damaged = (message: string, cause?: unknown): PgorbitError =>
-  new PgorbitError('backup-damaged', message, { hint: HINT, cause });
 
 /**
  * The full backup first, the backup `info` last. The lineage of a full backup is the backup alone.
@@ -57,20 +53,14 @@ export async function lineageOf(system: SystemFolder, info: BackupInfo): Promise
   let child = info;
   while (child.parent !== undefined) {
     const { label, manifestSha256 } = child.parent;
+    const path = system.path('backups', label);
     const parent = await system.info(label).catch((error: unknown) => {
-      throw error instanceof PgorbitError && error.code === 'no-such-backup'
-        ? damaged(
-            `${system.path('backups', label)} is missing, and ${child.label} builds on it`,
-            error,
-          )
-        : error;
+      if (!hasCode(error, 'no-such-backup')) throw error;
+      throw damaged(`${path} is missing, and ${child.label} builds on it`, error);
     });
     if (parent.manifestSha256 !== manifestSha256)
-      throw damaged(
-        `${system.path('backups', label)} is not the backup of that name on which ${child.label} builds`,
-      );
-    if (found.some((one) => one.info.label === label))
-      throw damaged(`${system.path('backups', label)} builds on itself`);
+      throw damaged(`${path} is not the backup of that name on which ${child.label} builds`);
+    if (found.some((one) => one.info.label === label)) throw damaged(`${path} builds on itself`);
     found.unshift(at(parent));
     child = parent;
   }
@@ -102,7 +92,7 @@ async function readOne(generation: Generation): Promise<Descent> {
   const { dir, info } = generation;
   const file = `${dir}/${MANIFEST_FILE}`;
   const bytes = await reading(generation, MANIFEST_FILE);
-  if (createHash('sha256').update(bytes).digest('hex') !== info.manifestSha256)
+  if (sha256(bytes) !== info.manifestSha256)
     throw damaged(`${file} is not the one that was written with the backup`);
   const labelFile = `${dir}/${LABEL_FILE}`;
   const labelText = (await reading(generation, LABEL_FILE)).toString('latin1');
@@ -119,10 +109,7 @@ async function readOne(generation: Generation): Promise<Descent> {
       control,
     };
   } catch (error) {
-    if (
-      error instanceof PgorbitError &&
-      (error.code === 'operation-failed' || error.code === 'postgres-failed')
-    )
+    if (hasCode(error, 'operation-failed', 'postgres-failed'))
       throw damaged(`${dir}: ${error.message}`, error);
     throw error;
   }

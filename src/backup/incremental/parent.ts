@@ -1,7 +1,7 @@
 /** Chooses the backup on which an incremental backup builds, and explains why none is suitable. */
 import { NOT_IN_PREREQUISITE_STATE } from '../../engine/basebackup/basebackup.ts';
 import { MANIFEST_FILE } from '../../engine/basebackup/manifest.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { PgorbitError, hasCode } from '../../system/errors.ts';
 import { type TimelineHistory, isAncestor, parseHistory } from '../../wal/history.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import { UpstreamError } from '../../wire/client.ts';
@@ -70,7 +70,7 @@ export async function chooseParent(
       const info = await system.info(label);
       if (isPast(history, info)) return await open(system, info);
     } catch (error) {
-      if (!(error instanceof PgorbitError) || error.code !== 'backup-damaged') throw error;
+      if (!hasCode(error, 'backup-damaged')) throw error;
       broken ??= error;
     }
   }
@@ -111,7 +111,7 @@ export async function checkMade(lineage: readonly Generation[]): Promise<void> {
   try {
     await checkLineage(lineage);
   } catch (error) {
-    if (error instanceof PgorbitError && error.code === 'backup-damaged')
+    if (hasCode(error, 'backup-damaged'))
       throw needsFull(
         `the incremental backup does not fit what it builds on, and is not kept: ${error.message}`,
         FULL,

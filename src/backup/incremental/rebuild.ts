@@ -5,6 +5,7 @@ import { BLOCK_BYTES, readExactly, readHeader, incrementalOf } from './header.ts
 import { type FilePlan, type Layer, planFile } from './plan.ts';
 import { inside } from '../../system/files.ts';
 import type { Descent } from './lineage.ts';
+import { withFile } from '../../system/durable.ts';
 
 /** The file is written in pieces of at most 1 MB. */
 const RUN_BLOCKS = 128;
@@ -42,8 +43,7 @@ export async function rebuildFile(
 ): Promise<Rebuilt> {
   return withPlan(parts, async (plan, handles) => {
     if (plan.same !== null && mend === null) return { copyOf: plan.same };
-    const target = await open(to, 'wx', 0o600);
-    try {
+    return withFile(to, 'wx', async (target) => {
       const checksum = makeChecksum(algorithm);
       const buffer = Buffer.allocUnsafe(RUN_BLOCKS * BLOCK_BYTES);
       let block = 0;
@@ -60,9 +60,7 @@ export async function rebuildFile(
         block += count;
       }
       return { size: plan.blocks * BLOCK_BYTES, hex: checksum.hex() };
-    } finally {
-      await target.close();
-    }
+    });
   });
 }
 

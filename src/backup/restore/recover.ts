@@ -30,16 +30,11 @@ import { WalExchange } from './exchange.ts';
 import { straightenHistory } from './straighten.ts';
 import { type Target, describeTarget, targetSettings } from './target.ts';
 
-export interface RecoverOptions {
+export interface Recovery {
   engine: Engine;
-  /** A copy of the backup's data. It still belongs to the user of this process. */
-  dataDir: string;
-  /** A folder for the time of the recovery, on the same file system. It is created here. */
-  exchangeDir: string;
   logFile: string;
   account: Account;
   system: SystemFolder;
-  chain: Chain;
   target: Target;
   /** A superuser of the database system. */
   superuser: string;
@@ -48,9 +43,17 @@ export interface RecoverOptions {
    * that `settle` must close.
    */
   settle: (connect: (database: string) => SqlSession) => Promise<void>;
+  signal: AbortSignal;
+}
+
+export interface RecoverOptions extends Recovery {
+  /** A copy of the backup's data. It still belongs to the user of this process. */
+  dataDir: string;
+  /** A folder for the time of the recovery, on the same file system. It is created here. */
+  exchangeDir: string;
+  chain: Chain;
   /** Called with the number of replayed segments, and the approximate total. */
   onProgress: (done: number, total: number) => void;
-  signal: AbortSignal;
 }
 
 const POLL_MS = 50;
@@ -134,7 +137,7 @@ export async function recover(options: RecoverOptions): Promise<{ timeline: numb
     if (least !== null && parseLsn(replayed) < least) throw new BeyondEnd(options);
     return { timeline };
   } catch (error) {
-    throw explain(options, error, exchange);
+    throw !signal.aborted && exchange?.failure instanceof PgorbitError ? exchange.failure : error;
   } finally {
     if (postmaster !== null) await end(postmaster);
     await exchange?.close();
@@ -276,10 +279,4 @@ function explainEnd(options: RecoverOptions, log: string): PgorbitError {
     );
   const report = explainStartFailure(log);
   return new PgorbitError(report.code, `${report.message} (log ${logFile})`, { hint: report.hint });
-}
-
-function explain(options: RecoverOptions, error: unknown, exchange: WalExchange | null): unknown {
-  if (options.signal.aborted) return error;
-  if (exchange?.failure instanceof PgorbitError) return exchange.failure;
-  return error;
 }

@@ -2,9 +2,6 @@
 import { mkdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { verifyBackup } from '../../engine/basebackup/verify.ts';
-import type { Engine } from '../../engine/find.ts';
-import type { Account } from '../../system/account.ts';
-import type { SqlSession } from '../../engine/sql.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { combineBackups } from '../incremental/combine.ts';
 import { FolderStore } from '../folder-store.ts';
@@ -21,22 +18,14 @@ import {
 } from '../verify.ts';
 import { type Destination, copyData } from './copy.ts';
 import { fetchData } from './fetch.ts';
-import { recover } from './recover.ts';
+import { recover, type Recovery } from './recover.ts';
 import { type Target, refuseTarget } from './target.ts';
 
-export interface RestoreOptions {
-  system: SystemFolder;
+export interface RestoreOptions extends Recovery {
   verdict: Verdict;
-  target: Target;
-  engine: Engine;
-  account: Account;
   /** The member's folder, which must exist. The folder `data` is created in it. */
   dir: string;
-  logFile: string;
-  superuser: string;
-  settle: (connect: (database: string) => SqlSession) => Promise<void>;
   onProgress: (progress: RestoreProgress) => void;
-  signal: AbortSignal;
 }
 
 /** `done` and `total` are bytes in the step `copy`, and WAL segments in the step `replay`. */
@@ -92,7 +81,7 @@ function damaged({ label }: BackupInfo, message: string): PgorbitError {
  * the name of the file, and the errors of `recover`.
  */
 export async function restoreData(options: RestoreOptions): Promise<{ timeline: number }> {
-  const { system, verdict, dir, account, signal, onProgress } = options;
+  const { system, verdict, dir, signal, onProgress } = options;
   const { lineage, chain } = verdict;
   if (chain === null) throw new PgorbitError('internal', 'a restore without a look at the WAL');
   const dataDir = join(dir, 'data');
@@ -107,17 +96,10 @@ export async function restoreData(options: RestoreOptions): Promise<{ timeline: 
     onProgress: (done) => onProgress({ step: 'copy', done, total: Math.max(done, bytes) }),
   });
   return recover({
-    engine: options.engine,
+    ...options,
     dataDir,
     exchangeDir: join(dir, 'restore'),
-    logFile: options.logFile,
-    account,
-    system,
     chain,
-    target: options.target,
-    superuser: options.superuser,
-    settle: options.settle,
-    signal,
     onProgress: (done, total) => onProgress({ step: 'replay', done, total }),
   });
 }

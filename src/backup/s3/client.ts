@@ -6,7 +6,7 @@
  */
 import { createHash } from 'node:crypto';
 import { S3ServiceError, S3mini } from 's3mini';
-import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { errnoOf, PgorbitError, hasCode } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { missing, type StoredValue } from '../store.ts';
 import { BrokenAnswer, explainS3, isPassing, serviceCode, Stalled, statusOf } from './explain.ts';
@@ -145,12 +145,7 @@ export class S3Client {
       return !(await this.#createOnce(probe, Buffer.from('2')));
     } catch (error) {
       // 501 NotImplemented
-      if (
-        error instanceof PgorbitError &&
-        error.code === 'operation-failed' &&
-        /\b501\b/.test(error.message)
-      )
-        return false;
+      if (hasCode(error, 'operation-failed') && /\b501\b/.test(error.message)) return false;
       throw error;
     } finally {
       await this.delete(probe);
@@ -206,8 +201,7 @@ export class S3Client {
         return;
       } catch (error) {
         signal?.throwIfAborted();
-        if (statusOf(error) === 404 && serviceCode(error) !== 'NoSuchBucket')
-          throw missing(this.#where(key));
+        if (isMissing(error)) throw missing(this.#where(key));
         if (!isPassing(error) || ++failed >= this.#limits.tries || this.#signal.aborted)
           throw this.#explain(error, key);
         await this.#pause(failed);
@@ -241,13 +235,7 @@ export class S3Client {
 
   /** Does nothing if the object does not exist. */
   async delete(key: string): Promise<void> {
-    await this.#do(key, async () => {
-      try {
-        await this.#s3.deleteObject(key);
-      } catch (error) {
-        if (statusOf(error) !== 404 || serviceCode(error) === 'NoSuchBucket') throw error;
-      }
-    });
+    await this.#do(key, () => this.#s3.deleteObject(key).catch(ignoreMissing));
   }
 
   /** Begins a multipart upload. The object does not exist before `complete`. */
@@ -287,13 +275,7 @@ export class S3Client {
   }
 
   async abortUpload(key: string, id: string): Promise<void> {
-    await this.#do(key, async () => {
-      try {
-        await this.#s3.abortMultipartUpload(key, id);
-      } catch (error) {
-        if (statusOf(error) !== 404 || serviceCode(error) === 'NoSuchBucket') throw error;
-      }
-    });
+    await this.#do(key, () => this.#s3.abortMultipartUpload(key, id).catch(ignoreMissing));
   }
 
   /**
@@ -429,15 +411,16 @@ export interface Upload {
   abort(): Promise<void>;
 }
 
-const valueOf = ({
-  Key,
-  Size,
-  LastModified,
-}: {
-  Key: string;
-  Size: number;
-  LastModified: Date;
-}): StoredValue => ({ key: Key, size: Size, modifiedMs: LastModified.getTime() });
+const isMissing = (error: unknown): boolean =>
+  statusOf(error) === 404 && serviceCode(error) !== 'NoSuchBucket';
+
+function ignoreMissing(error: unknown): void {
+  if (!isMissing(error)) throw error;
+}
+
+function valueOf(listed: { Key: string; Size: number; LastModified: Date }): StoredValue {
+  return { key: listed.Key, size: listed.Size, modifiedMs: listed.LastModified.getTime() };
+}
 
 /** s3mini signs and sends all headers that it is given, although its type allows only AWS's own. */
 function headersOf(value: Uint8Array): Record<string, string> {

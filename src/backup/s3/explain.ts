@@ -2,7 +2,7 @@
  * Errors of an S3 store: decides whether to try again, and explains the error to the user. Pure.
  */
 import { S3ServiceError } from 's3mini';
-import { type ErrorCode, errnoOf, PgorbitError } from '../../system/errors.ts';
+import { errnoOf, PgorbitError, type ErrorReport } from '../../system/errors.ts';
 
 /**
  * The error code in the server's answer. s3mini finds it only if the answer has a certain content
@@ -85,10 +85,7 @@ export interface Place {
 /**
  * Explanations of the error codes of S3 (table "Error responses" in its documentation) and MinIO.
  */
-const KNOWN: Record<
-  string,
-  (place: Place, error: S3ServiceError) => { code: ErrorCode; message: string; hint: string }
-> = {
+const KNOWN: Record<string, (place: Place, error: S3ServiceError) => ErrorReport> = {
   InvalidAccessKeyId: ({ endpoint }) => ({
     code: 'permission',
     message: `${endpoint} does not know the access key`,
@@ -136,10 +133,14 @@ const KNOWN: Record<
   }),
 };
 
-function wrongRegion(
-  { bucket, region }: Place,
-  error: S3ServiceError,
-): { code: ErrorCode; message: string; hint: string } {
+/** The codes that are assumed for answers without one. */
+const BY_STATUS: Record<number, string> = {
+  301: 'PermanentRedirect',
+  403: 'AccessDenied',
+  507: 'XMinioStorageFull',
+};
+
+function wrongRegion({ bucket, region }: Place, error: S3ServiceError): ErrorReport {
   const right = /<Region>([\w-]+)<\/Region>/.exec(error.body ?? '')?.[1];
   return {
     code: 'usage',
@@ -148,7 +149,7 @@ function wrongRegion(
   };
 }
 
-function full({ where }: Place): { code: ErrorCode; message: string; hint: string } {
+function full({ where }: Place): ErrorReport {
   return {
     code: 'volume-full',
     message: `there is no room left for ${where}`,
@@ -164,18 +165,9 @@ export function explainS3(error: unknown, place: Place): unknown {
   if (error instanceof PgorbitError) return error;
   const status = statusOf(error);
   if (error instanceof S3ServiceError && status !== null) {
-    const code =
-      serviceCode(error) ??
-      (status === 403
-        ? 'AccessDenied'
-        : status === 301
-          ? 'PermanentRedirect'
-          : status === 507
-            ? 'XMinioStorageFull'
-            : '');
+    const code = serviceCode(error) ?? BY_STATUS[status] ?? '';
     const known = KNOWN[code]?.(place, error);
-    if (known !== undefined)
-      return new PgorbitError(known.code, known.message, { hint: known.hint });
+    if (known !== undefined) return PgorbitError.fromReport(known);
     const shown = `${status}${/^\w+$/.test(code) ? ` ${code}` : ''}`;
     if (isPassing(error))
       return new PgorbitError(

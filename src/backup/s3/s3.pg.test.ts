@@ -287,7 +287,6 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
         store: options.store,
         cluster: 'shop',
         group: 'main',
-        now: () => performance.now(),
         signal: stop.signal,
         find: async () => ({ source: sourceOf(server), others: [] }),
         onEvent: (event) => {

@@ -18,20 +18,20 @@ const MIB = 1 << 20;
 export class StoredTarget implements BackupTarget {
   readonly where: string;
   readonly folders: string[] = [];
-  readonly #client: S3Client;
-  readonly #prefix: string;
-  readonly #signal: AbortSignal;
+  readonly client: S3Client;
+  /** The prefix of all keys. It ends with `/`. */
+  readonly prefix: string;
+  readonly signal: AbortSignal;
 
-  /** @param prefix is the prefix of all keys, and ends with `/`. */
   constructor(client: S3Client, prefix: string, where: string, signal: AbortSignal) {
-    this.#client = client;
-    this.#prefix = prefix;
+    this.client = client;
+    this.prefix = prefix;
     this.where = where;
-    this.#signal = signal;
+    this.signal = signal;
   }
 
   async prepare(): Promise<void> {
-    const { values } = await this.#client.list(this.#prefix, false);
+    const { values } = await this.client.list(this.prefix, false);
     if (values.length > 0)
       throw new PgorbitError(
         'not-ours',
@@ -41,32 +41,26 @@ export class StoredTarget implements BackupTarget {
   }
 
   open(onWritten: () => void, onFailure: (error: unknown) => void): Tree {
-    return new Uploader(this.#client, this.#prefix, this.folders, {
-      onWritten,
-      onFailure,
-      signal: this.#signal,
-    });
+    return new Uploader(this, { onWritten, onFailure });
   }
 
   /** Uploaded objects are durable already. */
   async sync(): Promise<void> {}
 
   seal(manifest: Buffer): Promise<void> {
-    return this.#client.put(`${this.#prefix}${MANIFEST_FILE}`, manifest);
+    return this.client.put(`${this.prefix}${MANIFEST_FILE}`, manifest);
   }
 }
 
 interface Calls {
   onWritten: () => void;
   onFailure: (error: unknown) => void;
-  signal: AbortSignal;
 }
 
 class Uploader implements Tree {
   readonly limits: { most: number; resume: number };
   readonly #client: S3Client;
-  readonly #prefix: string;
-  readonly #folders: string[];
+  readonly #target: StoredTarget;
   readonly #calls: Calls;
   readonly #running = new Set<Promise<void>>();
   readonly #uploads = new Set<Upload>();
@@ -75,14 +69,13 @@ class Uploader implements Tree {
   #backlog = 0;
   #failed = false;
 
-  constructor(client: S3Client, prefix: string, folders: string[], calls: Calls) {
-    this.#client = client;
-    this.#prefix = prefix;
-    this.#folders = folders;
+  constructor(target: StoredTarget, calls: Calls) {
+    this.#target = target;
+    this.#client = target.client;
     this.#calls = calls;
     this.limits = {
-      most: UPLOADS_AT_ONCE * client.partBytes,
-      resume: (UPLOADS_AT_ONCE - 2) * client.partBytes,
+      most: UPLOADS_AT_ONCE * target.client.partBytes,
+      resume: (UPLOADS_AT_ONCE - 2) * target.client.partBytes,
     };
   }
 
@@ -91,11 +84,11 @@ class Uploader implements Tree {
   }
 
   folder(path: string): void {
-    this.#folders.push(path);
+    this.#target.folders.push(path);
   }
 
   file(path: string, size: number): Sink {
-    const key = `${this.#prefix}${keyOf(path)}`;
+    const key = `${this.#target.prefix}${keyOf(path)}`;
     if (size <= this.#client.partBytes)
       return this.#collect(size, size, (bytes) =>
         this.#run(bytes, () => this.#client.put(key, bytes)),
@@ -201,7 +194,7 @@ class Uploader implements Tree {
   async #attempt(work: () => Promise<void>): Promise<void> {
     if (this.#failed) return;
     try {
-      this.#calls.signal.throwIfAborted();
+      this.#target.signal.throwIfAborted();
       await work();
     } catch (error) {
       if (this.#failed) return;

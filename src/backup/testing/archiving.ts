@@ -18,7 +18,6 @@ export class TestArchiving {
       store,
       cluster: 'shop',
       group: 'main',
-      now: () => performance.now(),
       signal: this.#stop.signal,
       find: async () => ({ source: source(), others }),
       onEvent: (event) => void this.events.push(event),

@@ -34,7 +34,6 @@ export async function archiveOf(
     store: request.store,
     cluster: cluster.name,
     group: first.name,
-    now: () => performance.now(),
     signal: control.signal,
     find: async () => {
       // Passwords and this machine's certificate may have been replaced since the command started.

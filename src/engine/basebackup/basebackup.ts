@@ -164,7 +164,7 @@ async function beginBackup(options: BaseBackupOptions, client: ReplicationClient
     );
   const major = Number.parseInt(client.parameters.get('server_version') ?? '', 10);
   const { parentManifest } = options;
-  if (parentManifest !== undefined) await client.copyIn('UPLOAD_MANIFEST', parentManifest);
+  if (parentManifest !== undefined) await client.command('UPLOAD_MANIFEST', parentManifest);
   const answer = await client.command(
     baseBackupCommand({
       ...options,

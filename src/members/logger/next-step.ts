@@ -5,6 +5,7 @@
  */
 import type { ErrorReport } from '../../system/errors.ts';
 import type { Goal, MemberRecord } from '../../model/record.ts';
+import { same } from '../../system/same.ts';
 
 /** The upstream that the process follows, and how. */
 export interface Following {
@@ -141,7 +142,7 @@ function follow({ facts, member, term }: StepInput, goal: Extract<Goal, { kind: 
     name: goal.name,
     term,
   };
-  return facts.following !== null && same(facts.following, wanted) ? reached : { do: 'follow' };
+  return same(facts.following, wanted) ? reached : { do: 'follow' };
 }
 
 /**
@@ -177,14 +178,4 @@ function running(facts: Facts): Step | null {
   // Complete a stop that was begun for an earlier goal.
   if (facts.process === 'stopping') return { do: 'stop' };
   return facts.process === 'ready' ? null : waiting;
-}
-
-function same(a: Following, b: Following): boolean {
-  return (
-    a.host === b.host &&
-    a.port === b.port &&
-    a.slot === b.slot &&
-    a.name === b.name &&
-    a.term === b.term
-  );
 }

@@ -73,16 +73,10 @@ export function compareSettings(
   running: LoggerFile,
   wanted: LoggerFile,
 ): 'same' | 'tune' | 'restart' {
-  const fixed = ({ host, port, users }: LoggerFile): string => JSON.stringify([host, port, users]);
-  const tunable = ({
-    purge,
-    keepaliveMs,
-    timeoutMs,
-    packetBytes,
-    tls,
-    requireTls,
-  }: LoggerFile): string =>
-    JSON.stringify([purge, keepaliveMs, timeoutMs, packetBytes, tls, requireTls]);
-  if (fixed(running) !== fixed(wanted)) return 'restart';
-  return tunable(running) === tunable(wanted) ? 'same' : 'tune';
+  const differs = (...keys: (keyof LoggerFile)[]): boolean =>
+    keys.some((key) => JSON.stringify(running[key]) !== JSON.stringify(wanted[key]));
+  if (differs('host', 'port', 'users')) return 'restart';
+  return differs('purge', 'keepaliveMs', 'timeoutMs', 'packetBytes', 'tls', 'requireTls')
+    ? 'tune'
+    : 'same';
 }

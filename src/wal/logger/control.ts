@@ -7,7 +7,7 @@
  *   ← { "id": 1, "error": { "code": "unsafe", "message": "..." } }
  */
 import { rmSync } from 'node:fs';
-import { type Server, type Socket, createServer } from 'node:net';
+import { type Socket, createServer } from 'node:net';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import type { Logger, LoggerTunables } from './logger.ts';
 import type { Upstream } from './receive.ts';
@@ -20,7 +20,7 @@ export class ControlServer {
   readonly #path: string;
   readonly #logger: Logger;
   readonly #sockets = new Set<Socket>();
-  #server: Server | null = null;
+  readonly #server = createServer((socket) => this.#accept(socket));
 
   constructor(path: string, logger: Logger) {
     this.#path = path;
@@ -29,12 +29,11 @@ export class ControlServer {
 
   async listen(): Promise<void> {
     rmSync(this.#path, { force: true });
-    this.#server = createServer((socket) => this.#accept(socket));
     const previous = process.umask(0o077);
     try {
       await new Promise<void>((resolve, reject) => {
-        this.#server!.once('error', reject);
-        this.#server!.listen(this.#path, resolve);
+        this.#server.once('error', reject);
+        this.#server.listen(this.#path, resolve);
       });
     } finally {
       process.umask(previous);
@@ -42,9 +41,7 @@ export class ControlServer {
   }
 
   async stop(): Promise<void> {
-    const closed = new Promise((resolve) =>
-      this.#server ? this.#server.close(resolve) : resolve(null),
-    );
+    const closed = new Promise((resolve) => this.#server.close(resolve));
     for (const socket of this.#sockets) socket.destroy();
     await closed;
   }

@@ -83,11 +83,13 @@ it('after a failed fsync, the affected WAL is zeroed and rewritten before the ne
 it('if fsync fails at the end of a segment, no WAL from the same read is acknowledged', async () => {
   const primary = new FakePrimary();
   const port = await primary.listen();
-  const receiver = new Receiver(
-    store,
-    { host: '127.0.0.1', port, user: 'postgres', applicationName: 'logger', term: 1 },
-    { connectTimeoutMs: 5000, silenceMs: 60_000, now: () => performance.now() },
-  );
+  const receiver = new Receiver(store, {
+    host: '127.0.0.1',
+    port,
+    user: 'postgres',
+    applicationName: 'logger',
+    term: 1,
+  });
   try {
     receiver.start();
     await until('it streams', () => primary.asked.length === 1);

@@ -4,13 +4,12 @@
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
+import { PgorbitError, type ErrorReport, toReport } from '../../system/errors.ts';
 import { Bell, Lifecycle } from '../../system/lifecycle.ts';
-import type { ServerAuth } from '../../wire/server.ts';
 import { formatLsn, parseLsn, type Lsn } from '../../system/lsn.ts';
 import { type PurgeRules, decidePurge } from './purge.ts';
 import { Receiver, type ReceiverState, type Upstream } from './receive.ts';
-import { type FollowerStatus, type SendSettings, WalServer } from './serve.ts';
+import { type FollowerStatus, type SendSettings, WalServer, type ServeOptions } from './serve.ts';
 import { Slots } from './slots.ts';
 import { DurableState } from './state.ts';
 import { WalStore } from './store.ts';
@@ -20,24 +19,14 @@ export interface LoggerTunables extends SendSettings {
   purge: PurgeRules & { everyMs: number };
 }
 
-export interface LoggerOptions extends LoggerTunables {
+export interface LoggerOptions extends LoggerTunables, ServeOptions {
   /** The logger's directory, which contains `state` and `wal/`. */
   dir: string;
-  host: string;
-  /** 0 selects any free port. */
-  port: number;
-  auth: ServerAuth;
   /**
    * The number of removed segments that are kept as spares, because overwriting a file is faster
    * than extending one. If it is 0, no spare segment is created in advance either.
    */
   spares: number;
-  connectTimeoutMs: number;
-  /**
-   * The connection is closed if the upstream has sent nothing for this time, like
-   * wal_receiver_timeout.
-   */
-  silenceMs: number;
   log: (level: 'info' | 'warn' | 'error', text: string) => void;
 }
 
@@ -50,13 +39,11 @@ export const LOGGER_DEFAULTS = {
     maxBytes: 8 * (1 << 30),
     everyMs: 10_000,
   },
-  // packetBytes is the same as MAX_SEND_SIZE in walsender.c.
   spares: 8,
   keepaliveMs: 2000,
   timeoutMs: 60_000,
+  // The same as MAX_SEND_SIZE in walsender.c.
   packetBytes: 128 * 1024,
-  connectTimeoutMs: 5000,
-  silenceMs: 60_000,
 } as const;
 
 /**
@@ -120,15 +107,9 @@ export class Logger {
     this.#state = state;
     this.#store = store;
     this.#slots = new Slots(store);
-    this.#server = new WalServer(store, this.#slots, {
-      host: options.host,
-      port: options.port,
-      auth: options.auth,
-      settings: sendSettings(options),
-      now: monotonicNow,
-    });
+    this.#server = new WalServer(store, this.#slots, this.#options);
     this.#life = new Lifecycle((error, what) =>
-      options.log('error', `${what}: ${error instanceof Error ? error.message : String(error)}`),
+      options.log('error', `${what}: ${toReport(error).message}`),
     );
   }
 
@@ -216,12 +197,7 @@ export class Logger {
     await this.#receiver?.stop();
     this.#checkTerm(upstream.term); // a higher term may have been promised meanwhile
     if (this.#life.stopping) return;
-    const { connectTimeoutMs, silenceMs } = this.#options;
-    this.#receiver = new Receiver(this.#store, upstream, {
-      connectTimeoutMs,
-      silenceMs,
-      now: monotonicNow,
-    });
+    this.#receiver = new Receiver(this.#store, upstream);
     this.#receiver.start();
     this.#options.log(
       'info',
@@ -246,10 +222,9 @@ export class Logger {
     this.#holds = holds?.map(parseLsn) ?? null;
   }
 
-  /** Applies new settings immediately, without closing any connection. */
+  /** Applies new settings to all connections at once, except the idle timeout of open sockets. */
   configure(tunables: LoggerTunables): void {
     Object.assign(this.#options, tunables);
-    this.#server.configure(sendSettings(tunables));
     this.#purging.ring();
   }
 
@@ -258,10 +233,7 @@ export class Logger {
       try {
         this.purge();
       } catch (error) {
-        this.#options.log(
-          'error',
-          `purging: ${error instanceof Error ? error.message : String(error)}`,
-        );
+        this.#options.log('error', `purging: ${toReport(error).message}`);
       }
       await this.#purging.wait(this.#options.purge.everyMs, signal);
     }
@@ -270,12 +242,11 @@ export class Logger {
   /** Removes segments according to the current purge rules. Returns their names. */
   purge(): string[] {
     if (this.#store.flushed === null) return [];
-    const { everyMs: _, ...rules } = this.#options.purge;
     const names = decidePurge({
       segments: this.#store.segments(),
       segmentSize: this.#store.segmentSize,
       flushed: this.#store.flushed,
-      rules,
+      rules: this.#options.purge,
       holds: [...(this.#holds ?? []), ...this.#slots.holds(), ...this.#server.holds()],
       holdsKnown: this.#holds !== null,
       nowMs: Date.now(),
@@ -326,13 +297,4 @@ export class Logger {
       flushed: this.#store.flushed === null ? null : formatLsn(this.#store.flushed),
     };
   }
-}
-
-function sendSettings({ keepaliveMs, timeoutMs, packetBytes }: SendSettings): SendSettings {
-  return { keepaliveMs, timeoutMs, packetBytes };
-}
-
-/** Milliseconds since an arbitrary time, not affected by changes of the system clock. */
-function monotonicNow(): number {
-  return performance.now();
 }

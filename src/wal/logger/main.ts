@@ -11,8 +11,9 @@ import { PgorbitError } from '../../system/errors.ts';
 import { parseVerifier, verifiersOf } from '../../wire/scram.ts';
 import { ControlServer } from './control.ts';
 import { LOGGER_DEFAULTS, Logger, type LoggerTunables } from './logger.ts';
+import type { SendSettings } from './serve.ts';
 
-export interface LoggerFile {
+export interface LoggerFile extends Partial<SendSettings> {
   dir: string;
   host: string;
   port: number;
@@ -28,9 +29,6 @@ export interface LoggerFile {
   /** Whether connections without TLS are refused. */
   requireTls?: boolean;
   purge?: Partial<LoggerTunables['purge']>;
-  keepaliveMs?: number;
-  timeoutMs?: number;
-  packetBytes?: number;
   spares?: number;
 }
 
@@ -54,9 +52,7 @@ async function main(file: string | undefined): Promise<void> {
   const lock = await claimFolder(config.dir, 'logger');
   const logger = await Logger.start({
     ...LOGGER_DEFAULTS,
-    dir: config.dir,
-    host: config.host,
-    port: config.port,
+    ...config,
     log,
     auth: {
       users: config.users
@@ -74,10 +70,6 @@ async function main(file: string | undefined): Promise<void> {
       },
     },
     purge: { ...LOGGER_DEFAULTS.purge, ...config.purge },
-    spares: config.spares ?? LOGGER_DEFAULTS.spares,
-    keepaliveMs: config.keepaliveMs ?? LOGGER_DEFAULTS.keepaliveMs,
-    timeoutMs: config.timeoutMs ?? LOGGER_DEFAULTS.timeoutMs,
-    packetBytes: config.packetBytes ?? LOGGER_DEFAULTS.packetBytes,
   });
   const control = new ControlServer(config.control, logger);
   await control.listen();

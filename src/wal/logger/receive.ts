@@ -3,7 +3,7 @@
  * acknowledges only WAL that is durable and on the upstream's newest timeline, and only until it
  * promises a later term.
  */
-import { PgorbitError, isFull } from '../../system/errors.ts';
+import { PgorbitError, isFull, hasCode, toReport } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { ConnectOptions } from '../../wire/client.ts';
 import { ReplicationClient } from '../../wire/replication-client.ts';
@@ -34,12 +34,9 @@ export type ReceiverState =
   | 'failed'
   | 'stopped';
 
-export interface ReceiveOptions {
-  connectTimeoutMs: number;
-  /** The connection is closed if the upstream has sent nothing for this time. */
-  silenceMs: number;
-  now: () => number;
-}
+const CONNECT_MS = 5_000;
+/** The connection is closed if the upstream is silent for this time, like wal_receiver_timeout. */
+const SILENCE_MS = 60_000;
 
 /**
  * After a lost connection, the first attempts to reconnect follow each other quickly, because a new
@@ -57,7 +54,6 @@ const READ_BYTES = 256 * 1024;
 export class Receiver {
   readonly upstream: Upstream;
   readonly #store: WalStore;
-  readonly #options: ReceiveOptions;
   readonly #abort = new AbortController();
   /** The buffer for all reads. The WAL of one read is written to the file before the next read. */
   readonly #memory = Buffer.allocUnsafeSlow(READ_BYTES);
@@ -69,10 +65,9 @@ export class Receiver {
   #present: WalStream | null = null;
   #done: Promise<void> = Promise.resolve();
 
-  constructor(store: WalStore, upstream: Upstream, options: ReceiveOptions) {
+  constructor(store: WalStore, upstream: Upstream) {
     this.#store = store;
     this.upstream = upstream;
-    this.#options = options;
   }
 
   get state(): ReceiverState {
@@ -86,7 +81,7 @@ export class Receiver {
   /** Milliseconds since the upstream last sent a message; null if no WAL is streamed. */
   get heardMs(): number | null {
     return this.#state === 'streaming' && this.#present !== null
-      ? Math.round(this.#options.now() - this.#present.heardAt)
+      ? Math.round(performance.now() - this.#present.heardAt)
       : null;
   }
 
@@ -128,34 +123,29 @@ export class Receiver {
   }
 
   #note(error: unknown): void {
-    const full = isFull(error);
-    this.#state = full
-      ? 'disk-full'
-      : error instanceof PgorbitError && error.code === 'host-unreachable'
-        ? 'connecting'
-        : 'failed';
-    if (full)
+    const { dir } = this.#store;
+    if (isFull(error)) {
+      this.#state = 'disk-full';
       this.#error = new PgorbitError(
         'volume-full',
-        `no space for WAL in ${this.#store.dir}: nothing is acknowledged until there is`,
+        `no space for WAL in ${dir}: nothing is acknowledged until there is`,
         { hint: 'make room there, or lower how much WAL is kept', cause: error },
       );
-    else
-      this.#error =
-        error instanceof PgorbitError
-          ? error
-          : new PgorbitError(
-              'operation-failed',
-              `${this.#store.dir}: ${error instanceof Error ? error.message : String(error)}`,
-              { cause: error },
-            );
+      return;
+    }
+    this.#state = hasCode(error, 'host-unreachable') ? 'connecting' : 'failed';
+    const text = `${dir}: ${toReport(error).message}`;
+    this.#error =
+      error instanceof PgorbitError
+        ? error
+        : new PgorbitError('operation-failed', text, { cause: error });
   }
 
   /** Runs one connection, from the handshake until the connection is lost. */
   async #session(): Promise<void> {
     const { signal } = this.#abort;
     const client = await ReplicationClient.connect(
-      { ...this.upstream, timeoutMs: this.#options.connectTimeoutMs, memory: this.#memory },
+      { ...this.upstream, timeoutMs: CONNECT_MS, memory: this.#memory },
       signal,
     );
     this.#client = client;
@@ -295,12 +285,7 @@ export class Receiver {
           store.flush();
         },
       },
-      {
-        isCut: () => this.#isCut,
-        silenceMs: this.#options.silenceMs,
-        statusMs: Math.min(1000, this.#options.silenceMs / 4),
-        now: this.#options.now,
-      },
+      { isCut: () => this.#isCut, silenceMs: SILENCE_MS, statusMs: 1000 },
     );
     this.#present = stream;
     if (acknowledge) {

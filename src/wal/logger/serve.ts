@@ -2,7 +2,8 @@
  * Sends WAL to standbys and pg_receivewal, as a walsender does. The commands and errors are the
  * same as in backend/replication/walsender.c. Only WAL that is durable in this logger is sent.
  */
-import { type Server, type Socket, createServer } from 'node:net';
+import { once } from 'node:events';
+import { type Socket, createServer } from 'node:net';
 import { PgorbitError, errnoOf } from '../../system/errors.ts';
 import { Bell } from '../../system/lifecycle.ts';
 import {
@@ -43,12 +44,12 @@ export interface SendSettings {
   packetBytes: number;
 }
 
-export interface ServeOptions {
+/** The logger changes the SendSettings in this object while the server runs. */
+export interface ServeOptions extends SendSettings {
   host: string;
+  /** 0 selects any free port. */
   port: number;
   auth: ServerAuth;
-  settings: SendSettings;
-  now: () => number;
 }
 
 export interface FollowerStatus {
@@ -68,6 +69,8 @@ const OWN_SLOT = /^pgorbit_/;
 
 /** See ServerAuth.strangers. Only a few members connect to a logger. */
 const MAX_STRANGERS = 64;
+/** These columns of answers have the type int8. All others are text. */
+const TIMELINE_COLUMNS = new Set(['timeline', 'restart_tli', 'next_tli']);
 
 export class WalServer {
   readonly #store: WalStore;
@@ -75,7 +78,7 @@ export class WalServer {
   readonly #options: ServeOptions;
   readonly #sessions = new Set<Session>();
   readonly #running = new Set<Promise<void>>();
-  #server: Server | null = null;
+  readonly #server = createServer((socket) => this.#accept(socket));
 
   constructor(store: WalStore, slots: Slots, options: ServeOptions) {
     this.#store = store;
@@ -88,27 +91,13 @@ export class WalServer {
    * @throws PgorbitError `port-in-use`; `operation-failed` on any other error
    */
   async listen(): Promise<number> {
-    const server = createServer((socket) => this.#accept(socket));
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', (error) =>
-        reject(
-          new PgorbitError(
-            errnoOf(error) === 'EADDRINUSE' ? 'port-in-use' : 'operation-failed',
-            `cannot listen on ${this.#options.host}:${this.#options.port}: ${error.message}`,
-          ),
-        ),
-      );
-      server.listen(this.#options.port, this.#options.host, resolve);
+    const { host, port } = this.#options;
+    await once(this.#server.listen(port, host), 'listening').catch((error: Error) => {
+      const code = errnoOf(error) === 'EADDRINUSE' ? 'port-in-use' : 'operation-failed';
+      throw new PgorbitError(code, `cannot listen on ${host}:${port}: ${error.message}`);
     });
-    this.#server = server;
-    return (server.address() as { port: number }).port;
-  }
-
-  /**
-   * Changes the settings of all connections immediately, except the idle timeout of open sockets.
-   */
-  configure(settings: SendSettings): void {
-    Object.assign(this.#options.settings, settings);
+    this.#server.on('error', () => {}); // a follower that could not be accepted connects again
+    return (this.#server.address() as { port: number }).port;
   }
 
   followers(): FollowerStatus[] {
@@ -121,9 +110,7 @@ export class WalServer {
   }
 
   async stop(): Promise<void> {
-    const closed = new Promise((resolve) =>
-      this.#server ? this.#server.close(resolve) : resolve(null),
-    );
+    const closed = new Promise((resolve) => this.#server.close(resolve));
     for (const session of this.#sessions) session.connection.destroy();
     await closed;
     await Promise.all(this.#running);
@@ -132,7 +119,7 @@ export class WalServer {
   #accept(socket: Socket): void {
     // A follower that neither reads nor answers, for example because it is frozen, must not retain
     // WAL forever.
-    socket.setTimeout(this.#options.settings.timeoutMs, () => socket.destroy());
+    socket.setTimeout(this.#options.timeoutMs, () => socket.destroy());
     const session = new Session(
       new ServerConnection(socket),
       this.#store,
@@ -236,17 +223,14 @@ class Session {
     await this.connection.write(readyForQuery());
   }
 
-  async #rows(
-    tag: string,
-    columns: [name: string, type: number][],
-    ...rows: (string | Buffer | null)[][]
-  ): Promise<void> {
+  /** Answers a command with one row, which is given as values by column name. */
+  async #answer(tag: string, row: Record<string, string | Buffer | null>): Promise<void> {
+    const columns = Object.keys(row).map((name) => ({
+      name,
+      type: TIMELINE_COLUMNS.has(name) ? INT8_OID : TEXT_OID,
+    }));
     await this.connection.write(
-      Buffer.concat([
-        rowDescription(columns.map(([name, type]) => ({ name, type }))),
-        ...rows.map(dataRow),
-        commandComplete(tag),
-      ]),
+      Buffer.concat([rowDescription(columns), dataRow(Object.values(row)), commandComplete(tag)]),
     );
   }
 
@@ -254,23 +238,14 @@ class Session {
     const store = this.#store;
     switch (command.kind) {
       case 'identify-system':
-        return await this.#rows(
-          'IDENTIFY_SYSTEM',
-          [
-            ['systemid', TEXT_OID],
-            ['timeline', INT8_OID],
-            ['xlogpos', TEXT_OID],
-            ['dbname', TEXT_OID],
-          ],
-          [
-            store.state.value.systemIdentifier,
-            String(store.timeline),
-            formatLsn(store.flushed!),
-            null,
-          ],
-        );
+        return await this.#answer('IDENTIFY_SYSTEM', {
+          systemid: store.state.value.systemIdentifier,
+          timeline: String(store.timeline),
+          xlogpos: formatLsn(store.flushed!),
+          dbname: null,
+        });
       case 'show':
-        return await this.#rows('SHOW', [[command.name, TEXT_OID]], [this.#setting(command.name)]);
+        return await this.#answer('SHOW', { [command.name]: this.#setting(command.name) });
       case 'timeline-history': {
         const text = store.historyText(command.timeline);
         if (text === null)
@@ -279,43 +254,18 @@ class Session {
             `this logger has no history file of timeline ${command.timeline}`,
           );
         const name = historyFileName(command.timeline);
-        return await this.#rows(
-          'TIMELINE_HISTORY',
-          [
-            ['filename', TEXT_OID],
-            ['content', TEXT_OID],
-          ],
-          [name, text],
-        );
+        return await this.#answer('TIMELINE_HISTORY', { filename: name, content: text });
       }
-      case 'read-slot': {
-        const row = this.#slots.read(command.slot);
-        return await this.#rows(
-          'READ_REPLICATION_SLOT',
-          [
-            ['slot_type', TEXT_OID],
-            ['restart_lsn', TEXT_OID],
-            ['restart_tli', INT8_OID],
-          ],
-          row ?? [null, null, null],
-        );
-      }
+      case 'read-slot':
+        return await this.#answer('READ_REPLICATION_SLOT', this.#slots.read(command.slot));
       case 'create-slot':
-        this.#slots.create(command.slot, {
-          temporary: command.temporary,
-          reserveWal: command.reserveWal,
-          owner: this,
+        this.#slots.create(command.slot, { ...command, owner: this });
+        return await this.#answer('CREATE_REPLICATION_SLOT', {
+          slot_name: command.slot,
+          consistent_point: '0/0',
+          snapshot_name: null,
+          output_plugin: null,
         });
-        return await this.#rows(
-          'CREATE_REPLICATION_SLOT',
-          [
-            ['slot_name', TEXT_OID],
-            ['consistent_point', TEXT_OID],
-            ['snapshot_name', TEXT_OID],
-            ['output_plugin', TEXT_OID],
-          ],
-          [command.slot, '0/0', null, null],
-        );
       case 'drop-slot':
         this.#slots.drop(command.slot);
         return await this.connection.write(commandComplete('DROP_REPLICATION_SLOT'));
@@ -381,18 +331,14 @@ class Session {
     }
     if (slot !== null) this.#slots.release(this, slot);
     const next = this.#endOf(timeline);
-    const end = commandComplete('START_STREAMING');
-    if (next)
-      await this.connection.write(
-        Buffer.concat([
-          rowDescription([
-            { name: 'next_tli', type: INT8_OID },
-            { name: 'next_tli_startpos', type: TEXT_OID },
-          ]),
-          dataRow([String(next.timeline), formatLsn(next.at)]),
-        ]),
-      );
-    await this.connection.write(Buffer.concat([end, commandComplete('START_REPLICATION')]));
+    const tag = 'START_STREAMING';
+    if (next === null) await this.connection.write(commandComplete(tag));
+    else
+      await this.#answer(tag, {
+        next_tli: String(next.timeline),
+        next_tli_startpos: formatLsn(next.at),
+      });
+    await this.connection.write(commandComplete('START_REPLICATION'));
   }
 
   /**
@@ -417,7 +363,7 @@ class Session {
    */
   async #copy(slot: string | null): Promise<boolean> {
     const { connection, sent: from } = this;
-    const { now } = this.#options;
+    const now = (): number => performance.now();
     const files = new FollowerFiles(this.#store, this.#timeline);
     let heard = now();
     let beat = now();
@@ -425,7 +371,7 @@ class Session {
     let position = from!;
     try {
       for (;;) {
-        const { keepaliveMs, timeoutMs, packetBytes } = this.#options.settings;
+        const { keepaliveMs, timeoutMs, packetBytes } = this.#options;
         for (let got = connection.poll(); got !== null; got = connection.poll()) {
           heard = now();
           if (got.type === 'X') return false;

@@ -27,17 +27,14 @@ export class Slots {
     }
   }
 
-  /** The result row of READ_REPLICATION_SLOT, or null if the slot does not exist. */
-  read(name: string): (string | null)[] | null {
-    const slot = this.#slots.get(name);
-    if (!slot) return null;
-    return slot.restart === null
-      ? ['physical', null, null]
-      : [
-          'physical',
-          formatLsn(slot.restart),
-          String(timelineAt(this.#store.history, slot.restart)),
-        ];
+  /** The result row of READ_REPLICATION_SLOT. All values are null if the slot does not exist. */
+  read(name: string): Record<string, string | null> {
+    const restart = this.#slots.get(name)?.restart ?? null;
+    return {
+      slot_type: this.has(name) ? 'physical' : null,
+      restart_lsn: restart === null ? null : formatLsn(restart),
+      restart_tli: restart === null ? null : String(timelineAt(this.#store.history, restart)),
+    };
   }
 
   has(name: string): boolean {

@@ -4,20 +4,10 @@
  * replaced atomically. If the file is damaged, the logger reports an error and never starts with an
  * empty state.
  */
-import {
-  closeSync,
-  existsSync,
-  fsyncSync,
-  openSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-  writeSync,
-} from 'node:fs';
-import { dirname } from 'node:path';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { PgorbitError, errnoOf, isFull } from '../../system/errors.ts';
 import { crc32c } from '../crc32c.ts';
+import { writeDurablySync } from '../../system/durable.ts';
 
 export interface LoggerState {
   /** Null until the first upstream has identified its database system. */
@@ -128,16 +118,8 @@ export class DurableState {
 
   #write(next: LoggerState): void {
     const body = JSON.stringify(next);
-    const aside = `${this.#file}.new`;
-    const fd = openSync(aside, 'w', 0o600);
-    try {
-      writeSync(fd, `${VERSION} ${crc32c(Buffer.from(body)).toString(16)} ${body}\n`);
-      fsyncSync(fd);
-    } finally {
-      closeSync(fd);
-    }
-    renameSync(aside, this.#file);
-    fsyncDir(dirname(this.#file));
+    const text = `${VERSION} ${crc32c(Buffer.from(body)).toString(16)} ${body}\n`;
+    writeDurablySync(this.#file, text);
   }
 }
 
@@ -154,14 +136,4 @@ function decode(file: string, text: string): LoggerState {
   if (crc32c(Buffer.from(match[3]!)).toString(16) !== match[2])
     throw new PgorbitError('state-corrupt', `${file} is damaged: its checksum is wrong`, { hint });
   return { ...EMPTY, ...(JSON.parse(match[3]!) as Partial<LoggerState>) };
-}
-
-/** Flushes a directory to disk, so that created, renamed and removed files in it are durable. */
-export function fsyncDir(dir: string): void {
-  const fd = openSync(dir, 'r');
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
 }

@@ -18,10 +18,8 @@ import {
   readFileSync,
   readSync,
   readdirSync,
-  renameSync,
   statSync,
   unlinkSync,
-  writeFileSync,
   writeSync,
 } from 'node:fs';
 import { join } from 'node:path';
@@ -38,7 +36,9 @@ import {
 } from '../../system/lsn.ts';
 import { findWalEnd } from '../scan.ts';
 import { Spares } from './spares.ts';
-import { type DurableState, fsyncDir } from './state.ts';
+import type { DurableState } from './state.ts';
+import { flushSync, writeDurablySync } from '../../system/durable.ts';
+import { requireNext } from '../receive.ts';
 
 export interface StoredSegment {
   name: string;
@@ -105,14 +105,7 @@ export class WalStore {
         all.length > 0 ? (store.#history.parents.at(-1)?.switchpoint ?? null) : null;
       return store;
     }
-    const end = await endOf(
-      dir,
-      timeline,
-      last,
-      segmentSize,
-      BigInt(systemIdentifier),
-      store.#history,
-    );
+    const end = await endOf(store, last, BigInt(systemIdentifier));
     // The WAL that was read may exist only in the kernel's page cache.
     for (const segment of all) {
       if (
@@ -120,9 +113,9 @@ export class WalStore {
         segment.start + BigInt(segmentSize) >= end &&
         segment.start <= last.start
       )
-        syncFile(join(dir, segment.name));
+        flushSync(join(dir, segment.name));
     }
-    fsyncDir(dir);
+    flushSync(dir);
     store.#written = store.#flushed = end;
     return store;
   }
@@ -177,11 +170,7 @@ export class WalStore {
   /** Appends WAL at `lsn`, which must be the end of the last write. */
   write(lsn: Lsn, data: Uint8Array): void {
     this.#checkSound();
-    if (lsn !== this.#written)
-      throw new PgorbitError(
-        'wal-invalid',
-        `WAL came for ${formatLsn(lsn)}, and ${formatLsn(this.#written ?? 0n)} was due`,
-      );
+    requireNext(lsn, this.#written);
     let at = 0;
     while (at < data.length) {
       const position: Lsn = this.#written!;
@@ -215,8 +204,7 @@ export class WalStore {
    * fails.
    */
   rollBack(): void {
-    if (this.#fd !== null) closeSync(this.#fd);
-    this.#fd = null;
+    this.close();
     if (this.#suspect !== null && this.#flushed !== null) this.#zero(this.#flushed, this.#suspect);
     this.#suspect = null;
     this.#written = this.#flushed;
@@ -224,13 +212,12 @@ export class WalStore {
 
   /** Removes the WAL from `lsn` on, because it does not belong to the upstream's history. */
   truncate(lsn: Lsn): void {
-    if (this.#fd !== null) closeSync(this.#fd);
-    this.#fd = null;
+    this.close();
     for (const segment of this.segments().toReversed()) {
       if (segment.timeline === this.timeline && segment.start >= lsn)
         unlinkSync(join(this.dir, segment.name));
     }
-    fsyncDir(this.dir);
+    flushSync(this.dir);
     if (lsn > segmentStart(lsn, this.segmentSize))
       this.#zero(lsn, segmentStart(lsn, this.segmentSize) + BigInt(this.segmentSize));
     this.#written = this.#flushed = lsn;
@@ -253,8 +240,7 @@ export class WalStore {
       );
     }
     const start = segmentStart(at, this.segmentSize);
-    if (this.#fd !== null) closeSync(this.#fd);
-    this.#fd = null;
+    this.close();
     if (start < at) {
       const from = openSync(
         join(this.dir, segmentName(this.timeline, start, this.segmentSize)),
@@ -269,7 +255,7 @@ export class WalStore {
         closeSync(from);
         closeSync(to);
       }
-      fsyncDir(this.dir);
+      flushSync(this.dir);
     }
     this.state.save({ timeline: history.timeline });
     this.#history = history;
@@ -279,11 +265,7 @@ export class WalStore {
   /** Saves a history file durably. */
   saveHistory(timeline: number, text: string): TimelineHistory {
     const history = parseHistory(timeline, text);
-    const file = join(this.dir, historyFileName(timeline));
-    writeFileSync(`${file}.new`, text);
-    syncFile(`${file}.new`);
-    renameSync(`${file}.new`, file);
-    fsyncDir(this.dir);
+    writeDurablySync(join(this.dir, historyFileName(timeline)), text);
     return history;
   }
 
@@ -320,7 +302,7 @@ export class WalStore {
     for (const name of names) {
       if (!this.spares.put(name)) unlinkSync(join(this.dir, name));
     }
-    if (names.length > 0) fsyncDir(this.dir);
+    if (names.length > 0) flushSync(this.dir);
   }
 
   close(): void {
@@ -354,7 +336,7 @@ export class WalStore {
     } catch (error) {
       if (errnoOf(error) !== 'ENOENT') throw error;
       this.#fd = this.#create(name);
-      fsyncDir(this.dir);
+      flushSync(this.dir);
     }
     this.#fdStart = start;
   }
@@ -374,8 +356,7 @@ export class WalStore {
 
   #closeFull(): void {
     this.#sync();
-    closeSync(this.#fd!);
-    this.#fd = null;
+    this.close();
     this.#flushed = this.#written;
     this.#changed();
   }
@@ -409,14 +390,8 @@ export class WalStore {
  * earlier segments were flushed completely. After a power failure, parts of the last segment may be
  * missing, so that WAL after the first invalid record does not count.
  */
-async function endOf(
-  dir: string,
-  timeline: number,
-  last: StoredSegment,
-  segmentSize: number,
-  systemIdentifier: bigint,
-  history: TimelineHistory,
-): Promise<Lsn> {
+async function endOf(store: WalStore, last: StoredSegment, systemIdentifier: bigint): Promise<Lsn> {
+  const { dir, timeline, segmentSize, history } = store;
   const began = history.parents.at(-1)?.switchpoint ?? 0n;
   const least = began > last.start ? began : last.start;
   try {
@@ -432,15 +407,6 @@ async function endOf(
   } catch (error) {
     if (error instanceof PgorbitError && error.code === 'wal-invalid') return least;
     throw error;
-  }
-}
-
-function syncFile(file: string): void {
-  const fd = openSync(file, 'r+');
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
   }
 }
 
