@@ -7,14 +7,17 @@ import { FolderStore } from './folder-store.ts';
 import { type BackupInfo, decodeInfo, encodeInfo, isLabel, labelOf } from './info.ts';
 import { lockFile } from './lock.ts';
 import { pruneBackups, removeBackup } from './remove.ts';
-import { chooseSystem, openRepository, SystemFolder } from './repository.ts';
+import { chooseSystem, openRepository, SystemFolder, type Whose } from './repository.ts';
 import { errorOf, temporaryFolder, errorWith } from '../system/testing/fixtures.ts';
-import type { Store } from './store.ts';
 
 let dir: string;
+let store: FolderStore;
 beforeEach(() => {
   dir = temporaryFolder();
+  store = new FolderStore(dir);
 });
+
+const [OLD, NEW] = ['20260101T000000Z-full', '20260102T000000Z-full'];
 
 const INFO: BackupInfo = {
   format: 1,
@@ -38,7 +41,7 @@ const INFO: BackupInfo = {
   settings: { work_mem: '8MB' },
 };
 
-async function withBackups(store: Store, infos: Partial<BackupInfo>[]): Promise<SystemFolder> {
+async function withBackups(infos: Partial<BackupInfo>[]): Promise<SystemFolder> {
   const system = new SystemFolder(store, 'shop-main-7');
   for (const one of infos)
     await store.put(
@@ -50,7 +53,6 @@ async function withBackups(store: Store, infos: Partial<BackupInfo>[]): Promise<
 
 describe('FolderStore', () => {
   it('ignores incompletely written entries', async () => {
-    const store = new FolderStore(dir);
     mkdirSync(join(dir, 'x'));
     writeFileSync(join(dir, 'x', '.y.1.ab.tmp'), 'half');
     expect(await store.list('x')).toEqual([]);
@@ -77,13 +79,9 @@ describe('openRepository', () => {
 
 describe('chooseSystem', () => {
   const anybody = { cluster: undefined, group: undefined };
-  const of = (
-    cluster: string | undefined,
-    group?: string,
-  ): { cluster: string | undefined; group: string | undefined } => ({ cluster, group });
+  const of = (cluster: string | undefined, group?: string): Whose => ({ cluster, group });
 
   it('chooses the only system, or that of the named cluster', async () => {
-    const store = new FolderStore(dir);
     expect(await errorOf(chooseSystem(store, anybody))).toMatchObject({ code: 'no-such-backup' });
     await store.makeFolder('shop-main-7/backups');
     expect((await chooseSystem(store, anybody)).name).toBe('shop-main-7');
@@ -96,8 +94,7 @@ describe('chooseSystem', () => {
   });
 
   it('does not match a cluster by a prefix of its name', async () => {
-    const store = new FolderStore(dir);
-    await withBackups(store, [INFO]);
+    await withBackups([INFO]);
     await store.put(
       'shop-east-main-9/backups/20261121T113005Z-full/backup.json',
       encodeInfo({ ...INFO, cluster: 'shop-east' }),
@@ -107,7 +104,6 @@ describe('chooseSystem', () => {
   });
 
   it('selects a group by --group, and one of several systems by its full name', async () => {
-    const store = new FolderStore(dir);
     for (const [system, group] of [
       ['shop-main-7', 'main'],
       ['shop-other-main-8', 'other-main'],
@@ -208,21 +204,17 @@ describe('lockFile', () => {
 
 describe('removing backups', () => {
   it('keeps the newest, with the WAL that they need', async () => {
-    const store = await openRepository(join(dir, 'r'), { make: true });
-    const system = await withBackups(store, [
-      { label: '20260101T000000Z-full' },
-      { label: '20260102T000000Z-full', startLsn: '0/500028' },
-    ]);
+    const system = await withBackups([{ label: OLD }, { label: NEW, startLsn: '0/500028' }]);
     for (const name of ['000000010000000000000004', '000000010000000000000005']) {
       await store.put(system.key('wal', name), Buffer.from('wal'));
       await store.put(system.key('sums', name), Buffer.from('sum'));
     }
     expect(await pruneBackups(system, 1)).toEqual({
-      backups: ['20260101T000000Z-full'],
+      backups: [OLD],
       segments: ['000000010000000000000004'],
       needed: [],
     });
-    expect(await system.labels()).toEqual(['20260102T000000Z-full']);
+    expect(await system.labels()).toEqual([NEW]);
     expect((await store.list(system.key('wal'))).map(({ key }) => key)).toEqual([
       'shop-main-7/wal/000000010000000000000005',
     ]);
@@ -231,35 +223,19 @@ describe('removing backups', () => {
   });
 
   it('removes a damaged backup by name, and keeps all WAL as long as it exists', async () => {
-    const store = await openRepository(join(dir, 'r'), { make: true });
-    const system = await withBackups(store, [
-      { label: '20260101T000000Z-full' },
-      { label: '20260102T000000Z-full', startLsn: '0/500028' },
-    ]);
+    const system = await withBackups([{ label: OLD }, { label: NEW, startLsn: '0/500028' }]);
     await store.put(system.key('wal', '000000010000000000000004'), Buffer.from('wal'));
-    await store.put(
-      system.key('backups', '20260101T000000Z-full', 'backup.json'),
-      Buffer.from('{}'),
-    );
-    expect(await removeBackup(system, '20260102T000000Z-full')).toEqual({
-      backups: ['20260102T000000Z-full'],
-      segments: [],
-      needed: [],
-    });
-    expect(await removeBackup(system, '20260101T000000Z-full')).toEqual({
-      backups: ['20260101T000000Z-full'],
-      segments: [],
-      needed: [],
-    });
-    expect(await errorOf(removeBackup(system, '20260101T000000Z-full'))).toMatchObject({
+    await store.put(system.key('backups', OLD, 'backup.json'), Buffer.from('{}'));
+    expect(await removeBackup(system, NEW)).toEqual({ backups: [NEW], segments: [], needed: [] });
+    expect(await removeBackup(system, OLD)).toEqual({ backups: [OLD], segments: [], needed: [] });
+    expect(await errorOf(removeBackup(system, OLD))).toMatchObject({
       code: 'no-such-backup',
     });
   });
 
   it('neither removes nor prunes a backup that another one builds on', async () => {
-    const store = await openRepository(join(dir, 'r'), { make: true });
     const [full, next, last] = [
-      '20260101T000000Z-full',
+      OLD,
       '20260102T000000Z-incremental',
       '20260103T000000Z-incremental',
     ] as const;
@@ -267,7 +243,7 @@ describe('removing backups', () => {
       kind: 'incremental',
       parent: { label, manifestSha256: 'ab' },
     });
-    const system = await withBackups(store, [
+    const system = await withBackups([
       { label: full },
       { label: next, ...on(full) },
       { label: last, ...on(next) },
@@ -291,8 +267,7 @@ describe('removing backups', () => {
   });
 
   it('removes the leftovers of a killed backup once no backup is running', async () => {
-    const store = await openRepository(join(dir, 'r'), { make: true });
-    const system = await withBackups(store, []);
+    const system = await withBackups([]);
     mkdirSync(system.path('backups', '.x.new', 'data'), { recursive: true });
     await (await system.lock('a test')).release();
     expect(await store.folders(system.key('backups'))).toEqual([]);

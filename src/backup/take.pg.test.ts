@@ -81,8 +81,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     const before = load.numbers();
     const options = await takeOptions(server, cleanup);
     const { system, info } = await takeBackup(options);
-    load.stop();
-    await load.ended;
+    await load.finish();
 
     expect(info).toMatchObject({
       kind: 'full',

@@ -1,23 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import { decodeRecord } from './blocks.ts';
-import { PAGE_MAGIC } from './page.ts';
 import { RECORD_HEAD } from './record.ts';
-import { WalBuilder } from './testing/builder.ts';
-import { RecordWalker, type WalkedRecord } from './walker.ts';
+import { WalBuilder, walkerAt } from './testing/builder.ts';
+import type { WalkedRecord } from './walker.ts';
 
 const u8 = (...values: number[]): Buffer => Buffer.from(values);
-const u16 = (value: number): Buffer => {
-  const b = Buffer.alloc(2);
-  b.writeUInt16LE(value);
-  return b;
-};
-const u32 = (value: number): Buffer => {
-  const b = Buffer.alloc(4);
-  b.writeUInt32LE(value);
-  return b;
-};
-const locator = (a: number, b: number, c: number): Buffer =>
-  Buffer.concat([u32(a), u32(b), u32(c)]);
+const u16 = (value: number): Buffer => Buffer.from(Uint16Array.of(value).buffer);
+const u32 = (...values: number[]): Buffer => Buffer.from(Uint32Array.from(values).buffer);
+/** The tablespace, the database and the relation. */
+const locator = u32;
 
 /** A record with these bytes after its header. */
 function recordOf(...parts: Buffer[]): { start: bigint; totalLength: number; head: Uint8Array } {
@@ -131,12 +122,7 @@ describe('a walk that reports records', () => {
     const lengths = [0, 10, 990, 1000, 1001, 30_000, 8100, 7, 40_000, 100];
     for (const length of lengths) wal.record(length, length & 0xff);
     const seen: (Omit<WalkedRecord, 'head'> & { head: Buffer })[] = [];
-    const walker = new RecordWalker({
-      start: 0x0300_0000n,
-      segmentSize: 1 << 20,
-      magic: PAGE_MAGIC[15]!,
-      systemIdentifier: 7n,
-      timelines: new Set([1]),
+    const walker = walkerAt(0x0300_0000n, {
       onRecord: (record) => seen.push({ ...record, head: Buffer.from(record.head) }),
     });
     const bytes = wal.segment(0x0300_0000n);

@@ -1,6 +1,6 @@
 import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, afterEach } from 'vitest';
 import { walNames } from './files.ts';
 import { type Lsn, formatLsn, parseLsn, parseSegmentName, segmentStart } from '../system/lsn.ts';
 import { WAL_PAGE, overwriteFlag } from './page.ts';
@@ -9,13 +9,10 @@ import { startLoad } from './testing/load.ts';
 import { TestPostgres, VERSIONS, command, suiteVersions } from './testing/postgres.ts';
 import { EVERYTHING } from '../system/testing/long-tests.ts';
 import { sleep } from '../system/lifecycle.ts';
+import { cleanUpIn } from '../system/testing/fixtures.ts';
 
 const MB = 1 << 20;
-const made = async (server: Promise<TestPostgres>): Promise<TestPostgres> => {
-  const started = await server;
-  onTestFinished(() => started.destroy());
-  return started;
-};
+const cleanup = cleanUpIn(afterEach);
 
 /** The position at which PostgreSQL ends when it replays a copy of the files. */
 async function replayed(server: TestPostgres): Promise<Lsn> {
@@ -79,9 +76,7 @@ const RECYCLE = {
 
 describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) => {
   it('the scan ends where replay does after each kill, with recycled and missing segments', async () => {
-    const server = await made(
-      TestPostgres.create(version, { segmentMegabytes: 1, settings: RECYCLE }),
-    );
+    const server = await TestPostgres.small(version, cleanup, RECYCLE);
     let recycled = 0;
     for (let round = 0; round < (EVERYTHING || recycled === 0 ? 5 : 3); round++) {
       const load = await startLoad(server, 4, undefined, 1 + round * 1_000_000);
@@ -120,19 +115,14 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
   });
 
   it('the scan ends where replay does after a segment switch, and around an aborted record', async () => {
-    const server = await made(
-      TestPostgres.create(version, {
-        segmentMegabytes: 1,
-        settings: {
-          wal_buffers: '64kB',
-          wal_init_zero: 'off',
-          wal_recycle: 'off',
-          wal_keep_size: '1GB',
-          max_wal_size: '1GB',
-          checkpoint_timeout: '1h',
-        },
-      }),
-    );
+    const server = await TestPostgres.small(version, cleanup, {
+      wal_buffers: '64kB',
+      wal_init_zero: 'off',
+      wal_recycle: 'off',
+      wal_keep_size: '1GB',
+      max_wal_size: '1GB',
+      checkpoint_timeout: '1h',
+    });
     const from = redo(server);
     await server.value('create table load (number bigint, note text)');
     await server.value('select pg_switch_wal()');
@@ -165,16 +155,15 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
   });
 
   it('follows a promotion from the old timeline into the new one', async () => {
-    const server = await made(
-      TestPostgres.create(version, { segmentMegabytes: 1, settings: { wal_keep_size: '1GB' } }),
-    );
+    const server = await TestPostgres.small(version, cleanup, { wal_keep_size: '1GB' });
     const from = redo(server);
     const load = await startLoad(server, 2);
     await until(() => load.acknowledged() > 50);
     await server.kill();
     await load.ended;
     const old = await scan(server, from, MB);
-    const next = await made(server.copyAsStandby());
+    const next = await server.copyAsStandby();
+    cleanup.push(() => next.destroy());
     await next.value('select pg_promote()');
     const second = await startLoad(next, 2, undefined, 1_000_000);
     await until(() => second.acknowledged() > 50);
@@ -195,9 +184,10 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
 
 describe.skipIf(VERSIONS[15] === undefined)('compared with pg_waldump', () => {
   it('finds the same records from any starting record', async () => {
-    const server = await made(
-      TestPostgres.create(15, { settings: { wal_keep_size: '1GB', max_wal_size: '1GB' } }),
-    );
+    const server = await TestPostgres.create(15, {
+      settings: { wal_keep_size: '1GB', max_wal_size: '1GB' },
+    });
+    cleanup.push(() => server.destroy());
     const from = redo(server);
     const load = await startLoad(server, 4);
     await until(() => load.acknowledged() > 400);

@@ -1,8 +1,7 @@
 import { expect, it } from 'vitest';
-import { PAGE_MAGIC, WAL_PAGE } from './page.ts';
+import { WAL_PAGE } from './page.ts';
 import { tablespaceRecord, type TablespaceRecord } from './tablespace-records.ts';
-import { WalBuilder } from './testing/builder.ts';
-import { RecordWalker } from './walker.ts';
+import { WalBuilder, walkerAt } from './testing/builder.ts';
 
 const MB = 1 << 20;
 const START = 0x0300_0000n;
@@ -21,12 +20,7 @@ function dataOf(oid: number, location: string | null): Buffer {
 
 function read(bytes: Buffer): { found: TablespaceRecord[]; records: number } {
   const found: TablespaceRecord[] = [];
-  const walker = new RecordWalker({
-    start: START,
-    segmentSize: MB,
-    magic: PAGE_MAGIC[15]!,
-    systemIdentifier: 7n,
-    timelines: new Set([1]),
+  const walker = walkerAt(START, {
     onRecord: (record) => {
       const one = tablespaceRecord(record, MB);
       if (one !== null) found.push(one);
@@ -49,7 +43,7 @@ it('empties the location in a record, wherever pages and segments interrupt it',
       wal.record(dataOf(16_401, ''), 0, CREATE);
       wal.record(dataOf(16_402, null), 0, DROP);
       wal.record(500);
-      const bytes = Buffer.concat([wal.segment(START), wal.segment(START + BigInt(MB))]);
+      const bytes = wal.segments(2);
       const { found, records } = read(bytes);
       expect(found.map(({ tablespace, changes }) => [tablespace, changes.length])).toEqual([
         [16_400, 5],

@@ -28,12 +28,7 @@ describe('a WAL directory', () => {
     writeFileSync(join(dir, name(7)), Buffer.alloc(MB));
     writeFileSync(join(dir, name(8)), Buffer.alloc(100));
     writeFileSync(join(dir, name(9)), Buffer.alloc(MB, 1));
-    writeFileSync(
-      join(dir, name(10)),
-      new WalBuilder({ start: segment(10), segmentSize: MB, systemIdentifier: 9n }).segment(
-        segment(10),
-      ),
-    );
+    writeFileSync(join(dir, name(10)), Buffer.alloc(MB));
     const other = new WalBuilder({ start: segment(11), segmentSize: MB, systemIdentifier: 9n });
     other.record(10);
     writeFileSync(join(dir, `${name(11)}.partial`), other.segment(segment(11)));
@@ -42,12 +37,7 @@ describe('a WAL directory', () => {
     const listing = await listWal(dir);
     expect([listing.segmentSize, listing.systemIdentifier, listing.version]).toEqual([MB, 7n, 15]);
     expect(listing.segments.map((s) => s.state)).toEqual([
-      'written',
-      'written',
-      'written',
-      'written',
-      'written',
-      'written',
+      ...Array(6).fill('written'),
       'recycled',
       'empty',
       'short',

@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { PAGE_MAGIC, WAL_PAGE, XLP_LONG_HEADER } from './page.ts';
-import { WalBuilder } from './testing/builder.ts';
-import { RecordWalker } from './walker.ts';
+import { WalBuilder, walkerAt } from './testing/builder.ts';
+import type { RecordWalker } from './walker.ts';
 
 const MB = 1 << 20;
 const START = 0x0300_0000n;
@@ -14,13 +14,7 @@ function walk(
   step = WAL_PAGE * 3,
   timelines = [1],
 ): RecordWalker {
-  const walker = new RecordWalker({
-    start,
-    segmentSize: MB,
-    magic: PAGE_MAGIC[15]!,
-    systemIdentifier: 7n,
-    timelines: new Set(timelines),
-  });
+  const walker = walkerAt(start, { timelines: new Set(timelines) });
   let at = Number(walker.nextPage - START);
   while (at < bytes.length) {
     if (!walker.feed(bytes.subarray(at, at + step))) break;
@@ -29,24 +23,16 @@ function walk(
   return walker;
 }
 
-/** All of the builder's segments in one piece. */
-function bytesOf(wal: WalBuilder, segments = 3): Buffer {
-  return Buffer.concat(
-    Array.from({ length: segments }, (_, i) => wal.segment(START + BigInt(i * MB))),
-  );
-}
+/** WAL with 300 records. */
+const sample = build();
+for (let i = 0; i < 300; i++) sample.record(900 + i);
 
-/** Damages 300 records with `damage`. Returns why the walk stops, and after how many. */
-function stopAfter(
-  damage: (bytes: Buffer, wal: WalBuilder) => void,
-  timelines = [1],
-): [string | null, number] {
-  const wal = build();
-  for (let i = 0; i < 300; i++) wal.record(900 + i);
-  const bytes = bytesOf(wal);
-  damage(bytes, wal);
+/** Damages a copy of the sample. Returns why the walk stops, and after how many records. */
+function stopAfter(damage: (bytes: Buffer) => unknown, timelines = [1]): [string | null, number] {
+  const bytes = sample.segments(3);
+  damage(bytes);
   const walker = walk(bytes, START, WAL_PAGE * 3, timelines);
-  const record = wal.records[walker.records - 1]!;
+  const record = sample.records[walker.records - 1]!;
   return [
     walker.stop,
     record.start === walker.last && record.end === walker.end ? walker.records : -1,
@@ -73,7 +59,7 @@ describe('a walk over intact WAL', () => {
         (lengths, pages) => {
           const wal = build();
           for (const data of lengths) wal.record(data);
-          const walker = walk(bytesOf(wal, 4), START, pages * WAL_PAGE);
+          const walker = walk(wal.segments(4), START, pages * WAL_PAGE);
           expect(walker.records).toBe(lengths.length);
           expect({ start: walker.last, end: walker.end }).toEqual(wal.records.at(-1));
           expect(walker.stop).toBe('zero');
@@ -86,7 +72,7 @@ describe('a walk over intact WAL', () => {
   it('can begin at any record', () => {
     const wal = build();
     for (let i = 0; i < 400; i++) wal.record(i * 7);
-    const bytes = bytesOf(wal);
+    const bytes = wal.segments(3);
     for (const [index, record] of wal.records.entries()) {
       const walker = walk(bytes, record.start, MB);
       expect([walker.end, walker.records]).toEqual([wal.at, 400 - index]);
@@ -97,9 +83,9 @@ describe('a walk over intact WAL', () => {
     const wal = build();
     wal.record(10);
     wal.switch();
-    expect(walk(bytesOf(wal)).end).toBe(START + BigInt(MB));
+    expect(walk(wal.segments(3)).end).toBe(START + BigInt(MB));
     wal.record(10);
-    const walker = walk(bytesOf(wal));
+    const walker = walk(wal.segments(3));
     expect([walker.end, walker.records]).toEqual([wal.at, 3]);
   });
 
@@ -111,11 +97,11 @@ describe('a walk over intact WAL', () => {
     const first = build();
     first.record(100);
     first.record(20_000);
-    const bytes = bytesOf(wal);
+    const bytes = wal.segments(3);
     // the page on which the lost record began is still there
     first.segment(START).copy(bytes, 0, 0, WAL_PAGE);
     wal.record(16);
-    const replaced = bytesOf(wal);
+    const replaced = wal.segments(3);
     first.segment(START).copy(replaced, 0, 0, WAL_PAGE);
     const walker = walk(replaced);
     expect([walker.end, walker.records]).toEqual([wal.at, 2]);
@@ -125,6 +111,7 @@ describe('a walk over intact WAL', () => {
 
 describe('a walk stops exactly after the last complete record', () => {
   it('at a flipped bit in data, header or padding of the header', () => {
+    const record = at(sample.records[137]!.start);
     for (const [byte, stop] of [
       [30, 'crc'],
       [20, 'crc'],
@@ -133,22 +120,10 @@ describe('a walk stops exactly after the last complete record', () => {
       [8, 'prev'],
       [15, 'prev'],
     ] as const) {
-      expect(
-        stopAfter((bytes, wal) => {
-          bytes[at(wal.records[137]!.start) + byte]! ^= 0x40;
-        }),
-      ).toEqual([stop, 137]);
+      expect(stopAfter((bytes) => (bytes[record + byte]! ^= 0x40))).toEqual([stop, 137]);
     }
-    expect(
-      stopAfter((bytes, wal) => {
-        bytes[at(wal.records[137]!.start) + 17] = 99;
-      }),
-    ).toEqual(['rmgr', 137]);
-    expect(
-      stopAfter((bytes, wal) => {
-        bytes.writeUInt32LE(23, at(wal.records[137]!.start));
-      }),
-    ).toEqual(['length', 137]);
+    expect(stopAfter((bytes) => (bytes[record + 17] = 99))).toEqual(['rmgr', 137]);
+    expect(stopAfter((bytes) => bytes.writeUInt32LE(23, record))).toEqual(['length', 137]);
   });
 
   it('at a torn record, cut at any byte', () => {
@@ -157,7 +132,7 @@ describe('a walk stops exactly after the last complete record', () => {
         const wal = build();
         for (let i = 0; i < 300; i++) wal.record(900 + i, 0x11);
         const { start, end } = wal.records[index]!;
-        const bytes = bytesOf(wal);
+        const bytes = wal.segments(3);
         const from = at(start) + (cut % (at(end) - at(start) - 8));
         bytes.fill(0, from);
         const walker = walk(bytes);
@@ -170,65 +145,31 @@ describe('a walk stops exactly after the last complete record', () => {
   });
 
   it('at pages of a recycled segment, of another version, or never written', () => {
-    const wal = build();
-    for (let i = 0; i < 300; i++) wal.record(900 + i);
-    const boundary = firstPageAfter(wal, 200);
-    const keep = across(wal, boundary);
-    expect(
-      stopAfter((b) => {
-        b.writeBigUInt64LE(BigInt(boundary), boundary + 8);
-      }),
-    ).toEqual(['page-address', keep]);
-    expect(
-      stopAfter((b) => {
-        b.writeUInt16LE(PAGE_MAGIC[18]!, boundary);
-      }),
-    ).toEqual(['magic', keep]);
-    expect(
-      stopAfter((b) => {
-        b.fill(0, boundary, boundary + WAL_PAGE);
-      }),
-    ).toEqual(['zero', keep]);
-    expect(
-      stopAfter((b) => {
-        b.writeUInt16LE(0x11, boundary + 2);
-      }),
-    ).toEqual(['page-info', keep]);
-    expect(
-      stopAfter((b) => {
-        b.writeUInt16LE(0, boundary + 2);
-      }),
-    ).toEqual(['contrecord', keep]);
-    expect(
-      stopAfter((b) => {
-        b.writeUInt32LE(8, boundary + 16);
-      }),
-    ).toEqual(['contrecord', keep]);
-    expect(
-      stopAfter((b) => {
-        b.writeUInt32LE(2, boundary + 4);
-      }),
-    ).toEqual(['timeline', keep]);
+    const boundary = firstPageAfter(sample, 200);
+    const keep = across(sample, boundary);
+    const damages: [stop: string, (page: Buffer) => unknown][] = [
+      ['page-address', (page) => page.writeBigUInt64LE(BigInt(boundary), 8)],
+      ['magic', (page) => page.writeUInt16LE(PAGE_MAGIC[18]!)],
+      ['zero', (page) => page.fill(0, 0, WAL_PAGE)],
+      ['page-info', (page) => page.writeUInt16LE(0x11, 2)],
+      ['contrecord', (page) => page.writeUInt16LE(0, 2)],
+      ['contrecord', (page) => page.writeUInt32LE(8, 16)],
+      ['timeline', (page) => page.writeUInt32LE(2, 4)],
+    ];
+    for (const [stop, damage] of damages)
+      expect(stopAfter((bytes) => damage(bytes.subarray(boundary)))).toEqual([stop, keep]);
   });
 
   it('at a timeline that goes backwards', () => {
-    const wal = build();
-    for (let i = 0; i < 300; i++) wal.record(900 + i);
-    const boundary = firstPageAfter(wal, 100);
-    expect(
-      stopAfter(
-        (b) => {
-          b.writeUInt32LE(2, boundary + 4);
-        },
-        [1, 2],
-      ),
-    ).toEqual(['timeline', across(wal, boundary + WAL_PAGE)]);
+    const boundary = firstPageAfter(sample, 100);
+    const stopped = stopAfter((bytes) => bytes.writeUInt32LE(2, boundary + 4), [1, 2]);
+    expect(stopped).toEqual(['timeline', across(sample, boundary + WAL_PAGE)]);
   });
 
   it("at a segment that is another system's or has no long header", () => {
     const wal = build();
     for (let i = 0; i < 1200; i++) wal.record(900 + (i % 300));
-    const bytes = bytesOf(wal);
+    const bytes = wal.segments(3);
     const keep = across(wal, MB);
     for (const [stop, write] of [
       ['system', () => bytes.writeBigUInt64LE(8n, MB + 24)],

@@ -62,10 +62,9 @@ const open = (
     ...more,
   });
 
-async function whoAmI(client: ReplicationClient): Promise<unknown> {
-  const rows = await client.command('SHOW user');
+async function expectAnn(client: ReplicationClient): Promise<void> {
+  expect(await client.command('SHOW user')).toEqual({ kind: 'rows', rows: [['ann']] });
   client.destroy();
-  return rows;
 }
 
 const users = verifiersOf(new Map([['ann', makeVerifier('s3cret')]]));
@@ -79,25 +78,19 @@ describe('a connection', () => {
   it('needs no password with trust authentication', async () => {
     const client = await open(await serve({ users: null }));
     expect(client.parameters.get('server_version')).toBe('18.4');
-    expect(await whoAmI(client)).toEqual({ kind: 'rows', rows: [['ann']] });
+    await expectAnn(client);
   });
 
   it('needs the password if one is set', async () => {
     const port = await serve({ users });
-    expect(await whoAmI(await open(port, { password: 's3cret' }))).toEqual({
-      kind: 'rows',
-      rows: [['ann']],
-    });
+    await expectAnn(await open(port, { password: 's3cret' }));
     await expect(open(port, { password: 'wrong' })).rejects.toThrow(UpstreamError);
     await expect(open(port)).rejects.toThrow(/asks ann for a password/);
   });
 
   it('is encrypted when asked for, with a certificate that is checked', async () => {
     const port = await serve({ users, tls, requireTls: true });
-    expect(await whoAmI(await open(port, { password: 's3cret', tls: { ca: pems.cert } }))).toEqual({
-      kind: 'rows',
-      rows: [['ann']],
-    });
+    await expectAnn(await open(port, { password: 's3cret', tls: { ca: pems.cert } }));
     await expect(open(port, { password: 's3cret', tls: {} })).rejects.toThrow(/self.signed/);
     await expect(open(port, { password: 's3cret' })).rejects.toThrow(/without TLS are refused/);
   });

@@ -19,8 +19,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
 
   beforeAll(async () => {
     s3 = await TestS3.start(cleanup);
-    server = await TestPostgres.create(version, { segmentMegabytes: 1 });
-    cleanup.push(() => server.destroy());
+    server = await TestPostgres.small(version, cleanup);
     const { bucket, prefix } = s3.settings();
     config = await archiverOf(server, `s3://${bucket}/${prefix}`);
   });
@@ -36,13 +35,9 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
   }
 
   it('archives complete and partial segments, and exits when a newer archiver starts', async () => {
-    const load = (): Promise<string> =>
-      server.value(
-        "select pg_logical_emit_message(true, 'x', repeat('x', 100000)) from generate_series(1, 35)",
-      );
     const first = await started();
     await archivedBy(first, server);
-    await load();
+    await server.writeWal(3.5);
     await archivedBy(first, server);
     const old = adoptArchiver(first)!;
     config = { ...config, epoch: 2, make: false };
@@ -50,12 +45,10 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
     await old.exited;
     expect(readFileSync(logFile(first), 'utf8')).toContain('archiver 2 of the group is running');
     await archivedBy(second, server);
-    await load();
+    await server.writeWal(3.5);
     await archivedBy(second, server);
     const [system] = await SystemFolder.all(await openRepository(s3.store()));
-    const names = (await system!.store.list(system!.key('wal')))
-      .map(({ key }) => key.slice(key.lastIndexOf('/') + 1))
-      .sort();
+    const names = (await system!.archived()).sort();
     const whole = names.filter((name) => name.length === 24);
     expect(whole.length).toBeGreaterThan(5);
     expect(names.at(-1)).toMatch(/\.partial$/);

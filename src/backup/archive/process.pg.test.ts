@@ -26,11 +26,11 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
   let dir: string;
 
   beforeAll(async () => {
-    server = await TestPostgres.create(version, {
-      segmentMegabytes: 1,
-      settings: { max_wal_size: '2MB', min_wal_size: '2MB', wal_keep_size: 0 },
+    server = await TestPostgres.small(version, cleanup, {
+      max_wal_size: '2MB',
+      min_wal_size: '2MB',
+      wal_keep_size: 0,
     });
-    cleanup.push(() => server.destroy());
     await server.dropTemplates();
     config = await archiverOf(server, to);
     dir = await started();
@@ -38,10 +38,6 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
 
   /** An archiver with the present configuration. */
   const started = (): Promise<string> => startedIn(config, cleanup);
-  const load = (megabytes: number): Promise<string> =>
-    server.value(
-      `select pg_logical_emit_message(true, 'x', repeat('x', 100000)) from generate_series(1, ${megabytes * 10})`,
-    );
   const archived = (
     folder = dir,
     found?: (status: ArchiverStatus) => boolean,
@@ -58,12 +54,15 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     return found?.id.pid ?? 0;
   };
 
+  async function end(signal: NodeJS.Signals): Promise<void> {
+    sendSignal(pidIn(dir), signal);
+    while (pidIn(dir) !== 0) await sleep(5);
+  }
+
   /** Lists the complete segments, and compares them with those that the server still has. */
   async function segments(): Promise<string[]> {
     const own = await system();
-    const names = readdirSync(own.path('wal'))
-      .filter((name) => name.length === 24)
-      .sort();
+    const names = (await own.archived()).filter((name) => name.length === 24);
     for (const name of names)
       if (existsSync(join(server.walDir, name)))
         expect(
@@ -79,7 +78,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
 
   it('archives an exact copy of the WAL through its slot, and reports its position', async () => {
     await archived();
-    await load(3);
+    await server.writeWal(3);
     const status = await archived();
     expect(status).toMatchObject({
       state: 'streaming',
@@ -98,10 +97,8 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
   });
 
   it('resumes without a gap after it was killed', async () => {
-    const pid = pidIn(dir);
-    sendSignal(pid, 'SIGKILL');
-    while (pidIn(dir) === pid) await sleep(5);
-    await load(3);
+    await end('SIGKILL');
+    await server.writeWal(3);
     await server.value('checkpoint');
     (await startArchiver(dir)).release();
     await archived();
@@ -119,16 +116,14 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
       await startArchiver(before)
     ).exited;
     expect(readFileSync(logFile(before), 'utf8')).toContain('archiver 2 of the group is running');
-    await load(1);
+    await server.writeWal(1);
     await archived();
     whole(await segments());
   });
 
   it('waits while a manually started archiver uses the repository, and reports this', async () => {
     const own = await system();
-    const pid = pidIn(dir);
-    sendSignal(pid, 'SIGTERM');
-    while (pidIn(dir) === pid) await sleep(5);
+    await end('SIGTERM');
     const { lockFile } = await import('../lock.ts');
     const release = await lockFile(own.path('archive.lock'), 'somebody');
     undo.push(release);
@@ -143,7 +138,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
 
   it('does not recreate a repository that has disappeared', async () => {
     renameSync(to, `${to}.away`);
-    await load(1);
+    await server.writeWal(1);
     expect(await archived(dir, (status) => status.error?.code === 'no-such-backup')).toMatchObject({
       state: 'waiting',
       error: { code: 'no-such-backup', hint: expect.stringContaining('mounted') },
@@ -155,14 +150,11 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
   });
 
   it('reports and skips lost WAL, and is healthy again after a newer backup', async () => {
-    const pid = pidIn(dir);
-    sendSignal(pid, 'SIGKILL');
-    while (pidIn(dir) === pid) await sleep(5);
-    while ((await server.value('select count(*) from pg_replication_slots where active')) !== '0')
-      await sleep(20);
+    await end('SIGKILL');
+    await server.until('select count(*) from pg_replication_slots where active', '0');
     await server.value(`select pg_drop_replication_slot('${SLOT}')`);
     for (let i = 0; i < 3; i++) {
-      await load(4);
+      await server.writeWal(4);
       await server.value('checkpoint');
     }
     await server.value(`select pg_create_physical_replication_slot('${SLOT}', true)`);
@@ -181,8 +173,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     );
     expect(parseLsn(gap!.from)).toBe(chain.end);
     await takeBackup(await takeOptions(server, cleanup, { store: await openRepository(to) }));
-    sendSignal(pidIn(dir), 'SIGTERM');
-    while (pidIn(dir) !== 0) await sleep(5);
+    await end('SIGTERM');
     (await startArchiver(dir)).release();
     expect(await archived()).toMatchObject({ gap: null });
   });
@@ -202,7 +193,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
         release();
       });
       await archived(small);
-      await load(8);
+      await server.writeWal(8);
       expect(await archived(small, (status) => status.error?.code === 'volume-full')).toMatchObject(
         { state: 'waiting', error: { code: 'volume-full' } },
       );

@@ -2,11 +2,8 @@ import { readFileSync, readdirSync, renameSync, rmSync, statSync, writeFileSync 
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { verifyBackup } from '../../engine/basebackup/verify.ts';
-import type { Engine } from '../../engine/find.ts';
-import { testEngines } from '../../engine/testing/scratch.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { parseLsn } from '../../system/lsn.ts';
-import { TestPostgres, VERSIONS, makeDir } from '../../wal/testing/postgres.ts';
+import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
 import { type BackupInfo, INFO_FILE, encodeInfo } from '../info.ts';
 import { pruneBackups } from '../remove.ts';
 import type { SystemFolder } from '../repository.ts';
@@ -16,13 +13,13 @@ import { type TakeOptions, takeBackup } from '../take.ts';
 import { TestArchiving } from '../testing/archiving.ts';
 import { restoreTo } from '../testing/restored.ts';
 import {
-  NEVER,
   flip,
   query,
   scratch,
   sourceOf,
   startCopy,
   takeOptions,
+  QUIET,
 } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { combineBackups } from './combine.ts';
@@ -31,7 +28,7 @@ import { type Generation, checkLineage, generationAt, lineageOf } from './lineag
 import { isNewPage, pageChecksum } from './page.ts';
 import { tableOf } from './visibility.ts';
 import { EVERYTHING, longTest } from '../../system/testing/long-tests.ts';
-import { cleanUpIn, errorOf, errorWith, temporaryFolder } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts';
 
 const SETTINGS = {
   checkpoint_timeout: '1h',
@@ -155,17 +152,13 @@ const setBeyond = (file: Buffer, other: Buffer): number[] =>
     return [...page.keys()].filter((at) => (page[at]! & ~(allowed?.[at] ?? 0)) !== 0);
   });
 
-const QUIET = { signal: NEVER, onProgress: () => {} };
 const refusalOf = (system: SystemFolder, info: BackupInfo): Promise<unknown> =>
   errorOf(checkRestorable(system, info, parseTarget('latest'), QUIET));
-
-const engineHome = temporaryFolder(afterAll);
 
 describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', () => {
   const later = cleanUpIn(afterAll);
   let server: TestPostgres;
   let options: TakeOptions;
-  let engine: Engine;
   let system: SystemFolder;
   /** For each round: the backup, a full backup of the same moment, and the tables' contents. */
   const rounds: { info: BackupInfo; twin: BackupInfo; contents: unknown[][] }[] = [];
@@ -173,27 +166,19 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
 
   const take = async (more: Partial<TakeOptions> = {}): Promise<BackupInfo> =>
     (await takeBackup({ ...options, ...more })).info;
-  /** A backup to build on that no later round took for its own. */
+  /** Options for a backup that builds on `from`, or on the newest suitable backup. */
   const incremental = (from: string | null = null): Partial<TakeOptions> => ({
     incremental: { from },
   });
 
-  async function combined(label: string): Promise<string> {
+  async function combined(folder: SystemFolder, info: BackupInfo): Promise<string> {
     const to = join(scratch(cleanup), 'data');
-    const lineage = await lineageOf(system, await system.info(label));
-    await combineBackups({
-      lineage,
-      to,
-      onProgress: () => {},
-      signal: NEVER,
-    });
+    await combineBackups({ ...QUIET, lineage: await lineageOf(folder, info), to });
     return to;
   }
 
   beforeAll(async () => {
-    engine = (await testEngines(engineHome)).find((one) => one.major === 18)!;
-    server = await TestPostgres.create(18, { segmentMegabytes: 1, settings: SETTINGS });
-    later.push(() => server.destroy());
+    server = await TestPostgres.small(18, later, SETTINGS);
     options = await takeOptions(server, later);
     const archiving = new TestArchiving(options.store, () => sourceOf(server));
     later.push(() => archiving.stop());
@@ -211,10 +196,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
       before = made.info.label;
     }
     await query(server.port, 'insert into empty select generate_series(1, 77)');
-    const [[target]] = (await query(server.port, 'select pg_current_wal_lsn()::text')) as [
-      [string],
-    ];
-    beyond = target;
+    beyond = await server.value('select pg_current_wal_lsn()');
     await query(server.port, 'truncate empty');
     await query(server.port, 'select pg_switch_wal()');
     await archiving.archived(server);
@@ -241,7 +223,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
 
   it('combine into the same files as a full backup, on which a server starts', async () => {
     for (const { info, twin, contents } of rounds.slice(1)) {
-      const data = await combined(info.label);
+      const data = await combined(system, info);
       expect(await verifyBackup(data)).toEqual([]);
       const [made, full] = [filesOf(data), filesOf(system.dataDir(twin.label))];
       expect([...made.keys()].sort()).toEqual([...full.keys()].sort());
@@ -286,14 +268,8 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
   });
 
   longTest('can be restored to the end of each backup, and to later targets', async () => {
-    const restored = async (info: BackupInfo, target: string): Promise<unknown[][]> => {
-      const folder = makeDir();
-      cleanup.push(() => rmSync(folder, { recursive: true, force: true }));
-      const { seen } = await restoreTo(folder, target, { system, info, engine }, (sql) =>
-        sql.query<Record<string, unknown>>(CONTENTS),
-      );
-      return seen.map((row) => Object.values(row));
-    };
+    const restored = async (info: BackupInfo, target: string): Promise<unknown[][]> =>
+      (await restoreTo(system, info, target, CONTENTS)).rows;
     const [, second, third] = rounds as [unknown, (typeof rounds)[0], (typeof rounds)[0]];
     expect(await restored(second.info, second.info.stopLsn)).toEqual(second.contents);
     expect(
@@ -307,11 +283,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
   longTest(
     'are refused if any of them has a flipped bit, and the error names the file',
     async () => {
-      const [full, second, newest] = rounds.map(({ info }) => info) as [
-        BackupInfo,
-        BackupInfo,
-        BackupInfo,
-      ];
+      const [full, second, newest] = [rounds[0]!.info, rounds[1]!.info, rounds[2]!.info];
       const part = ({ label }: BackupInfo): string => {
         const found = readdirSync(system.dataDir(label), {
           recursive: true,
@@ -364,11 +336,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
   );
 
   longTest('are refused if they do not belong together, and the error names them', async () => {
-    const [full, second, third] = rounds.map(({ info }) => info) as [
-      BackupInfo,
-      BackupInfo,
-      BackupInfo,
-    ];
+    const [full, second, third] = [rounds[0]!.info, rounds[1]!.info, rounds[2]!.info];
     const at = (info: BackupInfo): Generation =>
       generationAt(system.store, system.key('backups', info.label, 'data'), info);
     const refused = async (...lineage: BackupInfo[]): Promise<string> =>
@@ -393,8 +361,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     );
 
     // Another database system with the same names.
-    const other = await TestPostgres.create(18, { segmentMegabytes: 1, settings: SETTINGS });
-    cleanup.push(() => other.destroy());
+    const other = await TestPostgres.small(18, cleanup, SETTINGS);
     const strange = await takeBackup(await takeOptions(other, cleanup));
     const stranger = generationAt(
       strange.system.store,
@@ -450,11 +417,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
   });
 
   it('are refused with a hint if the server has no WAL summaries', async () => {
-    const other = await TestPostgres.create(18, {
-      segmentMegabytes: 1,
-      settings: { ...SETTINGS, summarize_wal: 'off' },
-    });
-    cleanup.push(() => other.destroy());
+    const other = await TestPostgres.small(18, cleanup, { ...SETTINGS, summarize_wal: 'off' });
     const own = await takeOptions(other, cleanup);
     expect(await errorOf(takeBackup({ ...own, ...incremental() }))).toMatchObject({
       code: 'needs-full-backup',
@@ -463,7 +426,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     });
     other.configure({ summarize_wal: 'on' });
     await other.value('select pg_reload_conf()');
-    while ((await other.value('show summarize_wal')) !== 'on') await sleep(20);
+    await other.until('show summarize_wal', 'on');
     expect(await errorOf(takeBackup({ ...own, ...incremental() }))).toEqual(
       errorWith('needs-full-backup', 'has no backup'),
     );
@@ -488,8 +451,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
   });
 
   longTest('follow a promotion, and never build on an abandoned timeline', async () => {
-    const primary = await TestPostgres.create(18, { segmentMegabytes: 1, settings: SETTINGS });
-    cleanup.push(() => primary.destroy());
+    const primary = await TestPostgres.small(18, cleanup, SETTINGS);
     await primary.value('create table t (n int)');
     const own = await takeOptions(primary, cleanup, { serverNow: async () => new Date() });
     const first = await takeBackup(own);
@@ -504,20 +466,14 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
       await sleep(20);
     await query(standby.port, "alter system set primary_conninfo = ''");
     await query(standby.port, 'select pg_reload_conf()');
-    while ((await primary.value('select count(*) from pg_stat_replication')) !== '0')
-      await sleep(20);
+    await primary.until('select count(*) from pg_stat_replication', '0');
     await primary.value('insert into t select generate_series(100, 3000)');
     const lost = await takeBackup({ ...own, ...incremental() });
     await primary.kill();
     await query(standby.port, 'select pg_promote(true)');
     // Write past the end of the old timeline, so that the server cannot notice the fork.
-    while (
-      parseLsn(
-        (
-          (await query(standby.port, 'select pg_current_wal_flush_lsn()::text')) as [[string]]
-        )[0][0],
-      ) <= parseLsn(lost.info.stopLsn)
-    )
+    const isPast = `select pg_current_wal_flush_lsn() > '${lost.info.stopLsn}'`;
+    while ((await query(standby.port, isPast))[0]![0] !== true)
       await query(
         standby.port,
         'insert into t select 6 where not exists (select from t where n = 6); select pg_switch_wal(); select pg_logical_emit_message(true, $$x$$, repeat($$x$$, 100000))',
@@ -530,13 +486,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     const { system: folder, info } = await takeBackup({ ...own, source, ...incremental() });
     expect(info).toMatchObject({ timeline: 2, parent: { label: first.info.label } });
     expect((await verifyStored(folder, info.label)).problems).toEqual([]);
-    const to = join(scratch(cleanup), 'data');
-    await combineBackups({
-      lineage: await lineageOf(folder, info),
-      to,
-      onProgress: () => {},
-      signal: NEVER,
-    });
+    const to = await combined(folder, info);
     const { port } = await startCopy(18, to, cleanup);
     expect(await query(port, 'select count(*)::int, max(n) from t')).toEqual([[6, 6]]);
 
@@ -556,8 +506,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
 
 describe.skipIf(!(15 in VERSIONS))('PostgreSQL 15', () => {
   it('refuses an incremental backup, and gives the reason', async () => {
-    const server = await TestPostgres.create(15, { segmentMegabytes: 1 });
-    cleanup.push(() => server.destroy());
+    const server = await TestPostgres.small(15, cleanup);
     const options = await takeOptions(server, cleanup, { incremental: { from: null } });
     expect(await errorOf(takeBackup(options))).toEqual(
       errorWith('needs-full-backup', 'incremental backups begin with 17'),

@@ -3,12 +3,10 @@ import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
 import { TestS3 } from '../testing/s3-server.ts';
 import { fetchData } from './fetch.ts';
-import { temporaryFolder } from '../../system/testing/fixtures.ts';
+import { temporaryFolder, cleanUpIn } from '../../system/testing/fixtures.ts';
+import { QUIET } from '../testing/server.ts';
 
-const cleanup: (() => unknown)[] = [];
-afterEach(async () => {
-  for (const one of cleanup.splice(0).toReversed()) await one();
-});
+const cleanup = cleanUpIn(afterEach);
 
 it.each<[key: string, folders: string[]]>([
   ['%2E%2E%2Fplanted', []],
@@ -17,15 +15,7 @@ it.each<[key: string, folders: string[]]>([
   const store = (await TestS3.start(cleanup)).store();
   await store.put(`data/${key}`, Buffer.from('x'));
   const dir = temporaryFolder();
-  await expect(
-    fetchData({
-      store,
-      from: 'data',
-      folders,
-      to: join(dir, 'data'),
-      onProgress: () => undefined,
-      signal: new AbortController().signal,
-    }),
-  ).rejects.toMatchObject({ code: 'backup-damaged' });
+  const fetching = fetchData({ ...QUIET, store, from: 'data', folders, to: join(dir, 'data') });
+  await expect(fetching).rejects.toMatchObject({ code: 'backup-damaged' });
   expect(readdirSync(dir)).toEqual([]);
 });

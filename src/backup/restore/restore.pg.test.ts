@@ -2,35 +2,23 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { testEngines } from '../../engine/testing/scratch.ts';
-import type { Engine } from '../../engine/find.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { readHistory } from '../../wal/files.ts';
 import { parseLsn } from '../../system/lsn.ts';
-import { TestPostgres, command, makeDir, suiteVersions } from '../../wal/testing/postgres.ts';
+import { TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
 import { type ArchiveEvent, slotOf } from '../archive/archiver.ts';
 import { readComplete } from '../archive/complete.ts';
 import type { BackupInfo } from '../info.ts';
-import type { SystemFolder } from '../repository.ts';
+import { type SystemFolder, openRepository } from '../repository.ts';
 import { takeBackup } from '../take.ts';
 import { TestArchiving } from '../testing/archiving.ts';
-import { countT, restoreTo } from '../testing/restored.ts';
-import { query, sourceOf, startCopy, takeOptions } from '../testing/server.ts';
+import { restoreTo, COUNT } from '../testing/restored.ts';
+import { query, sourceOf, startCopy, takeOptions, flip, scratch } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { EVERYTHING } from '../../system/testing/long-tests.ts';
-import {
-  cleanUpIn,
-  errorOf,
-  errorWith,
-  temporaryFolder,
-  smallDisk,
-} from '../../system/testing/fixtures.ts';
-
-const engineHome = temporaryFolder(afterAll);
+import { cleanUpIn, errorOf, errorWith, smallDisk } from '../../system/testing/fixtures.ts';
 
 describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   const cleanup = cleanUpIn(afterAll);
-  let engine: Engine;
   let system: SystemFolder;
   let info: BackupInfo;
   /** What to restore to, and the rows that have to be there then. */
@@ -39,44 +27,21 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   let primaryPort = 0;
 
   /** Restores to `target` in a new folder, and inspects the server before stopping it. */
-  async function restored(
-    target: string,
-  ): Promise<{ rows: number; timeline: number; left: string[] }> {
-    const folder = makeDir();
-    try {
-      const { seen: rows, timeline } = await restoreTo(
-        folder,
-        target,
-        { system, info, engine },
-        async (sql) => {
-          const found = await countT(sql);
-          await sql.query('insert into public.t values (-1)');
-          return found;
-        },
-      );
-      // readHistory refuses switch points that go backwards. Timeline 1 ends with 15 rows, so a
-      // target just after them may be on either timeline.
-      const parent = (await readHistory(join(folder, 'data', 'pg_wal'), timeline)).parents.at(
-        -1,
-      )?.timeline;
-      expect(rows < 15 ? [1] : rows > 15 ? [2] : [1, 2]).toContain(parent);
-      return { rows, timeline, left: readdirSync(folder).sort() };
-    } catch (error) {
-      expect(readdirSync(folder)).not.toContain('restore');
-      expect(existsSync(join(folder, 'data', 'postmaster.pid'))).toBe(false);
-      throw error;
-    } finally {
-      rmSync(folder, { recursive: true, force: true });
-    }
+  async function restored(target: string): Promise<{ rows: number; timeline: number }> {
+    const found = await restoreTo(system, info, target, COUNT, 'insert into public.t values (-1)');
+    const rows = found.rows[0]![0] as number;
+    const { timeline, parents } = found.history;
+    // Timeline 1 ends with 15 rows, so a target just after them may be on either timeline.
+    expect(rows < 15 ? [1] : rows > 15 ? [2] : [1, 2]).toContain(parents.at(-1)?.timeline);
+    return { rows, timeline };
   }
 
   beforeAll(async () => {
-    engine = (await testEngines(engineHome)).find((one) => one.major === version)!;
-    const server = await TestPostgres.create(version, {
-      segmentMegabytes: 1,
-      settings: { checkpoint_timeout: '1h', hot_standby: 'on', wal_log_hints: 'on' },
+    const server = await TestPostgres.small(version, cleanup, {
+      checkpoint_timeout: '1h',
+      hot_standby: 'on',
+      wal_log_hints: 'on',
     });
-    cleanup.push(() => server.destroy());
     await server.dropTemplates();
     await server.value('create table t (n int)');
     const options = await takeOptions(server, cleanup);
@@ -130,8 +95,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     await query(second.port, 'select pg_promote(true)');
     port = second.port;
     // The restored servers must not use this location, where these rows are.
-    const location = makeDir();
-    cleanup.push(() => rmSync(location, { recursive: true, force: true }));
+    const location = scratch(cleanup);
     await query(port, `create tablespace fast location '${location}'`);
     await query(port, 'alter table t set tablespace fast');
     source = { ...source, member: 'n2', port };
@@ -172,12 +136,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     expect(moments.map(({ rows }) => rows)).toEqual([5, 5, 10, 15, 15, 20, 20, 25, 25]);
     // Each restore starts a server: one for each kind of target is enough most of the time.
     for (const { target, rows } of EVERYTHING ? moments : [0, 2, 6, 7].map((i) => moments[i]!))
-      expect({ target, ...(await restored(target)) }).toEqual({
-        target,
-        rows,
-        timeline: 3,
-        left: ['data', 'log'],
-      });
+      expect(await restored(target), target).toEqual({ rows, timeline: 3 });
     expect(await query(primaryPort, 'select count(*)::int, min(n) from t')).toEqual([[25, 1]]);
   });
 
@@ -204,9 +163,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     const file = system.path('wal', broken);
     const whole = readFileSync(file);
     undo.push(() => writeFileSync(file, whole));
-    const flipped = Buffer.from(whole);
-    flipped[flipped.length - 1]! ^= 1;
-    writeFileSync(file, flipped);
+    flip(file, whole.length - 1);
     expect((await verifyStored(system, info.label)).problems).toMatchObject([
       { path: file, kind: 'wal', message: expect.stringContaining(file) },
     ]);
@@ -235,11 +192,11 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   });
 
   it('archiving resumes at its last position, and reports WAL that the server has removed', async () => {
-    const server = await TestPostgres.create(version, {
-      segmentMegabytes: 1,
-      settings: { max_wal_size: '2MB', min_wal_size: '2MB', wal_keep_size: 0 },
+    const server = await TestPostgres.small(version, cleanup, {
+      max_wal_size: '2MB',
+      min_wal_size: '2MB',
+      wal_keep_size: 0,
     });
-    cleanup.push(() => server.destroy());
     const options = await takeOptions(server, cleanup);
     const run = async (until: (event: ArchiveEvent) => boolean): Promise<ArchiveEvent[]> => {
       const archiving = new TestArchiving(options.store, () => sourceOf(server));
@@ -248,10 +205,8 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       return archiving.events;
     };
     const reach = async (): Promise<ArchiveEvent[]> => {
-      await server.value(
-        "select pg_logical_emit_message(true, 'x', repeat('x', 100000)) from generate_series(1, 25)",
-      );
-      const end = parseLsn(await server.value('select pg_current_wal_flush_lsn()'));
+      await server.writeWal(2.5);
+      const end = await server.flushed();
       return run((event) => event.kind === 'archived' && parseLsn(event.lsn) >= end);
     };
     await reach();
@@ -267,13 +222,10 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     ).toBe(names.length - 1);
 
     await reach();
-    while ((await server.value('select count(*) from pg_replication_slots where active')) !== '0')
-      await sleep(20);
+    await server.until('select count(*) from pg_replication_slots where active', '0');
     await server.value('select pg_drop_replication_slot(slot_name) from pg_replication_slots');
     for (let i = 0; i < 3; i++) {
-      await server.value(
-        "select pg_logical_emit_message(true, 'x', repeat('x', 100000)) from generate_series(1, 30)",
-      );
+      await server.writeWal(3);
       await server.value('checkpoint');
     }
     expect(await errorOf(run(() => false))).toMatchObject({
@@ -285,49 +237,33 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   });
 
   it('the archiver drops its slot on a former source', async () => {
-    const [server, before] = [
-      await TestPostgres.create(version),
-      await TestPostgres.create(version),
-    ];
-    cleanup.push(
-      () => server.destroy(),
-      () => before.destroy(),
-    );
+    const server = await TestPostgres.small(version, cleanup);
+    const before = await TestPostgres.small(version, cleanup);
     const options = await takeOptions(server, cleanup);
     await before.value(
       `select pg_create_physical_replication_slot('${slotOf(options.store)}', true), pg_create_physical_replication_slot('another', true)`,
     );
     const former = [sourceOf(before, 'n2')];
     const archiving = new TestArchiving(options.store, () => sourceOf(server), former);
-    while (
-      (await before.value('select string_agg(slot_name, $$ $$) from pg_replication_slots')) !==
-      'another'
-    )
-      await sleep(20);
-    while ((await server.value('select count(*) from pg_replication_slots where active')) !== '1')
-      await sleep(20);
+    await before.until('select string_agg(slot_name, $$ $$) from pg_replication_slots', 'another');
+    await server.until('select count(*) from pg_replication_slots where active', '1');
     await archiving.stop();
   });
 
   it.skipIf(process.getuid?.() !== 0)(
     'archiving waits for space on a full file system (needs root for tmpfs)',
     async () => {
-      const server = await TestPostgres.create(version, { segmentMegabytes: 1 });
-      cleanup.push(() => server.destroy());
+      const server = await TestPostgres.small(version, cleanup);
       const folder = smallDisk(4);
-      const { openRepository } = await import('../repository.ts');
       const store = await openRepository(join(folder, 'repository'), { make: true });
       const archiving = new TestArchiving(store, () => sourceOf(server));
       await archiving.streaming();
-      await server.value(
-        "select pg_logical_emit_message(true, 'x', repeat('x', 100000)) from generate_series(1, 80)",
-      );
+      await server.writeWal(8);
       expect(await archiving.until((event) => event.kind === 'waiting')).toMatchObject({
         error: { code: 'volume-full' },
       });
-      await command('mount', ['-o', 'remount,size=40m', folder]).catch(() =>
-        execFileSync('mount', ['-o', 'remount,size=40m', folder]),
-      );
+
+      execFileSync('mount', ['-o', 'remount,size=40m', folder]);
       await archiving.archived(server);
       await archiving.stop();
     },

@@ -1,9 +1,7 @@
 /** Incremental backups to S3, and their restore. */
-import { readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import type { Engine } from '../../engine/find.ts';
-import { testEngines } from '../../engine/testing/scratch.ts';
-import { TestPostgres, VERSIONS, makeDir } from '../../wal/testing/postgres.ts';
+import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
 import type { BackupInfo } from '../info.ts';
 import { type SystemFolder, openRepository } from '../repository.ts';
 import { takeBackup, type TakeOptions } from '../take.ts';
@@ -11,11 +9,9 @@ import { TestS3 } from '../testing/s3-server.ts';
 import { flip, sourceOf, takeOptions } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { longTest } from '../../system/testing/long-tests.ts';
-import { cleanUpIn, errorOf, errorWith, temporaryFolder } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts';
 import { TestArchiving } from '../testing/archiving.ts';
 import { restoreTo } from '../testing/restored.ts';
-
-const engineHome = temporaryFolder(afterAll);
 
 /** The number of rows, and a checksum of their contents. */
 const CONTENTS =
@@ -42,7 +38,6 @@ const flipped = (file: string): void => flip(file, statSync(file).size >> 1);
 describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 18)', () => {
   const cleanup = cleanUpIn(afterAll);
   const undo = cleanUpIn(afterEach);
-  let engine: Engine;
   let s3: TestS3;
   let server: TestPostgres;
   let options: TakeOptions;
@@ -52,30 +47,16 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
   let end = '';
 
   /** Restores to `target`, and returns the contents of the server. */
-  async function restored(
-    info: BackupInfo,
-    target: string,
-  ): Promise<{ contents: string; left: string[] }> {
-    const folder = makeDir();
-    try {
-      const { seen } = await restoreTo(folder, target, { system, info, engine }, (sql) =>
-        sql.query<{ contents: string }>(CONTENTS),
-      );
-      return { contents: seen[0]!.contents, left: readdirSync(folder).sort() };
-    } finally {
-      expect(readdirSync(folder)).not.toContain('data.fetched');
-      rmSync(folder, { recursive: true, force: true });
-    }
-  }
+  const restored = async (info: BackupInfo, target: string): Promise<unknown> =>
+    (await restoreTo(system, info, target, CONTENTS)).rows[0]![0];
 
   beforeAll(async () => {
-    engine = (await testEngines(engineHome)).find((one) => one.major === 18)!;
     s3 = await TestS3.start(cleanup, { page: 200 });
-    server = await TestPostgres.create(18, {
-      segmentMegabytes: 1,
-      settings: { checkpoint_timeout: '1h', summarize_wal: 'on', wal_keep_size: '64MB' },
+    server = await TestPostgres.small(18, cleanup, {
+      checkpoint_timeout: '1h',
+      summarize_wal: 'on',
+      wal_keep_size: '64MB',
     });
-    cleanup.push(() => server.destroy());
     await server.dropTemplates();
     options = await takeOptions(server, cleanup, {
       store: await openRepository(s3.store(), { make: true }),
@@ -107,12 +88,9 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
       second!.info.label,
     ]);
     expect(third!.info.bytes).toBeLessThan(rounds[0]!.info.bytes / 2);
-    expect(await restored(second!.info, second!.info.stopLsn)).toEqual({
-      contents: second!.contents,
-      left: ['data', 'log'],
-    });
+    expect(await restored(second!.info, second!.info.stopLsn)).toBe(second!.contents);
     s3.asked.length = 0;
-    expect(await restored(third!.info, 'latest')).toEqual({ contents: end, left: ['data', 'log'] });
+    expect(await restored(third!.info, 'latest')).toBe(end);
     const asked = s3.asked.filter(({ method }) => method === 'GET').map(({ key }) => key);
     // WAL is fetched only when it is replayed.
     const copied = asked.findLastIndex((key) =>
@@ -130,11 +108,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
   });
 
   longTest('are refused if an object in the chain is damaged, and the error names it', async () => {
-    const [full, second, newest] = rounds.map(({ info }) => info) as [
-      BackupInfo,
-      BackupInfo,
-      BackupInfo,
-    ];
+    const [full, second, newest] = [rounds[0]!.info, rounds[1]!.info, rounds[2]!.info];
     const within = `here/${system.dataKey(second.label)}/`;
     const part = s3
       .keys()
@@ -174,11 +148,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
   });
 
   longTest('are refused if an ancestor is missing', async () => {
-    const [, second, newest] = rounds.map(({ info }) => info) as [
-      BackupInfo,
-      BackupInfo,
-      BackupInfo,
-    ];
+    const [second, newest] = [rounds[1]!.info, rounds[2]!.info];
     const file = s3.file(`here/${system.key('backups', second.label, 'backup.json')}`);
     const whole = readFileSync(file);
     undo.push(() => writeFileSync(file, whole));

@@ -1,7 +1,7 @@
 /** Faults of S3: lost connections, errors, timeouts, corruption, wrong keys, expired locks. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { utimesSync } from 'node:fs';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, beforeEach } from 'vitest';
 import { type Asked, type Fault, TestS3 } from '../testing/s3-server.ts';
 import { freePort } from '../../wal/testing/postgres.ts';
 import { openRepository } from '../repository.ts';
@@ -10,10 +10,13 @@ import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts'
 
 const NEVER = new AbortController().signal;
 const cleanup = cleanUpIn(afterEach);
+let s3: TestS3;
+beforeEach(async () => {
+  s3 = await TestS3.start(cleanup);
+});
 
 /** Injects a fault into the first `times` requests that `which` selects. */
 function spoil(
-  s3: TestS3,
   fault: Fault,
   times: number,
   which: (asked: Asked) => boolean = () => true,
@@ -23,13 +26,9 @@ function spoil(
   return state;
 }
 
-async function upload(
-  store: S3Store,
-  files: Record<string, Buffer>,
-  signal = NEVER,
-): Promise<unknown[]> {
+async function upload(store: S3Store, files: Record<string, Buffer>): Promise<unknown[]> {
   const failures: unknown[] = [];
-  const target = store.target('f/one/data', signal);
+  const target = store.target('f/one/data', NEVER);
   await target.prepare();
   const tree = target.open(
     () => {},
@@ -53,7 +52,6 @@ describe('transient failures', () => {
     ['a lost answer', { kind: 'drop', done: true }],
     ['silence', { kind: 'silence' }],
   ])('%s is tried again', async (_name, fault) => {
-    const s3 = await TestS3.start(cleanup);
     // A busy machine may need longer for an answer that does come.
     const store = s3.store({ limits: { silence: fault.kind === 'silence' ? 200 : 10_000 } });
     await store.put('other', Buffer.from('x'));
@@ -64,30 +62,28 @@ describe('transient failures', () => {
       async () => expect(await store.stat('a')).toMatchObject({ size: 3 }),
       () => store.delete('a'),
     ]) {
-      const state = spoil(s3, fault, 2);
+      const state = spoil(fault, 2);
       await work();
       expect(state.left).toBe(0);
     }
-    const state = spoil(s3, fault, 2, ({ headers }) => headers['if-none-match'] !== undefined);
+    const state = spoil(fault, 2, ({ headers }) => headers['if-none-match'] !== undefined);
     expect(await store.create('b', Buffer.from('two'))).toBe(true);
     expect(state.left).toBe(0);
     expect((await store.get('b'))?.toString()).toBe('two');
   });
 
   it('an object that was corrupted in transit is sent again', async () => {
-    const s3 = await TestS3.start(cleanup);
-    spoil(s3, { kind: 'flip' }, 1);
+    spoil({ kind: 'flip' }, 1);
     await s3.store().put('a', Buffer.from('one'));
     expect((await s3.store().get('a'))?.toString()).toBe('one');
     expect(s3.asked.filter(({ method }) => method === 'PUT')).toHaveLength(2);
   });
 
   it('a download resumes where the connection broke', async () => {
-    const s3 = await TestS3.start(cleanup);
     const store = s3.store();
     const bytes = Buffer.from(Array.from({ length: 300_000 }, (_, at) => at % 251));
     await store.put('a', bytes);
-    spoil(s3, { kind: 'cut', bytes: 100_000 }, 2, ({ method }) => method === 'GET');
+    spoil({ kind: 'cut', bytes: 100_000 }, 2, ({ method }) => method === 'GET');
     expect((await store.get('a'))?.equals(bytes)).toBe(true);
     expect(
       s3.asked.filter(({ method }) => method === 'GET').map(({ headers }) => headers['range']),
@@ -99,7 +95,6 @@ describe('transient failures', () => {
   });
 
   it('a download does not resume if the object has changed', async () => {
-    const s3 = await TestS3.start(cleanup);
     const store = s3.store();
     await store.put('a', Buffer.alloc(300_000, 'a'));
     s3.fault = ({ method, headers }) => {
@@ -118,7 +113,6 @@ describe('transient failures', () => {
   });
 
   it('a persistent failure is reported after the last attempt', async () => {
-    const s3 = await TestS3.start(cleanup);
     s3.fault = () => ({ kind: 'status', status: 503, code: 'SlowDown' });
     expect(await errorOf(s3.store().put('a', Buffer.from('x')))).toEqual(
       errorWith('host-unreachable', '503 SlowDown'),
@@ -127,7 +121,6 @@ describe('transient failures', () => {
   });
 
   it('an abort ends the wait, but still allows clean-up requests', async () => {
-    const s3 = await TestS3.start(cleanup);
     const stop = new AbortController();
     const store = s3.store({
       signal: stop.signal,
@@ -150,39 +143,27 @@ describe('large objects', () => {
   const large = Buffer.alloc(170_000, 'large');
 
   it('are uploaded in parts, and lost parts are sent again', async () => {
-    const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     const count = new Map<string, number>();
     s3.fault = ({ query }) => {
       const part = query['partNumber'];
       if (part === undefined) return null;
       count.set(part, (count.get(part) ?? 0) + 1);
-      return count.get(part) === 1
-        ? part === '1'
-          ? { kind: 'drop', done: true }
-          : part === '2'
-            ? { kind: 'flip' }
-            : { kind: 'status', status: 500, code: 'InternalError' }
-        : null;
+      if (count.get(part) !== 1) return null;
+      if (part === '1') return { kind: 'drop', done: true };
+      return part === '2'
+        ? { kind: 'flip' }
+        : { kind: 'status', status: 500, code: 'InternalError' };
     };
     expect(await upload(store, { large, small: Buffer.from('small') })).toEqual([]);
-    expect([...count]).toEqual(
-      expect.arrayContaining([
-        ['1', 2],
-        ['2', 2],
-        ['3', 2],
-        ['4', 2],
-      ]),
-    );
+    expect(Object.fromEntries(count)).toEqual({ 1: 2, 2: 2, 3: 2, 4: 2 });
     expect((await store.get('f/one/data/large'))?.equals(large)).toBe(true);
     expect(s3.uploads()).toEqual([]);
   });
 
   it('are complete even if the answer to the last request was lost', async () => {
-    const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     spoil(
-      s3,
       { kind: 'drop', done: true },
       1,
       ({ method, query }) => method === 'POST' && query['uploadId'] !== undefined,
@@ -192,7 +173,6 @@ describe('large objects', () => {
   });
 
   it('do not count as complete if an answer with status 200 contains an error', async () => {
-    const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     s3.fault = ({ method, query }) =>
       method === 'POST' && query['uploadId'] !== undefined
@@ -205,7 +185,6 @@ describe('large objects', () => {
   });
 
   it('leave no parts after a permanent failure', async () => {
-    const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     s3.fault = ({ query }) =>
       query['partNumber'] === '3' ? { kind: 'status', status: 403, code: 'AccessDenied' } : null;
@@ -214,7 +193,6 @@ describe('large objects', () => {
   });
 
   it('whose upload was killed are cleared only together with their folder', async () => {
-    const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     await store.begin('f/one');
     s3.fault = ({ method, query }) =>
@@ -229,7 +207,6 @@ describe('large objects', () => {
   });
 
   it('stay within the memory limits', async () => {
-    const s3 = await TestS3.start(cleanup);
     const store = s3.store({ limits });
     const target = store.target('f/one/data', NEVER);
     const tree = target.open(
@@ -286,7 +263,6 @@ describe('error messages', () => {
     [507, 'XMinioStorageFull', '', 'volume-full', 'no room left', 'backup rm'],
     [400, 'EntityTooLarge', '', 'operation-failed', '400 EntityTooLarge', ''],
   ])('%d %s', async (status, code, body, ours, message, hint) => {
-    const s3 = await TestS3.start(cleanup);
     s3.fault = () => ({ kind: 'status', status, code, body });
     const error = (await errorOf(openRepository(s3.store(), { make: true }))) as Error;
     expect(error).toMatchObject({
@@ -301,7 +277,6 @@ describe('error messages', () => {
   });
 
   it('for a missing bucket', async () => {
-    const s3 = await TestS3.start(cleanup);
     expect(await errorOf(openRepository(s3.store({ settings: { bucket: 'nothing' } })))).toEqual(
       errorWith('no-such-backup', 'no bucket nothing'),
     );
@@ -314,7 +289,6 @@ describe('error messages', () => {
   });
 
   it('for an unreachable server', async () => {
-    const s3 = await TestS3.start(cleanup);
     const settings = { endpoint: `http://127.0.0.1:${await freePort()}` };
     expect(await errorOf(s3.store({ settings }).get('a'))).toMatchObject({
       code: 'host-unreachable',
@@ -327,7 +301,6 @@ describe('error messages', () => {
   });
 
   it('for a prefix with foreign objects', async () => {
-    const s3 = await TestS3.start(cleanup);
     await s3.store().put('thesis.txt', Buffer.from('x'));
     expect(await errorOf(openRepository(s3.store(), { make: true }))).toEqual(
       errorWith('not-ours', 'thesis.txt'),
@@ -338,7 +311,6 @@ describe('error messages', () => {
   });
 
   it('requests with temporary keys contain the signed session token', async () => {
-    const s3 = await TestS3.start(cleanup);
     await s3.store({ settings: { sessionToken: 'token' } }).list('.');
     expect(s3.asked[0]!.headers).toMatchObject({
       'x-amz-security-token': 'token',
@@ -351,7 +323,6 @@ describe('a lock', () => {
   const claimTimes = { expiry: 60_000, held: 40_000, renew: 10, wait: 5 };
 
   it('is renewed, and excludes another machine until it is released', async () => {
-    const s3 = await TestS3.start(cleanup);
     const held = await s3.store({ claimTimes }).lock('s/lock', 'a backup');
     const puts = (): number => s3.asked.filter(({ method }) => method === 'PUT').length;
     const before = puts();
@@ -361,7 +332,6 @@ describe('a lock', () => {
   });
 
   it('is taken over when it has expired by the clock of the server', async () => {
-    const s3 = await TestS3.start(cleanup);
     const claim = { host: 'elsewhere', machine: null, what: 'a backup of shop', since: 'then' };
     await s3.store().put('s/lock/abc', Buffer.from(JSON.stringify(claim)));
     const file = s3.file('here/s/lock/abc');
@@ -379,7 +349,6 @@ describe('a lock', () => {
   });
 
   it('is lost if it cannot be renewed, and its holder notices this', async () => {
-    const s3 = await TestS3.start(cleanup);
     const held = await s3
       .store({ claimTimes: { expiry: 60_000, held: 300, renew: 50 } })
       .lock('s/lock', 'a backup');
@@ -391,7 +360,6 @@ describe('a lock', () => {
   });
 
   it('does not block the process that failed to release it', async () => {
-    const s3 = await TestS3.start(cleanup);
     const first = await s3.store({ claimTimes }).lock('s/lock', 'a backup');
     s3.fault = ({ method }) =>
       method === 'DELETE' ? { kind: 'status', status: 503, code: 'SlowDown' } : null;
@@ -407,7 +375,6 @@ describe('a lock', () => {
   });
 
   it('is still respected if its object is damaged', async () => {
-    const s3 = await TestS3.start(cleanup);
     await s3.store().put('s/lock/abc', Buffer.from('{'));
     expect(await errorOf(s3.store({ claimTimes }).lock('s/lock', 'mine'))).toMatchObject({
       code: 'locked',

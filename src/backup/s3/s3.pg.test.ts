@@ -2,43 +2,28 @@
 import { readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import type { Engine } from '../../engine/find.ts';
-import { testEngines } from '../../engine/testing/scratch.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { TestPostgres, makeDir, suiteVersions } from '../../wal/testing/postgres.ts';
+import { TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
 import { type ArchiveEvent, runArchiver } from '../archive/archiver.ts';
 import type { BackupInfo } from '../info.ts';
 import { pruneBackups } from '../remove.ts';
 import { SystemFolder, openRepository } from '../repository.ts';
 import { takeBackup, type TakeOptions } from '../take.ts';
 import { TestArchiving } from '../testing/archiving.ts';
-import { countT, restoreTo } from '../testing/restored.ts';
+import { restoreTo, COUNT } from '../testing/restored.ts';
 import { TestS3 } from '../testing/s3-server.ts';
-import { sourceOf, takeOptions } from '../testing/server.ts';
+import { sourceOf, takeOptions, flip } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { longTest } from '../../system/testing/long-tests.ts';
-import { cleanUpIn, errorOf, errorWith, temporaryFolder } from '../../system/testing/fixtures.ts';
-
-const engineHome = temporaryFolder(afterAll);
+import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts';
 
 describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
   const cleanup = cleanUpIn(afterAll);
-  let engine: Engine;
   let s3: TestS3;
   let server: TestPostgres;
   let options: TakeOptions;
   let system: SystemFolder;
   let info: BackupInfo;
-
-  async function restored(target: string): Promise<{ rows: number; left: string[] }> {
-    const folder = makeDir();
-    try {
-      const { seen: rows } = await restoreTo(folder, target, { system, info, engine }, countT);
-      return { rows, left: readdirSync(folder).sort() };
-    } finally {
-      rmSync(folder, { recursive: true, force: true });
-    }
-  }
 
   /** Archives until everything that the server has written is in the store. */
   async function archive(spoilt: () => void = () => {}): Promise<ArchiveEvent[]> {
@@ -54,13 +39,8 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
   }
 
   beforeAll(async () => {
-    engine = (await testEngines(engineHome)).find((one) => one.major === version)!;
     s3 = await TestS3.start(cleanup, { page: 200 });
-    server = await TestPostgres.create(version, {
-      segmentMegabytes: 1,
-      settings: { checkpoint_timeout: '1h' },
-    });
-    cleanup.push(() => server.destroy());
+    server = await TestPostgres.small(version, cleanup, { checkpoint_timeout: '1h' });
     await server.dropTemplates();
     await server.value('create table t (n int)');
     await server.value(
@@ -94,9 +74,9 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       verdict.chain!.segments.filter(({ archived, partial }) => archived && !partial).length,
     ).toBeGreaterThan(3);
     // The segments must equal those of the server.
-    const names = (await system.store.list(system.key('wal')))
-      .map(({ key }) => key.slice(key.lastIndexOf('/') + 1))
-      .filter((name) => name.length === 24 && readdirSync(server.walDir).includes(name));
+    const names = (await system.archived()).filter(
+      (name) => name.length === 24 && readdirSync(server.walDir).includes(name),
+    );
     expect(names.length).toBeGreaterThan(2);
     for (const name of names)
       expect(
@@ -118,7 +98,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
           ? { kind: 'status', status: 500, code: 'InternalError' }
           : { kind: 'cut', bytes: 5_000 }
         : null;
-    expect(await restored('latest')).toEqual({ rows: 6, left: ['data', 'log'] });
+    expect((await restoreTo(system, info, 'latest', COUNT)).rows).toEqual([[6]]);
     expect(asked).toBeGreaterThan(100);
   });
 
@@ -134,14 +114,14 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     ] as const) {
       const file = s3.file(key);
       const whole = readFileSync(file);
-      const flipped = Buffer.from(whole);
-      flipped[0]! ^= 1;
-      writeFileSync(file, flipped);
+      flip(file, 0);
       expect((await verifyStored(system, info.label)).problems).toMatchObject([
         { path: `s3://backups/${key}`, kind, message: expect.stringContaining(shown) },
       ]);
       if (kind === 'wal')
-        expect(await errorOf(restored('latest'))).toEqual(errorWith('backup-damaged', shown));
+        expect(await errorOf(restoreTo(system, info, 'latest'))).toEqual(
+          errorWith('backup-damaged', shown),
+        );
       rmSync(file);
       expect((await verifyStored(system, info.label)).problems).toMatchObject([
         { path: `s3://backups/${key}`, message: expect.stringContaining(`${shown} is missing`) },
@@ -238,9 +218,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
         method === 'PUT' && ++asked % 3 !== 0 ? { kind: 'drop', done: asked % 2 === 0 } : null;
     });
     expect(events.filter(({ kind }) => kind === 'waiting')).toEqual([]);
-    await server.value(
-      "select pg_logical_emit_message(true, 'x', repeat('x', 100000)) from generate_series(1, 45)",
-    );
+    await server.writeWal(4.5);
     await archive();
     await archive();
     const { chain, problems } = await verifyStored(system, info.label);
@@ -254,9 +232,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     const archiving = new TestArchiving(store, () => sourceOf(server));
     await archiving.streaming();
     s3.fault = () => ({ kind: 'status', status: 503, code: 'SlowDown' });
-    await server.value(
-      "select pg_logical_emit_message(true, 'x', repeat('x', 100000)) from generate_series(1, 25)",
-    );
+    await server.writeWal(2.5);
     await archiving.until((event) => event.kind === 'waiting');
     await sleep(1_000);
     s3.fault = () => null;
@@ -297,9 +273,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       }),
     );
     await sleep(500);
-    await server.value(
-      "select pg_logical_emit_message(true, 'x', repeat('x', 100000)) from generate_series(1, 25)",
-    );
+    await server.writeWal(2.5);
     expect(await archiving).toEqual(errorWith('wal-invalid', 'it differs'));
     stop.abort();
     expect((await system.store.get(key))!.equals(other)).toBe(true);

@@ -55,7 +55,7 @@ export async function archivedBy(
   server: TestPostgres,
   found: (status: ArchiverStatus) => boolean = () => false,
 ): Promise<ArchiverStatus> {
-  const end = parseLsn(await server.value('select pg_current_wal_flush_lsn()'));
+  const end = await server.flushed();
   for (;;) {
     const status = await readStatus(folder);
     if (

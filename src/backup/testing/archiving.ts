@@ -39,8 +39,8 @@ export class TestArchiving {
   }
 
   /** Waits until all WAL that `server` has flushed so far is archived. */
-  async archived(server: Pick<TestPostgres, 'value'>): Promise<void> {
-    const end = parseLsn(await server.value('select pg_current_wal_flush_lsn()'));
+  async archived(server: TestPostgres): Promise<void> {
+    const end = await server.flushed();
     await this.until((event) => event.kind === 'archived' && parseLsn(event.lsn) >= end);
   }
 

@@ -1,51 +1,61 @@
 /** For tests: restores a backup, and inspects the resulting server. */
+import { existsSync, readdirSync, rmSync } from 'node:fs';
+import { afterAll, expect } from 'vitest';
 import { postgresAccount } from '../../system/account.ts';
 import { join } from 'node:path';
-import type { Engine } from '../../engine/find.ts';
-import type { SqlSession } from '../../engine/sql.ts';
 import type { BackupInfo } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
 import { checkRestorable, restoreData } from '../restore/restore.ts';
 import { parseTarget } from '../restore/target.ts';
-import { NEVER } from './server.ts';
+import { QUIET } from './server.ts';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
+import { testEngines } from '../../engine/testing/scratch.ts';
+import { makeDir } from '../../wal/testing/postgres.ts';
+import { readHistory } from '../../wal/files.ts';
+import type { TimelineHistory } from '../../wal/history.ts';
+
+const engineHome = temporaryFolder(afterAll);
+
+export const COUNT = 'select count(*)::int from public.t';
 
 /**
- * Restores `info` to `target` in the empty `folder`. @returns what `look` sees before the server is
- * stopped, and its timeline.
+ * Restores `info` to `target` in a new folder, and checks what is left there.
+ * @returns the results of `statements` on the restored server, and its timeline history
  */
-export async function restoreTo<T>(
-  folder: string,
-  target: string,
-  { system, info, engine }: { system: SystemFolder; info: BackupInfo; engine: Engine },
-  look: (sql: SqlSession) => Promise<T>,
-): Promise<{ seen: T; timeline: number }> {
-  const parsed = parseTarget(target);
-  const verdict = await checkRestorable(system, info, parsed, {
-    signal: NEVER,
-    onProgress: () => {},
-  });
-  const seen: T[] = [];
-  const { timeline } = await restoreData({
-    system,
-    verdict,
-    target: parsed,
-    engine,
-    account: await postgresAccount(),
-    dir: folder,
-    logFile: join(folder, 'log'),
-    superuser: 'postgres',
-    onProgress: () => {},
-    signal: NEVER,
-    settle: async (connect) => {
-      const sql = connect('postgres');
-      seen.push(await look(sql));
-      await sql.close();
-    },
-  });
-  return { seen: seen[0] as T, timeline };
-}
-
-/** How many rows table t has. */
-export async function countT(sql: SqlSession): Promise<number> {
-  return (await sql.query<{ rows: number }>('select count(*)::int as rows from public.t'))[0]!.rows;
+export async function restoreTo(
+  system: SystemFolder,
+  info: BackupInfo,
+  text: string,
+  ...statements: string[]
+): Promise<{ rows: unknown[][]; history: TimelineHistory }> {
+  const target = parseTarget(text);
+  const verdict = await checkRestorable(system, info, target, QUIET);
+  const engine = (await testEngines(engineHome)).find((one) => one.major === info.major)!;
+  const dir = makeDir();
+  const rows: unknown[][] = [];
+  try {
+    const { timeline } = await restoreData({
+      ...QUIET,
+      system,
+      verdict,
+      target,
+      engine,
+      account: await postgresAccount(),
+      dir,
+      logFile: join(dir, 'log'),
+      superuser: 'postgres',
+      settle: async (connect) => {
+        const sql = connect('postgres');
+        for (const statement of statements)
+          rows.push(...(await sql.query(statement)).map((row) => Object.values(row)));
+        await sql.close();
+      },
+    });
+    expect(readdirSync(dir).sort()).toEqual(['data', 'log']);
+    return { rows, history: await readHistory(join(dir, 'data', 'pg_wal'), timeline) };
+  } finally {
+    const left = ['restore', 'data.fetched', 'data/postmaster.pid'];
+    expect.soft(left.filter((name) => existsSync(join(dir, name)))).toEqual([]);
+    rmSync(dir, { recursive: true, force: true });
+  }
 }

@@ -20,9 +20,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import type { S3Limits } from '../s3/client.ts';
-import type { ClaimTimes } from '../s3/claim.ts';
-import { S3Store } from '../s3/s3-store.ts';
+import { S3Store, type S3StoreOptions } from '../s3/s3-store.ts';
 import type { S3Settings } from '../s3/settings.ts';
 
 export interface Asked {
@@ -31,8 +29,6 @@ export interface Asked {
   key: string;
   query: Record<string, string>;
   headers: Record<string, string | string[] | undefined>;
-  /** Bytes of the body. */
-  size: number;
 }
 
 export type Fault =
@@ -53,18 +49,14 @@ export interface TestS3Options {
   page?: number;
 }
 
-interface Context {
-  method: string;
+interface Context extends Omit<Asked, 'key'> {
   path: string;
-  query: Record<string, string>;
-  headers: Record<string, string | string[] | undefined>;
   req: IncomingMessage;
   res: ServerResponse;
   status: number;
   body: unknown;
   type: string;
   respond: boolean;
-  set: (name: string, value: string) => void;
 }
 
 interface Stored {
@@ -74,22 +66,15 @@ interface Stored {
   metadata: Record<string, unknown>;
 }
 
+type Written = { size: number; md5: string };
+
 interface Files {
   getResourcePath: (bucket: string, key: string | undefined, resource: string) => string;
   putMetadata: (bucket: string, key: string, metadata: object, md5: string) => Promise<void>;
   existsObject: (bucket: string, key: string) => Promise<boolean>;
-  putObject: (object: Stored) => Promise<{ size: number; md5: string }>;
-  putPart: (
-    bucket: string,
-    id: string,
-    part: string,
-    content: Readable,
-  ) => Promise<{ size: number; md5: string }>;
-  putObjectMultipart: (
-    bucket: string,
-    id: string,
-    parts: { number: number }[],
-  ) => Promise<{ size: number; md5: string }>;
+  putObject: (object: Stored) => Promise<Written>;
+  putPart: (bucket: string, id: string, part: string, content: Readable) => Promise<Written>;
+  putObjectMultipart: (bucket: string, id: string, parts: { number: number }[]) => Promise<Written>;
   deleteObject: (bucket: string, key: string) => Promise<void>;
 }
 
@@ -141,15 +126,11 @@ export class TestS3 {
     return s3;
   }
 
-  get endpoint(): string {
-    return `http://127.0.0.1:${this.#port}`;
-  }
-
   settings(more: Partial<S3Settings> = {}): S3Settings {
     return {
       bucket: BUCKET,
       prefix: 'here',
-      endpoint: this.endpoint,
+      endpoint: `http://127.0.0.1:${this.#port}`,
       region: 'us-east-1',
       style: 'path',
       accessKeyId: 'S3RVER',
@@ -159,14 +140,7 @@ export class TestS3 {
   }
 
   /** A store whose retries wait only for milliseconds. */
-  store(
-    more: {
-      settings?: Partial<S3Settings>;
-      limits?: Partial<S3Limits>;
-      claimTimes?: Partial<ClaimTimes>;
-      signal?: AbortSignal;
-    } = {},
-  ): S3Store {
+  store(more: Partial<S3StoreOptions> & { settings?: Partial<S3Settings> } = {}): S3Store {
     return new S3Store(this.settings(more.settings), {
       signal: more.signal ?? new AbortController().signal,
       claimTimes: { wait: 20, ...more.claimTimes },
@@ -212,13 +186,8 @@ export class TestS3 {
     const [, bucket = '', key = ''] =
       /^\/([^/]*)\/?(.*)$/.exec(decodeURIComponent(context.path)) ?? [];
     let body = await buffer(context.req);
-    const asked: Asked = {
-      method: context.method,
-      key,
-      query: context.query,
-      headers: context.headers,
-      size: body.length,
-    };
+    const { method, query, headers } = context;
+    const asked: Asked = { method, key, query, headers };
     this.asked.push(asked);
     const fault = this.fault(asked);
     if (fault?.kind === 'flip')
@@ -261,22 +230,13 @@ export class TestS3 {
         `<ListMultipartUploadsResult>${found.map((one) => `<Upload><Key>${one.key}</Key><UploadId>${one.id}</UploadId></Upload>`).join('')}</ListMultipartUploadsResult>`,
       );
     }
-    if (method === 'DELETE' && query['uploadId'] !== undefined) {
-      const dir = join(
-        this.#server.store.getResourcePath(BUCKET, undefined, 'uploads'),
-        query['uploadId'],
-      );
-      if (!existsSync(dir)) return fail(context, 404, 'NoSuchUpload');
-      rmSync(dir, { recursive: true });
-      context.status = 204;
-      return;
-    }
-    if (
-      query['uploadId'] !== undefined &&
-      !this.uploads().some(({ id }) => id === query['uploadId'])
-    )
-      return fail(context, 404, 'NoSuchUpload');
-    await next();
+    const id = query['uploadId'];
+    if (id === undefined) return next();
+    const dir = join(this.#server.store.getResourcePath(BUCKET, undefined, 'uploads'), id);
+    if (!existsSync(dir)) return fail(context, 404, 'NoSuchUpload');
+    if (method !== 'DELETE') return next();
+    rmSync(dir, { recursive: true });
+    context.status = 204;
   }
 
   #list(context: Context): void {
@@ -312,7 +272,7 @@ export class TestS3 {
 
 /** Fixes two races in s3rver: it shows unfinished objects, and removes folders still in use. */
 function mend(files: Files): void {
-  const write = (path: string, bytes: Buffer): { size: number; md5: string } => {
+  const write = (path: string, bytes: Buffer): Written => {
     mkdirSync(dirname(path), { recursive: true });
     const aside = `${path}.${randomBytes(4).toString('hex')}`;
     writeFileSync(aside, bytes);

@@ -1,7 +1,7 @@
 /** For tests: a repository in a scratch folder, and backups of throw-away servers into it. */
 import { execFileSync } from 'node:child_process';
 import { giveTree, postgresOsUser } from '../../system/os-user.ts';
-import { appendFileSync, closeSync, openSync, readSync, rmSync, writeSync } from 'node:fs';
+import { appendFileSync, rmSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client } from 'pg';
 import {
@@ -14,7 +14,8 @@ import {
 import { openRepository } from '../repository.ts';
 import type { TakeOptions } from '../take.ts';
 
-export const NEVER = new AbortController().signal;
+/** Options for work that is neither watched nor aborted. */
+export const QUIET = { signal: new AbortController().signal, onProgress: (): void => {} };
 
 /** A folder that `cleanup` deletes. */
 export function scratch(cleanup: (() => unknown)[]): string {
@@ -45,8 +46,7 @@ export async function takeOptions(
           "select to_char(clock_timestamp() at time zone 'utc', 'YYYY-MM-DD\"T\"HH24:MI:SS.USZ')",
         ),
       ),
-    onProgress: () => {},
-    signal: NEVER,
+    ...QUIET,
     ...more,
   };
 }
@@ -84,12 +84,9 @@ export async function startCopy(
 
 /** Changes one bit of the byte at `at`. */
 export function flip(file: string, at: number): void {
-  const fd = openSync(file, 'r+');
-  const byte = Buffer.alloc(1);
-  readSync(fd, byte, 0, 1, at);
-  byte[0]! ^= 0x10;
-  writeSync(fd, byte, 0, 1, at);
-  closeSync(fd);
+  const bytes = readFileSync(file);
+  bytes[at]! ^= 0x10;
+  writeFileSync(file, bytes);
 }
 
 /** Queries a local server that uses trust authentication. */

@@ -36,7 +36,7 @@ describe('repositoryOf', () => {
           control(keys),
           '--to',
           's3://backups/a',
-          { s3Endpoint: s3.endpoint, s3Region: 'eu-west-1' },
+          { s3Endpoint: s3.settings().endpoint, s3Region: 'eu-west-1' },
           true,
         )
       ).where,
@@ -44,7 +44,7 @@ describe('repositoryOf', () => {
     expect(s3.asked[0]!.headers['authorization']).toContain('/eu-west-1/s3/');
     writeFileSync(
       join(cwd, 's3.yaml'),
-      `endpoint: ${s3.endpoint}\naccessKeyId: S3RVER\nsecretAccessKey: S3RVER\n`,
+      `endpoint: ${s3.settings().endpoint}\naccessKeyId: S3RVER\nsecretAccessKey: S3RVER\n`,
     );
     chmodSync(join(cwd, 's3.yaml'), 0o600);
     for (const [env, options] of [

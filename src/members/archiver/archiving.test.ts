@@ -6,6 +6,7 @@ import {
   s3Environment,
   Story,
   type ReportInput,
+  type ArchiverInput,
 } from './archiving.ts';
 import type { ArchiverFile, ArchiverStatus } from '../../backup/archive/files.ts';
 import { ARCHIVE_SLOT } from '../../decide/group/goals.ts';
@@ -14,24 +15,16 @@ import { memberRecord, Scene } from '../../decide/group/testing/build.ts';
 
 const account = { user: 'r', password: 'p' };
 
-function file(patch: Partial<ArchiverFile> = {}): ArchiverFile {
+function fileOn(host: string, more: Partial<ArchiverInput> = {}): ArchiverFile | null {
   const scene = new Scene();
   scene.spec.archive = { to: '/srv/wal', source: null, flushMs: 2_000, hosts: null };
   scene.record!.members['n3'] = memberRecord('n3', { role: 'logger' });
   const record = scene.decide();
-  return {
-    ...archiverFile({
-      cluster: 'shop',
-      clusterId: 'id',
-      host: 'h1',
-      record,
-      spec: scene.spec,
-      account,
-      ca: 'ca',
-    })!,
-    ...patch,
-  };
+  const cluster = { cluster: 'shop', clusterId: 'id', account, ca: 'ca' };
+  return archiverFile({ ...cluster, host, record, spec: scene.spec, ...more });
 }
+
+const file = (patch: Partial<ArchiverFile> = {}): ArchiverFile => ({ ...fileOn('h1')!, ...patch });
 
 describe('the configuration of an archiver', () => {
   it('names the repository and the sources, with a slot on each PostgreSQL server', () => {
@@ -53,30 +46,8 @@ describe('the configuration of an archiver', () => {
   });
 
   it('is absent on other hosts, and for a removed group', () => {
-    const scene = new Scene();
-    scene.spec.archive = { to: '/srv/wal', source: null, flushMs: 2_000, hosts: null };
-    expect(
-      archiverFile({
-        cluster: 'shop',
-        clusterId: 'id',
-        host: 'h2',
-        record: scene.decide(),
-        spec: scene.spec,
-        account,
-        ca: 'ca',
-      }),
-    ).toBe(null);
-    expect(
-      archiverFile({
-        cluster: 'shop',
-        clusterId: 'id',
-        host: 'h1',
-        record: undefined,
-        spec: undefined,
-        account,
-        ca: 'ca',
-      }),
-    ).toBe(null);
+    expect(fileOn('h2')).toBe(null);
+    expect(fileOn('h1', { record: undefined, spec: undefined })).toBe(null);
   });
 
   it('needs a restart only for another repository or epoch', () => {

@@ -32,11 +32,10 @@ const cleanups = cleanUpIn(afterEach);
 const newest = Math.max(...Object.keys(VERSIONS).map(Number));
 
 async function primary(): Promise<TestPostgres> {
-  const server = await TestPostgres.create(newest, {
-    segmentMegabytes: 1,
-    settings: { max_wal_size: '1GB', wal_keep_size: '1GB' },
+  const server = await TestPostgres.small(newest, cleanups, {
+    max_wal_size: '1GB',
+    wal_keep_size: '1GB',
   });
-  cleanups.push(() => server.destroy());
   await server.value(`create role replicator login replication password '${PASSWORD}'`);
   await server.value(`select pg_create_physical_replication_slot('pgorbit_l1', true)`);
   // A logger with a password refuses an upstream that does not ask for it.
@@ -148,11 +147,6 @@ class Scene {
   }
 }
 
-const quorum = async (server: TestPostgres, name: string): Promise<void> => {
-  await server.value(`alter system set synchronous_standby_names = 'ANY 1 ("${name}")'`);
-  await server.value('select pg_reload_conf()');
-};
-
 describe('a logger that an agent runs', () => {
   it('votes, survives a crash and the exit of its agent, promises, and follows a new primary', async () => {
     const server = await primary();
@@ -182,7 +176,7 @@ describe('a logger that an agent runs', () => {
       user?.uid ?? process.getuid?.(),
     );
 
-    await quorum(server, 'l1@1');
+    await server.waitForStandby('l1@1');
     scene.obey({ record: { ...scene.orders.record, joined: true } });
     const load = await startLoad(server, 4);
     await until('commits are acknowledged', () => load.acknowledged() > 50);
@@ -246,16 +240,13 @@ describe('a logger that an agent runs', () => {
     await next.value(`alter system reset primary_conninfo`);
     await next.value(`alter system reset primary_slot_name`);
     await next.value('select pg_reload_conf()');
-    await until(
-      'it is cut',
-      async () => (await next.value('select count(*) from pg_stat_wal_receiver')) === '0',
-    );
+    await next.until('select count(*) from pg_stat_wal_receiver', '0');
 
     // The logger follows the candidate during recovery, and then onto its new timeline.
     scene.follow(next, 2);
     await scene.streams(next);
     expect(scene.runner.report().timeline).toBe(1);
-    await quorum(next, 'l1@2');
+    await next.waitForStandby('l1@2');
     await next.value('select pg_promote()');
     await scene.until(
       'it crosses over',
@@ -264,8 +255,7 @@ describe('a logger that an agent runs', () => {
     expect(await missing(next, acknowledged)).toBe(0);
     const second = await startLoad(next, 2, undefined, 5_000_000);
     await until('commits of the new term are acknowledged', () => second.acknowledged() > 20);
-    second.stop();
-    await second.ended;
+    await second.finish();
   });
 
   it('reloads settings, retains needed WAL, is reinitialized, and is removed', async () => {
@@ -292,11 +282,11 @@ describe('a logger that an agent runs', () => {
     await server.value(
       'create table big as select g, repeat(md5(g::text), 5) from generate_series(1, 50000) g',
     );
-    const middle = parseLsn(await server.value('select pg_current_wal_flush_lsn()'));
+    const middle = await server.flushed();
     await server.value(
       'create table more as select g, repeat(md5(g::text), 5) from generate_series(1, 50000) g',
     );
-    const end = parseLsn(await server.value('select pg_current_wal_flush_lsn()'));
+    const end = await server.flushed();
     await scene.until('it has all', (report) => report.lsn !== null && parseLsn(report.lsn) >= end);
     expect((await control.status()).oldest).toBe(oldest); // nobody has said yet what is needed
     scene.runner.setHolds([formatLsn(middle)]);
@@ -350,7 +340,7 @@ describe('a logger that an agent runs', () => {
     );
     scene.follow(server, 2);
     await scene.streams(server);
-    const now = parseLsn(await server.value('select pg_current_wal_flush_lsn()'));
+    const now = await server.flushed();
     await scene.until('it has all', (report) => report.lsn !== null && parseLsn(report.lsn) >= now);
     scene.obey({ goal: { kind: 'promise' }, term: 3 });
     await scene.until('it promises', (report) => report.promised?.term === 3);

@@ -27,6 +27,7 @@ const upstream: LoggerStatus['upstream'] = {
   heardMs: 7,
   error: null,
 };
+const follower = { timeline: 2, sent: '0/20', write: '0/18', flush: '0/18' };
 const status: LoggerStatus = {
   term: 3,
   walTerm: 2,
@@ -39,22 +40,8 @@ const status: LoggerStatus = {
   rss: 0,
   upstream,
   followers: [
-    {
-      name: 'n2@3',
-      timeline: 2,
-      sent: '0/20',
-      write: '0/18',
-      flush: '0/18',
-      apply: '0/10',
-    },
-    {
-      name: 'pg_receivewal',
-      timeline: 2,
-      sent: '0/20',
-      write: '0/18',
-      flush: '0/18',
-      apply: '0/0',
-    },
+    { ...follower, name: 'n2@3', apply: '0/10' },
+    { ...follower, name: 'pg_receivewal', apply: '0/0' },
   ],
 };
 const follow: Goal = { ...GOAL.follow, upstream: { member: 'n1', address: 'a', port: 1 } };

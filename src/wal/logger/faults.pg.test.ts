@@ -4,30 +4,27 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { startLoad } from '../testing/load.ts';
-import { TestLogger, flushed, streaming, until, upstream } from '../testing/logger.ts';
+import { TestLogger, flushed, streaming, until, upstream, standbyOf } from '../testing/logger.ts';
 import { TestPostgres, VERSIONS, command, makeDir, suiteVersions } from '../testing/postgres.ts';
 import { cleanUpIn, smallDisk } from '../../system/testing/fixtures.ts';
 import { sleep } from '../../system/lifecycle.ts';
+import type { LoggerFile } from './main.ts';
 
 const MB = 1 << 20;
 const cleanups = cleanUpIn(afterEach);
 
 async function pair(
   version: number,
-  settings: Record<string, string | number> = {},
-  change: ConstructorParameters<typeof Object>[0] = {},
+  change: Partial<LoggerFile> = {},
 ): Promise<{ server: TestPostgres; one: TestLogger }> {
-  const server = await TestPostgres.create(version, {
-    segmentMegabytes: 1,
-    settings: { wal_keep_size: '1GB', max_wal_size: '1GB', ...settings },
+  const server = await TestPostgres.small(version, cleanups, {
+    wal_keep_size: '1GB',
+    max_wal_size: '1GB',
   });
-  cleanups.push(() => server.destroy());
-  const one = await TestLogger.create(change as object);
+  const one = await TestLogger.create(change);
   cleanups.push(() => one.destroy());
-  await one.client.follow(upstream(server, 1));
-  await streaming(one);
-  await server.value(`alter system set synchronous_standby_names = 'ANY 1 (logger)'`);
-  await server.value('select pg_reload_conf()');
+  await one.follow(server, 1);
+  await server.waitForStandby('logger');
   return { server, one };
 }
 
@@ -56,25 +53,22 @@ describe.each(suiteVersions(15))('under PostgreSQL %i', (version) => {
       await expect(one.client.follow(upstream(server, term - 1))).rejects.toThrow(
         /promised to term/,
       );
-      await one.client.follow(upstream(server, term));
-      await streaming(one);
-      load.stop();
-      await load.ended;
+      await one.follow(server, term);
+      await load.finish();
     }
   });
 
   it('a standby crosses to the next timeline through the logger', async () => {
     const { server, one } = await pair(version);
     await server.value(`alter system reset synchronous_standby_names`);
-    const late = await copyOf(server, one.port, 'late');
+    const late = await standbyOf(server, one.port, cleanups, 'late');
     await late.stop();
-    await one.client.follow(upstream(server, 1));
-    await streaming(one);
+    await one.follow(server, 1);
     await server.value('create table one as select generate_series(1, 5000) g');
-    const next = await copyOf(server, one.port, 'next');
+    const next = await standbyOf(server, one.port, cleanups, 'next');
     await server.value('create table two as select generate_series(1, 5000) g');
     await streaming(one);
-    const at = parseLsn(await server.value('select pg_current_wal_flush_lsn()'));
+    const at = await server.flushed();
     await until(
       'the next primary has all',
       async () =>
@@ -98,17 +92,6 @@ describe.each(suiteVersions(15))('under PostgreSQL %i', (version) => {
   });
 });
 
-async function copyOf(primary: TestPostgres, port: number, name: string): Promise<TestPostgres> {
-  await primary.stop();
-  const copy = await primary.copyAsStandby({
-    primary_conninfo: `host=127.0.0.1 port=${port} user=postgres application_name=${name}`,
-    synchronous_standby_names: '',
-  });
-  cleanups.push(() => copy.destroy());
-  await primary.start();
-  return copy;
-}
-
 const newestVersion = Math.max(...Object.keys(VERSIONS).map(Number));
 
 describe('with little disk space', () => {
@@ -119,7 +102,7 @@ describe('with little disk space', () => {
       const ballast = join(mount, 'ballast');
       writeFileSync(ballast, Buffer.alloc(4 * MB));
       mkdirSync(join(mount, 'logger'));
-      const { server, one } = await pair(newestVersion, {}, { dir: join(mount, 'logger') });
+      const { server, one } = await pair(newestVersion, { dir: join(mount, 'logger') });
       const load = await startLoad(server, 2, [
         (n) =>
           `insert into load select ${n}, repeat(md5(g::text), 10) from generate_series(1, 300) g`,
@@ -154,11 +137,10 @@ describe('with little disk space', () => {
   );
 
   it('purges and recycles segments that are no longer needed', async () => {
-    const { server, one } = await pair(
-      newestVersion,
-      {},
-      { purge: { keepBytes: 4 * MB, keepMs: 0, everyMs: 100 }, spares: 3 },
-    );
+    const { server, one } = await pair(newestVersion, {
+      purge: { keepBytes: 4 * MB, keepMs: 0, everyMs: 100 },
+      spares: 3,
+    });
     const { oldest } = await one.client.status();
     await server.value(
       'create table big as select g, repeat(md5(g::text), 5) from generate_series(1, 100000) g',
@@ -178,24 +160,15 @@ describe('with little disk space', () => {
 
 describe.skipIf(VERSIONS[15] === undefined)('authentication', () => {
   it('a client of the logger needs the password if one is set', async () => {
-    const { one } = await pair(
-      15,
-      {},
-      { users: { replicator: formatVerifier(makeVerifier('s3cret')) } },
-    );
+    const { one } = await pair(15, {
+      users: { replicator: formatVerifier(makeVerifier('s3cret')) },
+    });
     const dir = makeDir();
     cleanups.push(() => rmSync(dir, { recursive: true, force: true }));
     const receive = (user: string, password: string): Promise<string> => {
       const conninfo = `host=127.0.0.1 port=${one.port} user=${user} password=${password}`;
-      return command(join(VERSIONS[15]!, 'pg_receivewal'), [
-        '-d',
-        conninfo,
-        '-D',
-        dir,
-        '--slot',
-        'x',
-        '--create-slot',
-      ]);
+      const args = ['-d', conninfo, '-D', dir, '--slot', 'x', '--create-slot'];
+      return command(join(VERSIONS[15]!, 'pg_receivewal'), args);
     };
     await expect(receive('replicator', 'wrong')).rejects.toThrow(
       /password authentication failed for user "replicator"/,

@@ -1,6 +1,6 @@
 import fs, { mkdirSync, readFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
-import { type AddressInfo, type Server, type Socket, createServer } from 'node:net';
+import { type Socket, createServer } from 'node:net';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
 import {
@@ -18,7 +18,7 @@ import { until } from '../testing/logger.ts';
 import { Receiver } from './receive.ts';
 import { DurableState } from './state.ts';
 import { WalStore } from './store.ts';
-import { temporaryFolder } from '../../system/testing/fixtures.ts';
+import { temporaryFolder, listenOnLoopback } from '../../system/testing/fixtures.ts';
 
 /**
  * The number of the next calls of fdatasync that fail. Each error is reported only once, as the
@@ -82,7 +82,7 @@ it('after a failed fsync, the affected WAL is zeroed and rewritten before the ne
 
 it('if fsync fails at the end of a segment, no WAL from the same read is acknowledged', async () => {
   const primary = new FakePrimary();
-  const port = await primary.listen();
+  const port = await listenOnLoopback(primary.server);
   const receiver = new Receiver(store, {
     host: '127.0.0.1',
     port,
@@ -107,7 +107,7 @@ it('if fsync fails at the end of a segment, no WAL from the same read is acknowl
     await until('it is acknowledged in the end', () => primary.acknowledged === near + 2000n);
   } finally {
     await receiver.stop();
-    await primary.close();
+    primary.close();
   }
 });
 
@@ -116,16 +116,10 @@ class FakePrimary {
   readonly asked: string[] = [];
   acknowledged: Lsn = 0n;
   #connection: ServerConnection | null = null;
-  readonly #server: Server = createServer((socket) => void this.#serve(socket));
+  readonly server = createServer((socket) => void this.#serve(socket));
 
-  async listen(): Promise<number> {
-    await new Promise<void>((resolve) => this.#server.listen(0, '127.0.0.1', resolve));
-    return (this.#server.address() as AddressInfo).port;
-  }
-
-  async close(): Promise<void> {
+  close(): void {
     this.#connection?.destroy();
-    await new Promise((resolve) => this.#server.close(resolve));
   }
 
   /** Sends all pieces in one write. */

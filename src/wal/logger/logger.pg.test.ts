@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { formatLsn, parseLsn, parseSegmentName } from '../../system/lsn.ts';
 import { findWalEnd } from '../scan.ts';
 import { startLoad, missing } from '../testing/load.ts';
-import { TestLogger, flushed, streaming, until, upstream } from '../testing/logger.ts';
+import { TestLogger, flushed, until, upstream, standbyOf } from '../testing/logger.ts';
 import {
   TestPostgres,
   VERSIONS,
@@ -31,51 +31,38 @@ async function postgres(
   cleanups.push(() => server.destroy());
   return server;
 }
-async function logger(change = {}): Promise<TestLogger> {
-  const made = await TestLogger.create(change);
+/** A new logger that streams from `server` in term 1. */
+async function loggerOf(server: TestPostgres, name?: string): Promise<TestLogger> {
+  const made = await TestLogger.create();
   cleanups.push(() => made.destroy());
+  await made.follow(server, 1, name);
   return made;
 }
 
-const synchronous = (server: TestPostgres, names: string): Promise<unknown> =>
-  server
-    .value(`alter system set synchronous_standby_names = '${names}'`)
-    .then(() => server.value('select pg_reload_conf()'));
+/** The names of the segments in a folder, in order. */
+const segmentsIn = (dir: string): string[] =>
+  readdirSync(dir)
+    .filter((name) => /^[0-9A-F]{24}$/.test(name))
+    .sort();
 
-/** A copy of the running primary's files, as of now, that follows `port`. */
-async function standbyOf(primary: TestPostgres, port: number): Promise<TestPostgres> {
-  await primary.stop();
-  const copy = await primary.copyAsStandby({
-    primary_conninfo: `host=127.0.0.1 port=${port} user=postgres application_name=n2`,
-    synchronous_standby_names: '',
-  });
-  cleanups.push(() => copy.destroy());
-  await primary.start();
-  return copy;
+const startOf = (segment: string): bigint => parseSegmentName(segment, MB)!.start;
+
+function expectCopy(dir: string, server: TestPostgres, name: string): void {
+  expect(readFileSync(join(dir, name)).equals(readFileSync(join(server.walDir, name)))).toBe(true);
 }
 
 describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
   it('acknowledges quorum commits, blocks them while it is killed, and recovers its WAL', async () => {
     const server = await postgres(version, {}, 1);
-    const one = await logger();
-    await one.client.follow(upstream(server, 1));
-    await streaming(one);
-    await synchronous(server, 'ANY 1 (logger)');
+    const one = await loggerOf(server);
+    await server.waitForStandby('logger');
     for (let round = 0; round < 3; round++) {
       const load = await startLoad(server, 4, undefined, 1 + round * 1_000_000);
       await until('commits are acknowledged', () => load.acknowledged() > 60);
       await one.end('SIGKILL');
-      const position = parseLsn(await server.value('select pg_current_wal_flush_lsn()'));
-      const { segmentSize } = { segmentSize: MB };
-      const first = readdirSync(one.walDir)
-        .filter((name) => parseSegmentName(name, segmentSize) !== null)
-        .sort()[0]!;
-      const end = await findWalEnd({
-        walDir: one.walDir,
-        timeline: 1,
-        from: parseSegmentName(first, segmentSize)!.start,
-        segmentSize,
-      });
+      const position = await server.flushed();
+      const from = startOf(segmentsIn(one.walDir)[0]!);
+      const end = await findWalEnd({ walDir: one.walDir, timeline: 1, from, segmentSize: MB });
       const before = load.acknowledged();
       await sleep(300);
       expect(load.acknowledged()).toBe(before); // nobody is there to acknowledge
@@ -84,31 +71,21 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
       expect(end.end <= position).toBe(true);
       await one.client.follow(upstream(server, 1));
       await until('commits go on', () => load.acknowledged() > before + 30);
-      load.stop();
-      await load.ended;
+      await load.finish();
     }
     // Byte for byte what the primary wrote.
     const at = parseLsn(await server.value('select pg_switch_wal()'));
     await until('the logger has the switch', async () => (await flushed(one)) >= at);
-    for (const name of readdirSync(one.walDir).filter(
-      (file) =>
-        parseSegmentName(file, MB) !== null && parseSegmentName(file, MB)!.start + BigInt(MB) <= at,
-    )) {
-      expect(
-        readFileSync(join(one.walDir, name)).equals(readFileSync(join(server.walDir, name))),
-      ).toBe(true);
-    }
+    for (const name of segmentsIn(one.walDir))
+      if (startOf(name) + BigInt(MB) <= at) expectCopy(one.walDir, server, name);
   });
 
   it('gives a standby all that was acknowledged, and follows it to the next timeline', async () => {
     const server = await postgres(version, { wal_sender_timeout: '5s' });
-    const one = await logger();
-    await one.client.follow(upstream(server, 1, 'logger@1'));
-    await streaming(one);
-    const standby = await standbyOf(server, one.port);
-    await one.client.follow(upstream(server, 1, 'logger@1'));
-    await streaming(one);
-    await synchronous(server, 'ANY 1 ("logger@1")');
+    const one = await loggerOf(server, 'logger@1');
+    const standby = await standbyOf(server, one.port, cleanups);
+    await one.follow(server, 1, 'logger@1');
+    await server.waitForStandby('logger@1');
     const load = await startLoad(server, 4);
     await until('commits are acknowledged', () => load.acknowledged() > 200);
     await server.kill();
@@ -124,7 +101,7 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
     await standby.value('select pg_promote()');
     expect(await missing(standby, acknowledged)).toBe(0);
     await one.client.follow(upstream(standby, 2, 'logger@2'));
-    await synchronous(standby, 'ANY 1 ("logger@2")');
+    await standby.waitForStandby('logger@2');
     const second = await startLoad(standby, 2, undefined, 5_000_000);
     await until('commits of the new term are acknowledged', () => second.acknowledged() > 50);
     expect(await one.client.status()).toMatchObject({ term: 2, walTerm: 2, timeline: 2 });
@@ -133,18 +110,14 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
       /cannot follow a primary of term 1/,
     );
 
-    // The old primary, as a standby of the logger, is past the fork or not: a fresh copy of
-    // timeline 1 crosses over.
-    second.stop();
-    const more = await second.ended;
+    // The new term and timeline survive a crash of the logger.
+    const more = await second.finish();
     await one.end('SIGKILL');
     await one.start();
     expect(await one.client.status()).toMatchObject({ term: 2, walTerm: 2, timeline: 2 });
-    await one.client.follow(upstream(standby, 2, 'logger@2'));
-    await streaming(one);
+    await one.follow(standby, 2, 'logger@2');
     expect(await missing(standby, more)).toBe(0);
-    const history = readFileSync(join(one.walDir, '00000002.history'));
-    expect(history.equals(readFileSync(join(standby.walDir, '00000002.history')))).toBe(true);
+    expectCopy(one.walDir, standby, '00000002.history');
   });
 
   it('starts from an upstream that lacks the history file of an old timeline', async () => {
@@ -156,43 +129,33 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
       await server.value('select pg_promote()');
     }
     rmSync(join(server.walDir, '00000002.history'));
-    const one = await logger();
-    await one.client.follow(upstream(server, 1));
-    await streaming(one);
+    const one = await loggerOf(server);
     expect(await one.client.status()).toMatchObject({ timeline: 3 });
   });
 
   it('truncates its WAL at the fork, and refuses an outdated primary and another system', async () => {
     const server = await postgres(version, {}, 1);
-    const one = await logger();
-    await one.client.follow(upstream(server, 1));
-    await streaming(one);
-    const standby = await standbyOf(server, server.port);
-    await one.client.follow(upstream(server, 1));
-    await streaming(one);
+    const one = await loggerOf(server);
+    const standby = await standbyOf(server, server.port, cleanups);
+    await one.follow(server, 1);
     // The standby is left behind, so that the logger goes past where it will be promoted.
-    await until(
-      'the standby streams',
-      async () =>
-        (await server.value(
-          `select count(*) from pg_stat_replication where application_name = 'n2'`,
-        )) === '1',
+    await server.until(
+      `select count(*) from pg_stat_replication where application_name = 'n2'`,
+      '1',
     );
     await standby.stop();
     const load = await startLoad(server, 2);
     await until('there is WAL that the standby lacks', () => load.acknowledged() > 100);
-    load.stop();
-    await load.ended;
-    const position = parseLsn(await server.value('select pg_current_wal_flush_lsn()'));
+    await load.finish();
+    const position = await server.flushed();
     await until('the logger has it', async () => (await flushed(one)) >= position);
     standby.configure({ primary_conninfo: '' });
     await standby.start();
     await standby.value('select pg_promote()');
     await standby.value('create table after_fork (number int)');
     const fork = readFileSync(join(standby.walDir, '00000002.history'), 'utf8').split('\t')[1]!;
-    await one.client.follow(upstream(standby, 2));
-    await streaming(one);
-    const there = parseLsn(await standby.value('select pg_current_wal_flush_lsn()'));
+    await one.follow(standby, 2);
+    const there = await standby.flushed();
     await until('the logger has the new timeline', async () => (await flushed(one)) >= there);
     const old = await findWalEnd({
       walDir: one.walDir,
@@ -202,11 +165,8 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
     });
     expect(formatLsn(old.end)).toBe(fork);
     const size = BigInt(MB);
-    const last = readdirSync(one.walDir)
-      .filter((name) => name.startsWith('00000001') && parseSegmentName(name, MB) !== null)
-      .sort()
-      .at(-1)!;
-    expect(parseSegmentName(last, MB)!.start).toBe(parseLsn(fork) - (parseLsn(fork) % size));
+    const last = segmentsIn(one.walDir).findLast((name) => name.startsWith('00000001'))!;
+    expect(startOf(last)).toBe(parseLsn(fork) - (parseLsn(fork) % size));
 
     await one.client.follow(upstream(server, 3));
     await until(
@@ -226,43 +186,27 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
 describe.skipIf(VERSIONS[15] === undefined)('the tools of PostgreSQL 15', () => {
   it('receive identical segments from the logger through a slot', async () => {
     const server = await postgres(15);
-    const one = await logger();
-    await one.client.follow(upstream(server, 1));
-    await streaming(one);
+    const one = await loggerOf(server);
     const load = await startLoad(server, 4);
     await until('there is WAL', () => load.acknowledged() > 300);
-    load.stop();
-    await load.ended;
+    await load.finish();
     const from = (await one.client.status()).oldest!;
     const at = parseLsn(await server.value('select pg_switch_wal()'));
     await until('the logger has it', async () => (await flushed(one)) >= at);
     const dir = makeDir();
     cleanups.push(() => rmSync(dir, { recursive: true, force: true }));
     const args = ['-h', '127.0.0.1', '-p', String(one.port), '-U', 'postgres', '-D', dir];
-    await command(join(server.bin, 'pg_receivewal'), [
-      ...args,
-      '--slot',
-      'archive',
-      '--create-slot',
-    ]);
-    const receiver = background(join(server.bin, 'pg_receivewal'), [
-      ...args,
-      '--slot',
-      'archive',
-      '--synchronous',
-      '--no-loop',
-    ]);
+    args.push('--slot', 'archive');
+    const tool = join(server.bin, 'pg_receivewal');
+    await command(tool, [...args, '--create-slot']);
+    const receiver = background(tool, [...args, '--synchronous', '--no-loop']);
     cleanups.push(() => void receiver.kill('SIGKILL'));
-    const finished = (): string[] =>
-      readdirSync(dir)
-        .filter((name) => parseSegmentName(name, 16 * MB) !== null)
-        .sort();
     // With an empty folder, pg_receivewal begins at the logger's current segment.
     await server.value(
       'create table more as select g, md5(g::text) from generate_series(1, 200000) g',
     );
     await server.value('select pg_switch_wal()');
-    await until('the tool has whole segments', () => finished().length > 0);
+    await until('the tool has whole segments', () => segmentsIn(dir).length > 0);
     await until(
       'it is seen',
       async () => (await one.client.status()).followers[0]?.name === 'pg_receivewal',
@@ -270,11 +214,8 @@ describe.skipIf(VERSIONS[15] === undefined)('the tools of PostgreSQL 15', () => 
     const ended = new Promise((resolve) => receiver.once('exit', resolve));
     receiver.kill('SIGINT');
     expect(await ended).toBe(0);
-    for (const name of finished())
-      expect(readFileSync(join(dir, name)).equals(readFileSync(join(server.walDir, name)))).toBe(
-        true,
-      );
+    for (const name of segmentsIn(dir)) expectCopy(dir, server, name);
     expect(parseLsn(from)).toBeLessThan(at);
-    await command(join(server.bin, 'pg_receivewal'), [...args, '--slot', 'archive', '--drop-slot']);
+    await command(tool, [...args, '--drop-slot']);
   });
 });

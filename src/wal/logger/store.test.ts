@@ -35,9 +35,7 @@ async function begun(
 ): Promise<{ store: WalStore; wal: WalBuilder; bytes: Buffer }> {
   const wal = new WalBuilder({ start: START, segmentSize: MB });
   while (wal.at < START + BigInt(megabytes * MB)) wal.record(3000 + (wal.records.length % 500));
-  const bytes = Buffer.concat(
-    Array.from({ length: megabytes + 1 }, (_, i) => wal.segment(START + BigInt(i * MB))),
-  );
+  const bytes = wal.segments(megabytes + 1);
   const store = await openStore();
   store.state.save({ systemIdentifier: '7', segmentSize: MB });
   store.begin({ timeline: 1, parents: [] }, START + 100n);

@@ -14,27 +14,24 @@ import {
   overwriteFlag,
 } from '../page.ts';
 import { RECORD_HEADER } from '../record.ts';
+import { RecordWalker, type WalkOptions } from '../walker.ts';
 
 export interface BuilderOptions {
   start: Lsn;
   segmentSize: number;
-  timeline?: number;
   systemIdentifier?: bigint;
-  version?: 15 | 16 | 17 | 18 | 19;
 }
 
 export class WalBuilder {
   /** Bytes by page address. */
   readonly pages = new Map<Lsn, Buffer>();
   readonly records: { start: Lsn; end: Lsn }[] = [];
-  timeline: number;
   at: Lsn;
   previous: Lsn = 0n;
   readonly #options: Required<BuilderOptions>;
 
   constructor(options: BuilderOptions) {
-    this.#options = { timeline: 1, systemIdentifier: 7n, version: 15, ...options };
-    this.timeline = this.#options.timeline;
+    this.#options = { systemIdentifier: 7n, ...options };
     this.at = options.start;
   }
 
@@ -88,7 +85,7 @@ export class WalBuilder {
     while (this.records.length > 0 && this.records.at(-1)!.start > lastWhole) this.records.pop();
     this.at = page;
     this.previous = lastWhole;
-    this.#header(overwriteFlag(PAGE_MAGIC[this.#options.version]!), 0);
+    this.#header(overwriteFlag(PAGE_MAGIC[15]!), 0);
   }
 
   /** The bytes of the segment at `start`; what was not written is zero. */
@@ -101,6 +98,14 @@ export class WalBuilder {
     return bytes;
   }
 
+  /** The first `count` segments in one piece. */
+  segments(count: number): Buffer {
+    const { start, segmentSize } = this.#options;
+    return Buffer.concat(
+      Array.from({ length: count }, (_, i) => this.segment(start + BigInt(i * segmentSize))),
+    );
+  }
+
   #page(at: Lsn): Buffer {
     return this.pages.get(at - (at % BigInt(WAL_PAGE)))!;
   }
@@ -110,9 +115,9 @@ export class WalBuilder {
     if (this.at % BigInt(WAL_PAGE) !== 0n) return;
     const page = Buffer.alloc(WAL_PAGE);
     const long = this.at % BigInt(this.#options.segmentSize) === 0n;
-    page.writeUInt16LE(PAGE_MAGIC[this.#options.version]!, 0);
+    page.writeUInt16LE(PAGE_MAGIC[15]!, 0);
     page.writeUInt16LE(flags | (long ? XLP_LONG_HEADER : 0), 2);
-    page.writeUInt32LE(this.timeline, 4);
+    page.writeUInt32LE(1, 4); // the timeline
     page.writeBigUInt64LE(this.at, 8);
     page.writeUInt32LE(remaining, 16);
     if (long) {
@@ -123,4 +128,10 @@ export class WalBuilder {
     this.pages.set(this.at, page);
     this.at += BigInt(long ? LONG_HEADER : SHORT_HEADER);
   }
+}
+
+/** A walker for the WAL of a builder with segments of 1 MB. */
+export function walkerAt(start: Lsn, more: Partial<WalkOptions>): RecordWalker {
+  const system = { segmentSize: 1 << 20, magic: PAGE_MAGIC[15]!, systemIdentifier: 7n };
+  return new RecordWalker({ start, ...system, timelines: new Set([1]), ...more });
 }

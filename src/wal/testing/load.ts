@@ -10,6 +10,8 @@ export interface Load {
   /** Resolves when all writers have ended, with the acknowledged numbers. */
   ended: Promise<number[]>;
   stop: () => void;
+  /** Stops the writers, and waits for them. */
+  finish: () => Promise<number[]>;
 }
 
 /** Produces short records, full-page images, and records longer than a segment. */
@@ -54,11 +56,16 @@ export async function startLoad(
       // The server was killed. Unacknowledged commits do not count.
     }
   });
+  const ended = Promise.all(work).then(() => acknowledged);
   return {
     acknowledged: () => acknowledged.length,
     numbers: () => [...acknowledged],
-    ended: Promise.all(work).then(() => acknowledged),
+    ended,
     stop: () => stopped.abort(),
+    finish() {
+      stopped.abort();
+      return ended;
+    },
   };
 }
 

@@ -8,7 +8,7 @@ import type { LoggerFile } from '../logger/main.ts';
 import type { Upstream } from '../logger/receive.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import { programFile } from '../../system/programs.ts';
-import { freePort } from './postgres.ts';
+import { freePort, type TestPostgres } from './postgres.ts';
 import { sleep } from '../../system/lifecycle.ts';
 
 export class TestLogger {
@@ -91,6 +91,12 @@ export class TestLogger {
     return await ended;
   }
 
+  /** Makes the logger follow a server, and waits until it streams. */
+  async follow(...server: Parameters<typeof upstream>): Promise<void> {
+    await this.client.follow(upstream(...server));
+    await streaming(this);
+  }
+
   async destroy(): Promise<void> {
     await this.end('SIGKILL');
     rmSync(this.dir, { recursive: true, force: true });
@@ -118,7 +124,7 @@ export async function until(
     if (await condition()) return;
     await sleep(20);
   }
-  throw new Error(`it never came to pass: ${what}`);
+  throw new Error(`timed out while waiting until ${what}`);
 }
 
 export const streaming = (one: TestLogger): Promise<void> =>
@@ -128,3 +134,20 @@ export const streaming = (one: TestLogger): Promise<void> =>
   );
 export const flushed = async (one: TestLogger): Promise<bigint> =>
   parseLsn((await one.client.status()).flushed ?? '0/0');
+
+/** Stops the primary for a moment to copy it. The copy follows the server at `port`. */
+export async function standbyOf(
+  primary: TestPostgres,
+  port: number,
+  cleanup: (() => unknown)[],
+  name = 'n2',
+): Promise<TestPostgres> {
+  await primary.stop();
+  const copy = await primary.copyAsStandby({
+    primary_conninfo: `host=127.0.0.1 port=${port} user=postgres application_name=${name}`,
+    synchronous_standby_names: '',
+  });
+  cleanup.push(() => copy.destroy());
+  await primary.start();
+  return copy;
+}

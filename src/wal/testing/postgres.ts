@@ -23,6 +23,7 @@ import { sleep } from '../../system/lifecycle.ts';
 import { childrenOf, identify, sendSignal } from '../../system/proc.ts';
 import { SqlSession } from '../../engine/sql.ts';
 import { quit } from '../../engine/testing/quit.ts';
+import { type Lsn, parseLsn } from '../../system/lsn.ts';
 
 const run = promisify(execFile);
 const embedded = fileURLToPath(
@@ -151,6 +152,17 @@ export class TestPostgres {
     return server;
   }
 
+  /** A server with WAL segments of 1 MB, which `cleanup` destroys. */
+  static async small(
+    version: number,
+    cleanup: (() => unknown)[],
+    settings: Record<string, string | number> = {},
+  ): Promise<TestPostgres> {
+    const server = await TestPostgres.create(version, { segmentMegabytes: 1, settings });
+    cleanup.push(() => server.destroy());
+    return server;
+  }
+
   get walDir(): string {
     return join(this.data, 'pg_wal');
   }
@@ -167,16 +179,7 @@ export class TestPostgres {
     this.port ||= await freePort(); // the same after a restart: standbys know it
     this.configure({ port: this.port });
     try {
-      await command(join(this.bin, 'pg_ctl'), [
-        '-D',
-        this.data,
-        '-l',
-        join(this.dir, 'log'),
-        '-w',
-        '-t',
-        '60',
-        'start',
-      ]);
+      await this.#pgCtl('start', '-l', join(this.dir, 'log'), '-t', '60');
     } catch (error) {
       throw new Error(
         `${(error as Error).message}\n${this.log.split('\n').slice(-12).join('\n')}`,
@@ -244,6 +247,25 @@ export class TestPostgres {
     }
   }
 
+  async until(sql: string, wanted: string): Promise<void> {
+    while ((await this.value(sql)) !== wanted) await sleep(20);
+  }
+
+  async flushed(): Promise<Lsn> {
+    return parseLsn(await this.value('select pg_current_wal_flush_lsn()'));
+  }
+
+  async writeWal(megabytes: number): Promise<void> {
+    const message = "pg_logical_emit_message(true, 'x', repeat('x', 100000))";
+    await this.value(`select ${message} from generate_series(1, ${megabytes * 10})`);
+  }
+
+  /** Makes commits wait for the standby with this name. */
+  async waitForStandby(name: string): Promise<void> {
+    await this.value(`alter system set synchronous_standby_names = 'ANY 1 ("${name}")'`);
+    await this.value('select pg_reload_conf()');
+  }
+
   get pid(): number | null {
     const file = join(this.data, 'postmaster.pid');
     return existsSync(file) ? Number(readFileSync(file, 'utf8').split('\n')[0]) : null;
@@ -268,8 +290,11 @@ export class TestPostgres {
   }
 
   async stop(): Promise<void> {
-    if (this.pid !== null)
-      await command(join(this.bin, 'pg_ctl'), ['-D', this.data, '-w', '-m', 'fast', 'stop']);
+    if (this.pid !== null) await this.#pgCtl('stop', '-m', 'fast');
+  }
+
+  #pgCtl(action: string, ...options: string[]): Promise<string> {
+    return command(join(this.bin, 'pg_ctl'), ['-D', this.data, '-w', ...options, action]);
   }
 
   /** Starts a copy of the stopped server as a standby that only replays its own WAL. */
