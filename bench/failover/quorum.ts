@@ -32,6 +32,11 @@ const BACK_MS = 120_000;
  */
 const FROZEN_MS = 1000;
 const STALE_MS = 3000;
+/**
+ * The age of a cluster before its first failure. Eight seconds after the start of a Node process, V8
+ * collects all garbage two or three times (memory-reducer.cc), which says nothing about a failover.
+ */
+const SETTLED_MS = 13_000;
 
 /** The group of the rows of floor.ts. */
 const BARE = 'quorum, bare commands';
@@ -45,13 +50,14 @@ export async function quorum(context: BenchContext): Promise<BenchResult> {
   const ups: number[] = [];
   const rows: Row[] = [];
   for (let round = 1; round <= rounds; round += 1) {
+    const startedAt = performance.now();
     const { cluster, ms } = await bringUp();
     context.say(`up ${round}: healthy in ${seconds(ms)} s`);
     ups.push(seconds(ms));
     try {
       await initialise(await cluster.uri(), context.quick ? 1 : 5);
       const targets = await targetsIn(cluster);
-      await writeOut(cluster, targets);
+      await sleep(context.quick ? 0 : Math.max(0, startedAt + SETTLED_MS - performance.now()));
       const bench = new QuorumBench(context, cluster, targets);
       for (const step of Object.keys(STEPS) as Step[])
         if (steps.includes(step)) rows.push(await bench.round(step, round));
@@ -105,13 +111,15 @@ async function bringUp(): Promise<{ cluster: TestCluster; ms: number }> {
 }
 
 /**
- * Writes the loaded tables to disk. Otherwise the first failover would share the disk with this work,
- * unlike the failover by bare commands, which follows the checkpoints of a switchover.
+ * Gives every measurement the same start: nothing waits to be written to disk, and the WAL segment is
+ * new. A promotion copies the used part of the last segment, and a catch-up streams it again.
  */
 async function writeOut(cluster: TestCluster, targets: readonly Target[]): Promise<void> {
   for (const target of targets) {
     const client = await connectTo(target);
-    await client.query('checkpoint').finally(() => client.end());
+    await client
+      .query('select pg_switch_wal() where not pg_is_in_recovery(); checkpoint')
+      .finally(() => client.end());
   }
   await syncTree(cluster.home);
 }
@@ -171,6 +179,7 @@ class QuorumBench {
   async round(step: Step, round: number): Promise<Row> {
     const { cluster, context } = this;
     await this.#place(step);
+    await writeOut(cluster, this.#targets);
     const primary = await cluster.primary();
     const writer = await Writer.start({
       targets: () => this.#anyOrder(),
@@ -241,6 +250,7 @@ class QuorumBench {
         ['switchover', () => group.switchOver()],
         ['postgres killed', () => group.failOver()],
       ] as const) {
+        await writeOut(this.cluster, this.#targets);
         const old = group.primary;
         const target = this.#targets.find(({ port }) => port === old.port)!;
         const writer = await Writer.start({

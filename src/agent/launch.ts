@@ -42,6 +42,9 @@ const NODE_FLAGS: readonly string[] = [
   '--max-semi-space-size=1',
   '--optimize-for-size',
   '--max-old-space-size=128',
+  // In a failover, an agent should neither compile code again nor wait for threads on a busy machine.
+  '--no-flush-bytecode',
+  '--single-threaded-gc',
 ];
 
 /**

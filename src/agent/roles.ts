@@ -11,7 +11,7 @@ import type { WalPosition } from '../model/record.ts';
 import type { ClusterRef, MemberReport } from '../model/report.ts';
 import type { Role, SecretsDocument } from '../model/spec.ts';
 import type { Lifecycle } from '../system/lifecycle.ts';
-import { holdWal, releaseArchived, showViews, type Upkeep } from './upkeep.ts';
+import { holdWal, rehearsePromise, releaseArchived, showViews, type Upkeep } from './upkeep.ts';
 
 /** Runs one member, whatever its role. */
 interface Runner {
@@ -51,11 +51,13 @@ type Run = (options: RoleOptions) => Charge;
 const runPostgres: Run = ({ place, environment, orders, onReport, archived }) => {
   const runner = new MemberRunner(place, environment, orders, onReport);
   const views = showViews(runner);
+  const rehearse = rehearsePromise(runner);
   return {
     runner,
     upkeep: async () => {
       await releaseArchived(runner, archived());
       await views();
+      await rehearse();
     },
     postgres: runner.member,
     environment: runner.member.environment,

@@ -10,8 +10,12 @@ import type { MemberRunner } from '../members/postgres/runner.ts';
 import type { Endpoint, WalPosition } from '../model/record.ts';
 import { parseLsn } from '../system/lsn.ts';
 import { installViews } from '../members/postgres/views/install.ts';
+import { positionOfStandby } from '../members/postgres/steps/replay.ts';
 
 export type Upkeep = () => Promise<void>;
+
+/** The limit for the duration of rehearsePromise(), and for the lag of the replica. */
+const REHEARSAL_MS = 1_000;
 
 /**
  * Creates the pgorbit views. Only the primary does this: the other members get them through its
@@ -33,6 +37,23 @@ export function showViews({ member }: MemberRunner): Upkeep {
         message: `database ${database} has no pgorbit views: ${toReport(error).message}`,
       });
     }
+  };
+}
+
+/**
+ * Reads the end of a replica's WAL once, as its promise in an election does. The first time takes
+ * several times as long, because the code has to be compiled, and clients wait during an election.
+ */
+export function rehearsePromise({ member }: MemberRunner): Upkeep {
+  let done = false;
+  return async () => {
+    const { observation, orders } = member;
+    if (done || orders.spec.storage !== 'local' || observation?.streamingFrom == null) return;
+    // All WAL that is not replayed yet would be read.
+    if (observation.lagMs === null || observation.lagMs > REHEARSAL_MS) return;
+    done = true;
+    await member.sql().upstream();
+    await positionOfStandby(member, AbortSignal.timeout(REHEARSAL_MS));
   };
 }
 

@@ -178,7 +178,8 @@ export abstract class MemberLoop<F, S extends { do: string }> {
     const { member } = this;
     try {
       const { orders } = member;
-      const facts = this.knownFacts?.(orders) ?? (await member.facts());
+      const known = this.knownFacts?.(orders) ?? null;
+      const facts = known ?? (await member.facts());
       // There are newer orders, or the loop is being stopped: begin no step.
       if (member.orders !== orders || signal.aborted) return 0;
       this.facts = facts;
@@ -186,7 +187,7 @@ export abstract class MemberLoop<F, S extends { do: string }> {
       const step = this.decide(orders, facts);
       this.step = step;
       if (isRest(step)) return await this.rest(step);
-      this.tell();
+      if (known === null) this.tell();
       this.arrived();
       await this.#take(step, signal);
       // The next orders follow a promise soon. Another look would only delay them.

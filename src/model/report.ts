@@ -139,7 +139,10 @@ export interface MemberReport {
   goalTerm: number;
   /** Number of client sessions, without those of pgorbit. */
   sessions: number | null;
-  /** Whether the last shutdown was clean, according to pg_control. */
+  /**
+   * Whether the last shutdown was clean, according to pg_control. After a crash of the postmaster,
+   * this is false even while other processes of the server are left and `pid` is still set.
+   */
   cleanStop: boolean | null;
   /** Where the WAL of a primary ends that was stopped cleanly because of the goal `stop`, else null. */
   stoppedAt: WalPosition | null;

@@ -183,7 +183,8 @@ class OtherAccount implements Account {
     const child = fork(programFile('tasks'), {
       cwd: '/',
       env: { ...cleanEnvironment(), ...accountVariable(this.user) },
-      execArgv: ['--max-old-space-size=256'],
+      // See NODE_FLAGS in agent/launch.ts.
+      execArgv: ['--max-old-space-size=256', '--no-flush-bytecode', '--single-threaded-gc'],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });
     const gone = (): void => {

@@ -277,7 +277,13 @@ export async function feedWalker(
   walker: RecordWalker,
   options: { until?: Lsn; signal?: AbortSignal | undefined },
 ): Promise<ScanStop | null> {
-  let buffers: [Buffer, Buffer] = [Buffer.allocUnsafe(CHUNK), Buffer.allocUnsafe(CHUNK)];
+  // The buffers grow on demand. An election reads only a few pages, and should not wait for the
+  // garbage collection that large buffers start.
+  let buffers: [Buffer, Buffer] = [Buffer.allocUnsafe(SEARCH_CHUNK), Buffer.alloc(0)];
+  const room = (index: 0 | 1, bytes: number): Buffer => {
+    if (buffers[index].length < bytes) buffers[index] = Buffer.allocUnsafe(CHUNK);
+    return buffers[index].subarray(0, bytes);
+  };
   let stop: ScanStop | null = null;
   let ahead: { at: Lsn; got: Promise<number | null> } | null = null;
   try {
@@ -289,7 +295,7 @@ export async function feedWalker(
         chunkLength(at, reader.segmentSize),
         walker.records === 0 ? SEARCH_CHUNK : CHUNK,
       );
-      const into = buffers[0].subarray(0, wanted);
+      const into = room(0, wanted);
       // An unneeded read-ahead has to finish first, because the next read may close its file.
       if (ahead?.at !== at) await ahead?.got.catch(() => {});
       const got: number | null = await (ahead?.at === at ? ahead.got : reader.read(at, into));
@@ -300,7 +306,7 @@ export async function feedWalker(
       const next: Lsn = at + BigInt(wanted);
       if (walker.records > 0 && got === wanted && segmentOffset(next, reader.segmentSize) !== 0) {
         const size = chunkLength(next, reader.segmentSize);
-        const reading = reader.read(next, buffers[1].subarray(0, size));
+        const reading = reader.read(next, room(1, size));
         reading.catch(() => {}); // the next iteration awaits the read and throws its error
         ahead = { at: next, got: reading };
       }

@@ -159,9 +159,12 @@ export function primaryDown(context: Context): boolean {
   const asked = primary.goal.kind === 'stop';
   // The data directory is lost, so there is nothing to restart.
   const gone = report?.empty === true;
+  // The voters can promise while the last processes of a crashed primary are being killed, because
+  // elect() waits for the end of these processes.
+  const mayBeginElection = spec.storage === 'local' && report?.cleanStop === false;
   if (
     report === null ||
-    report.pid !== null ||
+    (report.pid !== null && !mayBeginElection) ||
     asked ||
     (report.incarnation !== primary.incarnation && !gone) ||
     report.goalTerm !== record.term
@@ -193,7 +196,7 @@ export function primaryDown(context: Context): boolean {
       finish(context, false, `canceled because the primary ${primary.name} crashed`);
     return true;
   }
-  if (gone) return false;
+  if (gone || report.pid !== null) return false;
   // Restart it in place. Wait longer after each failure, so that a broken primary is not restarted
   // in a tight loop.
   const patience = Math.min(30_000, report.failures * 2_000);

@@ -971,3 +971,17 @@ describe('a request', () => {
     expect(() => local.ask({ ...anyway, force: true })).toThrow(/local storage/);
   });
 });
+
+it('begins an election while processes of the crashed primary are left, and ends it after them', () => {
+  const dying = { ...down(false), pid: 100 };
+  const scene = new Quorum().report('n1', dying);
+  expect(scene.decide().promotion?.phase).toBe('promise');
+  scene.promise('n2', '0/200').promise('n3', '0/200').report('n1', { goalTerm: 2 });
+  expect(scene.decide().promotion?.phase).toBe('promise');
+  expect(scene.report('n1', { pid: null }).decide().promotion?.phase).toBe('promote');
+
+  const manual = new Quorum().report('n1', dying);
+  manual.spec.failover = 'manual';
+  expect(manual.decide().members['n1']?.restarts, 'no restart yet').toBe(1);
+  expect(new Scene().report('n1', dying).decide().promotion, 'on a shared volume').toBeNull();
+});

@@ -97,14 +97,15 @@ export class LoggerMember {
     const { account, machine } = this.environment;
     await this.adopt();
     const holding = await holdingOf(place, machine);
+    const process = await this.#look();
     const data =
       holding.kind === 'data'
         ? {
             incarnation: holding.marker.incarnation,
-            empty: !(await machine.lookAtLogger(place.dataDir, account)).begun,
+            empty:
+              process === 'none' && !(await machine.lookAtLogger(place.dataDir, account)).begun,
           }
         : null;
-    const process = await this.#look();
     const runtime = await machine.readRuntime(place.homeDir);
     const demands = JSON.stringify([orders.tls?.remote]);
     const upstream =

@@ -18,8 +18,8 @@ export interface Following {
 
 export interface Facts {
   /**
-   * The member's folder; null if it is missing or not this member's. `empty`: the process has not
-   * stored its state file in it yet.
+   * The member's folder; null if it is missing or not this member's. `empty`: no process runs, and
+   * none has stored its state file in the folder yet.
    */
   data: { incarnation: number; empty: boolean } | null;
   /** The folder is there, but its content is that of another member of the group. */

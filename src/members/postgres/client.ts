@@ -107,10 +107,11 @@ export class SqlClient extends SqlSession implements PostgresClient {
   }
 
   async upstream(): Promise<UpstreamLook> {
+    // The view pg_stat_activity adds joins to this function, which take milliseconds to plan.
     const row = await this.#row<UpstreamLook>(
       `select current_setting('primary_conninfo') as conninfo,
-         array(select pid from pg_stat_activity where backend_type = 'walreceiver') as receivers,
-         exists (select from pg_stat_activity where backend_type = 'startup' and wait_event = 'RecoveryRetrieveRetryInterval') as waiting`,
+         array(select pid from pg_stat_get_activity(null) where backend_type = 'walreceiver') as receivers,
+         exists (select from pg_stat_get_activity(null) where backend_type = 'startup' and wait_event = 'RecoveryRetrieveRetryInterval') as waiting`,
     );
     return row ?? { conninfo: '?', receivers: [], waiting: false };
   }

@@ -113,6 +113,8 @@ export class Member {
   readonly data: DataDirectory;
   /** Whether the last server ended by itself during recovery. */
   endedInRecovery = false;
+  /** True while the remaining processes of a primary are killed after its postmaster has crashed. */
+  crashed = false;
   readonly log: ServerLog;
   orders: Orders;
   postmaster: Postmaster | null = null;
@@ -347,7 +349,12 @@ export class Member {
   async #sweep(): Promise<void> {
     if (this.#swept) return;
     const { dataDir, cgroupOf, member } = this.place;
-    const { killed } = await this.#machine.fence(dataDir, cgroupOf(member));
+    const control = this.#lastLook?.control ?? {};
+    this.crashed = this.pid !== null && 'state' in control && control.state === 'in production';
+    if (this.crashed) this.environment.progressed();
+    const { killed } = await this.#machine.fence(dataDir, cgroupOf(member)).finally(() => {
+      this.crashed = false;
+    });
     this.#swept = true;
     if (killed > 0)
       this.environment.log.info(
@@ -582,7 +589,8 @@ export class Member {
     const { homeDir } = this.place;
     const { user } = this.environment.account;
     // An election waits for this configuration, and the running server was looked at a moment ago.
-    const hurried = goal.kind === 'promise' && this.postmaster !== null;
+    const { kind } = this.orders.goal;
+    const hurried = (kind === 'promise' || kind === 'promote') && this.postmaster !== null;
     const credentials = ownCredentials(this);
     const [data, reached] = await allEnded([
       (hurried ? this.#lastLook : null) ?? this.lookAtData(),

@@ -13,6 +13,8 @@ export interface ReportInput {
   facts: Facts | null;
   observation: Observation | null;
   pid: number | null;
+  /** See Member.crashed. */
+  crashed?: boolean;
   step: Step | null;
   doing: string | null;
   error: ErrorReport | null;
@@ -27,6 +29,8 @@ export interface ReportInput {
 
 export function reportOf(input: ReportInput): MemberReport {
   const { place, orders, facts, observation } = input;
+  // Facts that were determined before the server went down do not say how it was shut down.
+  const stopped = input.pid === null && facts?.process === 'none' ? facts : null;
   return {
     group: place.group,
     member: place.member,
@@ -64,10 +68,8 @@ export function reportOf(input: ReportInput): MemberReport {
     reached: input.step?.do === 'nothing' && input.step.reached ? orders.goal.kind : null,
     goalTerm: orders.term,
     sessions: observation?.sessions ?? null,
-    // Facts that were determined before the server went down do not say how it was shut down.
-    cleanStop:
-      input.pid === null && facts?.process === 'none' ? (facts.data?.cleanStop ?? null) : null,
-    stoppedAt: input.pid === null && facts?.process === 'none' ? facts.stoppedAt : null,
+    cleanStop: input.crashed ? false : (stopped?.data?.cleanStop ?? null),
+    stoppedAt: stopped?.stoppedAt ?? null,
     error: input.error,
     failures: input.failures,
   };

@@ -62,6 +62,7 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
       facts: this.facts,
       observation: member.observation,
       pid: member.pid,
+      crashed: member.crashed,
       step: this.step,
       doing: member.step,
       error:

@@ -10,6 +10,12 @@ import type { Member } from '../member.ts';
 import { ownTablespaces } from '../tablespaces.ts';
 
 /**
+ * A rewind usually follows a promotion. It begins after this time, so that the first commits on the
+ * new primary do not compete with it for the processor and the disk. ms
+ */
+const SPARE_MS = 100;
+
+/**
  * Before the first change, the marker file is set to incarnation 0, so that the data count as
  * incomplete. If the rewind is interrupted or fails after that, or if it is not possible at all, the
  * data are set aside and the member gets a new copy.
@@ -23,6 +29,8 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
     throw new PgorbitError('internal', `${place.member} cannot be rewound without an upstream`);
   const from = goal.rewindFrom ?? goal.upstream;
   member.nowDoing(`rewinding to ${displayName(from)}`);
+  await member.sleep(SPARE_MS, signal);
+  signal.throwIfAborted();
   const started = member.now();
   let begun = false;
   const source = member.connect(from);

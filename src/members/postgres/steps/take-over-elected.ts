@@ -44,12 +44,14 @@ export async function takeOverElected(
     disconnect(member, goal, term, signal),
     seen !== null && sameSlots(seen.slots, goal.slots) ? null : member.sql().syncSlots(goal.slots),
     reserveTimelines(member, goal.timeline),
-    member.sql().resumeReplay(),
+    seen?.replayPaused === false ? null : member.sql().resumeReplay(),
   ]);
   // Replay is completed before the promotion is requested. Otherwise a server that has much WAL to
   // replay could not be distinguished from one that hangs.
   if (parseLsn(seen?.lsn ?? '0/0') < parseLsn(end.lsn)) {
     member.nowDoing('replaying');
+    // Somebody may have paused it since the last look.
+    await member.sql().resumeReplay();
     await replayTo(member, parseLsn(end.lsn), signal);
     member.step = PREPARING;
   }
