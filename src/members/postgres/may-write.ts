@@ -45,8 +45,12 @@ export function refuseUnleased(member: Member, as: 'primary' | 'standby', goal: 
     mayWrite(member)
   )
     return;
-  const why = member.environment.superseded()
-    ? 'the other site is the primary one now'
-    : "the agents' majority is out of reach, so that another may have been promoted";
+  const why = whyNoWrites(member);
   throw new PgorbitError('unsafe', `${member.place.member} does not accept writes: ${why}`);
 }
+
+/** The reason for which mayWrite() is false. */
+export const whyNoWrites = ({ environment }: Member): string =>
+  environment.superseded()
+    ? 'the other site is the primary one now'
+    : 'its lease has expired, because a majority of the agents is out of reach, so another member may be promoted';

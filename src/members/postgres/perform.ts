@@ -4,7 +4,7 @@
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { withSettings } from '../../engine/accounts.ts';
-import { mayGoOn } from './may-write.ts';
+import { mayGoOn, mustStop, whyNoWrites } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Step } from './next-step.ts';
 import { attach, type AttachTimes } from './steps/attach.ts';
@@ -86,12 +86,21 @@ export async function perform(
       await holdAtLogger(member);
       await start(member, step.as);
       return null;
-    case 'stop':
+    case 'stop': {
       member.nowDoing(step.mode === 'smart' ? 'waiting for its sessions to end' : 'stopping');
       if (step.astray) await noteAstray(member);
+      const why = step.mode === 'immediate' && mustStop(member) ? whyNoWrites(member) : null;
       // The end of an adopted server is noticed a little later. Until then, the step would repeat.
       if (await member.stop(step.mode, signal)) await member.postmaster?.exited;
+      // The event comes last, because the stop must not wait for the disk.
+      if (why !== null)
+        member.tell({
+          level: 'warning',
+          kind: 'primary-stopped',
+          message: `stopped ${member.place.member} at once: ${why}`,
+        });
       return null;
+    }
     case 'configure':
       await holdAtLogger(member);
       await member.reload();
