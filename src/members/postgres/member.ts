@@ -263,7 +263,10 @@ export class Member {
     // Another promotion may begin a timeline with the same number later.
     if (!primary) this.history = null;
     else if (this.history?.timeline !== observation.timeline)
-      await this.#readHistory(observation.timeline);
+      this.history = {
+        timeline: observation.timeline,
+        begins: await this.data.history(observation.timeline),
+      };
     const stopped =
       process === 'none' && whole !== null && data !== null
         ? await howItStopped(this.data, data.control, goal.kind === 'stop', this.environment.log)
@@ -326,13 +329,6 @@ export class Member {
         this.postmaster === null && whole ? data : null,
       ),
       systemIdentifier: observation?.systemIdentifier ?? null,
-    };
-  }
-
-  async #readHistory(timeline: number): Promise<void> {
-    this.history = {
-      timeline,
-      begins: await this.data.history(timeline),
     };
   }
 
