@@ -91,7 +91,7 @@ describe('two sites, a quorum group on three hosts and two copies on one', () =>
     const again = await b.cli('up');
     expect(again).toMatchObject({
       code: 0,
-      stdout: expect.stringContaining('It is the standby site of a and follows it'),
+      stdout: expect.stringContaining('It is the standby site of a and serves reads'),
     });
     expect(again.stdout).not.toMatch(/target_session_attrs=read-write|switchover --to/);
     expect(await b.cli('switchover')).toMatchObject({ code: 3 });

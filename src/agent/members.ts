@@ -378,10 +378,7 @@ export class HostMembers {
     const member = record?.members[name];
     // All are known before any member runs.
     if (cluster === null || secrets === null || member === undefined)
-      throw new PgorbitError(
-        'internal',
-        `${name} runs, and its cluster's documents do not say how`,
-      );
+      throw new PgorbitError('internal', `${name} is running, but its cluster has no record of it`);
     if (postgres === null && present === null)
       throw new PgorbitError('usage', `${name} is a ${member.role}: it has no data`);
     if (postgres !== null) {
@@ -474,7 +471,7 @@ export class HostMembers {
       });
     if (this.#drills.has(key))
       throw new PgorbitError('state-conflict', `a drill of ${name} is under way`, {
-        hint: 'wait for its end',
+        hint: 'wait until it has ended',
       });
     this.#drills.add(key);
     try {

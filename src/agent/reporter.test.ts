@@ -96,9 +96,9 @@ it('logs once that reports are not accepted, and once that they are again', asyn
   await next(fixture);
   fixture.now = 9_000;
   const last = await next(fixture);
-  expect(fixture.warned).toEqual(['the deciding agent does not take reports, or there is none']);
+  expect(fixture.warned).toEqual(['the leading agent does not accept reports, or there is none']);
   fixture.reporter.answered(last, true);
-  expect(fixture.warned[1]).toBe('the deciding agent answers again');
+  expect(fixture.warned[1]).toBe('the leading agent answers again');
 });
 
 it('sends a report early with other messages, unless a lease depends on it', () => {

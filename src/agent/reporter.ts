@@ -127,7 +127,7 @@ export class Reporter {
     this.#open = this.#open.filter((one) => one.id > id);
     if (known) {
       this.#takenAt = Math.max(this.#takenAt, sent?.at ?? -Infinity);
-      if (this.#silent) this.#options.log.info({}, 'the deciding agent answers again');
+      if (this.#silent) this.#options.log.info({}, 'the leading agent answers again');
       this.#silent = false;
       this.#options.onTaken?.();
     } else {
@@ -163,6 +163,6 @@ export class Reporter {
     // again.
     if (this.#silent || clock.now() - Math.max(this.#takenAt, this.#since) < PATIENCE_MS) return;
     this.#silent = true;
-    log.warn({}, 'the deciding agent does not take reports, or there is none');
+    log.warn({}, 'the leading agent does not accept reports, or there is none');
   }
 }

@@ -66,7 +66,7 @@ export class Standing {
     this.#enrolment = enrolment;
     life.every(
       ANNOUNCE_EVERY_MS,
-      'saying where this agent is',
+      'announcing the address of this agent',
       () => this.#announce(life.signal),
       this.#news,
     );

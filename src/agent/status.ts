@@ -333,7 +333,8 @@ function health(look: Look): Health {
     return { state: 'degraded', reason: 'the manifest has just been changed' };
   if (record.promotion !== null)
     return { state: 'down', reason: promotionReason(record, look.reports) };
-  if (record.primary === null) return { state: 'down', reason: 'the first member is being made' };
+  if (record.primary === null)
+    return { state: 'down', reason: 'the first member is being created' };
   if (record.standbySite === true) return standbyHealth(look, record);
   const primary = members.find((member) => member.name === record.primary);
   if (primary?.state === 'unknown' && members.some((member) => member.state === 'streaming')) {

@@ -69,7 +69,7 @@ export async function detachMember(
       );
     await check(control, found, name, force);
     progress.background = `Run the same command again: it continues where it stopped. \`pgorbit status --cluster ${name}\` shows how far the new cluster is.`;
-    progress.step(`promote ${member.name}, and cut it from ${spec.cluster}`);
+    progress.step(`promote ${member.name}, and detach it from ${spec.cluster}`);
     const {
       detached: { owner, point },
       major,

@@ -160,7 +160,7 @@ async function cgroup(): Promise<Result> {
       mend: 'run as root, or under systemd with Delegate=yes',
     };
   await group.remove();
-  return { state: 'ok', found: 'each member gets a group of its own, which is its fence' };
+  return { state: 'ok', found: 'each member gets its own cgroup, by which it can be fenced' };
 }
 
 async function clones(home: string): Promise<Result> {
@@ -229,7 +229,7 @@ function locale(env: NodeJS.ProcessEnv): Result {
   if (/utf-?8/i.test(now)) return { state: 'ok', found: now };
   return {
     state: 'warn',
-    found: `${now}: the terminal may show other than ASCII characters wrongly`,
+    found: `${now}: the terminal may show non-ASCII characters wrongly`,
     mend: 'export LANG=C.UTF-8',
   };
 }

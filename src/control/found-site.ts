@@ -66,7 +66,7 @@ export async function checkFounding(
     if (other !== null && other !== major)
       throw new PgorbitError(
         'unsafe',
-        `${standbyOf} runs PostgreSQL ${other}, ${spec.cluster} would run ${major}: the files of one are not readable for the other`,
+        `${standbyOf} runs PostgreSQL ${other}, ${spec.cluster} would run ${major}: these versions cannot read the same data files`,
         { hint: `engine: { version: ${other} }` },
       );
   });

@@ -81,8 +81,8 @@ function missingForSwitchover(
     if (site.role === 'standby' && site.peer.role === 'primary' && site.peer.writable) return [];
     return [
       site.role === 'primary'
-        ? `${cluster.name} writes everything out and stops`
-        : `${to} has everything and takes over`,
+        ? `${cluster.name} runs a checkpoint and stops`
+        : `${to} has all WAL and takes over`,
     ];
   }
   const groups = withoutPrimary(status);

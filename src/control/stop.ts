@@ -155,7 +155,7 @@ async function stopHost(
   while ((await runningAgent(dir)) !== null) {
     await deadline.rest(POLL_MS, () => ({
       message: `the members of ${host} have not stopped within ${Math.round(deadline.limitMs / 1000)} s`,
-      hint: 'a checkpoint of much data takes long: wait, and run the command again; --timeout waits longer',
+      hint: 'a large checkpoint takes a long time: wait, and run the command again; --timeout waits longer',
     }));
   }
 }

@@ -39,7 +39,7 @@ export function checkHbaRule(rule: string): RuleError | null {
   const [type = [], databases, users, ...rest] = fields;
   const [kind = ''] = type;
   if (type.length !== 1 || !TYPES.includes(kind))
-    return wrong(`\`${type.join(',')}\` is no connection type`, `one of ${TYPES.join(', ')}`);
+    return wrong(`\`${type.join(',')}\` is not a connection type`, `one of ${TYPES.join(', ')}`);
   if (databases === undefined || users === undefined) return wrong('the rule is incomplete');
   if (kind !== 'local') {
     const address = rest.shift();
@@ -54,7 +54,7 @@ export function checkHbaRule(rule: string): RuleError | null {
   if (method.length === 0) return wrong('the rule has no authentication method');
   if (method.length !== 1 || !METHODS.includes(how))
     return wrong(
-      `\`${method.join(',')}\` is no authentication method`,
+      `\`${method.join(',')}\` is not an authentication method`,
       `one of ${METHODS.join(', ')}`,
     );
   if (kind === 'local' && REMOTE_ONLY.has(how))
@@ -82,7 +82,7 @@ function addressProblem(address: string[], mask: string[] | undefined): string |
   if (family !== 0)
     return mask.length === 1 && isIP(mask[0]!) === family
       ? null
-      : `\`${mask.join(',')}\` is no mask for ${text}`;
+      : `\`${mask.join(',')}\` is not a valid mask for ${text}`;
   const slash = text.lastIndexOf('/');
   if (slash === -1) return null;
   const base = isIP(text.slice(0, slash));

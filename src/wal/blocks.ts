@@ -129,6 +129,6 @@ export function decodeRecord(
     }
   }
   if (at + blockData + dataLength !== totalLength)
-    throw malformed('its parts are not as long as the whole');
+    throw malformed('the lengths of its parts do not add up to its total length');
   return { rmid, info, blocks, dataAt: totalLength - dataLength, dataLength };
 }

@@ -115,7 +115,7 @@ export const startReplication = (from: WalPoint, slot?: string | null): string =
 export function requireNext(lsn: Lsn, written: Lsn | null): void {
   if (lsn === written) return;
   const due = formatLsn(written ?? 0n);
-  throw new PgorbitError('wal-invalid', `WAL came for ${formatLsn(lsn)}, and ${due} was due`);
+  throw new PgorbitError('wal-invalid', `received WAL at ${formatLsn(lsn)}, but expected ${due}`);
 }
 
 /** The destination of received WAL. If a method throws, the stream ends. */

@@ -66,7 +66,7 @@ export class Fields {
   }
   cstring(): string {
     const end = this.#bytes.indexOf(0, this.#at);
-    if (end < 0) throw malformed('a string without its end');
+    if (end < 0) throw malformed('an unterminated string');
     const text = this.#bytes.toString('utf8', this.#at, end);
     this.#at = end + 1;
     return text;

@@ -431,7 +431,7 @@ async function encrypt(socket: Socket, tls: ConnectionOptions, where: string): P
   });
   // Additional bytes were sent unencrypted, possibly by an attacker in the middle (CVE-2021-23222).
   if (answer.length !== 1 || answer[0] !== 0x53)
-    throw new PgorbitError('unsafe', `${where} does not speak TLS`, {
+    throw new PgorbitError('unsafe', `${where} does not support TLS`, {
       hint: 'turn on ssl there, or leave TLS out here',
     });
   const secure = connectTls({ ...tls, socket });

@@ -97,7 +97,7 @@ describe('a connection', () => {
 
   it('does not fall back to clear text', async () => {
     await expect(open(await serve({ users: null }), { tls: { ca: pems.cert } })).rejects.toThrow(
-      /does not speak TLS/,
+      /does not support TLS/,
     );
   });
 

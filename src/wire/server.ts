@@ -243,7 +243,7 @@ export class ServerConnection {
       const first = await this.#password();
       const { mechanism, response } = parseSaslInitial(first);
       if (mechanism !== SCRAM_SHA_256)
-        throw new ClientError('28000', `authentication mechanism ${mechanism} is not spoken here`);
+        throw new ClientError('28000', `authentication mechanism ${mechanism} is not supported`);
       const scram = new ScramServer(await auth.users.get(user));
       await this.write(authenticationSaslContinue(scram.challenge(response)));
       const final = scram.finish((await this.#password()).toString());
@@ -257,7 +257,7 @@ export class ServerConnection {
 
   async #password(): Promise<Buffer> {
     const message = await this.next();
-    if (message?.type !== 'p') throw malformed('no password where one was due');
+    if (message?.type !== 'p') throw malformed('expected a password message');
     return message.payload;
   }
 
@@ -289,7 +289,7 @@ export class ServerConnection {
       if (!this.#loggedIn && this.#splitter.buffered > STRANGER_BYTES) socket.destroy();
       this.#arrived();
     });
-    socket.on('error', () => socket.destroy()); // 'close' follows, and that is what counts
+    socket.on('error', () => socket.destroy()); // The handler of 'close' does the rest.
     socket.on('close', () => {
       if (socket !== this.#socket) return;
       this.#closed = true;

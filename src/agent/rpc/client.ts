@@ -217,7 +217,7 @@ export class RpcClient {
       'timed-out',
       `The agent of host ${host} at ${address}:${port} did not answer "${name}" within ${timeoutMs} ms.`,
       {
-        hint: 'What was asked may still happen. Look at `pgorbit status` and at the log of that agent.',
+        hint: 'The request may still be carried out. Look at `pgorbit status` and at the log of that agent.',
       },
     );
   }
@@ -272,7 +272,7 @@ function hintFor(cause: unknown, host: string): string {
   if (code === 'CERT_HAS_EXPIRED')
     return 'Its certificate has expired, or the clock of one of the two hosts is wrong.';
   if (/CERT|SELF_SIGNED|ISSUER|SIGNATURE|ERR_SSL/.test(code)) {
-    return 'Something answers there that is not of this cluster. Look at the address and port, and at PGORBIT_HOME.';
+    return 'The program that answers there does not belong to this cluster. Look at the address and port, and at PGORBIT_HOME.';
   }
   return `Start the agent of ${host} with \`pgorbit up\`, or read its agent.log if it should be running.`;
 }

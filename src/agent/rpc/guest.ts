@@ -39,7 +39,7 @@ export async function askAsGuest<K extends GuestCall>(
       if (authority === undefined) {
         throw new PgorbitError(
           'other-cluster',
-          `what answers at ${address}:${port} is not of the cluster that the token is for`,
+          `the program at ${address}:${port} does not belong to the cluster that issued the token`,
           {
             hint: 'somebody else took that address, or the authority was replaced since: make a new token',
           },

@@ -141,7 +141,7 @@ it('refuses an agent of another cluster, and one of another host', async () => {
   const theirs = await serve({ 'GET /v1/ping': async () => ping }, { identity: stranger });
   await expect(pingAt(theirs.port)).rejects.toMatchObject({
     code: 'agent-unreachable',
-    hint: expect.stringContaining('not of this cluster'),
+    hint: expect.stringContaining('does not belong to this cluster'),
   });
   const other = await serve({ 'GET /v1/ping': async () => ping }, { identity: h2 });
   await expect(pingAt(other.port)).rejects.toMatchObject({

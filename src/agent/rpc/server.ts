@@ -147,7 +147,7 @@ export async function startRpcServer(options: RpcServerOptions): Promise<RpcServ
     const shown = shownOn(socket);
     if (shown === null && !hasCertificate(socket)) return;
     const why = !socket.authorized
-      ? 'its certificate is not of this cluster'
+      ? 'its certificate was not issued by this cluster'
       : shown === null
         ? 'its certificate has no name'
         : isRevoked(shown.fingerprint)

@@ -123,7 +123,7 @@ export class StreamConnection {
         for (const item of items) this.#options.onItem(item, items.length === 1);
       }
     } catch (error) {
-      this.close(`it makes no sense: ${(error as Error).message}`);
+      this.close(`it sent invalid data: ${(error as Error).message}`);
     }
   }
 }

@@ -110,7 +110,7 @@ export class AgentStreams implements RaftTransport {
       const target = targets.find((one) => one.host === host);
       if (target?.address === peer.target.address && target.port === peer.target.port) continue;
       this.#peers.delete(host);
-      peer.connection?.close('it left, or is reached elsewhere from now on');
+      peer.connection?.close('it has left the cluster, or has a new address');
       this.#life.run(`disconnecting ${host}`, () => peer.life.stop());
     }
     for (const target of targets) {

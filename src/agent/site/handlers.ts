@@ -136,7 +136,7 @@ function leaderHandlers(agent: Agent): Handlers {
       agent.tell({
         level: 'warning',
         kind: 'site-promoted',
-        message: `a person made this site the primary one in epoch ${next.epoch}, without ${document.peer.cluster}`,
+        message: `a user made this site the primary one in epoch ${next.epoch}, without ${document.peer.cluster}`,
       });
       return { epoch: next.epoch, points };
     },

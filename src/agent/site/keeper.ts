@@ -241,7 +241,7 @@ export class SiteKeeper {
       if (answer.clusterId !== site.peer.clusterId)
         throw new PgorbitError(
           'other-cluster',
-          `what answers for ${site.peer.cluster} is another cluster (id ${answer.clusterId})`,
+          `the agents at the addresses of ${site.peer.cluster} belong to another cluster (id ${answer.clusterId})`,
         );
       const before = this.heard === null ? '' : JSON.stringify(this.heard.answer.groups);
       this.#heard = { answer, at };
@@ -304,7 +304,10 @@ export class SiteKeeper {
         { signal },
       ));
     }
-    log.info({ agents, addresses, renewed: renew }, 'the other site is reached in another way');
+    log.info(
+      { agents, addresses, renewed: renew },
+      'the connection details of the other site have changed',
+    );
     await store.compareAndSet(SITE_KEY, current.revision, {
       ...site,
       peer: { ...site.peer, agents, addresses, ca, cert, key },

@@ -126,7 +126,7 @@ export function explainRefusal(error: unknown, member: string, parent: string): 
   if (!(error instanceof UpstreamError) || error.state !== NOT_IN_PREREQUISITE_STATE) return error;
   const said = error.hint === undefined ? '' : ` ${error.hint}`;
   return needsFull(
-    `${member} makes no incremental backup on ${parent}: ${error.message}.${said}`,
+    `${member} cannot take an incremental backup based on ${parent}: ${error.message}.${said}`,
     `${FULL}. A member has no WAL summaries from before it was created or summarize_wal was turned on, and keeps them for wal_summary_keep_time (10 days by default): another member may still have them (--source)`,
     error,
   );

@@ -83,7 +83,8 @@ function damaged({ label }: BackupInfo, message: string): PgorbitError {
 export async function restoreData(options: RestoreOptions): Promise<{ timeline: number }> {
   const { system, verdict, dir, signal, onProgress } = options;
   const { lineage, chain } = verdict;
-  if (chain === null) throw new PgorbitError('internal', 'a restore without a look at the WAL');
+  if (chain === null)
+    throw new PgorbitError('internal', 'the WAL was not checked before the restore');
   const dataDir = join(dir, 'data');
   const sizes = lineage.map(({ info }) => info.bytes);
   // An estimate: combined backups are about as large as the largest of them. If the backups have to

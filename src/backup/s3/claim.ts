@@ -118,7 +118,7 @@ async function claim({ client, once, key, shown, what, times }: ClaimOptions): P
     lost.abort(
       new PgorbitError(
         'locked',
-        `${shown} could not be kept: the store did not answer for ${Math.round(times.held / 1000)} s, and another may have it now`,
+        `${shown} could not be kept: the store did not answer for ${Math.round(times.held / 1000)} s, and another process may hold it now`,
         { hint: 'no incomplete result will be used; run the command again' },
       ),
     );

@@ -121,7 +121,7 @@ const KNOWN: Record<string, (place: Place, error: S3ServiceError) => ErrorReport
   IllegalLocationConstraintException: wrongRegion,
   AccessDenied: ({ where }) => ({
     code: 'permission',
-    message: `the key may not do that with ${where}`,
+    message: `the access key lacks a permission for ${where}`,
     hint: 'it needs s3:ListBucket and s3:ListBucketMultipartUploads on the bucket, and s3:GetObject, s3:PutObject, s3:DeleteObject and s3:AbortMultipartUpload on its objects',
   }),
   QuotaExceeded: full,

@@ -23,7 +23,7 @@ export const define: Define = (command) => {
   kind(
     command,
     'standby',
-    'a member that follows at a distance, on storage of its own, without a vote',
+    'a member for disaster recovery, with storage of its own and without a vote',
   );
   node(command, 'datanode', 'a group that stores a part of the rows of a sharded cluster');
   node(command, 'coordinator', 'a process that serves the clients of a sharded cluster');

@@ -56,7 +56,7 @@ async function detach(context: Context, wanted: string, options: Options): Promi
       `Recovery point: ${point.lsn} on timeline ${point.timeline}; the last transaction it has ${point.time === null ? 'was there when it started: its time is not known' : `ended at ${point.time}`}.\n`,
       forgotten
         ? ''
-        : `The old cluster still names ${member}. When it is there again: \`pgorbit remove ${member}\` there; nothing of ${cluster} is touched by it.\n`,
+        : `The old cluster still names ${member}. When it runs again, run \`pgorbit remove ${member}\` there, which does not affect ${cluster}.\n`,
       `To have the old site back as a copy of this one: \`pgorbit standby follow OLD --cluster ${cluster}\`.\n`,
     ].join(''),
   );

@@ -48,7 +48,7 @@ export const define: Define = (command) => {
     const { status } = await restoreAs(context, { parts, target, cluster: options.as, port });
     const uri = await primaryUri(context, options.as, status);
     context.out.text(
-      `Cluster ${options.as} runs with what ${info.cluster} had at ${describeTarget(target)}:\n\n  ${uri}\n\nIts manifest is a cluster's like any other: \`pgorbit --cluster ${options.as} add replica\` and the like change it.\n`,
+      `Cluster ${options.as} runs with what ${info.cluster} had at ${describeTarget(target)}:\n\n  ${uri}\n\nYou can change it like any other cluster, for example with \`pgorbit --cluster ${options.as} add replica\`.\n`,
     );
     context.out.document({
       cluster: options.as,

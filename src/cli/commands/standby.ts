@@ -38,7 +38,7 @@ function follow(command: Command): void {
   command.run<Omit<FollowRequest, 'old'>>(async (context, [old = ''], options) => {
     const { name, from, outcome } = await followWith(context, { ...options, old });
     context.out.text(
-      `What ${from} of ${old} had follows now as ${name}. \`pgorbit destroy --cluster ${old}\` removes the rest of ${old}.\n`,
+      `The data of ${from} of ${old} are now the standby ${name}. \`pgorbit destroy --cluster ${old}\` removes the rest of ${old}.\n`,
     );
     context.out.document({
       standby: name,

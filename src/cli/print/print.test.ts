@@ -357,10 +357,10 @@ describe('renderWelcome', () => {
       PLAIN,
     );
     expect(text).toContain('  read   RO');
-    expect(text).toContain('the standby site of shop-a and follows it');
+    expect(text).toContain('the standby site of shop-a and serves reads');
     expect(text).toContain('Writes go there: `pgorbit uri --cluster shop-a`');
     expect(text).toContain('pgorbit site switchover --cluster shop');
-    expect(text).not.toMatch(/ {2}write|hand over the writing|switchover --to/);
+    expect(text).not.toMatch(/ {2}write|make another member the primary|switchover --to/);
     const primary = renderWelcome(
       {
         status: { ...status, site: { ...site, role: 'primary' } },

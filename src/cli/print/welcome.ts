@@ -27,7 +27,7 @@ export function renderWelcome({ status, took, uris, hidden }: Welcome, style: St
   if (follows !== null)
     lines.push(
       '',
-      `It is the standby site of ${follows} and follows it: what is written there is read here. Writes go there: \`pgorbit uri --cluster ${follows}\`.`,
+      `It is the standby site of ${follows} and serves reads. Writes go there: \`pgorbit uri --cluster ${follows}\`.`,
     );
   if (hidden) lines.push('', '`pgorbit uri` prints them with the password.');
   const [group, ...others] = clientGroups(status.groups);
@@ -44,7 +44,7 @@ export function renderWelcome({ status, took, uris, hidden }: Welcome, style: St
       ? [`pgorbit add replica${inIt}`, 'one more reader, in seconds']
       : [`pgorbit add datanode${inIt}`, 'more room for rows'],
     follows === null
-      ? [`pgorbit switchover --to ${replica}`, 'hand over the writing']
+      ? [`pgorbit switchover --to ${replica}`, 'make another member the primary']
       : [`pgorbit site switchover${ofIt}`, `switch over from ${follows}, and back again`],
     [`pgorbit destroy --yes${ofIt}`, 'remove it all again'],
   ];

@@ -12,7 +12,7 @@ describe('a quorum', () => {
     expect(synchronousNames([], 'n1', 1)).toBe('');
   });
 
-  it('that may elect has every acknowledged commit, and leaves too few members to acknowledge another', () => {
+  it('has every acknowledged commit, and the other members are too few to acknowledge another', () => {
     const cases = fc.integer({ min: 1, max: 7 }).chain((count) =>
       fc.record({
         voters: fc.constant(names(count)),

@@ -4,7 +4,7 @@ import {
   archiverStep,
   reportOf,
   s3Environment,
-  Story,
+  ArchiveEvents,
   type ReportInput,
   type ArchiverInput,
 } from './archiving.ts';
@@ -136,7 +136,7 @@ describe('the report of an archiver', () => {
   it('shows that it hangs', () => {
     expect(report({ now: 30_000 })).toMatchObject({
       state: 'waiting',
-      error: { message: 'the archiver (process 7) has said nothing for 20 s' },
+      error: { message: 'the archiver (process 7) has not reported for 20 s' },
     });
   });
 });
@@ -145,9 +145,9 @@ describe('the events of an archiver', () => {
   const error = { code: 'volume-full', message: 'no room' } as const;
 
   it('report each stream once, lasting errors, and the recovery from them', () => {
-    const story = new Story();
+    const reported = new ArchiveEvents();
     const kinds = (one: ArchiveReport, now: number): string[] =>
-      story.next(one, '/srv/wal', now).map(({ kind }) => kind);
+      reported.next(one, '/srv/wal', now).map(({ kind }) => kind);
     expect(kinds(report(), 0)).toEqual(['archive-streaming']);
     expect(kinds(report(), 1_000)).toEqual([]);
     const waiting = report({ status: status({ state: 'waiting', error }) });
@@ -163,14 +163,14 @@ describe('the events of an archiver', () => {
   });
 
   it('report a gap once', () => {
-    const story = new Story();
+    const reported = new ArchiveEvents();
     const gap = { timeline: 1, from: '0/100', to: '0/300' };
-    const events = story.next(report({ status: status({ gap }) }), '/srv/wal', 0);
+    const events = reported.next(report({ status: status({ gap }) }), '/srv/wal', 0);
     expect(events).toContainEqual({
       level: 'error',
       kind: 'archive-gap',
       message: expect.stringContaining('from 0/100 (timeline 1) to 0/300'),
     });
-    expect(story.next(report({ status: status({ gap }) }), '/srv/wal', 1)).toEqual([]);
+    expect(reported.next(report({ status: status({ gap }) }), '/srv/wal', 1)).toEqual([]);
   });
 });

@@ -131,7 +131,7 @@ export function reportOf({
     error: silent
       ? {
           code: 'operation-failed',
-          message: `the archiver (process ${pid}) has said nothing for ${Math.round((now - status.at) / 1000)} s`,
+          message: `the archiver (process ${pid}) has not reported for ${Math.round((now - status.at) / 1000)} s`,
           hint: 'it waits inside the kernel, usually for the disk or the network file system that it archives to',
         }
       : ((own ? status.error : null) ?? error),
@@ -153,11 +153,11 @@ function behind(status: ArchiverStatus | null, lives: boolean, now: number): num
   return Math.max(0, (lives && status.state === 'streaming' ? status.at : now) - status.currentAt);
 }
 
-/** Trouble that ends within this time, such as a failover, is not reported as an event. ms */
+/** An interruption that ends within this time, such as a failover, is not reported as an event. ms */
 const PATIENCE_MS = 5_000;
 
 /** Remembers which events of an archiver were reported, so that none is reported twice. */
-export class Story {
+export class ArchiveEvents {
   #stream = '';
   #error: string | null = null;
   #troubledSince: number | null = null;

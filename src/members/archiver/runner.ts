@@ -23,7 +23,7 @@ import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import { rotateLog } from '../../system/rotate.ts';
 import { backOff } from '../loop.ts';
-import { archiverStep, reportOf, Story } from './archiving.ts';
+import { archiverStep, reportOf, ArchiveEvents } from './archiving.ts';
 
 export interface ArchiverRunnerOptions {
   group: string;
@@ -51,7 +51,7 @@ const LONG_MS = 10_000;
 export class ArchiverRunner {
   readonly #options: ArchiverRunnerOptions;
   readonly #bell = new Bell();
-  readonly #story = new Story();
+  readonly #events = new ArchiveEvents();
   /**
    * The configuration that the archiver is to have; null if this host is to have no archiver of the
    * group; undefined until the agent knows.
@@ -175,7 +175,7 @@ export class ArchiverRunner {
     if (!this.#wanted || this.#options.stopped()) return;
     const report = this.report();
     if (report === null) return;
-    for (const event of this.#story.next(report, this.#wanted.to, performance.now()))
+    for (const event of this.#events.next(report, this.#wanted.to, performance.now()))
       this.#options.tell({ group: report.group, member: report.source, ...event });
   }
 }

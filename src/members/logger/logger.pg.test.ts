@@ -222,7 +222,7 @@ describe('a logger that an agent runs', () => {
     );
     const least = parseLsn(scene.runner.report().promised!.lsn);
     const control = new LoggerClient(join(scene.place.socketDir, 'logger'));
-    await expect(control.promise(1)).rejects.toThrow(/promised to term 2/);
+    await expect(control.promise(1)).rejects.toThrow(/promised term 2/);
 
     // The candidate fetches missing WAL from the logger, as an ordinary standby with a slot.
     const conninfo = `host=127.0.0.1 port=${scene.orders.record.port} user=replicator password=${PASSWORD} application_name=n2@2`;

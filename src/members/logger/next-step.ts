@@ -133,7 +133,7 @@ function follow({ facts, member, term }: StepInput, goal: Extract<Goal, { kind: 
   // The logger has promised a later term than these orders contain: newer orders are on their way.
   if (facts.promisedTerm > term)
     return refused(
-      `${member.name} has promised to term ${facts.promisedTerm} and can't follow in term ${term}`,
+      `${member.name} has promised term ${facts.promisedTerm} and can't follow in term ${term}`,
     );
   const wanted: Following = {
     host: goal.upstream.address,
@@ -168,7 +168,9 @@ function promise({ facts, member, term }: StepInput): Step {
   const run = running(facts);
   if (run !== null) return run;
   if (facts.promisedTerm > term)
-    return refused(`${member.name} has promised to term ${facts.promisedTerm}, above ${term}`);
+    return refused(
+      `${member.name} has promised term ${facts.promisedTerm}, which is later than ${term}`,
+    );
   return facts.answeredTerm === term ? reached : { do: 'promise' };
 }
 

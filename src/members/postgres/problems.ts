@@ -79,7 +79,7 @@ export function findProblems(looked: Looked): Finding[] {
     found.push({
       code: 'settings-unreadable',
       level: 'warning',
-      message: `${basename(file)} has an error in line ${line} (${error}): PostgreSQL would not start again, and may take over no change of its settings`,
+      message: `${basename(file)} has an error in line ${line} (${error}): PostgreSQL would not start again, and may ignore changes of its settings`,
       hint: `correct ${file}, then \`pgorbit reload ${member}\``,
     });
   for (const { name, lasts } of observation.inRecovery ? observation.logicalSlots : [])

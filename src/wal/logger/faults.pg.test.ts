@@ -50,9 +50,7 @@ describe.each(suiteVersions(15))('under PostgreSQL %i', (version) => {
       await sleep(200);
       expect(load.acknowledged()).toBe(numbers.length);
       expect(formatLsn(await flushed(one))).toBe(promised.flushed);
-      await expect(one.client.follow(upstream(server, term - 1))).rejects.toThrow(
-        /promised to term/,
-      );
+      await expect(one.client.follow(upstream(server, term - 1))).rejects.toThrow(/promised term/);
       await one.follow(server, term);
       await load.finish();
     }

@@ -105,7 +105,7 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
     const second = await startLoad(standby, 2, undefined, 5_000_000);
     await until('commits of the new term are acknowledged', () => second.acknowledged() > 50);
     expect(await one.client.status()).toMatchObject({ term: 2, walTerm: 2, timeline: 2 });
-    await expect(one.client.promise(1)).rejects.toThrow(/promised to term 2/);
+    await expect(one.client.promise(1)).rejects.toThrow(/promised term 2/);
     await expect(one.client.follow(upstream(server, 1))).rejects.toThrow(
       /cannot follow a primary of term 1/,
     );

@@ -31,7 +31,7 @@ describe("a logger's promise", () => {
     expect(one.promise(7)).toMatchObject({ term: 7, flushed: null });
     await one.stop();
     const again = await start();
-    expect(() => again.promise(6)).toThrow(/promised to term 7/);
+    expect(() => again.promise(6)).toThrow(/promised term 7/);
     expect(again.promise(7).term).toBe(7);
     await expect(
       again.follow({ host: '127.0.0.1', port: 1, user: 'u', applicationName: 'l1@6', term: 6 }),

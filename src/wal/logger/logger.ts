@@ -169,14 +169,14 @@ export class Logger {
     if (term < promisedTerm)
       throw new PgorbitError(
         'unsafe',
-        `this logger has promised to term ${promisedTerm}, above ${term}`,
+        `this logger has promised term ${promisedTerm}, which is later than ${term}`,
       );
     if (term > promisedTerm) this.#state.save({ promisedTerm: term });
     if (this.#receiver && this.#receiver.upstream.term < term) {
       this.#receiver.cut();
       this.#options.log(
         'info',
-        `promised to term ${term}; no longer following ${this.#receiver.upstream.host}:${this.#receiver.upstream.port} of term ${this.#receiver.upstream.term}`,
+        `promised term ${term}; no longer following ${this.#receiver.upstream.host}:${this.#receiver.upstream.port} of term ${this.#receiver.upstream.term}`,
       );
     }
   }
@@ -210,7 +210,7 @@ export class Logger {
     if (term < promisedTerm)
       throw new PgorbitError(
         'unsafe',
-        `this logger has promised to term ${promisedTerm} and cannot follow a primary of term ${term}`,
+        `this logger has promised term ${promisedTerm} and cannot follow a primary of term ${term}`,
       );
   }
 

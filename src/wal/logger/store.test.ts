@@ -68,7 +68,7 @@ describe('the store', () => {
     expect([store.flushed, store.written]).toEqual([START + BigInt(MB), START + BigInt(MB + 500)]);
     store.rollBack();
     expect(store.written).toBe(START + BigInt(MB));
-    expect(() => store.write(START, bytes.subarray(0, 10))).toThrow(/was due/);
+    expect(() => store.write(START, bytes.subarray(0, 10))).toThrow(/but expected/);
   });
 
   it('does not look beyond a hole that a power failure left in the last segment', async () => {
@@ -101,7 +101,7 @@ describe('the store', () => {
     store.close();
     const again = await openStore();
     expect([again.timeline, again.flushed]).toEqual([2, fork]);
-    expect(again.arrivedOn, 'nothing of the second has come').toBe(1);
+    expect(again.arrivedOn, 'no WAL of timeline 2 has arrived').toBe(1);
     again.write(fork, bytes.subarray(MB + length, MB + length + 8192));
     again.flush();
     expect(again.arrivedOn).toBe(2);

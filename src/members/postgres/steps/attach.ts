@@ -41,7 +41,7 @@ export async function attach(
   if (space.level === 'refuse' || space.level === 'critical') {
     throw new PgorbitError(
       'volume-full',
-      `the volume ${volume.path} takes no further member: ${space.sentence}`,
+      `the volume ${volume.path} has no room for another member: ${space.sentence}`,
       {
         hint: 'pgorbit volume reclaim, or pgorbit volume grow',
       },

@@ -71,7 +71,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
     if (!begun && isAway(error))
       throw new PgorbitError(
         'host-unreachable',
-        `${place.member} is to be rewound, and ${displayName(from)} is away: ${toReport(error).message}`,
+        `${place.member} cannot be rewound while ${displayName(from)} is unavailable: ${toReport(error).message}`,
         { cause: error },
       );
     member.rewindFailedFor = record.incarnation;

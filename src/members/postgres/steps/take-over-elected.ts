@@ -65,7 +65,7 @@ export async function takeOverElected(
   if (!member.environment.leased() || member.environment.superseded()) {
     throw new PgorbitError(
       'unsafe',
-      `${member.place.member} is not promoted: the agents' majority is out of reach, so that another may have been chosen`,
+      `${member.place.member} is not promoted: a majority of the agents is out of reach, so another member may have been chosen`,
     );
   }
   member.nowDoing(PROMOTING);
