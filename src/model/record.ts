@@ -77,6 +77,8 @@ export type Goal =
    */
   | {
       kind: 'promote';
+      /** See Promotion.firstTried. */
+      firstTried?: Record<string, number>;
       predecessors: Predecessor[];
       acceptLoss: boolean;
       synchronousNames: string;

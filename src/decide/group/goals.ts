@@ -74,6 +74,7 @@ function goalOf(context: Context, member: MemberRecord): Goal {
         catchUp,
         atLeast,
         ...(record.promotion.acceptAstray && { acceptAstray: true }),
+        ...(record.promotion.firstTried && { firstTried: record.promotion.firstTried }),
         slots: slots(context, candidate, candidate),
       };
     }

@@ -138,9 +138,15 @@ export function amend(context: Context): boolean {
 }
 
 export function forget(context: Context): boolean {
-  const gone = Object.values(context.record.members).filter(
-    (member) => member.goal.kind === 'remove' && context.report(member.name)?.state === 'removed',
-  );
+  const gone = Object.values(context.record.members).filter(({ name, goal }) => {
+    const report = context.report(name);
+    // A report of an earlier term may be about a former member of the same name.
+    return (
+      goal.kind === 'remove' &&
+      report?.state === 'removed' &&
+      report.goalTerm === context.record.term
+    );
+  });
   if (gone.length === 0) return false;
   const members = { ...context.record.members };
   for (const member of gone) {

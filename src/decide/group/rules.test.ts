@@ -985,3 +985,11 @@ it('begins an election while processes of the crashed primary are left, and ends
   expect(manual.decide().members['n1']?.restarts, 'no restart yet').toBe(1);
   expect(new Scene().report('n1', dying).decide().promotion, 'on a shared volume').toBeNull();
 });
+
+it('does not forget a member because of a report from an earlier term', () => {
+  const scene = new Scene();
+  delete scene.spec.members['n3'];
+  scene.report('n3', { ...down(true), state: 'removed', goalTerm: 0 });
+  expect(scene.decide().members['n3']?.goal).toEqual({ kind: 'remove' });
+  expect(scene.report('n3', { goalTerm: 1 }).decide().members['n3']).toBeUndefined();
+});

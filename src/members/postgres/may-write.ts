@@ -1,4 +1,4 @@
-/** Whether a member's server may accept writes, according to the lease and the other site. */
+/** Whether a member's server may start and accept writes, according to the newest knowledge. */
 import type { Goal } from '../../model/record.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Member } from './member.ts';
@@ -47,6 +47,16 @@ export function refuseUnleased(member: Member, as: 'primary' | 'standby', goal: 
     return;
   const why = whyNoWrites(member);
   throw new PgorbitError('unsafe', `${member.place.member} does not accept writes: ${why}`);
+}
+
+/**
+ * Checks that the data are still wanted when their server is started. The agent may have been
+ * suspended after it decided on the start.
+ * @throws `unsafe`
+ */
+export function refuseOutdated({ orders, place }: Member, incarnation: number): void {
+  if (orders.goal.kind === 'follow' && incarnation < orders.record.incarnation)
+    throw new PgorbitError('unsafe', `${place.member} is not started, because it needs new data`);
 }
 
 /** The reason for which mayWrite() is false. */

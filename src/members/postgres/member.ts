@@ -25,7 +25,7 @@ import { withSettings } from '../../engine/accounts.ts';
 import type { Machine } from '../machine.ts';
 import type { PostgresClient } from './client.ts';
 import { ownCredentials, type MemberTls } from './credentials.ts';
-import { mayGoOn, mayWrite, mustStop, refuseUnleased } from './may-write.ts';
+import { mayGoOn, mayWrite, mustStop, refuseOutdated, refuseUnleased } from './may-write.ts';
 import { awaitClients } from './steps/drain.ts';
 import { FAST_STOP_MS, stopFast } from './steps/stop-fast.ts';
 import type { Facts } from './next-step.ts';
@@ -702,6 +702,7 @@ export class Member {
         standby: as === 'standby',
         ...(refused === undefined ? {} : { refused }),
       });
+      refuseOutdated(this, incarnation);
       postmaster = await machine.startPostgres({
         engine: orders.engine,
         dataDir: place.dataDir,

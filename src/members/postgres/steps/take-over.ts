@@ -41,6 +41,10 @@ export async function takeOver(
     story.push(`fenced ${name} (${how}) in ${ms(member.now() - started)}`);
   }
   for (const { name, dir, onlyFollowed } of dirs) {
+    if (await wasPromotedByHand(member, dir, goal.firstTried?.[name])) {
+      story.push(`ignored the WAL of ${name}, which somebody has promoted by hand`);
+      continue;
+    }
     member.nowDoing('replaying');
     const ifUnreadable = onlyFollowed ? 'ignore' : goal.acceptLoss ? 'report' : 'fail';
     story.push(await replayAll(member, name, join(dir, 'data'), ifUnreadable, signal));
@@ -104,6 +108,24 @@ async function fencePredecessor(
   return result.how === 'nothing-ran'
     ? 'it was down'
     : `${result.killed} ${result.killed === 1 ? 'process' : 'processes'} killed`;
+}
+
+/**
+ * Whether a failed candidate has left recovery although pgorbit has not marked its data with the
+ * term. Its WAL is then not the group's, and its timeline may have the number of another one.
+ * promotionFailed() makes the same check, but only if the candidate's agent answers.
+ * @param firstTried the term in which the predecessor first was a candidate
+ */
+async function wasPromotedByHand(
+  { environment: { account, machine } }: Member,
+  dir: string,
+  firstTried: number | undefined,
+): Promise<boolean> {
+  if (firstTried === undefined) return false;
+  const marker = await machine.readMarker(dir);
+  if (marker === null || marker.term >= firstTried) return false;
+  const data = machine.openData(account, join(dir, 'data'));
+  return !(await data.look({ written: null, quorum: false })).standbySignal;
 }
 
 const anyway = (member: Member): string =>
