@@ -11,6 +11,8 @@ import { TestCluster } from './support/cluster.ts';
 import { runProgram } from './support/program.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
 import { ACCOUNTS, audit, BANK, connect, runAt, Transfers } from './support/transfers.ts';
+import { logFile } from '../src/members/router/process.ts';
+import { routersDir } from '../src/members/router/runner.ts';
 
 const IS_ROOT = process.getuid?.() === 0;
 /** A small disk is a tmpfs, which only root can mount. */
@@ -88,6 +90,11 @@ groups:
     expect(await cluster.must('sql', '-c', 'select count(*) from accounts')).toMatchObject({
       results: [{ rows: [[String(ACCOUNTS)]] }],
     });
+  });
+
+  test('the first coordinator has not been restarted since the cluster was created', async () => {
+    const log = logFile(join(routersDir(cluster.home, 'test', 'h1'), 'gtm.co1'));
+    expect((await readFile(log, 'utf8')).match(/accepts clients/g)).toHaveLength(1);
   });
 
   test('the last datanode is not removed', async () => {

@@ -49,7 +49,6 @@ async function run(file: string | undefined, start: Start): Promise<void> {
   const reload = async (): Promise<void> => router.use(read());
   const warn = (text: string): void => log('warning', text);
   const router = await start(config, reload, warn);
-  log('info', readyLine(process.pid));
   process.on('SIGHUP', () => {
     reload().catch((error: unknown) => log('error', String(error)));
   });
@@ -70,6 +69,8 @@ async function run(file: string | undefined, start: Start): Promise<void> {
   };
   process.on('SIGTERM', stop);
   process.on('SIGINT', stop);
+  // The agent may send signals from now on.
+  log('info', readyLine(process.pid));
 }
 
 export function runProgram(start: Start): void {

@@ -63,7 +63,8 @@ export async function createAuthority(clusterId: string, mark?: string): Promise
       { name: 'keyUsage', keyCertSign: true, cRLSign: true, critical: true },
     ],
   );
-  return { clusterId, cert: made.cert, key: made.private };
+  // The text equals that of trusted(), because any change of it restarts the coordinators.
+  return { clusterId, cert: `${made.cert.trimEnd()}\n`, key: made.private };
 }
 
 export interface CertifiedHost {
