@@ -1,4 +1,5 @@
-import { chmod, writeFile } from 'node:fs/promises';
+import { execFileSync } from 'node:child_process';
+import { chmod } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
 import { findEngine, parseVersion } from './find.ts';
@@ -11,7 +12,10 @@ beforeEach(() => {
 
 async function fake(version: string): Promise<void> {
   for (const name of ['postgres', 'initdb']) {
-    await writeFile(join(bin, name), `#!/bin/sh\necho "${name} (PostgreSQL) ${version}"\n`);
+    // Another process writes the file. A child of another test's thread could inherit a descriptor
+    // of this process, and the file could then not be run (ETXTBSY).
+    const input = `#!/bin/sh\necho "${name} (PostgreSQL) ${version}"\n`;
+    execFileSync('tee', [join(bin, name)], { input });
     await chmod(join(bin, name), 0o755);
   }
 }

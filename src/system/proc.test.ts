@@ -40,12 +40,14 @@ test('identifies a running process, even if its name contains special characters
 
 test('a zombie is not alive', async () => {
   // The shell's child exits, but the `sleep` that replaces the shell never waits for it.
-  const parent = spawn('/bin/sh', ['-c', 'sleep 0 & echo $!; exec sleep 600'], {
+  const parent = spawn('/bin/sh', ['-c', 'sleep 60 & echo $!; exec sleep 600'], {
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   onTestFinished(() => void parent.kill('SIGKILL'));
   const [chunk] = (await once(parent.stdout, 'data')) as [Buffer];
   const pid = Number(chunk.toString());
+  while (!runsProgram(parent.pid!, 'sleep')) await sleep(5);
+  sendSignal(pid, 'SIGKILL');
   while (identify(pid) !== null) await sleep(5);
   expect(sendSignal(pid, 'SIGCONT')).toBe(true);
   expect(childrenOf(parent.pid!)).not.toContain(pid);

@@ -209,7 +209,8 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     for (const [index, info] of others.entries()) {
       expect(info).toMatchObject({
         kind: 'incremental',
-        label: expect.stringMatching(/-incremental$/),
+        // Further backups within the same second get a number.
+        label: expect.stringMatching(/-incremental(-\d+)?$/),
         parent: { label: rounds[index]!.info.label },
       });
       expect(info.bytes).toBeLessThan(rounds[index + 1]!.twin.bytes / 2);
