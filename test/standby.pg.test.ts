@@ -79,8 +79,8 @@ groups:
 
   test('continues after a failover, and after the death of the logger', async () => {
     await cluster.kill('n1');
+    await expect.poll(async () => (await cluster.group()).primary, WAIT).toBe('n2');
     await cluster.waitHealthy();
-    expect((await cluster.group()).primary).toBe('n2');
     await askMember(cluster, 'insert into t values (2)');
     await expect.poll(() => count('s1'), WAIT).toBe('2');
     await cluster.must('remove', 'l1');
