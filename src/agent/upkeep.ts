@@ -41,7 +41,7 @@ export function showViews({ member }: MemberRunner): Upkeep {
 }
 
 /**
- * Reads the end of a replica's WAL once, as its promise in an election does. The first time takes
+ * Reads the end of a replica's WAL once, as the agent does in an election. The first time takes
  * several times as long, because the code has to be compiled, and clients wait during an election.
  */
 export function rehearsePromise({ member }: MemberRunner): Upkeep {
@@ -49,7 +49,7 @@ export function rehearsePromise({ member }: MemberRunner): Upkeep {
   return async () => {
     const { observation, orders } = member;
     if (done || orders.spec.storage !== 'local' || observation?.streamingFrom == null) return;
-    // All WAL that is not replayed yet would be read.
+    // On a replica that lags, too much WAL would have to be read.
     if (observation.lagMs === null || observation.lagMs > REHEARSAL_MS) return;
     done = true;
     await member.sql().upstream();

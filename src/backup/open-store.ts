@@ -53,8 +53,8 @@ const STICKY = 0o1000;
 
 /**
  * Throws `unsafe` if `user` could redirect the path or put links into the folder, which root would
- * follow. The path is walked from the top, so that `user` can't change a part that has passed.
- * With `make`, a missing folder is created before it is checked, because `user` might be faster.
+ * follow. The path is walked from the top, so that `user` can't change a part after its check.
+ * With `make`, a missing folder is created before it is checked, or `user` could create it later.
  */
 async function requireProtected(folder: string, user: OsUser, make: boolean): Promise<void> {
   const names = folder.split('/');
@@ -74,7 +74,7 @@ async function requireProtected(folder: string, user: OsUser, make: boolean): Pr
         { hint: `name a folder that only root can change, or run pgorbit as ${user.name}` },
       );
     if (found.isSymbolicLink()) {
-      // This fails for a circle of links, and for a link to a disk that is not mounted.
+      // This fails for a loop of symbolic links, and for a link to a disk that is not mounted.
       await stat(next);
       const target = await readlink(next);
       names.unshift(...target.split('/'));

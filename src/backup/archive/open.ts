@@ -15,7 +15,7 @@ export interface OpenArchiveOptions<Lock> {
   lock: (store: Store, key: string, what: string) => Promise<Lock>;
 }
 
-/** Keeps the lock of the archive from one connection to the next. Each has its own writer. */
+/** Keeps the lock of the archive across connections. Each connection has its own writer. */
 export class OpenArchive<Lock extends Held> {
   system: SystemFolder | null = null;
   held: Lock | null = null;
@@ -27,7 +27,7 @@ export class OpenArchive<Lock extends Held> {
     this.#options = options;
   }
 
-  /** Ends the previous writer, and takes the lock unless it is still held. Returns whether it did. */
+  /** Ends the previous writer and locks the archive. Returns false if it had the lock already. */
   async lock(store: Store, systemIdentifier: string): Promise<boolean> {
     const { cluster, group, lock } = this.#options;
     const system = SystemFolder.of(store, cluster, group, systemIdentifier);
@@ -44,7 +44,7 @@ export class OpenArchive<Lock extends Held> {
 
   /**
    * To be called after lock().
-   * @param servers the members among which the primary is
+   * @param servers the members, one of which is the primary
    * @param partialMs how often an incomplete segment is uploaded to a store that is not a folder
    */
   async newWriter(

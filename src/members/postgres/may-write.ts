@@ -1,4 +1,4 @@
-/** Whether a member's server may start and accept writes, according to the newest knowledge. */
+/** Whether a member's server may start and accept writes. */
 import type { Goal } from '../../model/record.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Member } from './member.ts';
@@ -50,7 +50,7 @@ export function refuseUnleased(member: Member, as: 'primary' | 'standby', goal: 
 }
 
 /**
- * Checks that the data are still wanted when their server is started. The agent may have been
+ * Checks that the data have the incarnation that the orders ask for. The agent may have been
  * suspended after it decided on the start.
  * @throws `unsafe`
  */

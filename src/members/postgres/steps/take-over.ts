@@ -112,7 +112,7 @@ async function fencePredecessor(
 
 /**
  * Whether a failed candidate has left recovery although pgorbit has not marked its data with the
- * term. Its WAL is then not the group's, and its timeline may have the number of another one.
+ * term. Its WAL has then diverged, and the group may use its timeline number, too.
  * promotionFailed() makes the same check, but only if the candidate's agent answers.
  * @param firstTried the term in which the predecessor first was a candidate
  */
