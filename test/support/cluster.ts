@@ -62,6 +62,8 @@ export class TestCluster {
   readonly #undo: () => Promise<void>;
   readonly #runAs: readonly string[];
   readonly #clients = new Map<string, RpcClient>();
+  /** The process IDs of the members that the test has killed since the cluster was last healthy. */
+  readonly #killed = new Set<number | null>();
   #name = 'test';
 
   /**
@@ -222,7 +224,10 @@ export class TestCluster {
   async kill(member: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<number> {
     const { id } = await this.#running(member);
     sendSignal(id.pid, signal);
-    if (signal === 'SIGKILL') await gone(id);
+    if (signal === 'SIGKILL') {
+      this.#killed.add(id.pid);
+      await gone(id);
+    }
     return id.pid;
   }
 
@@ -231,6 +236,7 @@ export class TestCluster {
     const { id, host } = await this.#running(member);
     await this.killAgent(host);
     sendSignal(id.pid, 'SIGKILL');
+    this.#killed.add(id.pid);
     await gone(id);
   }
 
@@ -263,9 +269,14 @@ export class TestCluster {
         const sound = status.groups.every(
           (group) =>
             group.state === 'healthy' &&
+            // The agents may not have noticed a kill yet.
+            !group.members.some(({ pid }) => this.#killed.has(pid)) &&
             (options.members === undefined || group.members.length === options.members),
         );
-        if (sound && status.groups.length > 0) return status;
+        if (sound && status.groups.length > 0) {
+          this.#killed.clear();
+          return status;
+        }
       }
       if (performance.now() > end) {
         const why =
