@@ -1,12 +1,14 @@
 import { openAccount } from '../../system/account.ts';
 import { mkdir } from 'node:fs/promises';
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { silentLog } from '../../system/log.ts';
 import { MACHINE, type Machine } from '../machine.ts';
 import { Member, type MemberEnvironment } from './member.ts';
 import type { Place } from './place.ts';
 import { temporaryFolder } from '../../system/testing/fixtures.ts';
 import { createData, GOAL, ordersFor, placeOn } from '../testing/build.ts';
+import { markerOf } from '../../volume/testing/marker.ts';
+import { takeOver } from './steps/take-over.ts';
 
 let place: Place;
 beforeEach(() => {
@@ -16,6 +18,7 @@ beforeEach(() => {
 const environment = {
   machine: MACHINE,
   account: openAccount(null),
+  volume: { ownTablespaces: async () => [] },
   secrets: { agent: { user: 'agent', password: '' } },
   log: silentLog(),
   current: () => true,
@@ -49,6 +52,55 @@ it('leaves no process of a server that exits during a query', async () => {
   );
   expect(await member.facts()).toMatchObject({ process: 'none' });
   expect(member.pid, 'the member counts as running until its processes have ended').toBeNull();
+});
+
+it('does not start a replica whose data were declared outdated during the start', async () => {
+  await createData(place);
+  const startPostgres = vi.fn<Machine['startPostgres']>();
+  const machine = { ...MACHINE, startPostgres, openCgroup: async () => null };
+  const member = new Member(place, { ...environment, machine }, ordersFor('n2', GOAL.follow));
+  vi.spyOn(member.data, 'forgetReserved').mockResolvedValue();
+  vi.spyOn(member, 'writeConfiguration').mockImplementation(async () => {
+    member.orders = { ...member.orders, record: { ...member.orders.record, incarnation: 2 } };
+    return '';
+  });
+  await expect(member.start('standby')).rejects.toThrow('it needs new data');
+  expect(startPostgres).not.toHaveBeenCalled();
+});
+
+it.each([
+  ['ignores', 'somebody has promoted by hand', 1, false],
+  ['replays', 'pgorbit has promoted', 2, false],
+  ['replays', 'is still a standby', 1, true],
+])('a take-over %s the WAL of a failed candidate that %s', async (does, _, term, standbySignal) => {
+  const leftWal = vi.fn<() => Promise<unknown>>(async () => ({ end: null, doubt: null }));
+  const machine = {
+    ...MACHINE,
+    readMarker: async () => ({ ...markerOf('n3'), term }),
+    setFenced: async () => undefined,
+    userOf: async () => null,
+    fence: async () => ({ how: 'nothing-ran' }),
+    openData: () => ({ look: async () => ({ standbySignal }), leftWal }),
+  };
+  const member = {
+    place,
+    environment: { machine },
+    data: { newestTimeline: async () => 1 },
+    now: () => 0,
+    nowDoing: () => undefined,
+    reload: async () => undefined,
+    facts: async () => ({}),
+    // Because the server is not in recovery, the take-over returns before the promotion.
+    sql: () => ({
+      resumeReplay() {},
+      replayed: async () => '0/1',
+      isInRecovery: async () => false,
+    }),
+  } as unknown as Member;
+  const predecessors = [{ member: 'n3', host: 'h1' }];
+  const goal = { ...GOAL.promote, predecessors, firstTried: { n3: 2 } };
+  await takeOver(member, goal, 3, new AbortController().signal);
+  expect(leftWal).toHaveBeenCalledTimes(does === 'replays' ? 1 : 0);
 });
 
 describe('a member that is being removed', () => {
