@@ -49,6 +49,7 @@ export function rehearsePromise({ member }: MemberRunner): Upkeep {
   return async () => {
     const { observation, orders } = member;
     if (done || orders.spec.storage !== 'local' || observation?.streamingFrom == null) return;
+    if (orders.record.role === 'standby') return;
     // On a replica that lags, too much WAL would have to be read.
     if (observation.lagMs === null || observation.lagMs > REHEARSAL_MS) return;
     done = true;
