@@ -152,6 +152,11 @@ export interface MemberRecord {
   restarts: number;
   /** Counts requested reloads of the configuration. */
   reloads: number;
+  /**
+   * Identifies the member's removal, once that has begun. Reports repeat this number, so that a
+   * delayed report about a former member of the same name cannot complete the removal.
+   */
+  removal?: number;
   goal: Goal;
   /** Whether the member has been healthy in this incarnation. */
   joined: boolean;
@@ -336,6 +341,8 @@ export interface GroupRecord {
   /** Where each timeline that a promotion began forks from its parent, oldest first. */
   timelines: TimelineFork[];
   members: Record<string, MemberRecord>;
+  /** The number of removals of members that have begun so far. */
+  removals?: number;
   /** Absent if the cluster has never archived WAL for this group. */
   archive?: ArchiveRecord;
   operation: Operation | null;

@@ -137,6 +137,8 @@ export interface MemberReport {
   reached: Goal['kind'] | null;
   /** The term of the record on which the agent acted when it wrote this report. */
   goalTerm: number;
+  /** The value of MemberRecord.removal in that record. */
+  removal?: number | undefined;
   /** Number of client sessions, without those of pgorbit. */
   sessions: number | null;
   /**

@@ -30,6 +30,11 @@ export function settleGoals(context: Context): void {
     const goal = goalOf(context, member);
     if (same(goal, member.goal)) continue;
     context.changeMember(member.name, { goal });
+    if (goal.kind === 'remove') {
+      const removal = (context.record.removals ?? 0) + 1;
+      context.change({ removals: removal });
+      context.changeMember(member.name, { removal });
+    }
     // The manifest names the member again before its removal was finished. Its data may be half
     // deleted, so they are replaced, and reports about the old data no longer count.
     if (member.goal.kind === 'remove') startNewIncarnation(context, member.name);

@@ -138,14 +138,9 @@ export function amend(context: Context): boolean {
 }
 
 export function forget(context: Context): boolean {
-  const gone = Object.values(context.record.members).filter(({ name, goal }) => {
+  const gone = Object.values(context.record.members).filter(({ name, goal, removal }) => {
     const report = context.report(name);
-    // A report of an earlier term may be about a former member of the same name.
-    return (
-      goal.kind === 'remove' &&
-      report?.state === 'removed' &&
-      report.goalTerm === context.record.term
-    );
+    return goal.kind === 'remove' && report?.state === 'removed' && report.removal === removal;
   });
   if (gone.length === 0) return false;
   const members = { ...context.record.members };

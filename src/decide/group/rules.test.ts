@@ -105,7 +105,7 @@ const TESTS: Record<string, () => void> = {
     const scene = new Scene();
     delete scene.spec.members['n3'];
     expect(scene.decide().members['n3']?.goal).toEqual({ kind: 'remove' });
-    scene.report('n3', { ...down(true), state: 'removed' });
+    scene.report('n3', { ...down(true), state: 'removed', removal: 1 });
     expect(Object.keys(scene.decide().members)).toEqual(['n1', 'n2']);
   },
   promoted() {
@@ -771,11 +771,11 @@ describe('an election on local storage', () => {
     });
   });
 
-  it('skips the timeline of a promotion by hand if a standby streams from a replica', () => {
+  it.each(['n1', 'n2'])('skips a timeline number if a standby streams from %s', (source) => {
     const scene = new Quorum();
-    scene.spec.members['s1'] = memberSpec('s1', { role: 'standby', source: 'n2' });
+    scene.spec.members['s1'] = memberSpec('s1', { role: 'standby', source });
     scene.decide();
-    expect(scene.member('s1').goal).toMatchObject({ upstream: { member: 'n2' } });
+    expect(scene.member('s1').goal).toMatchObject({ upstream: { member: source } });
     expect(scene.lose().record?.promotion?.timeline).toBe(3);
   });
 
@@ -986,10 +986,14 @@ it('begins an election while processes of the crashed primary are left, and ends
   expect(new Scene().report('n1', dying).decide().promotion, 'on a shared volume').toBeNull();
 });
 
-it('does not forget a member because of a report from an earlier term', () => {
+it('ignores a delayed report about the removal of a former member of the same name', () => {
   const scene = new Scene();
+  const removed = { ...down(true), state: 'removed', removal: 1 } as const;
   delete scene.spec.members['n3'];
-  scene.report('n3', { ...down(true), state: 'removed', goalTerm: 0 });
-  expect(scene.decide().members['n3']?.goal).toEqual({ kind: 'remove' });
-  expect(scene.report('n3', { goalTerm: 1 }).decide().members['n3']).toBeUndefined();
+  scene.decide();
+  expect(scene.report('n3', removed).decide().members['n3']).toBeUndefined();
+  scene.record!.members['n3'] = memberRecord('n3');
+  scene.decide();
+  expect(scene.report('n3', removed).decide().members['n3']?.goal).toEqual({ kind: 'remove' });
+  expect(scene.report('n3', { removal: 2 }).decide().members['n3']).toBeUndefined();
 });

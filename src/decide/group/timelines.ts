@@ -1,13 +1,6 @@
 /** The numbers of a group's timelines, and where each forks from its parent. */
 import { same } from '../../system/same.ts';
-import {
-  followedBy,
-  isStray,
-  lsnNumber,
-  TIMELINES_KEPT,
-  type Context,
-  type Seen,
-} from './context.ts';
+import { isStray, lsnNumber, TIMELINES_KEPT, type Context, type Seen } from './context.ts';
 import type { GroupRecord, TimelineFork, WalPosition } from '../../model/record.ts';
 
 type Timelines = GroupRecord['timelines'];
@@ -85,14 +78,9 @@ export function nextTimeline({ record, input }: Context): number {
   const newest = Math.max(newestTimeline(record, input.seen), input.site?.upstream?.newest ?? 1);
   // A promotion by hand takes the next number, and may go unnoticed. The promoted member is
   // recognized later, but a standby that has streamed from it is recognized only by that number.
-  const next = newest + (hasCascade(record) ? 2 : 1);
+  // Any standby can be affected: one that streams from the primary stays connected to that server
+  // when it becomes a replica.
+  const hasStandby = Object.values(record.members).some(({ role }) => role === 'standby');
+  const next = newest + (hasStandby ? 2 : 1);
   return input.site === null || next % 2 === input.site.side ? next : next + 1;
 }
-
-/** Whether a standby streams from a server other than the present primary. */
-const hasCascade = ({ members, primary }: GroupRecord): boolean =>
-  primary !== null &&
-  Object.values(members).some(({ role, goal }) => {
-    const upstream = followedBy(goal) ?? primary;
-    return role === 'standby' && upstream !== primary && members[upstream]?.role !== 'logger';
-  });

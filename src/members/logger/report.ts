@@ -58,6 +58,7 @@ export function reportOf(input: ReportInput): MemberReport {
     problems: [],
     reached: step?.do === 'nothing' && step.reached ? orders.goal.kind : null,
     goalTerm: orders.term,
+    removal: orders.record.removal,
     sessions: null,
     cleanStop: null,
     stoppedAt: null,

@@ -67,6 +67,7 @@ export function reportOf(input: ReportInput): MemberReport {
     problems: input.problems ?? [],
     reached: input.step?.do === 'nothing' && input.step.reached ? orders.goal.kind : null,
     goalTerm: orders.term,
+    removal: orders.record.removal,
     sessions: observation?.sessions ?? null,
     cleanStop: input.crashed ? false : (stopped?.data?.cleanStop ?? null),
     stoppedAt: stopped?.stoppedAt ?? null,
