@@ -1,6 +1,7 @@
 /**
- * Adds a replica under a TPC-B load, in turn with pg_basebackup and `pgorbit add replica` on the
- * same volume. Runs with several sizes on btrfs and XFS, and again after many pages have changed.
+ * Measures how long it takes to add a replica under a TPC-B load, alternating between pg_basebackup
+ * and `pgorbit add replica` (an "attach") on the same volume. It uses several sizes on btrfs and
+ * XFS, and measures again after many pages have changed.
  */
 import { tmpdir } from 'node:os';
 import { sleep } from '../src/system/lifecycle.ts';
@@ -60,7 +61,7 @@ interface Setting {
   cluster: TestCluster;
   volume: string;
   uri: string;
-  /** Columns that all rows of this setting share. */
+  /** Columns that all result rows of this file system and scale share. */
   about: Row;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Citus through a coordinator beside Citus used directly. Both use the same four servers: `direct`
- * clients connect to the gtm, which is Citus's coordinator node.
+ * Compares Citus behind a pgorbit coordinator with Citus used directly. Both use the same four
+ * servers: `direct` clients connect to the group `gtm`, which is Citus's coordinator node.
  */
 import { requireCitus } from '../src/sharding/testing/find-citus.ts';
 import { TestShards } from '../src/sharding/testing/test-shards.ts';

@@ -1,8 +1,7 @@
 /**
- * Measures the cost of commits that wait for an acknowledgement: TPC-B on a primary with `ANY 1`
- * and, in turn, a pgorbit logger, an ordinary standby, with and without TLS, and
- * `pg_receivewal --synchronous`, compared with asynchronous commits. Only the receiver that is
- * measured runs.
+ * Measures the cost of synchronous commits, compared with asynchronous ones. TPC-B runs on a
+ * primary that waits (`ANY 1`) for one receiver of WAL: a pgorbit logger, an ordinary standby with
+ * or without TLS, or `pg_receivewal --synchronous`. Only the receiver being measured runs.
  */
 import { cleanUpWith } from '../test/support/cleanup.ts';
 import { runProgram } from '../test/support/program.ts';
@@ -24,7 +23,7 @@ import { median, ratio, significant } from './lib/stats.ts';
 
 /**
  * There must be at least as many branches as clients. Otherwise clients wait for each other's row
- * locks, and the result shows nothing else.
+ * locks, and the benchmark measures only these waits.
  */
 const SCALE = 32;
 const CLIENTS = [8, 32];

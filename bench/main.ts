@@ -38,7 +38,8 @@ const { values, positionals } = parseArgs({
   },
 });
 
-// PostgreSQL 15 offers TLS on loopback addresses. libpq would use it, and pgorbit's clients do not.
+// pgorbit enables TLS on loopback addresses for PostgreSQL 15. libpq would use it, while pgorbit's
+// own clients do not, which would distort comparisons.
 process.env['PGSSLMODE'] = 'disable';
 
 process.exitCode = await main();

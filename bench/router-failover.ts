@@ -1,7 +1,7 @@
 /**
- * What a switchover and a crash of the primary cost the clients of a router. pgbench increments a
- * counter for each of its 50 clients through the router. The group's own time is the pause of a writer
- * that tries all members directly, every few milliseconds.
+ * Measures how long the clients of a router (pgorbit's proxy) wait during a switchover and after a
+ * crash of the primary. Each of 50 pgbench clients increments a counter through the router. The
+ * baseline (`group`) is the wait of a writer that tries all members directly every 5 ms.
  */
 import { PgorbitError } from '../src/system/errors.ts';
 import { sleep } from '../src/system/lifecycle.ts';
@@ -59,7 +59,7 @@ async function measure(cluster: TestCluster, event: Event): Promise<Row> {
   const direct = members
     .filter(({ role }) => role !== 'logger')
     .map(({ name, port }) => writeDirectly(uri, port, name !== primary, over.signal));
-  // pgbench ends a client after the error 08007. Without pauses, a crash would hit all of them.
+  // pgbench aborts a client on error 08007. Without the sleep, a crash would abort all clients.
   const script = `update counters set n = n + 1 where id = :client_id;\n${event === 'kill -9' ? '\\sleep 50 ms' : ''}`;
   const [{ transactions, stderr }] = await Promise.all([
     loggedRun(
@@ -95,8 +95,8 @@ async function measure(cluster: TestCluster, event: Event): Promise<Row> {
 }
 
 /**
- * Returns the times of the commits on one member.
- * @param stays false for the old primary, whose shutdown would wait for an open connection
+ * Writes to one member until `over` is aborted, and returns the times of the commits.
+ * @param stays false to reconnect each time: an open connection delays the old primary's shutdown
  */
 async function writeDirectly(
   uri: string,
@@ -112,7 +112,7 @@ async function writeDirectly(
       await backend.run(`update counters set n = n + 1 where id = ${CLIENTS}`);
       times.push(Date.now());
     } catch (error) {
-      // Otherwise the member is down, or is a replica.
+      // A PgorbitError is expected while the member is down or is a replica.
       if (!(error instanceof PgorbitError)) throw error;
     }
     if (!stays) backend?.close();

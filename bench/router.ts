@@ -1,7 +1,7 @@
 /**
- * The router beside pgbouncer and, for statements that are divided among replicas, beside pgpool2.
- * All lead to the same servers, and take turns in short slices, so that other load on the machine
- * disturbs all of them equally.
+ * Compares pgorbit's router with pgbouncer and, for load balancing among replicas, with pgpool2.
+ * All proxies connect to the same servers. They are measured in turn for short periods, so that
+ * other load on the machine affects all of them equally.
  */
 import { ACCOUNT, prepareForRouter, uriAt } from '../src/members/router/testing/router-process.ts';
 import { PgorbitError } from '../src/system/errors.ts';
@@ -17,7 +17,7 @@ import { forwarder, pgbouncer, pgpool, router, type Contender } from './lib/prox
 import { median, ratio, significant } from './lib/stats.ts';
 
 const SLICE_S = 1;
-/** Node compiles the router's code while it runs. */
+/** The warm-up time in seconds, during which Node compiles the router's code. */
 const WARM_S = 3;
 /** Arguments of pgbench. */
 const SIMPLE = ['-S', '-c', '16'];
@@ -141,7 +141,7 @@ async function slice(
   };
 }
 
-/** The resident memory of supervisor and worker together. What they share is counted twice. */
+/** Measures the memory of the router's processes with idle clients. Shared pages count twice. */
 async function idleClients({ port, pid }: Contender): Promise<Record<string, number>> {
   const login = {
     host: '127.0.0.1',

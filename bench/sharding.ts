@@ -1,6 +1,6 @@
 /**
- * A sharded cluster of three datanodes beside one plain server of the same version, with the same
- * settings. Both are on one machine, so the datanodes share its cores.
+ * Compares a sharded cluster of three datanodes with one plain server of the same version and
+ * settings. Both run on one machine, so the datanodes share its cores.
  */
 import { join } from 'node:path';
 import { TestShards } from '../src/sharding/testing/test-shards.ts';
@@ -28,7 +28,8 @@ export const bench: Bench = {
     const rounds = Number(only.rounds ?? (quick ? 1 : 5));
     const [scale, orders] = quick ? [2, 40_000] : [10, 300_000];
     const [shards, single] = await Promise.all([
-      // The barrier then takes its lock on the gtm, as it does beside other coordinators.
+      // With `isShared`, the coordinator takes locks on the gtm as if there were other
+      // coordinators.
       TestShards.start(VERSION, { settings: SETTINGS, isShared: true }),
       TestPostgres.create(VERSION, { settings: SETTINGS }),
     ]);

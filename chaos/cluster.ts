@@ -1,6 +1,6 @@
 /**
- * The cluster of a session. It is created like one on several machines: `up` on the first host, and
- * tokens for the others to join.
+ * The cluster into which faults are injected. It is created like a cluster on several machines:
+ * `up` runs on the first host, and the other hosts join with tokens.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join as joinPath } from 'node:path';
@@ -126,7 +126,7 @@ export class ChaosCluster {
   }
 
   /**
-   * Waits until the cluster is as its manifest says and every voter is counted.
+   * Waits until the cluster matches its manifest and every voter is counted.
    * @throws Error with the remaining problems after `withinMs`
    */
   async waitHealthy(withinMs: number): Promise<StatusDocument> {

@@ -1,6 +1,6 @@
 /**
- * Runs inside the network of the session, where all hosts can be reached. It creates one cluster
- * and runs rounds on it until one fails.
+ * The driver of a chaos test. It runs inside the private network that main.ts has created, where it
+ * reaches all hosts. It creates one cluster and runs rounds of faults until a round fails.
  */
 import { join } from 'node:path';
 import { ChaosClient } from './clients/client.ts';
@@ -17,7 +17,7 @@ const tell = (news: SessionMessage): Promise<void> =>
   new Promise((resolve) => void process.send?.(news, () => resolve()));
 const say = (text: string): void => void tell({ kind: 'say', text });
 
-// If the parent process ends, exit at once: cleaning up is the parent's task.
+// If the parent process exits, exit at once: cleaning up is the parent's task.
 const abandon = (): never => process.exit(1);
 process.on('disconnect', abandon);
 

@@ -1,6 +1,6 @@
 /**
  * A host of the cluster: a network namespace, a small disk, and an agent that is restarted whenever
- * it ends, as systemd would do.
+ * it exits, as systemd would do.
  */
 import { chmod, mkdir, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -29,7 +29,7 @@ export class ChaosHost {
   readonly home: string;
   readonly #cluster: string;
   readonly #empty: string;
-  /** The agent is not restarted before this time (ms, monotonic). */
+  /** The agent is not restarted before this time, according to performance.now(). */
   #restartAt = 0;
   #frozen = 0;
   #fills = 0;
@@ -147,7 +147,6 @@ export class ChaosHost {
     if (this.#frozen === 0) for (const pid of this.processes()) sendSignal(pid, 'SIGCONT');
   }
 
-  /** Freezes only the agent. */
   async freezeAgent(): Promise<boolean> {
     this.#frozen += 1;
     const pid = await this.agentPid();

@@ -2,7 +2,7 @@
  * Injects faults into real clusters: `npm run chaos -- [--rounds N] [--topology T] [--seed S]
  * [--postgres V] [--longest SECONDS] [--json]`.
  *
- * This program creates the network and the folder, runs driver.ts inside, and always cleans up.
+ * This program creates a private network and a folder, runs driver.ts there, and always cleans up.
  */
 import { fork } from 'node:child_process';
 import { mkdir, rm } from 'node:fs/promises';
@@ -35,7 +35,7 @@ interface Options {
   topologies: TopologyName[];
   seed: number;
   version: number | null;
-  /** The maximum duration of the faults in a round, ms. */
+  /** The maximum duration of the faults in a round, in milliseconds. */
   longest: number;
   json: boolean;
 }
@@ -161,8 +161,8 @@ function conclude(options: Options, rounds: readonly Played[]): number {
 }
 
 /**
- * Runs rounds on one cluster until one fails, but at least one. `hopeless` means that another
- * cluster would fail in the same way.
+ * Runs rounds on one cluster until a round fails, and returns at least one result. `hopeless` means
+ * that another cluster would fail in the same way.
  */
 async function runSession(
   options: Options,
@@ -242,8 +242,8 @@ async function makeVolume(folder: string): Promise<{ path: string; driver: strin
 }
 
 /**
- * Runs the driver inside the network until it ends.
- * @throws Error if it fails
+ * Runs the driver inside the network, and waits until it exits.
+ * @throws Error if the driver fails
  */
 function drive(
   order: SessionOptions,

@@ -150,7 +150,7 @@ async function injectFaults(
   for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
 }
 
-/** Notes changes of the leading agent, the primary, and the state of the group. */
+/** Logs changes of the leading agent, the primary, and the state of the group. */
 function observe(life: Lifecycle, { cluster, note }: RoundContext, evidence: Evidence): void {
   let before = '';
   life.every(OBSERVE_MS, 'looking at the status', async () => {

@@ -16,7 +16,7 @@ export interface SessionOptions {
   /** The seed of the first round. Each further round increases it by one. */
   seed: number;
   rounds: number;
-  /** The maximum duration of the faults in a round, ms. */
+  /** The maximum duration of the faults in a round, in milliseconds. */
   longest: number;
 }
 

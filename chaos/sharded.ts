@@ -1,9 +1,9 @@
 /**
- * `npm run chaos:sharded [-- --one-machine --citus --rounds N]` follows a deployment of Postgres-XC step by step with
- * examples/sharded.yaml or examples/citus.yaml. Then it kills the primary of a datanode, the primary of the gtm and a
- * coordinator under load, replaces a datanode, and restores a backup.
- * Each host has a network namespace of its own, unless `--one-machine` is
- * given. This needs root.
+ * `npm run chaos:sharded [-- --one-machine --citus --rounds N]` deploys examples/sharded.yaml or
+ * examples/citus.yaml with the steps of a Postgres-XC deployment. Under load, it kills the primary
+ * of a datanode, the primary of the gtm (the group that records commit decisions) and a
+ * coordinator. Then it replaces a datanode and restores a backup. Each host has its own network
+ * namespace, unless `--one-machine` is given. The program needs root.
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -148,10 +148,10 @@ async function killUnderLoad(host: ChaosHost, uris: string[], victim: string): P
   }
 }
 
-/** Returns how long it takes until the transactions that a kill has just interrupted have ended. */
+/** Waits until all transactions prepared before a kill are resolved. Returns the milliseconds. */
 async function untilNothingPrepared(client: Client): Promise<number> {
   const begun = Date.now();
-  // The sessions of a killed postmaster go on for a moment.
+  // The backends of a killed postmaster continue to run for a moment.
   await sleep(200);
   const sql = `execute direct on (dn1, dn2, dn3)
     'select gid from pg_prepared_xacts where prepared < to_timestamp(${Date.now() / 1000})'`;

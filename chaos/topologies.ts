@@ -9,7 +9,7 @@ export interface Topology {
   storage: 'local' | 'shared';
   members: Record<string, { host: string; role: 'primary' | 'replica' | 'logger' }>;
   /**
-   * Whether a row that was read on a replica may never disappear. This does not hold with five
+   * Whether a row that was read on a replica must never disappear. This does not hold with five
    * voters, where the primary and one replica are not a majority: a standby shows every commit that
    * it has replayed, even if it was not acknowledged.
    */

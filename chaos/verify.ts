@@ -45,7 +45,7 @@ export async function makeTables(primary: Place): Promise<void> {
   );
 }
 
-/** @param input `places` are all members with data */
+/** @param input its `places` must list all members except loggers */
 export async function verify(input: {
   topology: Topology;
   primary: Place;

@@ -1,6 +1,7 @@
 /**
- * Verifies that the simulation detects a missing safety rule. Each rule is removed in turn: rules
- * of the model by a switch, and rules of the decider by wrapping it.
+ * Verifies that the simulation detects a missing safety rule. Each rule is removed in turn, by a
+ * switch (world/switches.ts) or by wrapping the decider (bites.ts). The name of each case gives the
+ * removed rule and then the consequence.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, describe, expect, it } from 'vitest';
@@ -33,7 +34,7 @@ afterAll(() => {
 
 type Wanted = Omit<RunOptions, 'seed'>;
 
-/** Runs seeds until one of `rules` is violated. @returns that rule, or null. */
+/** Runs seeds until one of the invariants in `rules` is violated. Returns its name, or null. */
 async function firstBroken(name: string, options: Wanted, rules: string[]): Promise<string | null> {
   for (const seed of new Set([known[name] ?? 1, ...SEEDS])) {
     const { violation } = await runSeed({ peace: false, ...options, seed });
@@ -54,9 +55,9 @@ const partitioned: Wanted = {
   faults: ['freeze-primary-host', 'isolate-primary', 'minority', 'replay-conflict'],
 };
 
-describe('the simulation finds a violation without the rule', () => {
+describe('the simulation finds a violation: without', () => {
   it.each<[string, Wanted, string[]]>([
-    // Either of the two is sufficient, because a take-over fails while the predecessor runs.
+    // Either rule alone is safe: the lock makes a take-over fail while the predecessor runs.
     [
       'the fence and the check of the lock, two members accept writes',
       { ...shared, rules: { fence: false, lock: false } },
@@ -73,8 +74,8 @@ describe('the simulation finds a violation without the rule', () => {
       },
       ['two-writers'],
     ],
-    // One of the three is sufficient: the agent holds the lock during a start, and a server takes
-    // longer to accept writes than its agent to check the mark again.
+    // Each rule alone is safe: the agent holds the lock during a start, and it checks the fence
+    // mark again before the server is ready to accept writes.
     [
       'the cgroup, the lock and the second check of the mark, a start in progress escapes the fence',
       {
@@ -211,8 +212,7 @@ describe('the simulation finds a violation without the rule', () => {
       { ...quorum, decide: crashedPrimaryComesBackAsItIs },
       ['reused-data'],
     ],
-    // Either of the two is sufficient, because an agent that knows the newest orders repeats the
-    // promise.
+    // Either rule alone is safe, because an agent that knows the newest record repeats the promise.
     [
       'durable promises and waiting for the newest orders, an old primary continues after a power failure',
       { ...quorum, rules: { promiseDurable: false, current: false }, faults: ['depose'] },
@@ -223,7 +223,7 @@ describe('the simulation finds a violation without the rule', () => {
       { ...quorum, rules: { slotForLoggers: false }, faults: ['bridge'] },
       LOST,
     ],
-    // Either of the two is sufficient, because an older logger has the WAL that the copy lacks.
+    // Either rule alone is sufficient, because an older logger has the WAL that the copy lacks.
     [
       "checking where a logger's WAL begins and copies that include WAL, a standby never streams",
       {

@@ -1,4 +1,7 @@
-/** Variants of decideGroup in which a rule is missing. They change its input or its result. */
+/**
+ * Variants of decideGroup() for bites.test.ts. Each one disables a safety rule of the decider by
+ * changing the function's input or result.
+ */
 import type { Decision, DecisionInput, Seen } from '../src/decide/group/context.ts';
 import { decideGroup } from '../src/decide/group/decide.ts';
 import type { GroupRecord } from '../src/model/record.ts';
@@ -116,10 +119,7 @@ export const everyPositionIsTheSame = reporting((report) =>
     : { ...report, promised: { ...report.promised, timeline: 1, lsn: '0/0' } },
 );
 
-/**
- * Every member that follows the primary is counted for commits, whatever it did during the
- * election.
- */
+/** The acknowledgements of every follower count, even if it missed the election. */
 export const everybodyCounts = changed((_, after) => ({
   ...after,
   members: Object.fromEntries(
@@ -132,7 +132,7 @@ export const everybodyCounts = changed((_, after) => ({
   ),
 }));
 
-/** Members use the same name in every term, as if the names did not contain the term. */
+/** Members use the same application_name in every term, instead of MEMBER@TERM. */
 export const namesAreForEver: Decide = (input) => {
   const { record } = input;
   if (record === null) return decideGroup(input);

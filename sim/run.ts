@@ -16,7 +16,7 @@ export interface RunOptions extends WorldOptions {
   freezeIn?: FreezeIn;
   /** Injects only these faults, in quick succession. By default, the seed chooses. */
   faults?: readonly FaultName[];
-  /** False to end the simulation with the faults, without waiting for the recovery. */
+  /** If false, the run ends when the faults end, without waiting for the group to recover. */
   peace?: boolean;
   /** The kind of user requests. The default is all of them. */
   wishes?: Wishes;
@@ -36,8 +36,8 @@ export interface Outcome {
 }
 
 /**
- * A drain may take ten minutes, and the pause before a reinitialization five. If nothing has settled
- * after a longer time, the cluster hangs.
+ * The time limit for recovery after the last fault. It has to allow for draining a replica (up to
+ * ten minutes) and for the pause before a reinitialization (up to five).
  */
 const PEACE_MS = 1_200_000;
 /** The group must then stay healthy for this long. */
@@ -104,7 +104,7 @@ function whenWell(world: World): () => boolean {
 async function settle(world: World, clientsRest: () => void): Promise<void> {
   const { clock } = world;
   const end = clock.now + PEACE_MS;
-  // Requests to agents that were frozen still arrive.
+  // Wait for the requests that are still pending at agents that were frozen.
   await clock.run(clock.now + 2_000);
   await clock.run(end, whenWell(world));
   const reason = unsettled(world);

@@ -55,7 +55,7 @@ describe('agents', () => {
     const promoted = (await cluster.events()).findLast(({ kind }) => kind === 'promoted');
     for (const changes of followed) {
       await expect.poll(() => changes.at(-1)?.primary).toBe(after.name);
-      // Somebody who polls the status would miss the pause.
+      // The topology feed reports the short pause, which a client that polls the status would miss.
       expect(changes.map(({ writes, primary }) => [writes, primary])).toEqual([
         ['open', before.name],
         ['paused', before.name],
@@ -79,8 +79,8 @@ describe('agents', () => {
       .toBe(true);
     expect(postmaster !== null && isAlive(postmaster)).toBe(true);
     sendSignal(primary.pid ?? 0, 'SIGKILL');
-    // With the agent gone too, nobody reports that the primary is dead. It is detected because the
-    // replicas receive nothing from it.
+    // With the agent gone too, nobody reports that the primary is dead. The failure is detected
+    // because the replicas receive nothing from the primary.
     await expect
       .poll(async () => (await cluster.group()).primary, { timeout: 60_000 })
       .not.toBe(primary.name);

@@ -97,7 +97,7 @@ test('takes and lists backups, and removes a backup whose caller disconnects', a
 });
 
 test.skipIf(process.getuid?.() !== 0)(
-  "follows no link of PostgreSQL's account to a repository (needs root)",
+  "refuses a repository behind a symbolic link that PostgreSQL's account owns (needs root)",
   async () => {
     const { uid, gid } = (await postgresOsUser())!;
     const victim = join(cluster.folder, 'victim');

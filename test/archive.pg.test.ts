@@ -226,7 +226,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
           backups: [{ cluster: 'quorum' }],
         });
       await cluster.up(manifest(version, cluster.firstPort));
-      // All agents run again. One of them was killed, and has the first of these events.
+      // All agents run again, including the killed one, which stores the first of these events.
       const kinds = (await cluster.events()).map(({ kind }) => kind);
       expect(kinds.filter((kind) => kind === 'archive-assigned')).toHaveLength(2);
       expect(kinds).toContain('archive-streaming');

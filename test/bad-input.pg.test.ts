@@ -21,7 +21,7 @@ import { EVERYTHING, longTest, ONLY_WITH_ALL } from './support/versions.ts';
 const scene: Scene = SCENES.folder;
 const reason = await whyNotHere(scene);
 const root = process.getuid?.() === 0;
-/** Behind the names of cases that other tests of commands and manifests cover, too. */
+/** A suffix for the names of cases that are skipped by default because other tests cover them. */
 const SKIPPED = EVERYTHING ? '' : ` (${ONLY_WITH_ALL})`;
 const clones = (await chooseDriver(tmpdir(), 'auto')).driver !== 'copy';
 
@@ -61,7 +61,7 @@ function expectRefusal(result: CliResult, { code, says }: Refusal): void {
   for (const text of says)
     expect(`${error.code}: ${error.message}\n${error.hint ?? ''}`).toMatch(text);
   expect(error.code).not.toBe('internal');
-  // The output for people must have the same contents, and a stack trace only with PGORBIT_DEBUG.
+  // The error is also printed in readable form, on standard error.
   expect(result.stderr).toContain('error: ');
 }
 
@@ -513,7 +513,7 @@ describe.skipIf(reason !== null)(
         const ended = await Promise.all([0, 1].map(() => other.cli('up', manifest, '--json')));
         const [won, lost] = ended.toSorted((a, b) => a.code - b.code);
         expect(won?.code, won?.stderr).toBe(0);
-        // Alternatively, both succeeded one after the other.
+        // It is also acceptable that both commands succeed, one after the other.
         if (lost?.code !== 0)
           expectRefusal(lost as CliResult, {
             code:

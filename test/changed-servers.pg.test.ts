@@ -1,6 +1,6 @@
 /**
- * Users change the running servers of a quorum group: everything that pgorbit depends on, according
- * to docs/settings.md. pgorbit restores it, or the status names the problem within seconds.
+ * Users change everything that pgorbit depends on (docs/settings.md) in the running servers of a
+ * quorum group. Within seconds, pgorbit must undo each change or report it in the status.
  */
 import { readFileSync } from 'node:fs';
 import type { Client } from 'pg';
@@ -50,7 +50,7 @@ async function run(statement: string, how: Partial<Target>): Promise<void> {
   await client.query(statement).finally(() => drop(client));
 }
 
-/** By the first column of the list in docs/settings.md. */
+/** The keys are the first column of the table in docs/settings.md. */
 const CHANGES: Record<string, () => Promise<unknown>> = {
   async 'Settings that would break the cluster'() {
     const names = await askMember(cluster, 'show synchronous_standby_names');
@@ -90,7 +90,7 @@ const CHANGES: Record<string, () => Promise<unknown>> = {
   async "pgorbit's accounts"() {
     await askMember(cluster, "alter role pgorbit_replication nologin password 'x'");
     await askMember(cluster, "alter role pgorbit_agent password 'x'");
-    // Without this session, the agent gets in only with the account of the superuser.
+    // Once its session is terminated, the agent can log in only with the superuser's account.
     await askMember(
       cluster,
       "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'pgorbit_agent'",
@@ -144,7 +144,7 @@ const CHANGES: Record<string, () => Promise<unknown>> = {
   },
   async 'Replication slots'() {
     const slot = "from pg_replication_slots where slot_name = 'pgorbit_n2'";
-    // pg_terminate_backend() looks only every 100 ms whether the WAL sender has ended. n2 would
+    // pg_terminate_backend() checks only every 100 ms whether the WAL sender has exited. n2 would
     // have taken the slot again by then, so its WAL receiver is suspended meanwhile.
     const receiver = (): Promise<string | null> =>
       askMember(cluster, "select pid from pg_stat_wal_receiver where status = 'streaming'", 'n2');
@@ -171,7 +171,7 @@ const CHANGES: Record<string, () => Promise<unknown>> = {
     await expect
       .poll(() => messages('member-diverged'), SOON)
       .toEqual([expect.stringContaining('promoted it by hand')]);
-    // Later primaries know nothing of that promotion.
+    // Later primaries have no record of the timeline that the manual promotion created.
     for (const to of ['n2', 'n1']) {
       await cluster.waitHealthy();
       await cluster.must('switchover', '--to', to);
@@ -194,7 +194,7 @@ test('the list in the documentation is complete', () => {
   expect(rows.slice(2)).toEqual(Object.keys(CHANGES));
 });
 
-test('servers keep their settings if they would not start with other ones', async () => {
+test('servers keep their settings if the new ones would prevent them from starting', async () => {
   await askMember(cluster, "begin; create table one (); prepare transaction 'open'");
   expect(await cluster.cli('set', 'max_prepared_transactions=0')).toMatchObject({
     code: 2,

@@ -1,6 +1,6 @@
 /**
- * In a cluster of more than five hosts, five agents vote. The others run members like these, and
- * take the place of a control host that is removed.
+ * In a cluster of more than five hosts, only five (the control hosts) vote in the consensus. The
+ * other hosts can run members too, and one of them replaces a control host that is removed.
  */
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
@@ -64,7 +64,7 @@ longTest('nobody finds the key of the authority in the state of a host', async (
 longTest('another host gets the vote of a control host that is removed', async () => {
   await cluster.must('host', 'remove', 'h1');
   await expect.poll(voters, WAIT).toEqual(['h2', 'h3', 'h4', 'h5', 'h6']);
-  // It can sign certificates now.
+  // As a control host, h6 can now sign certificates.
   await cluster.must('rotate', 'certificates');
   await cluster.waitHealthy({ members: 3 });
 });

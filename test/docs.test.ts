@@ -1,4 +1,4 @@
-/** The documents keep step with the code: what the code names, they name. */
+/** Verifies that the documentation names all commands, errors, rules and keys of the code. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -30,7 +30,7 @@ const rows = (path: string): string[][] =>
         .map((cell) => cell.trim()),
     );
 
-/** The `word: 'x'` of one exported type of a source file: types are gone when tests run. */
+/** Reads the values of the property `word` of a union type from the text of its source file. */
 function kinds(path: string, type: string, word: string): string[] {
   const body = new RegExp(`export type ${type} =([\\s\\S]*?);\\n\\n`).exec(text(path))?.[1] ?? '';
   return [...body.matchAll(new RegExp(`\\b${word}: '([a-z-]+)'`, 'g'))].map((match) => match[1]!);
@@ -157,14 +157,14 @@ describe('source files', () => {
     ),
   );
 
-  it.each(PAGES.filter((page) => page.startsWith('docs/')))('that %s names exist', (page) => {
+  it.each(PAGES.filter((page) => page.startsWith('docs/')))('named in %s exist', (page) => {
     const named = [...text(page).matchAll(/`([\w./-]+\.ts)`/g)].map((match) => match[1]!);
     expect(named.filter((name) => !files.some((file) => file.endsWith(`/${name}`)))).toEqual([]);
   });
 });
 
 describe('links', () => {
-  it.each(PAGES)('of %s lead to files that are there', (page) => {
+  it.each(PAGES)('of %s lead to files that exist', (page) => {
     const targets = [
       ...text(page)
         .replaceAll(/```[\s\S]*?```/g, '')

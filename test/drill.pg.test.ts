@@ -1,6 +1,6 @@
 /**
- * Drills of a standby on volumes with and without clones, and the cleanup after its agent was
- * killed.
+ * Drills (trial promotions of a temporary copy of a standby) on volumes with and without clones,
+ * and the cleanup after the standby's agent was killed.
  */
 import { chown, mkdir, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -67,7 +67,7 @@ describe.skipIf(!EVERYTHING)(`a drill${EVERYTHING ? '' : ` (${ONLY_WITH_ALL})`}`
     await begin(null);
     const home = join(cluster.home, 'drill', 'h2', 'members', 'main', 's1');
     const drill = cluster.start(['drill', 's1', '-c', 'select pg_sleep(60)']);
-    // The copy accepts writes, and its check is running.
+    // Wait until the copy has been promoted, after which the drill runs its check.
     await expect
       .poll(
         () =>
@@ -84,7 +84,7 @@ describe.skipIf(!EVERYTHING)(`a drill${EVERYTHING ? '' : ` (${ONLY_WITH_ALL})`}`
     await expect
       .poll(() => readdir(home).then((names) => names.includes('storage.drill')), WAIT)
       .toBe(false);
-    // The checks can use all data of the copy, but not the server's account.
+    // The checks can read and write all data of the copy, but do not run as a superuser.
     const checks = [
       'insert into t values (3); select count(*) = 3 from t',
       'select not rolsuper from pg_roles where rolname = current_user',

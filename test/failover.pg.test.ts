@@ -15,7 +15,7 @@ import { EVERYTHING, longTest, ONLY_WITH_ALL } from './support/versions.ts';
 
 const WRITABLE_MS = 60_000;
 
-/** Opens a cluster for the tests of a scene. */
+/** Creates a cluster for the tests of a scene: a version of PostgreSQL and a kind of volume. */
 function play(
   scene: Scene,
   failover: 'automatic' | 'manual',
@@ -83,7 +83,7 @@ async function killAndComeBack(
     role: 'replica',
     state: 'streaming',
   });
-  // Every member has all rows, so that none has diverged.
+  // Every member must have all rows, which shows that none has diverged.
   const count = await askMember(cluster, 'select count(*) from writer_log');
   for (const { name } of group?.members ?? []) {
     await expect

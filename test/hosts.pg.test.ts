@@ -1,6 +1,6 @@
 /**
- * Simulates two machines by two homes: a host joins with a token, runs members, and is removed
- * again.
+ * Simulates two machines by two PGORBIT_HOME folders: a host joins with a token, runs members, and
+ * is removed again.
  */
 import { existsSync } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
@@ -19,7 +19,7 @@ import { longTest } from './support/versions.ts';
 
 const WITHIN = { timeout: 20_000 };
 
-/** `open`, or the SQLSTATE with which the first server of the URI refuses. */
+/** Connects to the URI's first server. Returns `open`, or the SQLSTATE of the refusal. */
 async function opens(uri: string): Promise<string> {
   try {
     await (await connectTo(targetsOf(uri)[0]!)).end();
@@ -60,8 +60,8 @@ describe('hosts of several machines', () => {
     await here.up(manifest());
   });
   afterAll(async () => {
-    // The administrators of both homes know the whole cluster, so an agent of one home could
-    // restart what was removed from the other.
+    // Both homes belong to one cluster. Kill all agents first, because an agent of one home could
+    // otherwise restart processes while the other home is cleaned up.
     for (const cluster of [here, there]) if (cluster !== undefined) await endAgents(cluster.folder);
     for (const cluster of [third, there, here]) await cluster?.destroy();
   });
@@ -203,7 +203,7 @@ describe('hosts of several machines', () => {
     await expect(asH2('GET /v1/secrets')).rejects.toMatchObject({ code: 'permission' });
     await here.must('host', 'remove', 'h2');
     expect(await voters()).toEqual(['h1']);
-    // It knew the authority's key.
+    // The removed host knew the key of the certificate authority, so the authority is replaced.
     expect((await readIdentity(adminDir(here.home, 'test'))).ca).not.toContain(identity.ca.trim());
     await expect.poll(() => runningAgent(agentDir(there.home, 'test', 'h2')), WITHIN).toBeNull();
     await expect
@@ -216,7 +216,7 @@ describe('hosts of several machines', () => {
       )
       .toEqual(['h1']);
     await here.waitHealthy({ members: 2 });
-    // What the host knew and had is no good any more, and the members go on.
+    // The removed host's certificate and passwords are no longer valid. The members keep running.
     await expect(asH2('GET /v1/ping')).rejects.toMatchObject({ code: 'agent-unreachable' });
     await expect.poll(() => opens(uri), WITHIN).toBe('28P01');
     await expect.poll(async () => opens(await here.uri()), WITHIN).toBe('open');

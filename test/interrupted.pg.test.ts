@@ -47,7 +47,7 @@ describe.skipIf(reason !== null)(
       const running = cluster.start(args);
       await sleep(at);
       const ended = await running.stop(signal);
-      // 0: the command finished before the signal.
+      // Exit code 0 means that the command finished before the signal.
       expect(
         [0, signal === 'SIGINT' ? 130 : 137],
         `${args.join(' ')} after ${at} ms: ${ended.stderr}`,
@@ -72,7 +72,7 @@ describe.skipIf(reason !== null)(
       const names = (group?.members ?? []).map((member) => member.name).sort();
       const { document } = await cluster.call('GET /v1/cluster', {});
       expect(Object.keys(document?.spec.groups['main']?.members ?? {}).sort()).toEqual(names);
-      // Old data that were set aside are deleted when the new ones are streaming.
+      // Old data that were set aside are deleted when the member streams again.
       await expect
         .poll(() => readdirSync(groupFolder()).sort(), { timeout: 10_000 })
         .toEqual(names);
@@ -118,8 +118,8 @@ describe.skipIf(reason !== null)(
     async function destroyRest(): Promise<void> {
       const ended = await cluster.cli('destroy', '--yes');
       expect([0, 2], ended.stderr).toContain(ended.code);
-      // 2: the command was killed before or after it recorded the cluster. At most PostgreSQL, the
-      // lock and the folder are left for the next `up`.
+      // Exit code 2 means that the killed command had not yet recorded the cluster, or had already
+      // deleted it. At most PostgreSQL's programs, the lock and the folder are left.
       const left = readdirSync(cluster.home);
       if (ended.code === 2 && left.length > 0) {
         expect(['engines', 'test']).toEqual(expect.arrayContaining(left));

@@ -162,7 +162,7 @@ describe('a quorum group whose majority is lost', () => {
       });
       const home = memberDir(cluster.home, 'old', 'h2', 'main', 'n2');
       const agent = (await runningAgent(agentDir(cluster.home, 'old', 'h2')))!;
-      // The promotion cannot proceed beyond its checkpoint.
+      // With the checkpointer suspended, the promotion cannot proceed beyond its checkpoint.
       sendSignal(checkpointer, 'SIGSTOP');
       const promoting = cluster.start(['promote', 'n2', '--as', 'saved', '--force']);
       try {

@@ -137,7 +137,7 @@ test('a logical consumer that confirms nothing does not hold up a switchover', a
     handleCopyData: ignore,
     handleError: ignore,
   } as unknown as Submittable);
-  // It answers, so that wal_sender_timeout does not end it either.
+  // The consumer sends status updates, so that wal_sender_timeout does not disconnect it.
   const status = Buffer.alloc(34);
   status.write('r');
   const answering = setInterval(

@@ -198,8 +198,8 @@ describe.skipIf(!isRoot)(
           expect(String(execFileSync('find', changeable)), 'nor can it change backups').toBe('');
           const data = dataIn('rescue', 'n1', 'h1');
           const restoring = local.start(['restore', '--as', 'rescue', '--timeout', '20s']);
-          // The folder belongs to PostgreSQL's account as soon as its server is to replay WAL.
-          // Before that, a busy machine needs a long time to check and copy the backup.
+          // PostgreSQL's account gets the folder just before the server starts to replay WAL. On a
+          // busy machine this can take long, because the backup is verified and copied first.
           const planting = promisify(execFile)(
             '/bin/sh',
             [

@@ -158,7 +158,7 @@ describe.skipIf(!EVERYTHING).each([18, 15])(
     test('is visible after a restart of the primary, although no voter has confirmed it', async () => {
       const { answer, pid } = await waiting(6);
       expect(await seen(6, 'n1')).toBe('0');
-      // When a backend is killed, the postmaster ends all others and immediately starts crash
+      // When a backend is killed, the postmaster terminates all others and immediately starts crash
       // recovery.
       sendSignal(pid, 'SIGKILL');
       expect(await answer).toMatch(/^error: /);

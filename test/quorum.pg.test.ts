@@ -176,7 +176,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
         .poll(
           async () => {
             // The synchronized slot is complete only after the primary's slot has advanced to the
-            // position from which the standby keeps what it needs.
+            // oldest WAL and catalog rows that the standby retains.
             await askMember(cluster, 'select pg_log_standby_snapshot()');
             await askMember(
               cluster,
@@ -215,7 +215,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
     );
   }
 
-  /** The process of n2 that copies logical slots, or 0. */
+  /** Returns the process ID of the slot synchronization worker on n2, or 0. */
   const copier = async (): Promise<number> =>
     Number(
       await askMember(
@@ -229,7 +229,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
     'a switchover waits until the new primary has the logical slots',
     async () => {
       await fromN1();
-      // A common hardening, with which the synchronization of slots can't connect.
+      // This common hardening measure keeps the slot synchronization worker from connecting.
       await askMember(cluster, 'revoke connect on database postgres from public');
       const former = await copier();
       // On the primary, this process has the same application_name as the WAL receiver.
@@ -239,7 +239,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
         'n2',
       );
       // n2 copies the slot after it has replayed later transactions. Such a copy is complete only
-      // when the consumer of the slot has passed these, too.
+      // when the consumer of the slot has consumed these transactions, too.
       await expect
         .poll(async () => [0, former].includes(await copier()), { timeout: 60_000 })
         .toBe(false);
@@ -259,7 +259,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
         .toBe('true');
       signal([worker], 'SIGCONT');
       const { ended } = cluster.start(['switchover', '--to', 'n2']);
-      // A reload wakes the synchronization, which otherwise may rest for 30 s.
+      // A reload wakes the slot synchronization worker, which otherwise may sleep for 30 s.
       const wake = (): Promise<unknown> => askMember(cluster, 'select pg_reload_conf()', 'n2');
       await expect
         .poll(async () => (await wake(), (await cluster.member('n2')).problems), {
@@ -316,7 +316,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
       // This is longer than wal_sender_timeout, so that later WAL is not even waiting in a socket
       // for the replica.
       await sleep(8_000);
-      // The agent is killed too, so that the old primary cannot take part.
+      // The agent is killed too, so that the old primary cannot take part in the election.
       signal(await processesOf(cluster, 'h1'), 'SIGKILL');
       signal(replica, 'SIGCONT');
     });

@@ -1,4 +1,4 @@
-/** A group's router in a real cluster: its clients stay connected, whatever happens to the servers. */
+/** A router in a real cluster: its clients stay connected, whatever happens to the servers. */
 import { Client } from 'pg';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { failure } from '../src/router/testing/test-router.ts';
@@ -41,7 +41,7 @@ const connect = async (endpoint: Endpoint): Promise<Client> => {
   return client;
 };
 
-test("the replication account does not get in with the router's address", async () => {
+test("the replication account cannot log in through the router's port", async () => {
   const { secrets } = await cluster.call('GET /v1/secrets', {});
   const { hostname: host, port } = new URL(await uriOf('rw'));
   await expect(
@@ -73,7 +73,7 @@ test('a switchover and a crash lose no session or acknowledged commit, and repea
       }
   };
   const writing = Promise.all(writers.map(write));
-  // One of these statements is running when the switchover begins, and another one at the stop.
+  // A slow statement is running both when the switchover begins and when the primary stops.
   const switched = new AbortController();
   const dawdle = async (): Promise<void> => {
     while (!switched.signal.aborted) await slow.query('select pg_sleep(1.5)');
@@ -88,7 +88,7 @@ test('a switchover and a crash lose no session or acknowledged commit, and repea
   await expect.poll(() => acknowledged.length).toBeGreaterThan(before + 100);
   going = false;
   await writing;
-  // Where the answer was lost, nobody knows whether the row is there; each session lost one at most.
+  // The only permitted error is 08007 (the commit's outcome is unknown), at most once per session.
   expect(new Set(failures).size).toBeLessThanOrEqual(1);
   expect(failures.filter((code) => code !== '08007')).toEqual([]);
   expect(failures.length).toBeLessThanOrEqual(writers.length);
@@ -103,7 +103,7 @@ test('a switchover and a crash lose no session or acknowledged commit, and repea
   ]);
 });
 
-test('a superuser changes the leader by SQL, and nobody else does', async () => {
+test('a superuser can change the primary by SQL, and other users cannot', async () => {
   const { members, primary } = await cluster.group();
   const next = members.find(({ name, role }) => role === 'replica' && name !== primary)!;
   const statement = `alter system dma change leader to '${next.address}:${next.port}'`;
@@ -139,7 +139,7 @@ test('workers with new settings take the place of the old one between two transa
 });
 
 longTest(
-  'a switchover holds nobody up for a long statement, and ends it after `drain`',
+  'a long statement blocks no other client during a switchover, and is aborted after `drain`',
   async () => {
     const [endless, other] = [await connect('rw'), await connect('rw')];
     const ended = failure(endless.query('select pg_sleep(600)'));
@@ -157,7 +157,7 @@ longTest(
 
 for (const consistency of ['session', 'global'])
   longTest(
-    `no read through split is stale during failovers, with ${consistency} consistency`,
+    `no read on the split endpoint is stale during failovers, with ${consistency} consistency`,
     async () => {
       await cluster.up(manifest.replace('router: {', `router: { consistency: ${consistency},`));
       const admin = await cluster.uri('--db', 'pgorbit');
@@ -218,7 +218,7 @@ test('reads come from the replica, and the router outlives its agent until the m
   await cluster.must('up');
   await cluster.waitHealthy({ members: 3 });
   expect((await cluster.group()).routers).toMatchObject([{ pid: router!.pid, error: null }]);
-  // The new agent hears within two seconds that the replica still follows.
+  // The new agent learns within two seconds that the replica still streams.
   await expect.poll(() => isReplica(reader)).toBe(true);
   const process = identify(router!.pid!)!;
   await cluster.up(manifest.replace(/^ *router: .*\n/m, ''));

@@ -1,4 +1,4 @@
-/** Operations on a sharded cluster while clients use it. Each test continues with the same cluster. */
+/** Operations on a sharded cluster under load. The tests run in order on the same cluster. */
 import { existsSync } from 'node:fs';
 import { chmod, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -65,7 +65,7 @@ groups:
   });
   afterAll(() => cluster?.destroy());
 
-  /** Runs `work` under load, and checks that clients got nothing worse than an error to retry after. */
+  /** Runs `work` under load, and checks that clients got only errors that allow a retry. */
   async function underLoad(work: (load: Transfers) => Promise<unknown>): Promise<void> {
     const load = new Transfers(uris);
     try {
@@ -80,7 +80,7 @@ groups:
     await audit(uris[1]!, load.acknowledged);
   }
 
-  test('a second coordinator is added without disturbing the first, and commands lead to them', async () => {
+  test('a second coordinator is added without disturbing the first, and `uri` and `sql` use coordinators', async () => {
     const client = await connect(uris[0]!);
     await cluster.must('add', 'coordinator', '--port', String(cluster.firstPort + 1));
     await client.query('select from accounts');
@@ -130,7 +130,7 @@ groups:
     ]);
   });
 
-  test('a backup under load is restored to one moment', async () => {
+  test('a backup under load is restored to the same moment on all nodes', async () => {
     const repository = join(cluster.folder, 'backups');
     let before: number[] = [];
     await underLoad((load) => {
@@ -208,7 +208,7 @@ groups:
         await cluster.uri('--endpoint', 'co3'),
         "execute direct on (dn1) 'select count(*)::int from accounts'",
       ),
-      // Every node of Citus finds the rows of the others.
+      // With Citus, a query on one node also returns the rows of the other nodes.
     ).toEqual([[isCitus ? ACCOUNTS : 0]]);
   });
 
@@ -223,19 +223,19 @@ groups:
     expect((await cluster.cli('remove', 'co1', 'co2')).stderr).toContain('the last coordinator');
   });
 
-  longTest('a coordinator that has slept through a move gives right answers', async () => {
+  longTest('a coordinator that was frozen during a rebalance answers correctly', async () => {
     const { pid } = (await cluster.group()).routers.find(({ name }) => name === 'co2')!;
     const client = await connect(uris[1]!);
     await client.query('select from accounts');
     process.kill(pid!, 'SIGSTOP');
-    // This statement waits in the socket, and arrives before the news of the move.
+    // The frozen coordinator receives this statement before it learns that the table has moved.
     const answer = client.query('select count(*)::int from accounts');
     await cluster.must('rebalance', 'accounts').finally(() => process.kill(pid!, 'SIGCONT'));
     expect((await answer).rows).toEqual([{ count: ACCOUNTS }]);
     await client.end();
   });
 
-  diskTest('a full datanode refuses rows, and nothing is half done', async () => {
+  diskTest('a full datanode refuses rows, and leaves no partial transaction', async () => {
     const filler = join(cluster.folder, 'small', 'filler');
     onTestFinished(() => rm(filler, { force: true }));
     const rows = "select i, repeat('x', 1000) from generate_series(1, 2000) i";
@@ -273,7 +273,7 @@ groups:
     process.kill((await state()).members[0]!.pid!, 'SIGKILL');
     await expect.poll(async () => (await state()).state).toBe('down');
     expect(await run(`select id from accounts where id = ${Number(here)}`)).toEqual([[here]]);
-    // The coordinator hears a little later than the status that the datanode is down.
+    // The coordinator learns that the datanode is down a little after the status shows it.
     await expect
       .poll(() => run(...Array<string>(20).fill('select id from branches')))
       .toEqual([[1]]);
@@ -315,7 +315,7 @@ groups:
   );
 
   diskTest(
-    'a datanode that cannot be created holds definitions back until it is removed',
+    'a datanode that cannot be created blocks DDL statements until it is removed',
     async () => {
       const small = join(cluster.folder, 'small');
       // The disk has enough space, so `up` accepts it, but it cannot hold enough files.

@@ -10,7 +10,7 @@ import { quorumManifest } from './support/manifest.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
 import { audit, BANK, runAt, Transfers } from './support/transfers.ts';
 
-/** The client can try again (serialization_failure), or has to look first (transaction_resolution_unknown). */
+/** The permitted errors: serialization_failure and transaction_resolution_unknown. */
 const EXPECTED = new Set(['40001', '08007']);
 
 describeEngines([EMBEDDED_18], (engine, version) => {
@@ -66,7 +66,7 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await underLoad(() => cluster.must('switchover', '--to', 'n1'));
   });
 
-  test('lets coordinators into a database that is no longer open to everybody', async () => {
+  test('coordinators can connect to a database after CONNECT is revoked from PUBLIC', async () => {
     await runAt(uri, 'revoke connect on database template1 from public');
     const sql = "select has_database_privilege('pgorbit_monitor', 'template1', 'connect')";
     await expect.poll(() => runAt(uri, sql)).toEqual([[true]]);
@@ -93,7 +93,7 @@ describeEngines([EMBEDDED_18], (engine, version) => {
   );
 
   if (engine === 'citus')
-    test("a node lets nobody in without a password, unless the client has the nodes' certificate", async () => {
+    test("a node requires a password, unless the client has the nodes' certificate", async () => {
       const forged = nodeCertificate({ agent: { user: '', password: 'guessed' } });
       const tls = { rejectUnauthorized: false };
       for (const [ssl, message] of [

@@ -1,6 +1,6 @@
 /**
- * What leaves the machine is encrypted, and everybody checks whom they talk to. The hosts have the
- * first address of this machine that is not a loopback one.
+ * Connections that leave the machine are encrypted, and clients verify the server's certificate.
+ * The hosts use the first address of this machine that is not a loopback address.
  */
 import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';

@@ -1,7 +1,7 @@
 /**
- * How fast a failover and a switchover can be on this machine: the steps that pgorbit takes, as
- * bare commands on connections that are open already. No agent runs, nothing is decided, and
- * nothing is checked that a test can't need. What pgorbit adds to these times is its own.
+ * Measures the floor: the shortest possible failover and switchover on this machine. It runs
+ * pgorbit's steps as bare commands on connections that are already open, without agents, decisions
+ * or safety checks. Any time that pgorbit needs beyond the floor is its overhead.
  */
 import { execFile } from 'node:child_process';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
@@ -71,7 +71,7 @@ class Server {
     );
   }
 
-  /** Ends the process, and waits until it is gone. */
+  /** Sends the signal to the postmaster, and waits until it has exited. */
   async kill(signal: 'SIGKILL' | 'SIGINT'): Promise<void> {
     const id = identify(this.#pid);
     if (id === null) throw new Error(`${this.name} does not run`);
@@ -182,7 +182,7 @@ export class BareGroup {
     });
   }
 
-  /** The primary's process is killed. */
+  /** Kills the primary, and promotes the replica once it has all WAL of the logger. */
   async failOver(): Promise<void> {
     const { primary, replica } = this;
     await primary.kill('SIGKILL');
@@ -201,7 +201,7 @@ export class BareGroup {
     this.replica = primary;
   }
 
-  /** The primary is shut down, and becomes the replica. */
+  /** Shuts the primary down, promotes the replica, and restarts the old primary as a standby. */
   async switchOver(): Promise<void> {
     const { primary, replica } = this;
     for (const one of [primary, replica, primary]) await one.sql.query('checkpoint');

@@ -1,4 +1,4 @@
-/** The goals for the results, and the results of other tools. */
+/** The target times of the failover benchmark, and the times that other tools achieve. */
 import type { Row } from '../lib/bench.ts';
 import { median, significant } from '../lib/stats.ts';
 

@@ -33,12 +33,12 @@ const BACK_MS = 120_000;
 const FROZEN_MS = 1000;
 const STALE_MS = 3000;
 /**
- * The age of a cluster before its first failure. Eight seconds after the start of a Node process, V8
- * collects all garbage two or three times (memory-reducer.cc), which says nothing about a failover.
+ * The minimum age of a cluster at its first failure. Eight seconds after a Node process starts, V8
+ * runs two or three full garbage collections (memory-reducer.cc), which would distort the result.
  */
 const SETTLED_MS = 13_000;
 
-/** The group of the rows of floor.ts. */
+/** The value of the column `group` for results that floor.ts measures without agents. */
 const BARE = 'quorum, bare commands';
 
 type Step = Exclude<Figure, 'old primary back' | 'empty folder to healthy'>;
@@ -73,7 +73,7 @@ export async function quorum(context: BenchContext): Promise<BenchResult> {
     rows
       .filter((row) => row['step'] === step && row['group'] === group)
       .map((row) => Number(row[column]));
-  /** How many times as long as with bare commands. */
+  /** The ratio of pgorbit's time without commits to that of the bare commands in floor.ts. */
   const overFloor = (step: Step): number | null =>
     ratio(median(of(step, 'gap')), median(of(step, 'gap', BARE)));
   const sum = (column: string): number => rows.reduce((all, row) => all + Number(row[column]), 0);
@@ -111,8 +111,8 @@ async function bringUp(): Promise<{ cluster: TestCluster; ms: number }> {
 }
 
 /**
- * Gives every measurement the same start: nothing waits to be written to disk, and the WAL segment is
- * new. A promotion copies the used part of the last segment, and a catch-up streams it again.
+ * Flushes all data and switches to a new WAL segment, so that all measurements start alike: a
+ * promotion copies the used part of the last segment, and a lagging candidate streams it again.
  */
 async function writeOut(cluster: TestCluster, targets: readonly Target[]): Promise<void> {
   for (const target of targets) {
@@ -125,8 +125,8 @@ async function writeOut(cluster: TestCluster, targets: readonly Target[]): Promi
 }
 
 /**
- * The failures of the primary's host. The returned function repairs it, and is called once writes
- * are possible again.
+ * Each step disrupts the primary or its host. It may return a function that repairs the host, which
+ * is called once writes are possible again.
  */
 const STEPS: Record<
   Step,
@@ -205,7 +205,7 @@ class QuorumBench {
       await this.#back(primary.name);
       const back = performance.now() - began;
       await this.#whole();
-      // Before the sessions end, because the time after their end would count as a gap.
+      // Measure before the sessions stop, so that the time afterwards cannot count as a gap.
       const gap = writer.longestGap(began - 500, opened + 500).ms;
       await writer.stop();
       const now = await cluster.primary();
@@ -238,7 +238,7 @@ class QuorumBench {
   }
 
   /**
-   * Measures the floor on the same servers, after their agents were killed.
+   * Kills the agents, and measures the bare commands of floor.ts on the same servers.
    * @returns a row for a switchover and one for a failover
    */
   async bare(round: number): Promise<Row[]> {

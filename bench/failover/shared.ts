@@ -152,7 +152,7 @@ async function switchOver({ context, cluster, writer, uri, round, fs }: Round): 
   };
 }
 
-/** The same servers, but libpq has to find the one that accepts writes. */
+/** Returns a URI of the same servers that makes libpq choose the one that accepts writes. */
 function toWriter(uri: string): string {
   const bare = uri.replace(/\?.*$/, '');
   const [first] = targetsOf(uri) as [Target];

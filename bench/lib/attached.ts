@@ -1,4 +1,4 @@
-/** Reads the duration of an attach from the event that the member's agent reports. */
+/** Reads how long it took to attach (add) a replica from the event that its agent reports. */
 import type { OrbitEvent } from '../../src/system/event.ts';
 
 /** All times in seconds. */

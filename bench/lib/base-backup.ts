@@ -14,9 +14,9 @@ import { mustRun, startProgram } from '../../test/support/program.ts';
 import { tool } from './pgbench.ts';
 
 export interface BaseBackup {
-  /** ms for the copy, including its fast checkpoint. */
+  /** The duration of the copy, including its fast checkpoint, in milliseconds. */
   copyMs: number;
-  /** ms from the end of the copy until streaming. */
+  /** The time from the end of the copy until the standby streams, in milliseconds. */
   startMs: number;
   /** Processor time of pg_basebackup, user and system, in seconds. */
   copyCpu: number;

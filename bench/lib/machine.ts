@@ -5,7 +5,7 @@ import { availableParallelism, cpus, loadavg, release, totalmem } from 'node:os'
 export interface Machine {
   cpus: number;
   cpu: string;
-  /** Bytes. */
+  /** The total memory in bytes. */
   memory: number;
   kernel: string;
   distribution: string;
@@ -15,7 +15,7 @@ export interface Machine {
    * processes may have affected the results.
    */
   load: number;
-  /** ISO 8601. */
+  /** The start of the benchmark in ISO 8601 format. */
   time: string;
 }
 

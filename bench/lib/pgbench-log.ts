@@ -8,7 +8,7 @@ import { tool } from './pgbench.ts';
 interface Logged {
   client: number;
   micros: number;
-  /** ms since 1970. */
+  /** The end of the transaction, in milliseconds since 1970. */
   endedAt: number;
 }
 

@@ -27,7 +27,6 @@ export function tool(name: string): string {
  */
 export const dataBytes = (scale: number): number => scale * 15.2 * 1024 * 1024;
 
-/** Creates the tables. */
 export async function initialise(uri: string, scale: number): Promise<void> {
   await mustRun(tool('pgbench'), ['-i', '-q', '-s', String(scale), uri]);
 }

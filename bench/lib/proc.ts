@@ -32,7 +32,7 @@ export function familyOf(pid: number): number[] {
     try {
       return readFileSync(`/proc/${other}/status`, 'utf8').includes(`\nPPid:\t${pid}\n`);
     } catch {
-      return false; // It has ended meanwhile.
+      return false; // The process has exited meanwhile.
     }
   };
   return [

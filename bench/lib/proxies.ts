@@ -17,7 +17,7 @@ export interface Contender {
   pid: number | null;
 }
 
-/** Starts a proxy in a session of its own: with pgbench it would share processor time (sched(7)). */
+/** Starts a proxy with setsid(2), so that it is not in pgbench's scheduling group (sched(7)). */
 async function launch(
   name: string,
   file: string,

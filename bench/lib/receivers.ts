@@ -51,9 +51,8 @@ export async function loggerOf(primary: TestPostgres): Promise<Receiver> {
 }
 
 /**
- * A standby that is copied from the primary. The primary is stopped for the copy and then started
- * again.
- * @param tls the primary has a certificate, and the WAL is to be encrypted
+ * A standby that is copied from the primary, which is stopped for the copy and then started again.
+ * @param tls whether to encrypt the connection, for which the primary needs a certificate
  */
 export async function standbyOf(
   primary: TestPostgres,

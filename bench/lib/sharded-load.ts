@@ -25,7 +25,7 @@ select i, n, 1 + (i * n) % 50, 900 + (i * 7 + n) % 90000, ((i + n) % 11) * 0.01,
      (array['AIR', 'MAIL', 'SHIP', 'RAIL'])[1 + (i + n) % 4]
    from generate_series(1, ${orders}) i, generate_series(1, 4) n`;
 
-/** After the queries of TPC-H with these numbers. */
+/** These queries are modelled on the TPC-H queries with the same numbers. */
 export const QUERIES: Record<string, string> = {
   Q1: `select l_returnflag, l_linestatus, sum(l_quantity), sum(l_extendedprice * (1 - l_discount) * (1 + l_tax)),
     avg(l_quantity), avg(l_extendedprice), avg(l_discount), count(*) from lineitem
@@ -42,7 +42,7 @@ export const QUERIES: Record<string, string> = {
 /** Runs pgbench for two seconds, and returns its transactions per second. */
 export async function throughput(uri: string, args: readonly string[]): Promise<number> {
   const options = ['-n', '--time=2', `--client=${CLIENTS}`, ...args, uri];
-  // In this session, pgbench would share one scheduling group with the coordinator.
+  // Without setsid, pgbench would share one scheduling group with the coordinator.
   const { stdout } = await mustRun('setsid', ['--wait', tool('pgbench'), ...options]);
   const tps = Number(/^tps = ([\d.]+)/m.exec(stdout)?.[1]);
   if (!(tps > 0)) throw new PgorbitError('operation-failed', `pgbench has failed: ${stdout}`);

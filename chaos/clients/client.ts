@@ -1,4 +1,4 @@
-/** Controls a client process from the driver. */
+/** The handle by which driver.ts controls a client process. */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { join } from 'node:path';
 import { ROOT } from '../../test/support/built.ts';

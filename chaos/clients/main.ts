@@ -1,6 +1,6 @@
 /**
- * The main program of a client process: `main.ts load|watch`. Its parent sends it commands, and it
- * ends together with the parent.
+ * The main program of a client process: `main.ts load
+ * watch`. Its parent sends it commands, and it exits together with the parent.
  */
 import { Lifecycle } from '../../src/system/lifecycle.ts';
 import { startLoad } from './load.ts';

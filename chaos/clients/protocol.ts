@@ -20,11 +20,11 @@ export type ClientMessage =
 
 export interface ClientHistory {
   acks: Ack[];
-  /** Only from the watcher. */
+  /** This field, `sights` (rows read) and `sums` are filled only by the watcher. */
   open: OpenSpan[];
   sights: RowRead[];
   sums: { looked: number; wrong: BankSum[] };
-  /** Only from the load. */
+  /** The number of completed transfers. Only the load clients count them. */
   transfers: number;
   /** Statements that failed or have an unknown outcome, counted by message. */
   errors: Record<string, number>;

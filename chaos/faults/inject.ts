@@ -158,7 +158,7 @@ async function addTemporaryMember({ cluster, note }: FaultContext, fault: Fault)
   };
 }
 
-/** Notes the result of a command and waits for it. The command may fail because of the faults. */
+/** Logs the result of a command, which may fail. Returns a function that waits for the command. */
 function running(note: (text: string) => void, command: Promise<Ended>, what: string): End {
   note(`${what}: begins`);
   const told = command.then(({ code, stderr, ms }) =>
@@ -193,7 +193,7 @@ const pidsOn = ({ status }: FaultContext, host: string): number[] =>
     .filter((member) => member.host === host)
     .flatMap(({ pid }) => pid ?? []);
 
-/** Removes the temporary member if a fault has prevented that before. */
+/** Removes the temporary member if a fault has prevented its removal. */
 export async function removeTemporaryMember(
   cluster: ChaosCluster,
   note: (text: string) => void,

@@ -110,12 +110,12 @@ const KINDS: Record<FaultKind, Kind> = {
 };
 
 export interface Plan {
-  /** ms from the start of the first fault until the end of the last one. */
+  /** The time within which all faults start and end, in milliseconds. */
   length: number;
   faults: Fault[];
 }
 
-/** @param longest the maximum duration of all faults in ms; the minimum is 4 s */
+/** @param longest the upper limit of the plan's length in milliseconds; the lower one is 4 s */
 export function drawPlan(random: Prng, topology: Topology, longest: number): Plan {
   const length = random.int(Math.min(4_000, longest), longest);
   const count = random.weighted([

@@ -67,8 +67,8 @@ export class Cuts {
     }
     if (!this.#pulled.delete(node)) return;
     await setPlugged(this.#network, node, true);
-    // Unplugging a node clears its neighbour table, in which blocked paths are entered, so they
-    // have to be entered again.
+    // Paths are blocked by entries in the node's ARP table. Unplugging has cleared this table, so
+    // the entries have to be added again.
     for (const key of this.#cut.keys()) {
       const [from = '', to = ''] = key.split('>');
       if (from === node) await setPath(this.#network, from, to, false);

@@ -104,7 +104,7 @@ export function processesIn(namespace: string): number[] {
     try {
       return readlinkSync(`/proc/${pid}/ns/net`) === wanted && identify(pid) !== null;
     } catch {
-      return false; // It has just ended.
+      return false; // The process has just exited.
     }
   });
 }
@@ -132,7 +132,7 @@ export async function sweepNetworks(): Promise<void> {
   for (const maker of makers) if (!makes(Number(maker))) await destroyNetwork(`${PREFIX}${maker}-`);
 }
 
-/** Whether the process with this id is still running and creates such networks. */
+/** Whether the process with this id is a chaos test that is still running. */
 function makes(pid: number): boolean {
   const id = identify(pid);
   try {
@@ -148,7 +148,7 @@ function namespacesOf(prefix: string): string[] {
   try {
     return readdirSync(FOLDER).filter((name) => name.startsWith(prefix));
   } catch {
-    return []; // No namespace was ever made on this machine.
+    return []; // No namespace was ever created on this machine.
   }
 }
 

@@ -1,8 +1,8 @@
 /** The nodes of the network that are not hosts. */
 
 /**
- * A client that may be isolated together with the primary, and one that stays connected to the
- * other hosts.
+ * The nodes of the two load clients. NEAR may be isolated together with the primary, while FAR
+ * stays connected to the other hosts.
  */
 export const NEAR = 'c1';
 export const FAR = 'c2';

@@ -10,7 +10,7 @@ import { beginOf, timelineOf, type Wal, type WalRecord } from '../model/wal.ts';
 import type { Folder } from '../world/disks.ts';
 import type { World } from '../world/world.ts';
 
-/** A commit that its client knows about, and its position in the WAL. */
+/** A commit that was acknowledged to its client, and its position in the WAL. */
 interface Acknowledged {
   record: WalRecord;
   at: number;
@@ -34,7 +34,7 @@ export class Invariants {
     this.#world = world;
   }
 
-  /** The violation ends the simulation, even if a member's step catches it. */
+  /** Creates a violation that ends the simulation, even if a member's step catches the error. */
   #violation(rule: string, message: string): Violation {
     const violation = new Violation(rule, message);
     this.#world.clock.failure ??= violation;
@@ -92,7 +92,7 @@ export class Invariants {
    * Verifies that no other server accepts writes. On local storage, some servers are exempt,
    * because nobody can stop them: those whose agent is dead or frozen, and those that are
    * configured to run without a majority. They are harmless, because they cannot acknowledge
-   * anything. So is a server that somebody has promoted by hand.
+   * anything. A server that somebody has promoted by hand is exempt, too.
    */
   alone(server: Server): void {
     for (const other of this.#world.disks.servers) {
@@ -113,8 +113,8 @@ export class Invariants {
   }
 
   /**
-   * Commits are acknowledged when these followers have confirmed them. So what they have confirmed
-   * must be this primary's own WAL.
+   * Verifies that the WAL which these followers have confirmed is this primary's own WAL, because
+   * the primary acknowledges commits on the basis of their confirmations.
    */
   counted(server: Server, followers: readonly Stream[]): void {
     for (const { name, flushed, has } of followers) {
@@ -140,7 +140,7 @@ export class Invariants {
     this.#timelines.set(timeline, member);
   }
 
-  /** A server that continues with the WAL of `source` must already have the same last record. */
+  /** A server may continue with the WAL of `source` only if that WAL contains its last record. */
   continues(member: string, own: Wal, source: Wal): void {
     if (source[own.length - 1] !== own.at(-1))
       throw this.#violation(
@@ -227,7 +227,7 @@ export class Invariants {
       throw this.#violation('voters', `${was.join()} become ${voters.join()} without a change`);
   }
 
-  /** A folder is about to be deleted for good. */
+  /** A folder is about to be deleted permanently. */
   deleted(folder: Folder, what: string): void {
     if (folder.data === null) return;
     if (this.#world.disks.serverIn(folder) !== undefined)

@@ -1,4 +1,4 @@
-/** Liveness: finds what is not as it should be, after all faults have ended. */
+/** The liveness check: has the group recovered completely after all faults have ended? */
 import { isAside } from '../world/disks.ts';
 import { ModelLogger } from '../model/logger.ts';
 import type { World } from '../world/world.ts';

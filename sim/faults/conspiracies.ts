@@ -17,13 +17,12 @@ import { isolate } from './network.ts';
 const LOOK_MS = 3;
 
 export const CONSPIRACIES: Record<string, Fault> = {
-  // The primary can reach only one other host and its clients. That host may crash and return in
-  // the meantime.
+  // The primary can reach only the clients and one other host, which may crash and restart.
   minority: (world, random) => {
     const server = world.disks.servers.find(({ open }) => open);
     if (server !== undefined) apart(world, random, server);
   },
-  // The primary is frozen until it is superseded. atPromises continues the scenario.
+  // The primary is frozen until an election begins. atPromises() continues the scenario.
   depose: (world, random) => {
     const server = world.disks.servers.find(({ open, process }) => open && !process.frozen);
     if (server !== undefined) freezeHost(world, random, server.host, random.int(3_000, 15_000));
@@ -56,9 +55,9 @@ export const CONSPIRACIES: Record<string, Fault> = {
       cutOff(world, [friend], world.hosts, random.int(4_000, 9_000)),
     );
   },
-  // Only one follower receives the crashing primary's last WAL, and its agent is frozen. With its old
-  // configuration, this follower connects to any server at the primary's address. Much later, this
-  // is the same member as primary again.
+  // Only one follower receives the last WAL of a primary that then crashes. The follower's agent is
+  // frozen, so the follower keeps connecting to the old primary's address. Much later, a switchover
+  // makes the old primary the primary again, in a new term.
   forgotten: (world, random) => {
     const server = world.disks.servers.find(({ open }) => open);
     const followers = world.disks.servers.filter(
@@ -83,8 +82,8 @@ export const CONSPIRACIES: Record<string, Fault> = {
       () => later(world, random.int(10, 150), () => outvote(world, random)),
     ),
   // A replica is promoted, and only loggers confirm its commits. Then its agent is frozen, and its
-  // host loses power. So no other member knows about its timeline when the old primary returns,
-  // which has written more WAL itself and is elected with the votes of those loggers.
+  // host loses power, so that only the loggers have its timeline. The old primary, which has
+  // written more WAL on the old timeline, returns and is elected with the votes of those loggers.
   unheard: (world, random) => {
     const server = world.disks.servers.find(({ open }) => open);
     const heirs = world.disks.servers.filter(
@@ -101,7 +100,7 @@ export const CONSPIRACIES: Record<string, Fault> = {
       () => {
         freezeAgent(world, random, heir.host, 20_000);
         later(world, random.int(200, 800), () => {
-          // Longer than the time limit for a promotion.
+          // The host stays down for longer than the time limit of a promotion.
           crashHost(world, random, heir.host, random.int(16_000, 30_000));
           wake(world);
         });
@@ -156,8 +155,8 @@ export const CONSPIRACIES: Record<string, Fault> = {
 };
 
 /**
- * The new member: on another host (a free one on local storage), or on the same host with the other
- * role, logger or replica.
+ * Returns a new member with the same name: on another host (a free one on local storage), or on the
+ * same host with the roles logger and replica exchanged.
  */
 function elsewhere(world: World, random: Prng, { role, host, ...member }: MemberSpec): MemberSpec {
   const { storage, commit, members } = world.spec;
@@ -177,7 +176,7 @@ function once(world: World, ms: number, when: () => boolean, strike: () => void)
   else if (ms > 0) later(world, LOOK_MS, () => once(world, ms - LOOK_MS, when, strike));
 }
 
-/** The hosts of other servers, sometimes only those of loggers. */
+/** Returns the hosts of the other servers or, at random, only those of the loggers. */
 function friendly(world: World, random: Prng, server: Server): string[] {
   const friends = world.disks.servers.filter((one) => one.host !== server.host);
   const loggers = friends.filter((one) => one instanceof ModelLogger);
@@ -254,14 +253,14 @@ export function atPromises(world: World, random: Prng, old: string): void {
   later(world, random.int(30, 150), () => {
     const friends = friendsOf(world, random, server);
     for (const friend of friends) crashHost(world, random, friend, random.int(50, 1_500));
-    // Longer than the old primary keeps the slot of a follower that disappeared.
+    // The partition outlasts wal_sender_timeout, which frees the slots of the crashed followers.
     if (friends.length > 0) conspire(world, server, friends, random.int(7_000, 14_000));
   });
 }
 
 /**
- * Called just before a switchover stops the primary. Its successor is disconnected for longer than
- * wal_sender_timeout, so that it lacks the WAL that other members confirm.
+ * Called just before a switchover stops the primary. Its successor is disconnected from it for
+ * longer than wal_sender_timeout, so that the successor lacks the WAL that other members confirm.
  */
 export function atSwitchover(world: World, random: Prng, from: string, to: string): void {
   const [old, next] = [from, to].map(
@@ -278,7 +277,7 @@ export function atSwitchover(world: World, random: Prng, from: string, to: strin
   }
 }
 
-/** As many hosts as the old primary needs for its commits, except that of the new primary. */
+/** Chooses enough hosts to give the old primary a quorum, but never the new primary's host. */
 function friendsOf(world: World, random: Prng, old: Server): string[] {
   const record = world.store.documents.record?.value;
   const hosts = new Set(

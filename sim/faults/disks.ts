@@ -26,7 +26,7 @@ export const DISK_FAULTS: Record<string, Fault> = {
     troubled(world, random, world.copiesFail, member(world, random), 'it cannot be copied'),
   'disk-slow': (world, random) =>
     troubled(world, random, world.slow, random.pick(world.hosts), 'its disk is slow'),
-  // All disks except the primary's, so that the primary is ahead of all others.
+  // Slows down all disks except the primary's, so that the primary is ahead of all other members.
   'disks-slow': (world, random) => {
     const primary = world.disks.servers.find(({ open }) => open)?.host;
     for (const host of world.hosts)

@@ -76,7 +76,7 @@ export class Faults {
     };
     world.hazard = (agent, member, step) => {
       if (this.#on && step.do === freezeIn && step.as !== 'standby' && random.chance(0.5)) {
-        // A start takes little time before the server runs.
+        // The step `start` launches the server early, so the agent has to be frozen sooner.
         const ms = random.int(0, step.do === 'start' ? 30 : 150);
         later(world, ms, () => standStill(world, random, agent.name));
       } else if (this.#on && random.chance(hazard))

@@ -26,8 +26,8 @@ export const HOST_FAULTS: Record<string, Fault> = {
     const server = world.disks.servers.find(({ open }) => open);
     if (server !== undefined) freezeHost(world, random, server.host);
   },
-  // Without a quorum, the commits of such a server would be acknowledged, and lost. Two of them may
-  // begin the same timeline, so this happens only once.
+  // This fault needs quorum commit: otherwise the promoted server would acknowledge commits that
+  // are then lost. It happens once per run, because two such servers may choose the same timeline.
   'promote-by-hand': (world, random) => {
     const standbys = world.disks.servers.filter(
       (one) => one instanceof ModelPostgres && one.inRecovery && one.phase === 'ready',
@@ -38,7 +38,7 @@ export const HOST_FAULTS: Record<string, Fault> = {
     world.trace(() => `fault: somebody promotes ${server.member} by hand`);
     server.promote(true);
   },
-  // Replay waits for a query. A reload alone then does not end the WAL receiver.
+  // A conflicting query blocks replay. A reload alone then does not stop the WAL receiver.
   'replay-conflict': (world, random) => {
     for (const server of world.disks.servers) {
       if (server instanceof ModelPostgres && server.inRecovery && random.chance(0.7))
@@ -69,7 +69,7 @@ export function crashAgent(world: World, random: Prng, host: string): void {
   );
 }
 
-/** The host loses its processes and everything that was not flushed. */
+/** Simulates a power failure: the host loses its processes, and may lose unflushed data. */
 export function crashHost(
   world: World,
   random: Prng,

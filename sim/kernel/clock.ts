@@ -18,21 +18,21 @@ interface Entry {
   next: Entry | null;
 }
 
-/** A power of two. */
+/** The number of lists in the calendar queue, one per millisecond. It must be a power of two. */
 const LAP_MS = 2_048;
 
 const SETTLED = Promise.resolve();
 
 export class Clock {
-  /** In ms. */
+  /** The virtual time in milliseconds. */
   now = 0;
   /** The error that ends the simulation, even if the code in which it occurred has caught it. */
   failure: Error | null = null;
-  /** Whether the last event may have continued asynchronous functions. */
+  /** Whether the last event may have resumed asynchronous functions. */
   resumed = false;
   /**
-   * A calendar queue: the events of each millisecond form a list that is sorted by time. The
-   * milliseconds of later laps around the calendar share these lists.
+   * A calendar queue: an event is stored in the list whose index is its time in milliseconds modulo
+   * LAP_MS. Each list is sorted by time.
    */
   readonly #lists = Array.from({ length: LAP_MS }, (): Entry | null => null);
 
@@ -63,8 +63,8 @@ export class Clock {
           reject(error as Error);
         }
       };
-      // Asynchronous functions come to their next wait before the next event: Node runs a callback
-      // of nextTick() that was requested by a promise only when no other promise is left to settle.
+      // All resumed asynchronous functions must block again before the next event. Node runs a
+      // nextTick() callback that was scheduled by a microtask only after all other microtasks.
       const settle = (): void => void SETTLED.then(goOn);
       const goOn = (): void => process.nextTick(go);
       settle();

@@ -1,7 +1,7 @@
 /**
  * Simulated processes. They can be killed (like kill -9, without any cleanup) or frozen (like
- * SIGSTOP) between any two events. The asynchronous functions of a process continue only by its
- * events, so those of a dead process stay where they are.
+ * SIGSTOP) between any two events. The asynchronous functions of a process are resumed only by its
+ * events, so those of a dead process never continue.
  */
 import type { Clock as SystemClock } from '../../src/system/clock.ts';
 import type { Clock } from './clock.ts';

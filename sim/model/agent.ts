@@ -44,9 +44,9 @@ const SECRETS: SecretsDocument = {
   replication: account('pgorbit_replication'),
   monitor: account('pgorbit_monitor'),
 };
-/** The simulated machine performs all effects for which the real one needs an account. */
+/** A placeholder: the simulated machine needs no operating system account. */
 const NO_ACCOUNT = { user: null } as OsAccount;
-/** The maximum delay of a real timer, in ms. */
+/** How late a timer of a real agent may fire, in milliseconds. */
 const LATE_MS = 100;
 
 const NO_ADDRESSES: string[] = [];
@@ -157,7 +157,7 @@ export class ModelAgent {
     return this.view.groups.get(this.world.group)?.record ?? null;
   }
 
-  /** Waits for a random time, in ms. */
+  /** Waits for a random time between `least` and `most` milliseconds. */
   pause(most = 4, least = 0, signal?: AbortSignal): Promise<void> {
     const ms = this.world.random.int(least, most);
     return ms > 0 ? sleep(ms, signal, this.process) : Promise.resolve();
@@ -196,7 +196,7 @@ export class ModelAgent {
     });
   }
 
-  /** An error without a code is a fault in the code, or a violation. */
+  /** Logging an error without a `code` ends the simulation: it indicates a bug or a violation. */
   #newLog(): Log {
     const quiet = ({ err }: Fields): void => {
       if (err !== undefined && err.code === undefined) this.world.clock.failure ??= err;
@@ -208,7 +208,7 @@ export class ModelAgent {
     return { debug: quiet, info: log, warn: log, error: log, child: () => this.#log };
   }
 
-  /** Writes the record by way of the agents' majority. The result may remain unknown. */
+  /** Writes the record through Raft. A write that is reported as failed may still be committed. */
   async #set(
     revision: number,
     record: GroupRecord,
@@ -326,7 +326,7 @@ export class ModelAgent {
     runner.start(life);
   }
 
-  /** The goal without what removed rules require. */
+  /** Returns the goal without the conditions whose safety rules are switched off. */
   #reduced(goal: Goal): Goal {
     const { catchUp, wholeWal } = this.world.rules;
     if (goal.kind !== 'promote' || (catchUp && wholeWal)) return goal;
@@ -341,7 +341,7 @@ export class ModelAgent {
 type Taken<S> = Exclude<S, { do: 'nothing' }>;
 type Begins = (step: { do: string; as?: 'primary' | 'standby' }) => void;
 
-/** The runners, with a function that is called when a step begins. */
+/** This runner and WatchedLogger call `begins` at the start of each step. */
 class WatchedMember extends MemberRunner {
   begins: Begins = () => undefined;
   protected override take(...[step, signal]: [Taken<MemberStep>, AbortSignal]): Promise<void> {

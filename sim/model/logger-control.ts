@@ -1,4 +1,4 @@
-/** What an agent asks of a simulated logger by its control socket. */
+/** The requests that an agent sends to a simulated logger through its control socket. */
 import { dirname } from 'node:path';
 import type { LoggerRequests } from '../../src/members/logger/member.ts';
 import { PgorbitError } from '../../src/system/errors.ts';

@@ -1,7 +1,7 @@
 /**
  * The model of a logger's process (src/wal/logger). It stores WAL, acknowledges and sends only what
- * it has flushed, and keeps its own promises. It has no upstream until it is told to follow one,
- * also after a restart.
+ * it has flushed, and stores its election promises itself. After each start, it has no upstream
+ * until its agent assigns one.
  */
 import { PgorbitError } from '../../src/system/errors.ts';
 import type { Data } from '../world/disks.ts';

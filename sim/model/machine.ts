@@ -18,7 +18,7 @@ export function machineOf(agent: ModelAgent): Machine {
   const { world } = agent;
   const { disks, rules } = world;
   const pause = (most?: number): Promise<void> => agent.pause(most);
-  /** Without `promiseFirst`: the positions that were read before the promises were stored. */
+  /** Only if the rule `promiseFirst` is off: WAL positions read before the promise was stored. */
   const early = new Map<string, PromiseFile['position']>();
   return {
     clock: agent.process,

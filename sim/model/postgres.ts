@@ -308,7 +308,7 @@ export class ModelPostgres extends Server {
 
   #served(upstream: Server, slot: string | null): boolean {
     const { length } = this.data.wal;
-    // Only one WAL sender at a time can use a slot. A catch-up uses no slot.
+    // Only one WAL sender at a time can use a slot. A candidate fetches missing WAL without a slot.
     const free =
       slot === null ||
       (upstream.data.slots.has(slot) && !upstream.streams.some((stream) => stream.slot === slot));

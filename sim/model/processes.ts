@@ -1,4 +1,4 @@
-/** The processes and connections of a simulated machine: see machine.ts. */
+/** The part of the simulated machine (machine.ts) that manages processes and connections. */
 import { dirname } from 'node:path';
 import type { Machine } from '../../src/members/machine.ts';
 import type { Cgroup } from '../../src/system/cgroup.ts';
@@ -37,7 +37,7 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
   const { disks, random, rules, network } = world;
   const pause = (most?: number): Promise<void> => agent.pause(most);
 
-  /** @param late how long it takes at most until the agent notices the end of the server, in ms */
+  /** @param late the maximum delay until the agent notices the server's exit, in milliseconds */
   const watch = (server: Server, late: number): WatchedProcess => ({
     id: { pid: server.pid, startTime: '', bootId: '' },
     exited: new Promise((resolve) => {

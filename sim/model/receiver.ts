@@ -1,6 +1,6 @@
 /**
- * The model of a WAL receiver. It writes received WAL, flushes it, and only then acknowledges it,
- * at different times. It continues for a while after it was told to end.
+ * The model of a WAL receiver. It writes, flushes and acknowledges received WAL in three separate
+ * events, in this order. After SIGTERM, it continues to run for a moment.
  */
 import { Violation } from '../kernel/violation.ts';
 import type { Server } from './server.ts';
@@ -30,8 +30,8 @@ export class Receiver {
   }
 
   /**
-   * The connection is established. The receiver first reports the replayed WAL, which has been
-   * flushed before.
+   * Called when the connection is established. The receiver's first report confirms only WAL that
+   * has been both flushed and replayed.
    */
   streams(stream: Stream): void {
     this.stream = stream;
@@ -74,9 +74,7 @@ export class Receiver {
     if (!this.ended) this.stream?.acknowledge(data.flushed, replayed);
   }
 
-  /**
-   * Ends the receiver, which then acknowledges nothing more. WAL that was written is still flushed.
-   */
+  /** Stops the receiver, which acknowledges nothing more. Written WAL is still flushed. */
   end(silently = false): void {
     if (this.ended) return;
     this.ended = true;

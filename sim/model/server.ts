@@ -105,7 +105,7 @@ export abstract class Server {
     for (const stream of this.streams) stream.pump();
   }
 
-  /** @param silently whether the connections are not closed, because the host has lost power. */
+  /** @param silently true if the host has lost power, so that peers see no connection close */
   exit(silently = false): void {
     this.process.kill();
     this.receiver?.end(silently);

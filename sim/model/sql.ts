@@ -10,7 +10,7 @@ import { lsnOf, timelineOf } from './wal.ts';
 
 /** How long a statement waits for a server that is frozen or out of reach, in ms. */
 const TIMEOUT_MS = 2_000;
-/** The server answers at most so late after it can be reached again, in ms. */
+/** The interval at which a waiting statement tries to reach the server, in milliseconds. */
 const LATE_MS = 20;
 
 const IN_FORCE: InForce = {
@@ -34,7 +34,7 @@ export class ModelSql implements PostgresClient {
     this.#target = target;
   }
 
-  /** The server, when a statement arrives there. @throws if it does not answer */
+  /** Returns the server after a simulated delay. @throws if the server does not answer */
   async #server(most = 4): Promise<ModelPostgres> {
     await this.#agent.pause(most);
     let server = this.#find();
@@ -64,7 +64,7 @@ export class ModelSql implements PostgresClient {
     );
   }
 
-  /** Only rewind() uses this, to find its source. */
+  /** Returns the server itself as the only row, so that rewind() in storage.ts finds its source. */
   async query<T extends object>(): Promise<T[]> {
     return [await this.#server()] as object[] as T[];
   }

@@ -11,7 +11,7 @@ import type { ModelAgent } from './agent.ts';
 import { ModelPostgres } from './postgres.ts';
 import { beginOf, historyOf, lsnOf, positionOnDisk, timelineOf } from './wal.ts';
 
-/** The effects that no simulated step has. */
+/** A placeholder for operations that no simulated step uses. */
 const notSimulated = (): Promise<never> =>
   Promise.reject(new TypeError('this effect is not simulated'));
 

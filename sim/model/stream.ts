@@ -1,6 +1,6 @@
 /**
  * A replication connection, from the point of view of the WAL sender. If the receiver disappears
- * without closing the connection, it remains open for a while.
+ * without closing the connection, the sender's end remains open for a while.
  */
 import type { Pipe } from '../world/network.ts';
 import type { Receiver } from './receiver.ts';
@@ -21,7 +21,7 @@ export class Stream {
    */
   flushed: number | null = null;
   replayed = 0;
-  /** The last record that the receiver had flushed at that time. */
+  /** The receiver's last flushed record at the time of its last report. */
   has: WalRecord | null = null;
   /** synchronous_standby_names as this WAL sender has loaded it. */
   names = '';
@@ -90,9 +90,7 @@ export class Stream {
       this.#there.send(() => receiver.server.process.deliver(() => receiver.lost(this)));
   }
 
-  /**
-   * The receiver ends. The sender learns about it from the closed connection, or after a timeout.
-   */
+  /** Called when the receiver exits. The sender notices the closed connection, or times out. */
   closeByReceiver(silently: boolean): void {
     this.#receiverGone ??= this.sender.world.clock.now;
     this.#there.close();
@@ -100,7 +98,7 @@ export class Stream {
     if (!silently) this.#back.send(() => sender.process.deliver(() => this.closeBySender(true)));
   }
 
-  /** Called at intervals by both ends, to detect a timeout. */
+  /** Called at intervals by the sending server, to simulate wal_sender_timeout. */
   checkSilence(): void {
     if (!this.#open) return;
     const { sender, receiver } = this;

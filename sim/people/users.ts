@@ -35,7 +35,6 @@ export class Users {
         wishes === 'loggers' ||
         (wishes !== 'switchovers' && random.chance(0.3));
       const agent = world.leader();
-      // Without a leader, no agent can accept a request.
       if (wishes === 'hectic') {
         if (!world.disks.servers.some(({ open }) => open))
           agent?.operate({ kind: 'reload', group: world.group, members: null });
@@ -74,7 +73,7 @@ function draw(world: World, random: Prng): OperateRequest {
         group,
         member: random.pick(names),
         force: true,
-        // On shared storage, nothing is lost as long as the data of the predecessors are there.
+        // On shared storage, this option loses nothing while the former primaries' data exist.
         acceptLoss: world.spec.storage === 'shared' && random.chance(0.3),
       },
     ],

@@ -55,7 +55,7 @@ export interface Home {
   runtime: Runtime;
   /** The folder from which the restore script reads WAL, or null. */
   restoreFrom: string | null;
-  /** See readPromotionAsked(). */
+  /** Identifies the postmaster that was last asked to promote, or null if there was none. */
   promotionAsked: string | null;
   /** The last promise, and the last promise that is durable. */
   promised: PromiseFile;
@@ -64,7 +64,7 @@ export interface Home {
 }
 
 export class Disks {
-  /** By path. */
+  /** The members' folders by path. */
   readonly folders = new Map<string, Folder>();
   readonly #homes = new Map<string, Home>();
   readonly cgroups = new Set<string>();
@@ -116,9 +116,7 @@ export class Disks {
     if (index >= 0) this.servers.splice(index, 1);
   }
 
-  /**
-   * Simulates a power failure: of the WAL that was not flushed, a random part at the start remains.
-   */
+  /** Simulates a power failure: unflushed WAL is truncated at a random position. */
   losePower(host: string, random: Prng): void {
     for (const folder of this.folders.values()) {
       const { data } = folder;
@@ -145,5 +143,5 @@ export function parentOf(path: string): string {
   return parent;
 }
 
-/** Whether the folder was set aside: see steps/clear.ts. */
+/** Whether the folder has old data that were set aside when the member was reinitialized. */
 export const isAside = (path: string): boolean => basename(path).includes('.aside-');

@@ -12,15 +12,15 @@ import type { World } from './world.ts';
 
 const HEARTBEAT_MS = 200;
 const ELECTION_MS = 1_000;
-/** Two ticks less than an election timeout: see "The mandate" in src/consensus/README.md. */
+/** The mandate ends before another leader can be elected (src/consensus/README.md). */
 const MANDATE_MS = 800;
 /** If no majority has confirmed a write within this time, its result is unknown. */
 const WRITE_MS = 2_000;
 
 interface RaftListener {
-  /** Newer documents are known to be committed. */
+  /** Called when this agent learns of newer committed documents. */
   learned: () => void;
-  /** Another agent leads, or none. */
+  /** Called when the leader changes or becomes unknown. */
   led: () => void;
 }
 
@@ -33,14 +33,14 @@ interface Entry extends Position {
   documents: Documents;
 }
 
-/** The contents of an agent's raft folder, which survive everything. */
+/** The contents of an agent's raft folder, which survive crashes and restarts. */
 export interface RaftDisk {
   term: number;
   vote: string | null;
   last: Entry;
   /**
-   * The newest state that is known to be committed, and the one of which this is known durably. The
-   * latter may be older.
+   * The newest state that the agent knows to be committed, and the possibly older state to which
+   * `committed` falls back after a power failure.
    */
   committed: Documents;
   committedDurably: Documents;
@@ -94,14 +94,11 @@ export class RaftNode {
   #majorityAt = -Infinity;
   #pending: Entry[] = [];
   #committedIndex = 0;
-  /**
-   * The time in ms since which this agent is leader and has committed an entry of its own term, or
-   * null.
-   */
+  /** The time at which this agent, as leader, first committed an entry of its term, or null. */
   #leadsSince: number | null = null;
-  /** One for each write in progress. They ring when an entry is committed, or this agent no longer leads. */
+  /** Wakes each write in progress when an entry is committed or this agent loses leadership. */
   readonly #writes = new Set<Bell>();
-  /** Whether this agent was the leader when it last announced a change. */
+  /** The leader at the time of the last announcement. */
   #announced: string | null = null;
 
   constructor(world: World, host: string, process: SimProcess, disk: RaftDisk, tell: RaftListener) {
@@ -373,7 +370,7 @@ export class RaftNode {
     });
     const { voters } = this.#world;
     if (!voters.includes(from)) return;
-    // Each of these times is that of a majority if enough others are at least as late.
+    // Find the latest send time for which a majority has acknowledged that message or a later one.
     for (const host of voters) {
       const time = this.#held.get(host)?.at ?? -Infinity;
       if (time <= this.#majorityAt) continue;

@@ -1,4 +1,4 @@
-/** The newest state that the agents have committed. Only the checks read it. */
+/** The newest state that the agents have committed. The agents themselves never read this copy. */
 import type { GroupRecord } from '../../src/model/record.ts';
 import type { GroupSpec } from '../../src/model/spec.ts';
 import { Violation } from '../kernel/violation.ts';

@@ -1,7 +1,7 @@
 /**
- * The safety rules in the model. bites.test.ts turns each one off and verifies that the simulation
- * detects it. With all of them on, the model behaves like the real system. Rules of the decider are
- * removed by wrapping it.
+ * Switches for safety rules. bites.test.ts turns each rule off and verifies that the simulation
+ * finds a violation. With all rules on, the model behaves like the real system. The decider's rules
+ * have no switches: bites.ts removes them by wrapping the decider.
  */
 export interface Rules {
   fence: boolean;
@@ -44,11 +44,11 @@ export const ALL_RULES: Rules = {
   lease: true,
   /** A promise is stored and the upstream disconnected before the WAL position is read. */
   promiseFirst: true,
-  /** A promise waits until the WAL receiver has ended. */
+  /** A promise waits until the WAL receiver has exited. */
   promiseCuts: true,
   /** A promise survives a power failure. */
   promiseDurable: true,
-  /** After a restart, an agent waits until it knows the newest orders. */
+  /** After a restart, an agent waits until it knows the newest record of the group. */
   current: true,
   /** A candidate fetches missing WAL from other members before its promotion. */
   catchUp: true,

@@ -65,7 +65,7 @@ export class World {
   hazard: Hazard = () => {};
   /** False after the faults have ended. */
   troubled = true;
-  /** Called when a record has been decided, before any member follows it. */
+  /** Called when a record has been decided, before any member acts on it. */
   onRecord: (record: GroupRecord) => void = () => {};
   readonly #trace: ((line: string) => void) | null;
   #pids = 0;

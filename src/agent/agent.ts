@@ -1,8 +1,7 @@
 /**
  * The agent of one host. It takes part in the consensus, runs the members and archivers of its
- * host, and watches the volumes. The leading agent also runs the decider. One Lifecycle ends all
- * background tasks of the agent; the members' processes belong to no agent and keep running when it
- * ends.
+ * host, and watches the volumes. The leading agent also runs the decider. One Lifecycle stops all
+ * background tasks of the agent. The members' processes keep running when the agent exits.
  */
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
@@ -51,28 +50,28 @@ import type { Log } from '../system/log.ts';
 import { rotateLog } from '../system/rotate.ts';
 
 /**
- * An election begins after one to two election timeouts. When the leading agent is lost, its
- * successor is elected and has taken reports before the lease of a primary on another host ends
- * (decide/group/context.ts). So the loss of a minority of the agents stops no primary.
+ * An election begins after one to two election timeouts. When the leading agent fails, its
+ * successor acknowledges reports before the lease of a primary on another host expires
+ * (decide/group/context.ts). That primary therefore keeps running if a minority of agents fails.
  */
 const TIMING = { tickMs: 50, heartbeatMs: 200, electionMs: 500 };
 const BULLETIN_EVERY_MS = 2_000;
 const UPKEEP_EVERY_MS = 5_000;
 const ENGINE_EVERY_MS = 1_000;
-/** Pause between attempts to create the socket of the topology feed, ms. */
+/** Pause between attempts to create the socket of the topology feed. */
 const FEED_RETRY_MS = 10_000;
-/** Pause between attempts to read the newest state of the cluster, ms. */
+/** Pause between attempts to read the newest state of the cluster. */
 const CATCH_UP_MS = 500;
 const VOTERS_EVERY_MS = 1_000;
 const ROTATE_EVERY_MS = 60_000;
-/** The log is rotated at this size, bytes. One older file is kept. */
+/** The log is rotated at this size, in bytes. One older file is kept. */
 const AGENT_LOG_LIMIT = 8 * 1024 * 1024;
 const SPACE_EVERY_MS = 5_000;
 const CERTIFICATE_EVERY_MS = 5_000;
 const SHARE_WAL_EVERY_MS = 60_000;
 /**
- * Maximum read rate of the background sharing of WAL, bytes per second, so that it does not disturb
- * the servers.
+ * The read rate of reclaimWal() in the background, in bytes per second. It is limited so that the
+ * servers are not slowed down.
  */
 const SHARE_WAL_RATE = 32 * 1024 * 1024;
 
@@ -82,7 +81,7 @@ export interface AgentOptions {
   identity: Identity;
   user: OsUser | null;
   log: Log;
-  /** Called when the agent has to end: on request, or after a fatal error of the consensus. */
+  /** Called when the agent has to exit: on request, or after a fatal error of the consensus. */
   onShutdown: (ending: Ending) => void;
 }
 
@@ -118,9 +117,7 @@ export class Agent {
   readonly #topology: TopologyFeed;
   /** Rings when the lease is renewed, and when the cluster's documents change. */
   readonly #leaseBell = new Bell();
-  /**
-   * These ring when the leadership changes: one for each task that only the leading agent repeats.
-   */
+  /** One bell for each periodic task of the leading agent. All ring when the leader changes. */
   readonly #leaderBells: Bell[] = [];
   /** The host of the leading agent, as of the last change of the leadership. */
   #leader: string | null = null;
@@ -202,7 +199,7 @@ export class Agent {
     };
     const { view, tell, now } = this;
     this.account = openAccount(options.user);
-    // What most parts of the agent need. Each part names in its options what it uses of this.
+    // The options that most parts of the agent share. Each part declares the ones that it uses.
     const common = {
       home,
       config,
@@ -313,10 +310,7 @@ export class Agent {
     });
   }
 
-  /**
-   * True on the leading agent while its leadership lasts. Only the leading agent may change the
-   * records of groups.
-   */
+  /** True on the leading agent while its mandate lasts. Only then may it change group records. */
   get isDecider(): boolean {
     return this.store.leadership().self;
   }
@@ -402,8 +396,8 @@ export class Agent {
 
   /**
    * Reads the newest state of the cluster, which only the leading agent knows for certain. An agent
-   * that has just started may know an older state than the one that it obeyed before; until this
-   * read succeeds, it leaves its members as they are.
+   * that has just started may know an older state than the one on which it acted before its
+   * restart; until this read succeeds, it leaves its members as they are.
    */
   async #catchUp(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
@@ -431,7 +425,7 @@ export class Agent {
   async stop(halt: boolean): Promise<void> {
     await this.#life.stop();
     await this.members.stop(halt);
-    // Stop the services last, so that what a primary writes when it stops is archived.
+    // Stop the services last, so that the WAL that a primary writes at shutdown is archived.
     for (const service of Object.values(this.services)) await service.stop(halt);
     await this.account.close();
     this.#unwatch();
@@ -468,7 +462,7 @@ export class Agent {
     }
   }
 
-  /** See LeaderCalls.passesOn. */
+  /** Whether this agent may forward calls: its host votes, or the voters are not known yet. */
   passesOn(): boolean {
     const voters = this.voters();
     return voters.length === 0 || voters.includes(this.config.host);
@@ -490,7 +484,7 @@ export class Agent {
     return this.#standing.directory.clientOf(host);
   }
 
-  /** This host's servers have a new certificate. */
+  /** Passes a new server certificate to the members and routers of this host. */
   async #useCertificate(): Promise<void> {
     await this.members.update();
     await this.services.routers.update();
@@ -518,7 +512,7 @@ export class Agent {
     else if (leader !== null) this.transport.report(leader, id, request);
   }
 
-  /** A report was taken, which begins or renews the lease: watch for the new end of the lease. */
+  /** Called when a report was acknowledged, which renews the lease: reschedules its expiry. */
   #taken(): void {
     this.members.watchLease();
     this.#leaseBell.ring();

@@ -14,7 +14,7 @@ import { checkRequest } from './public-api.ts';
 
 type BackupCall = 'POST /v1/backup' | 'GET /v1/backups';
 
-/** What the process needs to know. It has no certificate with which it could ask the agents. */
+/** The input of the backup process, which has no certificate and so can't query the agents. */
 export interface BackupJob {
   call: BackupCall;
   request: Calls['POST /v1/backup']['request'];

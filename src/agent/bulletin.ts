@@ -1,7 +1,7 @@
 /**
- * Brings the cluster's status to all agents, for the topology feed and for the pgorbit views on
- * every node. The leading agent sends the status to all agents, and each agent writes it into files
- * in the data directories of its members. None of this passes through WAL.
+ * Distributes the cluster's status to all agents, for the topology feed and for the pgorbit views
+ * on every node. The leading agent sends the status to all agents, and each agent writes it into
+ * files in the data directories of its members. None of this passes through WAL.
  */
 import type { StatusDocument } from '../model/api.ts';
 import type { HostMembers } from './members.ts';
@@ -10,10 +10,7 @@ import { ViewsFeed } from '../members/postgres/views/feed.ts';
 import type { EventLog } from '../system/event-log.ts';
 import type { Log } from '../system/log.ts';
 
-/**
- * An unchanged status is sent again after this time, because the views show how old their data are.
- * ms
- */
+/** An unchanged status is sent again after this time, because the views show its age. */
 const REPEAT_MS = 4_000;
 
 export interface BulletinOptions {
@@ -24,7 +21,7 @@ export interface BulletinOptions {
   /** Called when `newest` has changed. */
   onNews: () => void;
   log: Log;
-  /** ms, monotonic */
+  /** Monotonic time, in milliseconds. */
   now: () => number;
 }
 

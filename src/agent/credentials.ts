@@ -8,7 +8,7 @@ import { writeIdentity } from './identity/files.ts';
 import { makeKey, makeRequest } from './identity/request.ts';
 import type { CertificateRequest } from '../model/agents.ts';
 
-/** A certificate is renewed when less than this is left of its validity, ms. */
+/** A certificate is renewed when it expires within this time. */
 export const RENEW_MS = 90 * 24 * 3_600_000;
 
 export const leftMs = (cert: string, now: number): number =>
@@ -21,7 +21,7 @@ export class Credentials {
   /** Changes run one after the other, so that none overwrites the result of another. */
   #queue: Promise<unknown> = Promise.resolve();
 
-  /** @param onChange is called with every later identity, after it has been written to disk */
+  /** @param onChange is called with each new identity, after it has been written to disk */
   constructor(dir: string, identity: Identity, onChange: (identity: Identity) => void) {
     this.#dir = dir;
     this.#identity = identity;
@@ -37,7 +37,7 @@ export class Credentials {
     return this.#change(async () => (ca === this.#identity.ca ? null : { ...this.#identity, ca }));
   }
 
-  /** Makes a new key, and has `sign` issue a certificate for it. */
+  /** Creates a new key, and calls `sign` to get a certificate for it. */
   renew(
     name: string,
     sign: (request: CertificateRequest) => Promise<{ ca: string; cert: string }>,

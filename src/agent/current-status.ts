@@ -7,12 +7,12 @@ import { isAwaiting, isHeard, reportsHeard, type Hearing } from './heard.ts';
 import { leaderless } from './leader.ts';
 import { statusOf } from './status.ts';
 
-/** How long the status waits at most for reports that are about to arrive, ms. */
+/** How long the status waits at most for reports that are about to arrive. */
 const PATIENCE_MS = 3_000;
 const POLL_MS = 20;
 
 /**
- * Waits for a moment if reports are missing that are about to arrive.
+ * Builds the status. Waits briefly for missing reports that are about to arrive.
  * @throws `agent-unreachable` if this agent is not the leading agent any more
  */
 export async function currentStatus(agent: Agent): Promise<StatusDocument> {

@@ -28,7 +28,7 @@ import { same } from '../system/same.ts';
 import { groupKey, type StateStore } from '../consensus/store.ts';
 import { leaveCluster } from '../decide/group/leave.ts';
 
-/** How often an operation is tried when the group's record keeps changing in between. */
+/** The number of attempts to write an operation into a record that changes concurrently. */
 const TRIES = 5;
 
 export interface DeciderOptions {
@@ -36,21 +36,21 @@ export interface DeciderOptions {
   view: Pick<ClusterView, 'cluster' | 'groups'>;
   /** The rules: decideGroup(). */
   decide: (input: DecisionInput) => Decision;
-  /** The exclusive bytes of each measured member, as a share of its size. */
+  /** For each measured member, the fraction of its data that it shares with no other member. */
   exclusiveShare: (group: string) => Readonly<Record<string, number>>;
-  /** How the other site concerns the group; null if the cluster has no other site. */
+  /** The state of the two sites, as far as it affects the group; null without another site. */
   site: (group: string) => SiteView | null;
   tell: (event: EventDraft) => void;
   log: Log;
   clock: Clock;
-  /** Returns a text that no earlier operation has in its id. */
+  /** Returns a unique string for the id of an operation. */
   unique: () => string;
 }
 
 /** The newest report of an agent: when it arrived, and which process sent it. */
 export interface Heard {
   at: number;
-  /** When this leading agent took the first report of that process. */
+  /** When this leading agent received the first report of that process. */
   since: number;
   pid: number;
   started: number;
@@ -58,13 +58,13 @@ export interface Heard {
 }
 
 /**
- * A report from an agent that has ended may wait in a socket while the next agent of the host
- * starts, but no longer than this.
+ * The longest time for which a report of an agent that has exited may remain unread in a socket,
+ * and so arrive after reports of the host's next agent.
  */
 const LATE_AT_MOST_MS = 10_000;
 
 /**
- * Is the request older than the last one that was taken? After a connection has broken, its last
+ * Whether the request is older than the last accepted one. After a connection has broken, its last
  * data may be read later than the data of the connection that replaced it.
  */
 function isOvertaken(request: ReportRequest, last: Heard, now: number): boolean {
@@ -79,7 +79,7 @@ export class Decider {
   /** The last report of each member, by group. */
   readonly #seen = new Map<string, Record<string, Seen>>();
   readonly #timers = new Map<string, Timers>();
-  /** What each host last said about its routers. */
+  /** The last reports about the routers, by host. */
   readonly #routers = new Map<string, { reports: RouterReport[]; at: number }>();
   /** The last report about each group's archiver, by the host that sent it. */
   readonly #archives = new Map<string, Map<string, { report: ArchiveReport; at: number }>>();
@@ -130,7 +130,7 @@ export class Decider {
     );
   }
 
-  /** How long this agent has been the leading agent, ms. */
+  /** How long this agent has been the leading agent, in milliseconds. */
   get leaderFor(): number {
     return this.#options.clock.now() - this.#ledSince;
   }
@@ -150,7 +150,7 @@ export class Decider {
     this.#bell.ring();
   }
 
-  /** Takes the reports that a host's agent has sent, unless a newer request was taken before. */
+  /** Stores the reports of a host's agent, unless newer ones have already arrived. */
   take(request: ReportRequest): void {
     const at = this.#options.clock.now();
     const last = this.agents.get(request.host);
@@ -182,12 +182,12 @@ export class Decider {
     if (news) this.#bell.ring();
   }
 
-  /** Whether the host's agent has reported lately. */
+  /** Whether the host's agent has reported recently. */
   hears(host: string): boolean {
     return this.agents.has(host) && this.silentMs(host) <= FRESH_MS;
   }
 
-  /** The time since the last report of the host's agent, or since this agent leads, ms. */
+  /** Milliseconds since the host's last report or, without one, since the leadership changed. */
   silentMs(host: string): number {
     return this.#options.clock.now() - (this.agents.get(host)?.at ?? this.#ledSince);
   }
@@ -287,7 +287,7 @@ export class Decider {
       );
   }
 
-  /** Has the members of a removed datanode deleted, and then deletes its record. */
+  /** Orders the removal of a removed datanode's members, and then deletes its record. */
   async #delete(group: string): Promise<void> {
     const { view, store, tell } = this.#options;
     const current = view.groups.get(group);
@@ -305,7 +305,7 @@ export class Decider {
     });
   }
 
-  /** A datanode that is added after its gtm was created begins as a copy of the gtm. */
+  /** A datanode that is added later starts as a copy of the gtm, which has all definitions. */
   #originOf(spec: ClusterSpec, group: string): Pick<GroupRecord, 'copyOf'> {
     const gtm = Object.values(spec.groups).find(({ sharding }) =>
       sharding?.datanodes.includes(group),
@@ -333,7 +333,7 @@ export class Decider {
         ? { ...decision.record, ...this.#originOf(spec, group.name) }
         : decision.record,
     );
-    // The next round looks at the new record, even if this write lost against another one.
+    // The record has changed, by this write or by a concurrent one, so run another round.
     this.#bell.ring();
     if (!result.ok) return;
     for (const event of decision.events) tell(event);

@@ -77,7 +77,7 @@ describe('mustBeFree', () => {
     expect(await ended).toMatchObject({ code: 'unsafe', hint: 'pgorbit switchover --to n2' });
   });
 
-  test('allows it only after 10 seconds without a leading agent', async () => {
+  test('allows detaching only after 10 seconds without a leading agent', async () => {
     let free = false;
     const done = mustBeFree(
       viewOf('local'),

@@ -1,6 +1,6 @@
 /**
  * Detaching a member, which becomes a cluster of its own: which members may detach, and what is
- * reported about a member that has begun to.
+ * reported about a member whose detachment is incomplete.
  */
 import { createHmac } from 'node:crypto';
 import type { ClusterView } from './documents.ts';
@@ -11,7 +11,7 @@ import type { SecretsDocument } from '../model/spec.ts';
 import { sleep } from '../system/lifecycle.ts';
 
 /**
- * A cluster without a leading agent counts as lost after this time, ms. Before that, its agents may
+ * A cluster without a leading agent counts as lost after this time. Before that, its agents may
  * still be electing one, or this agent may just have started.
  */
 const LOST_MS = 10_000;
@@ -55,8 +55,8 @@ export function secretsAfter(
 /**
  * Checks that a member may detach. A standby always may, because the cluster does not depend on it.
  * Any other member may count in an election, so it may detach only if the cluster has lost its
- * majority and can hold none.
- * @param led tells whether the agents have a majority and lead the member's group
+ * majority and so can't hold an election.
+ * @param led returns whether a leading agent acknowledges this host's reports
  * @throws `usage`, `unsafe`
  */
 export async function mustBeFree(

@@ -32,9 +32,9 @@ export const addressesIn = (document: AgentsDocument | null): AgentAddress[] =>
   Object.entries(document ?? {}).map(([host, { address, port }]) => ({ host, address, port }));
 
 /**
- * Merges the hints with the document. `hosts` are the hosts of the manifest, or null if there is no
- * manifest yet. A hint for a host that the document does not name counts only if the manifest names
- * the host: its agent has not announced itself yet. Pure.
+ * Merges previously known addresses (`hints`) with the document, which takes precedence. A host
+ * that is missing from the document is kept if it is in `hosts`, because its agent may not have
+ * announced itself yet. `hosts` are those of the manifest; null (no manifest) keeps all. Pure.
  */
 export function knownAgents(
   hints: readonly AgentAddress[],

@@ -1,4 +1,7 @@
-/** What agents do on the servers of a sharded cluster. */
+/**
+ * The agents' work in a sharded cluster: finishing distributed transactions, maintaining Citus, and
+ * updating the list of datanodes on the gtm, the group that has the definitions of all tables.
+ */
 import { datanodeChanges, gtmsOf, type Gtm } from '../decide/cluster/shards.ts';
 import { remoteTlsOf, serverTls } from '../engine/server-tls.ts';
 import { isAway, SqlSession } from '../engine/sql.ts';
@@ -18,15 +21,15 @@ import type { Bell, Lifecycle } from '../system/lifecycle.ts';
 export interface Distributed {
   view: ClusterView;
   host: string;
-  /** The cluster's certificate authorities, PEM. */
+  /** The cluster's certificate authorities, as PEM. */
   ca: string;
 }
 
-/** A failure to set up Citus is reported once it has happened so many times in a row. */
+/** A failure to set up Citus is reported once it has happened this many times in a row. */
 const FAILURES = 5;
 
 /**
- * Starts the regular work for the sharded clusters whose gtm has its primary on this host.
+ * Starts the periodic tasks for the sharded clusters whose gtm has its primary on this host.
  * @param changed rings when the cluster's documents change
  */
 export function lookAfterShards(
@@ -99,7 +102,7 @@ function gtmsHere({ view: { cluster, secrets, groups }, host }: Distributed): Gt
   });
 }
 
-/** @param stopping ends the sessions, whose statements can take long */
+/** @param stopping closes the sessions when it aborts, because their statements can take long */
 function writablePrimary(agent: Distributed, name: string, stopping: AbortSignal): Primary | null {
   const record = agent.view.groups.get(name)?.record;
   const member = record?.members[record.primary ?? ''];
@@ -120,7 +123,8 @@ function writablePrimary(agent: Distributed, name: string, stopping: AbortSignal
 /**
  * Tells each gtm which datanodes it is about to gain or lose, before `wanted` is put in force.
  * @returns the document to put in force, which names the datanodes that are to be deleted
- * @throws `unsafe` if a table uses such a datanode, `locked`, `state-conflict`, `operation-failed`
+ * @throws `unsafe` if a table uses a removed datanode; `locked`, `state-conflict`,
+ * `operation-failed`
  */
 export async function announceDatanodes(
   agent: Distributed,
@@ -178,7 +182,7 @@ export async function announceDatanodes(
     : { ...document, leaving: Object.fromEntries(leaving.map((group) => [group.name, group])) };
 }
 
-/** Takes back announceDatanodes() for a document that has certainly not been put in force. */
+/** Undoes announceDatanodes() for a document that has certainly not been put in force. */
 export async function recallDatanodes(
   agent: Distributed,
   refused: ClusterDocument,

@@ -148,7 +148,7 @@ it("refuses an expired token, a key that is not the sender's, and an unknown hos
   expect(documents.value<AgentsDocument>('agents')).not.toHaveProperty('h2');
 });
 
-it("gives a person's command line a certificate that no agent can use", async () => {
+it("gives an administrator's CLI a certificate that no agent can use", async () => {
   const { token } = await enrolment.token({ kind: 'login', host: null, ttlMs: 60_000 });
   const { name, secret } = decodeToken(token, 'login');
   const { cert } = await enrolment.login({

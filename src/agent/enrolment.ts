@@ -59,11 +59,11 @@ export interface EnrolmentOptions {
   config: AgentConfig;
   store: StateStore;
   view: ClusterView;
-  /** This host's key for secrets in the state. */
+  /** This host's key pair for decrypting secrets in the cluster's state. */
   seal: Seal;
   voters: () => readonly string[];
   tell: (event: EventDraft) => void;
-  /** ms since 1970 */
+  /** In milliseconds since 1970. */
   now?: () => number;
 }
 
@@ -79,7 +79,7 @@ export class Enrolment {
     this.#now = options.now ?? Date.now;
   }
 
-  /** Makes a token. An earlier token for the same host becomes invalid. */
+  /** Creates a token. An earlier token for the same host becomes invalid. */
   async token({
     kind,
     host,
@@ -87,7 +87,7 @@ export class Enrolment {
   }: Calls['POST /v1/token']['request']): Promise<Calls['POST /v1/token']['answer']> {
     const { config, store, view } = this.#options;
     const voters = this.#options.voters();
-    // Other hosts do not pass calls on.
+    // The token lists only voting hosts, because the others do not forward calls to the leader.
     const agents = this.#agents()
       .filter((agent) => voters.includes(agent.host))
       .map(({ address, port }) => ({ address, port }));
@@ -238,7 +238,7 @@ export class Enrolment {
   }
 
   /**
-   * Records the address on which an agent listens, and its key for secrets.
+   * Records the address on which an agent listens, and the public key for encrypting its secrets.
    * @param certificate is the one that the agent has presented
    * @returns false if the manifest in force does not name the host yet: the agent then has to try
    * again
@@ -271,8 +271,8 @@ export class Enrolment {
   }
 
   /**
-   * Makes the authority's key readable for all control hosts that have announced themselves, and for
-   * nobody else. Does nothing if it is already.
+   * Makes the authority's key readable for all control hosts that have announced themselves, and
+   * for nobody else. Does nothing if that is already the case.
    */
   async shareAuthority(): Promise<void> {
     const { store, view, voters, seal: own } = this.#options;
@@ -280,7 +280,7 @@ export class Enrolment {
       if (view.agents?.[host] !== undefined && view.agents[host].control !== true)
         await this.choose(host);
     const { authority } = view;
-    // This host may have been lost, and not be among those that can read the key any more.
+    // This host can't share a key that it can't decrypt, for example after it has lost its disk.
     if (authority === null || !Object.hasOwn(authority.key, own.publicKey)) return;
     if (sealedFor(authority, own, this.#readers()) === authority) return;
     await changeDocument<AuthorityDocument>(
@@ -291,8 +291,8 @@ export class Enrolment {
   }
 
   /**
-   * Shares the authority's key in place of a leading agent that can't read it. In a new cluster, an
-   * agent may be elected before its predecessor has shared the key.
+   * Shares the authority's key from this host if the leading agent can't decrypt it. In a new
+   * cluster, an agent may be elected before the previous leader has shared the key.
    */
   async shareWithLeader(leader: string | null): Promise<void> {
     const { agents, authority } = this.#options.view;
@@ -356,12 +356,12 @@ export class Enrolment {
     await changeDocument<AgentsDocument>(store, AGENTS_KEY, (before) => without(before, host));
   }
 
-  /** The agent of each primary sets the new passwords on its server (members/postgres). */
+  /** Stores new passwords. The agent of each primary then sets them on its server. */
   async #replacePasswords(host: string): Promise<void> {
     const { store, view, tell } = this.#options;
     if (view.site !== null) {
-      // Both sites have the same accounts, because the servers of one site are copies of the
-      // other's.
+      // The passwords can't be changed on one site alone: both sites have the same accounts,
+      // because the servers of one are copies of the other's.
       tell({
         level: 'warning',
         kind: 'passwords-kept',
@@ -380,8 +380,8 @@ export class Enrolment {
   }
 
   /**
-   * Stores the certificate authority that the first `up` made, unless the cluster has one already.
-   * If the only agent that could read its key was lost, this host can read it again.
+   * Stores the certificate authority that the first `up` created, unless the cluster has one. If
+   * the cluster has this authority but this host can't decrypt its key, the key is encrypted again.
    */
   async keepAuthority({ cert, key }: { cert: string; key: string }): Promise<void> {
     const { store, seal: own } = this.#options;

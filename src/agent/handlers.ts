@@ -1,5 +1,5 @@
 /**
- * The calls that this agent answers. A call that only the leading agent can answer is passed on to
+ * The calls that this agent answers. A call that only the leading agent can answer is forwarded to
  * it. Which caller may make which call is defined in rpc/rights.ts.
  */
 import { join } from 'node:path';
@@ -150,7 +150,7 @@ async function apply(
     );
   if (request.secrets !== undefined && view.secrets === null) {
     const written = await store.compareAndSet(SECRETS_KEY, 0, request.secrets);
-    // If another `up` has written its secrets first, those are the cluster's.
+    // If another `up` has written its secrets first, the cluster keeps those.
     if (!written.ok && written.current === null)
       throw new PgorbitError('state-conflict', 'the secrets could not be written');
   }

@@ -8,7 +8,7 @@ const RECORD = {
   ...new Scene().record!,
   members: { n1: memberRecord('n1', { host: 'h1' }), n2: memberRecord('n2', { host: 'h2' }) },
 };
-/** An agent that has just been started reports this before it has looked at its member. */
+/** An agent that has just been started reports this before it has checked its member. */
 const NOT_LOOKED: Partial<MemberReport> = { pid: null, incarnation: 0, state: 'starting' };
 
 /** h1 leads; `patch` is the last report on n2 of h2, which arrived `ago` ms ago. */
@@ -54,7 +54,7 @@ it('waits for a connected agent whose last report has become too old', () => {
   expect(isAwaiting(hearing({ agents }))).toBe(true);
 });
 
-it('waits until an agent that has just been started has looked at its member', () => {
+it('waits until an agent that has just been started has checked its member', () => {
   const since = NOW - 100;
   expect(isAwaiting(hearing({ since, patch: NOT_LOOKED }))).toBe(true);
   expect(isAwaiting(hearing({ since }))).toBe(false);

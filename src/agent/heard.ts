@@ -1,8 +1,8 @@
 /**
  * Which reports the cluster's status may show, and whether it has to wait for more. A leading agent
  * that has just been elected has no reports yet, and an agent that has just been started has not
- * looked at its members yet. For a moment both would make members that run look as if they did not.
- * Pure.
+ * checked its members yet. Without waiting, the status would briefly show running members as
+ * unknown or stopped. Pure.
  */
 import { FRESH_MS, type Seen } from '../decide/group/context.ts';
 import type { GroupRecord } from '../model/record.ts';
@@ -11,7 +11,7 @@ import type { Heard } from './decider.ts';
 
 /**
  * How long a report is shown after the connection to its agent has ended. The connection may have
- * broken, or the agent may be restarting. ms
+ * broken, or the agent may be restarting.
  */
 const DISCONNECTED_MS = 1_000;
 
@@ -22,13 +22,13 @@ export interface Hearing {
   agents: ReadonlyMap<string, Heard>;
   records: Iterable<GroupRecord>;
   seen: (group: string) => Readonly<Record<string, Seen>>;
-  /** How long this agent has led, ms. */
+  /** How long this agent has been the leading agent, in milliseconds. */
   leaderFor: number;
-  /** ms, monotonic */
+  /** Monotonic time, in milliseconds. */
   now: number;
 }
 
-/** Whether the newest report of the host's agent still describes the present. */
+/** Whether the newest report of the host's agent is recent enough to be shown. */
 export function isHeard({ connected, agents, now }: Hearing, host: string): boolean {
   const heard = agents.get(host);
   return (
@@ -36,7 +36,7 @@ export function isHeard({ connected, agents, now }: Hearing, host: string): bool
   );
 }
 
-/** The reports of a group's members that come from agents which run at present. */
+/** The reports of a group's members that were sent by agent processes that are still running. */
 export function reportsHeard(hearing: Hearing, group: string): Readonly<Record<string, Seen>> {
   return Object.fromEntries(
     Object.entries(hearing.seen(group)).filter(
@@ -64,7 +64,7 @@ export function isAwaiting(hearing: Hearing): boolean {
   return false;
 }
 
-/** False for the first reports of an agent that does not know yet what its member does. */
+/** False for the first reports of an agent, which has not checked its member yet. */
 const hasLooked = (report: MemberReport | undefined): boolean =>
   report !== undefined &&
   (report.pid !== null || report.incarnation > 0 || report.empty || report.error !== null);

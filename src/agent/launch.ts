@@ -21,9 +21,9 @@ export interface LaunchOptions {
   home: string;
   cluster: string;
   host: string;
-  /** How long to wait until the agent answers, ms; default 20 s. */
+  /** How long to wait until the agent answers, in milliseconds; default 20 s. */
   timeoutMs?: number;
-  /** Node's arguments for another program than the agent, for tests. */
+  /** Node's arguments that run another program in place of the agent, for tests. */
   entry?: string[];
 }
 
@@ -42,7 +42,8 @@ const NODE_FLAGS: readonly string[] = [
   '--max-semi-space-size=1',
   '--optimize-for-size',
   '--max-old-space-size=128',
-  // In a failover, an agent should neither compile code again nor wait for threads on a busy machine.
+  // These avoid delays in a failover: recompiling discarded bytecode, and waiting for the garbage
+  // collector's threads on a busy machine.
   '--no-flush-bytecode',
   '--single-threaded-gc',
 ];
@@ -70,8 +71,8 @@ export async function launchAgent(options: LaunchOptions): Promise<number> {
   while (performance.now() < deadline) {
     const agent = await runningAgent(dir);
     if (agent !== null && (await answersPing(agent, identity, options.host))) {
-      // Another launch was faster. End our own child: it could still become the agent when the
-      // running one ends.
+      // Another launch was faster. Kill our own child, which could otherwise become the agent when
+      // the running agent exits.
       if (child !== null && child.pid !== agent.pid && !hasEnded(child)) {
         child.kill('SIGKILL');
         await once(child, 'exit');
@@ -80,7 +81,7 @@ export async function launchAgent(options: LaunchOptions): Promise<number> {
       return agent.pid;
     }
     // If an agent runs but does not answer yet, wait. It may be our child, the child of another
-    // launch, or an agent that is about to end.
+    // launch, or an agent that is about to exit.
     if (agent === null && child === null) child = await start(options, dir);
     else if (agent === null && child !== null && hasEnded(child))
       throw await failed(options.host, dir, endOf(child));
@@ -94,7 +95,7 @@ export async function launchAgent(options: LaunchOptions): Promise<number> {
  * Stops the agent of `dir` with SIGTERM, and with SIGKILL after `timeoutMs` (default 10 s). Its
  * members keep running in both cases.
  * @returns false if no agent was running
- * @throws `agent-failed` if the process does not end even after SIGKILL
+ * @throws `agent-failed` if the process does not exit even after SIGKILL
  */
 export async function stopAgent(
   dir: string,

@@ -4,7 +4,7 @@ import type { Leadership } from '../consensus/store.ts';
 import { byLeader, type LeaderCalls } from './leader.ts';
 import type { RpcClient } from './rpc/client.ts';
 
-/** An agent that sees the next of these leaderships at each check. The last one stays. */
+/** An agent that sees the next of these leaderships at each check, and then repeats the last. */
 function agent(leaderships: Leadership[], call: (host: string) => Promise<unknown>): LeaderCalls {
   return {
     store: { leadership: () => (leaderships.length > 1 ? leaderships.shift()! : leaderships[0]!) },

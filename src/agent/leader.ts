@@ -1,6 +1,6 @@
 /**
- * Brings calls to the leading agent. A call that only the leading agent can answer may reach any
- * agent, which passes it on and waits if an election is under way.
+ * Forwards calls to the leading agent. A call that only the leading agent can answer may reach any
+ * agent, which forwards it and waits if an election is under way.
  */
 import type { CallName, Calls } from '../model/api.ts';
 import type { RpcClient } from './rpc/client.ts';
@@ -10,10 +10,10 @@ import { PgorbitError, hasCode } from '../system/errors.ts';
 import { sleep } from '../system/lifecycle.ts';
 import type { StateStore } from '../consensus/store.ts';
 
-/** How long a call waits for a leading agent, ms: longer than two elections in a row. */
+/** How long a call waits for a leading agent: longer than two elections in a row. */
 const PATIENCE_MS = 8_000;
 const POLL_MS = 50;
-/** The time limits of calls that take longer than usual when they are passed on, ms. */
+/** The timeouts for forwarding calls that take longer than usual, in milliseconds. */
 const SLOW_CALLS: Partial<Record<CallName, number>> = {
   'POST /v1/apply': 60_000,
   'POST /v1/edit': 60_000,
@@ -26,8 +26,8 @@ const SLOW_CALLS: Partial<Record<CallName, number>> = {
 export interface LeaderCalls {
   store: Pick<StateStore, 'leadership'>;
   /**
-   * True if this agent may pass calls on. The other agents believe what it says about the caller
-   * only if its host votes. Also true while this agent does not know yet whether its host votes.
+   * Whether this agent may forward calls. Other agents trust the caller's name in a forwarded call
+   * only if the forwarding host votes. Also true while this agent does not know the voters yet.
    */
   passesOn: () => boolean;
   clientOf: (host: string) => RpcClient;
@@ -39,8 +39,7 @@ export type Handler<K extends CallName> = (
 ) => Promise<Calls[K]['answer']>;
 
 /**
- * Makes a handler that answers the call on the leading agent, and passes the call on to the leading
- * agent everywhere else.
+ * Wraps `handler` so that it runs on the leading agent. Other agents forward the call there.
  * @throws `agent-unreachable` if there is no leading agent, or if this host does not vote and the
  * caller has to ask another agent
  */
@@ -58,14 +57,14 @@ export function byLeader<K extends CallName>(
         try {
           return await handler(request, context);
         } catch (error) {
-          // This agent has lost its leadership meanwhile: its successor can answer what only reads.
+          // If this agent has lost its leadership, retry a read-only call on the next leader.
           const again = name.startsWith('GET ') && !agent.store.leadership().self;
           if (!again || !hasCode(error, 'agent-unreachable')) throw error;
           continue;
         }
       }
-      // Do not pass on a call that another agent passed on, or a call from a host: hosts call the
-      // leading agent themselves.
+      // Do not forward a call twice. Do not forward a host's call either, because hosts call the
+      // leading agent directly.
       const final = context.via !== null || kindOf(context.caller, '') === 'host';
       if (!final && !agent.passesOn()) throw withoutVote();
       if (leader !== null && !final) {
@@ -76,7 +75,7 @@ export function byLeader<K extends CallName>(
             onBehalfOf: context.caller,
           });
         } catch (error) {
-          // The leading agent has just ended or lost its leadership: wait for the next one.
+          // The leading agent has just exited or lost its leadership: wait for the next one.
           if (!hasCode(error, 'agent-unreachable')) throw error;
         }
       }

@@ -1,6 +1,6 @@
 /**
- * The lease of this host's agent. As long as it lasts, no other member can have been promoted in
- * place of a primary on this host. Every report that a leading agent takes renews it.
+ * The lease: the right of this host's primaries on local storage to accept writes. While it lasts,
+ * no member can be promoted in their place. Each report that a leader acknowledges renews it.
  */
 import { leaseMs } from '../decide/group/context.ts';
 import type { Clock } from '../system/clock.ts';
@@ -10,7 +10,7 @@ export interface LeaseOptions {
   host: string;
   view: Pick<ClusterView, 'cluster' | 'groups'>;
   clock: Clock;
-  /** ms since this agent wrote the newest report that a leading agent has taken. */
+  /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
   takenMsAgo: () => number;
 }
 
@@ -39,15 +39,15 @@ export class Lease {
     return this.left(group) > 0;
   }
 
-  /** What is left of the lease, ms; 0 or less if it has ended. */
+  /** The remaining time of the lease, in milliseconds; 0 or less if it has expired. */
   left(group: string): number {
     return this.#length(group) - this.#options.takenMsAgo();
   }
 
   /**
-   * True for the duration of one lease after the agent's start, as long as no report has been
-   * taken. A primary keeps running when its agent is killed. The next agent must stop it if no
-   * report is taken during a whole lease, but not earlier.
+   * True for the duration of one lease after the agent's start, until a report is acknowledged. A
+   * primary keeps running when its agent is killed. The next agent must stop that primary if no
+   * report is acknowledged during a whole lease, but not earlier.
    */
   justBegun(group: string): boolean {
     const { clock, takenMsAgo } = this.#options;

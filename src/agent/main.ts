@@ -1,5 +1,5 @@
 /**
- * The agent's program: `main.js --home DIR --cluster NAME --host NAME [--replace]`. It ends on
+ * The agent's program: `main.js --home DIR --cluster NAME --host NAME [--replace]`. It exits on
  * SIGTERM and SIGINT; its members keep running.
  */
 import { parseArgs } from 'node:util';

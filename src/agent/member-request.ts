@@ -35,7 +35,7 @@ const REQUEST: z.ZodType<MemberRequest> = z.strictObject({
 const LOGIN_MS = 5_000;
 const POLL_MS = 200;
 
-/** @throws PgorbitError */
+/** Carries out a MemberRequest, given as JSON, if its user is a superuser. */
 export async function carryOutRequest(
   agent: Agent,
   request: string,
@@ -65,8 +65,8 @@ export async function carryOutRequest(
 }
 
 /**
- * Logs in to a server of the group with the user's keys, and asks it. The primary comes first,
- * because it knows who is a superuser now.
+ * Checks that the user is a superuser, by logging in to a server of the group with the user's SCRAM
+ * keys. The primary is tried first, because the roles on a replica may be out of date.
  */
 async function requireSuperuser(
   { view, members, credentials }: Agent,

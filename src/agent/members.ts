@@ -1,6 +1,6 @@
 /**
- * The members of this host. Each member has a runner, which gets its orders from the cluster's
- * documents.
+ * Runs the members of this host. Each member has a runner: a loop that brings the member to the
+ * goal in its orders. This file derives those orders from the cluster's documents.
  */
 import type { DetachedStandby, StatusDocument } from '../model/api.ts';
 import { detachingError, mustBeFree, secretsAfter } from './detaching.ts';
@@ -31,7 +31,7 @@ import type { Volume } from '../volume/volume.ts';
 import { isLocal } from '../wire/remote-tls.ts';
 import type { HostOptions } from './services.ts';
 
-/** How long a call waits for the runner of a member, because the agent may just have started. ms */
+/** How long a call waits for the runner of a member, because the agent may just have started. */
 const BEGIN_MS = 10_000;
 const BEGIN_POLL_MS = 50;
 
@@ -39,15 +39,15 @@ export interface HostMembersOptions extends HostOptions {
   volumes: HostVolumes;
   /** Called when a member's report has changed. */
   onReport: () => void;
-  /** ms since this agent wrote the newest report that a leading agent has taken. */
+  /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
   takenMsAgo: () => number;
   /** True if the other site has become the primary site, and the documents do not say so yet. */
   superseded: () => boolean;
 }
 
 /**
- * Does the runner fit the member's role? A member may have been removed, and another one with the
- * same name and another role added, before this host heard of the removal.
+ * Whether the runner matches the member's role. A member may have been removed, and another one
+ * with the same name and another role added, before this host heard of the removal.
  */
 const isFor = ({ role, owner }: Running, member: MemberRecord): boolean =>
   owner !== null || ROLES[role] === ROLES[member.role];
@@ -59,9 +59,9 @@ const goalOf = ({ goal }: MemberRecord, stopped: boolean): Goal =>
 interface Running extends Charge {
   role: Role;
   place: Place;
-  /** See socketDirOf(). Also null if PostgreSQL's account can't reach it: the runner reports that. */
+  /** The Unix socket directory; null if there is none or PostgreSQL's account can't reach it. */
   socketDir: string | null;
-  /** Whether the lease was valid when the runner was last woken because of it. */
+  /** Whether the lease was valid when watchLease() last checked it. */
   leased: boolean;
   /**
    * The error of a member that has begun to detach, but has not finished; otherwise null. Such a
@@ -85,7 +85,7 @@ export class HostMembers {
   readonly #drills = new Set<string>();
   /** Aborts detachments and drills when the agent stops. */
   readonly #detaching = new AbortController();
-  /** By member. A repeated request waits for the earlier one, and continues from there. */
+  /** The last detachment of each member. A repeated request waits for it before it starts. */
   readonly #detachments = new Map<string, Promise<unknown>>();
 
   constructor(options: HostMembersOptions) {
@@ -144,10 +144,7 @@ export class HostMembers {
     );
   }
 
-  /**
-   * Takes from the cluster's status how far each group's WAL is archived. The leading agent sends
-   * the status periodically.
-   */
+  /** Records how far each group's WAL is archived, according to the leading agent's status. */
   archived({ groups }: StatusDocument): void {
     for (const { name, archive } of groups) {
       if (archive?.timeline != null && archive.lsn !== null)
@@ -155,10 +152,7 @@ export class HostMembers {
     }
   }
 
-  /**
-   * Called when the documents are the newest that a majority of the agents knows: the runners may
-   * now act on them.
-   */
+  /** Called once this agent has caught up with the cluster's state: the runners may now act. */
   nowCurrent(): void {
     this.#current = true;
     this.look();
@@ -170,9 +164,9 @@ export class HostMembers {
   }
 
   /**
-   * Checks the lease, and wakes the runners for which it has begun or ended, so that they act at
+   * Checks the lease, and wakes the runners whose lease has begun or expired, so that they act at
    * once and not only in their next round.
-   * @returns ms until a lease may end; Infinity if no member has one
+   * @returns the milliseconds until the next lease expires; Infinity if no member has one
    */
   watchLease(): number {
     let left = Infinity;
@@ -187,7 +181,7 @@ export class HostMembers {
     return left;
   }
 
-  /** Brings the runners in line with the documents. Calls run one after the other. */
+  /** Starts, updates and stops runners to match the documents. Calls run one after the other. */
   update(): Promise<void> {
     this.#updating = this.#updating.then(() => this.#update());
     return this.#updating;
@@ -281,8 +275,8 @@ export class HostMembers {
       current: () => this.#current,
     };
     const detached = await detachmentFrom(place);
-    // A standby that did not finish detaching continues as a member of this cluster: it takes
-    // no part in elections.
+    // A standby that did not finish detaching continues as a member of this cluster. This is safe,
+    // because a standby takes no part in elections.
     const leaves =
       detached !== null && !detached.done && member.role !== 'standby'
         ? detachingError(member.name, detached.owner)
@@ -307,7 +301,7 @@ export class HostMembers {
     const charge = detached?.done
       ? runDetached(options, detached.owner)
       : ROLES[member.role](options);
-    // Remove what a drill left behind when its agent was killed.
+    // Remove the copy that a drill (a trial promotion) left behind if its agent was killed.
     if (charge.postgres !== null && member.role === 'standby') await clearDrill(charge.postgres);
     const socketDir =
       charge.postgres === null
@@ -334,7 +328,7 @@ export class HostMembers {
 
   #tlsOf(group: GroupSpec, address: string, major: number): MemberTls {
     const { view, ca, serverCertificate } = this.#options;
-    // A member may follow one of the other site, which has its own certificate authorities.
+    // A member may stream from the other site, which has its own certificate authorities.
     const trusted = `${ca()}${view.site?.document.peer.ca ?? ''}`;
     const kind = serverTls(group.settings);
     return {
@@ -348,7 +342,8 @@ export class HostMembers {
   /**
    * Detaches a member, which becomes the first member of the cluster `owner`. A standby may always
    * detach, another member only if this cluster has lost its majority. The member's runner is
-   * stopped meanwhile. If the detachment fails before the promotion, the member goes on as before.
+   * stopped meanwhile. If the detachment fails before the promotion, the member continues as
+   * before.
    * @throws `no-such-member`, `usage` if the member can't detach, `unsafe`, and the errors of its
    * server
    */
@@ -376,7 +371,7 @@ export class HostMembers {
     const { cluster, secrets } = this.#options.view;
     const record = this.#options.view.groups.get(group)?.record;
     const member = record?.members[name];
-    // All are known before any member runs.
+    // This can't happen: a member is started only after all three are known.
     if (cluster === null || secrets === null || member === undefined)
       throw new PgorbitError('internal', `${name} is running, but its cluster has no record of it`);
     if (postgres === null && present === null)
@@ -540,8 +535,8 @@ export class HostMembers {
   }
 
   /**
-   * Looks whether PostgreSQL was updated on this host. Servers run on with the former release, and
-   * use the new one from their next start on.
+   * Checks whether PostgreSQL was updated on this host. Running servers keep the old release until
+   * their next start.
    */
   async watchEngine(): Promise<void> {
     const { view, home, log } = this.#options;

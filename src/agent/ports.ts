@@ -12,7 +12,7 @@ import { knock } from '../system/knock.ts';
 import { errnoOf, PgorbitError } from '../system/errors.ts';
 
 const LAST_PORT = 65_535;
-/** Timeout of a connection to this machine, ms. */
+/** Timeout of a connection to this machine. */
 const CONNECT_MS = 500;
 
 export interface PortWish {
@@ -31,8 +31,8 @@ type AskForPort = (host: string, wish: PortWish) => Promise<number | null>;
 /**
  * Finds the first free port at or above `from`. A port is free if it can be bound in the way
  * PostgreSQL binds (with SO_REUSEADDR, so that TIME_WAIT does not count), and if nothing answers on
- * it. Unless `exactly` is set, the port is then reserved, see reservePort(). Other programs may
- * still take it.
+ * it. Unless `exactly` is set, the port is then reserved against other pgorbit processes. Other
+ * programs may still take it.
  * @returns null if no port is free, or with `exactly` if `from` is taken
  * @throws `host-unreachable` if the address is not one of this machine, `permission` if `exactly`
  * is set and this user may not bind the port
@@ -78,7 +78,7 @@ export async function reservePort(address: string, port: number): Promise<boolea
  * Assigns a port to every member and every router of `spec` that has none.
  */
 export async function choosePorts(spec: ClusterSpec, ask: AskForPort): Promise<void> {
-  // The ports of a cluster stay together. A free port elsewhere may belong to a stopped cluster.
+  // Start at the cluster's lowest port: a free port below it may belong to a stopped cluster.
   const known = Object.values(spec.groups).flatMap(({ members }) =>
     Object.values(members).flatMap(({ port }) => port ?? []),
   );

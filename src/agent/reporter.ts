@@ -11,20 +11,14 @@ import type { Log } from '../system/log.ts';
 const HEARTBEAT_MS = 1_000;
 /**
  * If other data are about to be sent to the leading agent, a report is sent with them when the last
- * one is at least this old. ms
+ * one is at least this old.
  */
 const ALONG_MS = 700;
-/**
- * Interval between reports while a primary on this host needs the lease, which every report that is
- * taken renews. ms
- */
+/** The interval between reports while a primary here needs the lease, which reports renew. */
 const LEASED_MS = 400;
-/**
- * Pause after a report that its receiver did not take, because it has only just been elected or no
- * longer leads. ms
- */
+/** The pause after a report was refused by an agent that has no mandate yet, or no longer leads. */
 const REFUSED_MS = 100;
-/** After this time without an answer, a warning is logged. ms */
+/** After this time without an answer, a warning is logged. */
 const PATIENCE_MS = 2_000;
 /** How many unanswered reports are remembered at most. */
 const OPEN_AT_MOST = 64;
@@ -33,8 +27,9 @@ export interface ReportRequest {
   host: string;
   pid: number;
   /**
-   * When the agent's process started, in clock ticks since the machine's start, and the number of
-   * the report. With both, the receiver recognizes a report that arrives after a newer one.
+   * When the agent's process started, in clock ticks since the machine's start, and the sequence
+   * number of the report. With both, the receiver recognizes a report that arrives after a newer
+   * one.
    */
   started: number;
   number: number;
@@ -63,10 +58,10 @@ export interface ReporterOptions {
    */
   send: (id: number, request: ReportRequest) => void;
   clock: Clock;
-  /** See ReportRequest. The default is this process. */
+  /** Identifies the sending process in each report. The default is this process. */
   process?: Pick<ReportRequest, 'pid' | 'started'>;
   log: Log;
-  /** Called when a leading agent has taken a report. */
+  /** Called when a leading agent has acknowledged a report. */
   onTaken?: () => void;
 }
 
@@ -114,14 +109,14 @@ export class Reporter {
       this.#once();
   }
 
-  /** ms until the next report is due. */
+  /** Milliseconds until the next report is due. */
   #due(): number {
     return (
       this.#sentAt + (this.#options.leases() ? LEASED_MS : HEARTBEAT_MS) - this.#options.clock.now()
     );
   }
 
-  /** @param known is true if the receiver was the leading agent and has taken the report */
+  /** @param known is true if the receiver was the leading agent and has accepted the report */
   answered(id: number, known: boolean): void {
     const sent = this.#open.find((one) => one.id === id);
     this.#open = this.#open.filter((one) => one.id > id);
@@ -136,10 +131,7 @@ export class Reporter {
     }
   }
 
-  /**
-   * ms since this agent wrote the newest report that a leading agent is known to have taken;
-   * Infinity if there is none.
-   */
+  /** Milliseconds since the newest acknowledged report was sent; Infinity if there is none. */
   takenMsAgo(): number {
     return this.#options.clock.now() - this.#takenAt;
   }

@@ -1,6 +1,6 @@
 /**
  * How a host runs a member of each role. A new role needs one more row in ROLES. A process that
- * serves a group and is none of its members belongs in services.ts.
+ * serves a group without being a member belongs in services.ts.
  */
 import type { Member, MemberEnvironment, Orders } from '../members/postgres/member.ts';
 import { DetachedRunner } from '../members/postgres/detached-runner.ts';
@@ -17,9 +17,7 @@ import { holdWal, rehearsePromise, releaseArchived, showViews, type Upkeep } fro
 interface Runner {
   start(life: Lifecycle): void;
   obey(orders: Orders): void;
-  /**
-   * Wakes the runner: something outside the member has changed on which its next step may depend.
-   */
+  /** Wakes the runner after an external change that may affect its next step. */
   look(): void;
   halt(): Promise<void>;
   report(): MemberReport;
@@ -78,7 +76,7 @@ export const ROLES: Readonly<Record<Role, Run>> = {
   logger: runLogger,
 };
 
-/** Stands in for a member that was detached, whatever its role was. */
+/** Creates the placeholder runner of a detached member, whatever its role was. */
 export const runDetached = (
   { place, orders, onReport }: RoleOptions,
   owner: ClusterRef,

@@ -1,4 +1,4 @@
-/** Runs the process of an agent, from locking the agent's folder to the end. */
+/** Runs the process of an agent, from locking the agent's folder until it exits. */
 import { rm } from 'node:fs/promises';
 import { Agent } from './agent.ts';
 import { agentOf, readAgentConfig } from './config.ts';
@@ -10,17 +10,17 @@ import { agentDir } from '../system/home.ts';
 import { feedFolder } from '../topology/lines.ts';
 import type { Log } from '../system/log.ts';
 
-/** Why an agent ends. */
+/** Why an agent exits. */
 export interface Ending {
   /** The members are stopped too; otherwise they keep running. */
   stopMembers: boolean;
   /** The host has left the cluster: the agent's folder is deleted. */
   leave: boolean;
-  /** The end was requested through pgorbit: systemd must not restart the agent. */
+  /** The exit was requested through pgorbit: systemd must not restart the agent. */
   asked: boolean;
 }
 
-/** The exit status after a requested end. The systemd unit has it in RestartPreventExitStatus. */
+/** The exit status after a requested stop. The systemd unit has it in RestartPreventExitStatus. */
 export const ASKED_TO_END = 10;
 
 export interface RunOptions {
@@ -33,7 +33,7 @@ export interface RunOptions {
 }
 
 /**
- * Runs the agent of a host until it is asked to end, or receives SIGTERM or SIGINT.
+ * Runs the agent of a host until it is asked to stop, or receives SIGTERM or SIGINT.
  * @returns the exit status
  */
 export async function runAgent({ home, cluster, host, replace, log }: RunOptions): Promise<number> {

@@ -24,14 +24,15 @@ export interface ServerCertificateOptions {
   /** Whether the cluster uses Citus, whose nodes use TLS on loopback addresses, too. */
   usesCitus?: () => boolean;
   /**
-   * The certificate authorities that the cluster trusts, PEM. The first one signs new certificates.
+   * The certificate authorities that the cluster trusts, as PEM. The first one signs new
+   * certificates.
    */
   ca: () => string;
   certify: (request: CertificateRequest) => Promise<{ ca: string; cert: string }>;
   /** Called when there is a new certificate. */
   onChange: () => void;
   log: Log;
-  /** ms since 1970 */
+  /** In milliseconds since 1970. */
   now?: () => number;
 }
 
@@ -56,9 +57,9 @@ export class ServerCertificate {
   }
 
   /**
-   * Gets a new certificate if there is none, or if it expires soon or no longer fits the host's
-   * address or the cluster's certificate authority; with `force`, in any case. See
-   * needsCertificate() for the hosts that get none.
+   * Gets a new certificate if there is none, or if it expires soon or no longer matches the host's
+   * address or the cluster's certificate authority; with `force`, in any case. A host on a loopback
+   * address gets none, unless it uses Citus or its libpq may lack `require_auth`.
    * @throws the errors of `certify`
    */
   renew(force = false): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * Runs the services of this host: processes that serve a group and are none of its members, such as
- * its archiver. They keep running when the agent ends.
+ * Runs the services of this host: processes that serve a group without being members, such as its
+ * archiver. They keep running when the agent exits.
  */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -25,15 +25,15 @@ import { feedFolder } from '../topology/lines.ts';
 import type { ClusterView } from './documents.ts';
 import { coordinatorId, coordinatorsOf } from '../manifest/routers.ts';
 
-/** As of the start of this agent. */
+/** The version of pgorbit that was installed when this agent started. */
 const VERSION = version();
 
-/** Runs the process of one group. `O` says what that process has to do. */
+/** Runs the process of one group. `O` is the type of its orders (its configuration). */
 interface ServiceRunner<O> {
   start(life: Lifecycle): void;
-  /** @param orders null if this host is to have neither such a process nor its files */
+  /** @param orders null to stop the process and remove its files from this host */
   obey(orders: O | null): void;
-  /** Stops the process. The Lifecycle must have ended. */
+  /** Stops the process. The Lifecycle given to start() must have been stopped. */
   halt(): Promise<void>;
 }
 
@@ -46,7 +46,7 @@ interface Known {
 
 interface ServiceOptions<O, R> {
   view: ClusterView;
-  /** Has a folder for each group. */
+  /** The folder that contains a subfolder for each group. */
   dir: string;
   /** The names of further processes, if a group can have several on one host. */
   more?: (cluster: ClusterDocument) => string[];
@@ -72,7 +72,7 @@ class HostServices<O, R extends ServiceRunner<O>> {
     return [...this.#running.values()].map(({ runner }) => runner);
   }
 
-  /** Brings the runners in line with the documents. Calls run one after the other. */
+  /** Starts and updates runners to match the documents. Calls run one after the other. */
   update(): Promise<void> {
     const updated = this.#updating.then(() => this.#update());
     // The caller gets the error, which must not prevent later updates.
@@ -81,8 +81,8 @@ class HostServices<O, R extends ServiceRunner<O>> {
   }
 
   /**
-   * Called when the documents are the newest that a majority of the agents knows. Before that, no
-   * process is started or stopped.
+   * Called once this agent has caught up with the cluster's state. Before that, no process is
+   * started or stopped.
    */
   nowCurrent(): Promise<void> {
     this.#current = true;
@@ -134,7 +134,7 @@ export interface HostOptions {
   /** The account that runs PostgreSQL. */
   account: Account;
   view: ClusterView;
-  /** The cluster's certificate authorities, PEM. */
+  /** The cluster's certificate authorities, as PEM. */
   ca: () => string;
   /**
    * The certificate that this host's servers present to other machines; null if there is none yet.

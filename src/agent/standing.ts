@@ -46,9 +46,7 @@ export class Standing {
   #enrolment: Enrolment | null = null;
   /** Rings when the cluster's documents change. */
   readonly #news = new Bell();
-  /**
-   * agent.json is written by one call after the other, so that the newest content is written last.
-   */
+  /** Writes of agent.json are serialized, so that the newest content is written last. */
   #writing: Promise<void> = Promise.resolve();
 
   constructor(options: StandingOptions) {
@@ -115,7 +113,7 @@ export class Standing {
     };
   }
 
-  /** Has the leading agent issue a certificate. */
+  /** Asks the leading agent to issue a certificate. */
   async certify(request: CertificateRequest): Promise<{ ca: string; cert: string }> {
     const { self, leader } = this.#options.store.leadership();
     if (self && this.#enrolment !== null) return this.#enrolment.certify(request, this.#self.host);
@@ -125,9 +123,9 @@ export class Standing {
 
   /**
    * Announces this agent's address, certificate and key to the leading agent, until the document at
-   * AGENTS_KEY contains them. If the leading agent is not known, or this agent has no address for it,
-   * all other agents are tried. If this host was chosen as a control host, also gets the certificate
-   * of one.
+   * AGENTS_KEY contains them. If the leading agent is not known, or this agent has no address for
+   * it, all other agents are tried. If this host was chosen as a control host, it also gets a
+   * certificate that says so.
    * @returns false if there is nothing to announce
    */
   async #announce(signal: AbortSignal): Promise<boolean> {

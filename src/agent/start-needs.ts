@@ -1,13 +1,13 @@
 /**
- * Refuses settings with which the servers of a running group would not start again, because of what
- * their data contain.
+ * Refuses settings with which the servers of a running group would not start again, because they
+ * have prepared transactions or replication slots that the settings do not allow.
  */
 import { DEFAULT_SETTINGS } from '../engine/settings.ts';
 import type { Sql } from '../engine/sql.ts';
 import type { ClusterSpec } from '../model/spec.ts';
 import { PgorbitError } from '../system/errors.ts';
 
-/** What a server restores when it starts. */
+/** The numbers of objects that a server must restore from disk when it starts. */
 export interface StartNeeds {
   preparedTransactions: number;
   /** All replication slots, and the logical ones among them. */
@@ -26,9 +26,9 @@ export async function startNeeds(sql: Pick<Sql, 'query'>): Promise<StartNeeds> {
 
 interface Rule {
   setting: string;
-  /** PostgreSQL's default, if pgorbit has none. */
+  /** PostgreSQL's default, which applies if pgorbit sets none. */
   standard: string;
-  /** Returns what the server has that the value does not allow for, or null. */
+  /** Describes the objects that would prevent a start with `value`; null if there are none. */
   exceeds: (needs: StartNeeds, value: string) => string | null;
   hint: string;
 }
@@ -61,7 +61,7 @@ const RULES: readonly Rule[] = [
 ];
 
 /**
- * Throws `setting-refused` for the first changed setting that does not allow for what a server has.
+ * Throws `setting-refused` for the first changed setting with which a server would not start.
  * @param ask returns what the primary of each group needs. Groups that do not answer are missing.
  */
 export async function refuseUnstartable(

@@ -1,7 +1,7 @@
 /**
- * Finds agents that have started but not locked their folder yet (pid-file.ts). For this moment
- * only their command line shows that they exist. When a cluster is removed, these agents have to be
- * ended first: an agent that a killed `up` had just started would otherwise run without its files.
+ * Finds agents that have started but not locked their folder yet (pid-file.ts). Until then, only
+ * their command line shows that they exist. When a cluster is removed, these agents have to be
+ * killed first: an agent that a killed `up` had just started would otherwise run without its files.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -14,7 +14,7 @@ const POLL_MS = 10;
 
 /**
  * Reads an agent's command line, which launch.ts has composed. Pure.
- * @returns the agent's host, or null if this is no agent of the cluster
+ * @returns the agent's host, or null if this is not an agent of the cluster
  */
 export function agentHostIn(argv: readonly string[], home: string, cluster: string): string | null {
   const value = (name: string): string | undefined =>
@@ -26,7 +26,7 @@ export function agentHostIn(argv: readonly string[], home: string, cluster: stri
 }
 
 /**
- * Ends the agents that have started but not locked their folder yet. Such an agent has no members.
+ * Kills the agents that have started but not locked their folder yet. Such an agent has no members.
  * An agent that locks its folder in the meantime is left running.
  */
 export async function endStarting(home: string, cluster: string): Promise<void> {
@@ -50,6 +50,6 @@ function argvOf(pid: number): string[] {
       .split('\0')
       .slice(0, -1);
   } catch {
-    return []; // it ended, or is somebody else's
+    return []; // the process has exited, or belongs to another user
   }
 }

@@ -72,7 +72,7 @@ describe('the status of a group', () => {
     });
   });
 
-  it('is degraded by a problem that needs a user, but not by one that may be intended', () => {
+  it('is degraded by a problem that a user must fix, but not by one that may be intended', () => {
     const problem = {
       code: 'replay-paused',
       level: 'warning' as const,

@@ -53,7 +53,7 @@ export interface StatusInput {
   volumes: VolumeStatus[];
   /** The PostgreSQL installation on the leading agent's host; null while it is not known. */
   engine: Pick<Engine, 'version' | 'source'> | null;
-  /** ms, monotonic */
+  /** Monotonic time, in milliseconds. */
   now: number;
 }
 
@@ -139,7 +139,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
   };
 }
 
-/** The release that the primary runs. Another one may be installed since. */
+/** The release that the primary runs. Another release may have been installed since it started. */
 function engineOf(engine: StatusInput['engine'], members: readonly MemberStatus[]): string | null {
   if (engine === null) return null;
   const primary = members.find(({ role }) => role === 'primary');
@@ -298,7 +298,7 @@ function lagBytes(primary: string | null, member: string | null): number | null 
 
 /**
  * What the upstream reports about the member. If the member streams under several terms, the
- * present term is preferred.
+ * current term is preferred.
  */
 function followerOf(
   upstream: MemberReport | null,
@@ -442,7 +442,7 @@ function troubles({ spec, members, archive, routers }: Look, record: GroupRecord
           (member) => member.state === 'streaming' && member.role !== 'standby' && !member.voter,
         )
       : [];
-  // The voters have not changed yet, because the group is still being made or `commit` was just
+  // The voters have not changed yet, because the group is still being created or `commit` was just
   // changed.
   const begins =
     record.standbySite !== true &&

@@ -14,7 +14,7 @@ import { positionOfStandby } from '../members/postgres/steps/replay.ts';
 
 export type Upkeep = () => Promise<void>;
 
-/** The limit for the duration of rehearsePromise(), and for the lag of the replica. */
+/** The timeout of rehearsePromise(), and the largest replica lag at which it runs. */
 const REHEARSAL_MS = 1_000;
 
 /**
@@ -41,8 +41,8 @@ export function showViews({ member }: MemberRunner): Upkeep {
 }
 
 /**
- * Reads the end of a replica's WAL once, as the agent does in an election. The first time takes
- * several times as long, because the code has to be compiled, and clients wait during an election.
+ * Warms up the code that reads the end of a replica's WAL in an election, while clients wait. The
+ * first run takes several times as long as later ones, because Node has to compile the code.
  */
 export function rehearsePromise({ member }: MemberRunner): Upkeep {
   let done = false;
@@ -58,7 +58,7 @@ export function rehearsePromise({ member }: MemberRunner): Upkeep {
   };
 }
 
-/** A session that has other users: close() leaves it open. */
+/** Wraps a shared session so that close() leaves it open. */
 const lent = (sql: Sql): Sql => ({
   query: (text, params, options) => sql.query(text, params, options),
   close: async () => undefined,
@@ -68,15 +68,15 @@ const OLDEST = `
 select min(restart_lsn)::text as oldest from pg_replication_slots
 where slot_type = 'physical' and slot_name like 'pgorbit\\_%' and wal_status is distinct from 'lost' and not pg_is_in_recovery()`;
 
-/** After this time the primary is asked again, even if there is hardly any new WAL. ms */
+/** After this time the primary is asked again, even if there is hardly any new WAL. */
 const HOLD_ANEW_MS = 60_000;
 /** The primary is asked again after 2^24 bytes of new WAL, the default size of a segment. */
 const HOLD_BITS = 24n;
 
 /**
- * Tells a logger which WAL it must keep: everything from the oldest position at which a replication
- * slot of the primary stands. While the primary does not answer, the last known position stays in
- * force. To save queries, the primary is asked only after enough new WAL or time.
+ * Tells a logger which WAL it must keep: everything from the oldest restart_lsn of pgorbit's
+ * replication slots on the primary. While the primary does not answer, the last known position
+ * stays in force. To save queries, the primary is asked only after enough new WAL or time.
  */
 export function holdWal(logger: LoggerRunner): Upkeep {
   let asked = { about: '', at: -Infinity };
@@ -124,8 +124,8 @@ where slot_name = $1 and not active and restart_lsn < $2::pg_lsn and wal_status 
 /**
  * Releases WAL that is archived. Every member that may become the primary has a slot that keeps the
  * WAL that is not archived yet, and this advances that slot. Nothing is released if the member and
- * the archive are on different timelines: the same position then may be in other WAL, which is not
- * archived.
+ * the archive are on different timelines: the same LSN may then refer to different WAL, which is
+ * not archived.
  */
 export async function releaseArchived(
   { member }: MemberRunner,

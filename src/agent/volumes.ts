@@ -24,9 +24,7 @@ import {
 } from '../volume/space.ts';
 import { openVolume, type Volume } from '../volume/volume.ts';
 
-/**
- * Measuring a volume reads the extents of every file. It may take at most this share of the time.
- */
+/** The largest fraction of time spent on measuring a volume, which reads every file's extents. */
 const MEASURE_SHARE = 0.02;
 const MEASURE_EVERY_MS = 60_000;
 /**
@@ -37,25 +35,22 @@ const UNCHANGED = 16 * 1024 * 1024;
 const UNCHANGED_EVERY_MS = 600_000;
 /**
  * How long a request for the status waits for a measurement, which takes seconds for a large
- * volume. ms
+ * volume.
  */
 const GLANCE_MS = 300;
-/**
- * A member with fewer exclusive bytes than this is not recloned to save space, however small the
- * database is.
- */
+/** A member with fewer unshared bytes than this is never recloned to save space. */
 const NOT_WORTH_IT = 256 * 1024 * 1024;
 
 interface Measured {
   status: VolumeStatus;
   at: number;
   tookMs: number;
-  /** The free bytes, including the ballast. */
+  /** The free bytes, including the ballast: a file that is deleted when space runs out. */
   room: number;
 }
 
 export interface HostVolumesOptions {
-  /** Owns the members' data. */
+  /** The operating-system account that owns the members' data. */
   account: Account;
   view: ClusterView;
   tell: (event: EventDraft) => void;
@@ -76,8 +71,8 @@ export class HostVolumes {
   }
 
   /**
-   * Opens a volume by its name. If the volume is an image that pgorbit made, the image is mounted
-   * if necessary, for example after a reboot. A missing folder is created.
+   * Opens a volume by its name. If the volume is an image that pgorbit created, the image is
+   * mounted if necessary, for example after a reboot. A missing folder is created.
    * @throws `no-such-volume`, and the errors of openVolume() and mountImage()
    */
   async open(name: string): Promise<Volume> {
@@ -107,14 +102,14 @@ export class HostVolumes {
   }
 
   /**
-   * Is the volume an image that pgorbit made? Only such a volume has ballast, because nothing else
-   * uses its file system.
+   * Whether the volume is an image that pgorbit created. Only such a volume has ballast, because
+   * nothing else uses its file system.
    */
   async #hasImage(path: string): Promise<boolean> {
     return (await readImageRecord(imageFileOf(path))) !== null;
   }
 
-  /** Measures a volume. Calls at the same time share one measurement. */
+  /** Measures a volume. Concurrent calls share one measurement. */
   measure(name: string): Promise<VolumeStatus> {
     const running = this.#measuring.get(name);
     if (running !== undefined) return running;
@@ -158,8 +153,8 @@ export class HostVolumes {
   }
 
   /**
-   * The last measurement of each volume. If a volume was never measured, or has other members now,
-   * the call waits up to GLANCE_MS for a new measurement.
+   * The last measurement of each volume. If a volume was never measured, or its members have
+   * changed, the call waits up to GLANCE_MS for a new measurement.
    */
   async glance(): Promise<VolumeStatus[]> {
     if (this.#names().some((name) => this.#hasChanged(name))) {
@@ -176,7 +171,7 @@ export class HostVolumes {
     return Object.keys(this.#options.view.cluster?.document.spec.volumes ?? {});
   }
 
-  /** Was the volume never measured, or does it have other members than at its last measurement? */
+  /** Whether the volume was never measured, or its members have changed since. */
   #hasChanged(name: string): boolean {
     const measured = this.#measured.get(name)?.status.members.map((member) => member.name);
     return !isDeepStrictEqual(
@@ -230,7 +225,7 @@ export class HostVolumes {
     return room;
   }
 
-  /** The exclusive bytes of each member, as a share of its size. */
+  /** For each member, the fraction of its data that it shares with no other member. */
   exclusiveShare(group: string): Record<string, number> {
     const spec = this.#options.view.cluster?.document.spec.groups[group];
     const status = spec?.volume == null ? undefined : this.#measured.get(spec.volume)?.status;
@@ -245,8 +240,8 @@ export class HostVolumes {
   }
 
   /**
-   * The members that have data on the volume. A member that is still being made is measured when it
-   * is complete.
+   * The members that have data on the volume. A member that is still being created is measured when
+   * it is complete.
    */
   #membersOn(name: string): { cluster: string; group: string; member: string }[] {
     const { cluster, groups } = this.#options.view;

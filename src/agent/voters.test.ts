@@ -54,7 +54,7 @@ it('waits for a host that has not joined, and keeps a founder without an address
   expect(step({ voters: ['h1', 'h2'], learners: [] }, ['h1', 'h2'], { joined: [] })).toBeNull();
 });
 
-it('removes no host without which the others have no majority', () => {
+it('keeps a host that the remaining voters need for a majority', () => {
   const conf: Conf = { voters: ['h1', 'h2', 'h3', 'h4'], learners: [] };
   expect(step(conf, ['h1', 'h2', 'h3'], { down: ['h3'] })).toEqual({ do: 'remove', host: 'h4' });
   expect(step(conf, ['h1', 'h2', 'h3'], { down: ['h2', 'h3'] })).toBeNull();
@@ -90,7 +90,7 @@ describe('a cluster with more hosts than control hosts', () => {
     });
     const again: Conf = { voters: fewer, learners: ['h2', 'h6', 'h7'] };
     expect(step(again, hosts, { ...patch, chosen: ['h2'] })).toEqual({ do: 'choose', host: 'h6' });
-    // It has come back before another host was chosen.
+    // h2 has come back before another host was chosen.
     expect(step(again, hosts, { joined: hosts, ready: ['h2'] })).toEqual({
       do: 'promote',
       host: 'h2',

@@ -26,11 +26,11 @@ export interface VoterFacts {
   joined: readonly string[];
   /** The hosts that have members. */
   inUse: ReadonlySet<string>;
-  /** The hosts that were chosen as control hosts, at any time. */
+  /** The hosts that have ever been chosen as control hosts. */
   chosen: ReadonlySet<string>;
-  /** Whether a chosen host has got what a control host needs. */
+  /** Whether a chosen host has the authority's key and the certificate of a control host. */
   ready: (host: string) => boolean;
-  /** Whether the host's agent has reported lately. */
+  /** Whether the host's agent has reported recently. */
   heard: (host: string) => boolean;
   /** Whether the host's agent has been silent for so long that it should be replaced. */
   lost: (host: string) => boolean;
@@ -58,7 +58,7 @@ export function nextVoterStep(facts: VoterFacts): VoterStep {
 
   // A host that still has members is needed until they are removed.
   const beingRemoved = present.filter((host) => !hosts.includes(host) && !inUse.has(host));
-  // A lost host is added again as a learner.
+  // A lost voter is removed here, and a later step adds it again as a learner.
   const replaceable =
     staying.length >= CONTROL_HOSTS && spare.length > 0 ? staying.filter(lost) : [];
   const removed = [...beingRemoved, ...replaceable].find((host) => {

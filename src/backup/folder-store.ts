@@ -11,12 +11,12 @@ import { beside, keyIn, type Held, type Store, type StoredValue } from './store.
 import { lockFile } from './lock.ts';
 
 /**
- * Other users can't list the folders, but can pass through them. So PostgreSQL's user can reach the
- * data of a backup that belong to that user.
+ * Other users can traverse the folders but can't list them. PostgreSQL's account can therefore
+ * reach the data directory of a backup, if it owns that directory.
  */
 const FOLDER_MODE = 0o711;
 
-/** A lock file is never lost while its process lives. */
+/** A signal that never aborts, because a running process never loses its lock file. */
 const NEVER = new AbortController().signal;
 
 export class FolderStore implements Store {
@@ -180,7 +180,7 @@ export class FolderStore implements Store {
   }
 }
 
-/** Whether a folder is still being made or already being removed (see `beside`). */
+/** Whether a folder is being created (`.NAME.new`) or removed (`.NAME.gone`). */
 const isHidden = (name: string): boolean => name.startsWith('.');
 
 /** Turns a system error about a file in a store into a PgorbitError with a hint. */

@@ -50,7 +50,7 @@ const FORMAT = z.object({
    * gets them again.
    */
   settings: z.record(z.string(), z.string()),
-  /** The same for the group's rules for pg_hba.conf and pg_ident.conf. */
+  /** The group's rules for pg_hba.conf and pg_ident.conf, which are restored like `settings`. */
   hba: z.array(z.string()).optional(),
   ident: z.array(z.string()).optional(),
   /**

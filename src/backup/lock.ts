@@ -1,6 +1,6 @@
 /**
  * A lock file that one process holds at a time, across all machines that share the folder. If the
- * holder was a process of this machine and has ended, the lock is taken over.
+ * holder was a process of this machine and has exited, the lock is taken over.
  */
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -11,8 +11,8 @@ import { identify, isAlive, type ProcessId } from '../system/proc.ts';
 import { errnoOf, PgorbitError, ifMissing } from '../system/errors.ts';
 
 /**
- * A numbered right that a cluster gives to one of its hosts at a time. A grant with a higher epoch
- * takes the lock from one with a lower epoch, even if that holder is still running.
+ * The right to hold a lock, which a cluster grants to one of its hosts at a time. A process with a
+ * higher epoch takes the lock from a holder with a lower epoch, even if that holder is running.
  */
 export interface Grant {
   clusterId: string;
@@ -76,7 +76,7 @@ export function grantOf(file: string): (Grant & { pid: number }) | null {
   }
 }
 
-/** Creates `file` with its complete content. Returns false if it exists already. */
+/** Creates `file` atomically, as a hard link to `aside`. Returns false if it exists already. */
 async function linked(aside: string, file: string): Promise<boolean> {
   try {
     await link(aside, file);
@@ -91,8 +91,8 @@ async function clearDead(file: string, grant: Grant | undefined): Promise<void> 
   await refuseLiving(file, file, grant);
   const dead = `${file}.${randomBytes(6).toString('hex')}.tmp`;
   if ((await rename(file, dead).catch(ifMissing('missing'))) === 'missing') return;
-  // Another process may have taken the lock between the check and the rename. Then the lock is
-  // given back.
+  // Another process may have taken the lock between the check and the rename. In that case its lock
+  // file is put back.
   try {
     await refuseLiving(dead, file, grant);
   } catch (error) {

@@ -11,9 +11,9 @@ import { postgresOsUser, type OsUser } from '../system/os-user.ts';
 import { explainStore, FolderStore } from './folder-store.ts';
 
 export interface OpenOptions {
-  /** Whether to create a repository if the place is empty or missing. */
+  /** Whether to create a repository if the location is empty or missing. */
   make: boolean;
-  /** Relative paths begin at this folder. */
+  /** Relative paths are resolved against this folder. */
   cwd: string;
   s3: S3Options;
   env: NodeJS.ProcessEnv;
@@ -53,8 +53,8 @@ const STICKY = 0o1000;
 
 /**
  * Throws `unsafe` if `user` could redirect the path or put links into the folder, which root would
- * follow. The path is walked from the top, so that `user` can't change a part after its check.
- * With `make`, a missing folder is created before it is checked, or `user` could create it later.
+ * follow. The path is walked from the top, so that `user` can't change a part after its check. With
+ * `make`, a missing folder is created first; otherwise `user` could create it after the check.
  */
 async function requireProtected(folder: string, user: OsUser, make: boolean): Promise<void> {
   const names = folder.split('/');

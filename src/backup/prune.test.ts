@@ -77,7 +77,7 @@ describe('chooseUnneeded', () => {
     ]);
   });
 
-  it('keeps all WAL where no backup is kept', () => {
+  it('keeps all WAL if no backup is kept', () => {
     expect(chooseUnneeded(names, [])).toEqual([]);
   });
 });

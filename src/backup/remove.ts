@@ -38,8 +38,8 @@ export async function removeBackup(system: SystemFolder, label: string): Promise
       throw new PgorbitError('no-such-backup', `there is no backup ${label} in ${system.path()}`, {
         hint: '`pgorbit backup ls` lists the backups',
       });
-    // A backup whose description is damaged can't be restored anyway, so it protects no other
-    // backup.
+    // A backup with a damaged backup.json can't be restored anyway, so it does not prevent the
+    // removal of its parent.
     const infos = (await Promise.all(labels.map((one) => readable(system, one)))).filter(
       (info) => info !== null,
     );

@@ -222,7 +222,7 @@ describe('removing backups', () => {
     expect(await errorOf(pruneBackups(system, 0))).toMatchObject({ code: 'usage' });
   });
 
-  it('removes a damaged backup by name, and keeps all WAL as long as it exists', async () => {
+  it('removes a damaged backup by name, and keeps all WAL while that backup exists', async () => {
     const system = await withBackups([{ label: OLD }, { label: NEW, startLsn: '0/500028' }]);
     await store.put(system.key('wal', '000000010000000000000004'), Buffer.from('wal'));
     await store.put(system.key('backups', OLD, 'backup.json'), Buffer.from('{}'));

@@ -4,14 +4,14 @@
  *
  *   <repository>/pgorbit-backups.json          marks the folder as a repository
  *     <cluster>-<group>-<system identifier>/
- *       lock, archive.lock                     see lock.ts
- *       backups/<label>/backup.json            see info.ts; written last
+ *       lock, archive.lock                     locks for changing backups, and for archiving
+ *       backups/<label>/backup.json            describes the backup (info.ts); written last
  *       backups/<label>/data/                  the copied data directory; pg_ctl can start it
  *       wal/                                   archived segments (.partial: incomplete), .history
  *       sums/<segment>                         CRC-32C of each archived segment
- *       complete.json                          until when the archive has all commits
+ *       complete.json                          the time up to which all commits are archived
  *
- * An incomplete backup is not visible as a folder of the store (see `Store.begin`).
+ * The store does not list a backup's folder until the backup is complete (`Store.publish`).
  */
 import { PgorbitError } from '../system/errors.ts';
 import { FolderStore } from './folder-store.ts';
@@ -22,7 +22,7 @@ const MARK = 'pgorbit-backups.json';
 
 /**
  * Opens the repository in a store, or in the folder with this name. With `make`, a repository is
- * created if the place is empty or missing. Throws PgorbitError `not-ours` if the place holds
+ * created if the location is empty or missing. Throws PgorbitError `not-ours` if the location holds
  * something else, and `no-such-backup` if there is no repository.
  */
 export async function openRepository(
@@ -130,8 +130,8 @@ export class SystemFolder {
   }
 
   /**
-   * Only one process at a time can take or remove backups. Also removes incomplete backups that a
-   * killed process left.
+   * Takes the lock that allows only one process at a time to take or remove backups. Then removes
+   * the incomplete backups that a killed process has left behind.
    */
   async lock(what: string): Promise<Held> {
     const held = await this.store.lock(this.key('lock'), what);
@@ -185,8 +185,8 @@ export async function systemsOf(
 }
 
 /**
- * The only selected database system. Throws PgorbitError `no-such-backup` if there is none, and
- * `usage` if there are several.
+ * Returns the one database system that matches `whose`. Throws PgorbitError `no-such-backup` if
+ * there is none, and `usage` if there are several.
  */
 export async function chooseSystem(store: Store, whose: Whose): Promise<SystemFolder> {
   const all = await SystemFolder.all(store);

@@ -94,7 +94,7 @@ describe.each<[string, () => Promise<Store>]>([
     expect((await store.get('f/one/x/y'))?.toString()).toBe('data');
   });
 
-  it('removes a folder, and nothing beside it', async () => {
+  it('removes a folder, but not folders with similar names', async () => {
     for (const name of ['one', 'one-2', 'on']) {
       const fresh = await store.begin(`f/${name}`);
       await store.put(`${fresh}/x`, Buffer.from(name));
@@ -127,7 +127,7 @@ describe.each<[string, () => Promise<Store>]>([
     if (store.local('.') === null) expect(await store.folders('f')).toEqual(['whole']);
   });
 
-  it('takes the files of a base backup, whatever their names and sizes', async () => {
+  it('stores the files of a base backup, whatever their names and sizes', async () => {
     const fresh = await store.begin('f/one');
     const target = store.target(`${fresh}/data`, NEVER);
     if (store.local('.') !== null) await store.put(`${fresh}/x`, Buffer.from('x'));

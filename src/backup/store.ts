@@ -9,9 +9,9 @@ import type { BackupTarget } from '../engine/basebackup/target.ts';
 export interface StoredValue {
   /** `a/b/c`, as it was put. */
   key: string;
-  /** Bytes. */
+  /** The size in bytes. */
   size: number;
-  /** ms since 1970. */
+  /** The time of the last change, in milliseconds since 1970. */
   modifiedMs: number;
 }
 
@@ -31,11 +31,11 @@ export interface Store {
   readonly atOnce: number;
   /** The name of a value in messages. */
   path(key: string): string;
-  /** The path of the folder, or null where the store is not one. */
+  /** The file system path of `key`, or null if the store is not a folder. */
   local(key: string): string | null;
 
   put(key: string, value: Buffer): Promise<void>;
-  /** Puts a value unless there is one already. Returns whether it did. */
+  /** Stores a value unless the key exists already. Returns true if the value was stored. */
   create(key: string, value: Buffer): Promise<boolean>;
   /** Null if the value does not exist. */
   get(key: string): Promise<Buffer | null>;
@@ -45,18 +45,15 @@ export interface Store {
   /** Does nothing if the value does not exist. */
   delete(key: string): Promise<void>;
 
-  /** The values directly below `folder`, by key; none where it does not exist. */
+  /** The values directly below `folder`, sorted by key. Empty if the folder does not exist. */
   list(folder: string): Promise<StoredValue[]>;
   /** All values below `folder`, however deep. */
   listAll(folder: string): Promise<StoredValue[]>;
-  /**
-   * The names of the folders directly below `folder` that are whole, sorted: neither being made nor
-   * being removed.
-   */
+  /** The sorted names of the subfolders of `folder`, except those being created or removed. */
   folders(folder: string): Promise<string[]>;
 
   /**
-   * Begins a folder that stays invisible until `publish`. Resolves to the key under which to put
+   * Creates a folder that stays invisible until `publish`. Resolves to the key under which to put
    * its values meanwhile.
    */
   begin(key: string): Promise<string>;
@@ -86,11 +83,11 @@ export function missing(where: string): Error {
 /** The last part of a key. */
 export const nameOf = (key: string): string => key.slice(key.lastIndexOf('/') + 1);
 
-/** The key of what lies directly below `folder`. */
+/** The key of the entry `name` in `folder`. */
 export const keyIn = (folder: string, name: string): string =>
   folder === '.' ? name : `${folder}/${name}`;
 
-/** The name of a folder while it is being made (`.NAME.new`) or removed (`.NAME.gone`). */
+/** The name of a folder while it is being created (`.NAME.new`) or removed (`.NAME.gone`). */
 export function beside(key: string, what: 'new' | 'gone'): string {
   const at = key.lastIndexOf('/') + 1;
   return `${key.slice(0, at)}.${key.slice(at)}.${what}`;

@@ -5,7 +5,7 @@ export const formatSum = (sum: number): string => sum.toString(16).padStart(8, '
 
 export const sumOf = (bytes: Uint8Array): string => formatSum(crc32c(bytes));
 
-/** Throws the errors of `pieces`. */
+/** Calculates the total size and the checksum of a stream. */
 export async function sumOfPieces(
   pieces: AsyncIterable<Uint8Array>,
 ): Promise<{ size: number; crc32c: string }> {

@@ -149,7 +149,7 @@ export async function takeBackup(
       await store.publish(key);
       return { system, info };
     } catch (error) {
-      // If this fails too, the next backup removes the rest.
+      // If the removal fails too, the next backup removes the remaining files.
       await store.remove(key).catch(() => {});
       throw explainBreak(explainStore(error, store.path(key)));
     }
@@ -158,9 +158,7 @@ export async function takeBackup(
   }
 }
 
-/**
- * Adds to the error of a lost connection that the backup failed and that nothing of it was kept.
- */
+/** Rewords the error for a lost connection to say that the backup failed and was discarded. */
 function explainBreak(error: unknown): unknown {
   if (!(error instanceof PgorbitError) || error.code !== 'host-unreachable') return error;
   return new PgorbitError('host-unreachable', `the backup broke off: ${error.message}`, {

@@ -27,8 +27,8 @@ export interface StoredProblem {
 export interface Verdict {
   info: BackupInfo;
   /**
-   * The full backup first, the checked backup last. Only the checked backup if one on which it
-   * builds is missing.
+   * The backups from the full backup to the checked backup. If an ancestor is missing, the list
+   * contains only the checked backup.
    */
   lineage: readonly Generation[];
   /** Null if it can't be determined which WAL belongs to the backup. */
@@ -61,9 +61,9 @@ export async function verifyStored(
 
 /**
  * Checks a backup without reading its data and WAL segments: whether all backups on which it builds
- * exist, and whether the name of a WAL segment is missing. A restore from a store that is not a
- * folder begins with this check, and verifies the data after fetching them, so that each file is
- * read only once. Throws the same errors as verifyStored.
+ * exist, and whether any WAL segment file is missing. A restore from a store that is not a folder
+ * begins with this check, and verifies the data after fetching them, so that each file is read only
+ * once. Throws the same errors as verifyStored.
  * @param data if given, the data files are read and checked too
  */
 export async function outlineStored(

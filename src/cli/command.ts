@@ -1,4 +1,4 @@
-/** Defines how a command is declared in commander, and how it is run. */
+/** Defines how a command is declared with the library commander, and how it is run. */
 import { Command as Commander } from 'commander';
 import type { Context, CommonOptions } from './context.ts';
 
@@ -14,7 +14,7 @@ export type Define = (command: Command) => void;
 export class Command extends Commander {
   readonly #begin: (options: CommonOptions) => Context;
 
-  /** @param begin makes the context for the command that runs */
+  /** @param begin creates the context when a command is run */
   constructor(name: string | undefined, begin: (options: CommonOptions) => Context) {
     super(name);
     this.#begin = begin;

@@ -7,8 +7,8 @@ import type { Context } from './context.ts';
 import { PgorbitError } from '../system/errors.ts';
 
 /**
- * Warns if somebody has changed the superuser's password in PostgreSQL only. Other programs would
- * just report a wrong password.
+ * Warns if the superuser's password was changed in PostgreSQL without `pgorbit password`. A client
+ * such as psql would only report a wrong password, without the cause.
  */
 export function warnOfPassword({ progress }: Context, groups: readonly GroupStatus[]): void {
   const problem = groups
@@ -36,7 +36,7 @@ export async function primaryUri(
   return context.out.isTerminal ? uri : withoutPassword(uri);
 }
 
-/** Throws `usage` if a command is told in two ways where to connect. */
+/** Throws `usage` if both `--member` and `--endpoint` are given. */
 export function refuseBoth({ member, endpoint }: { member?: string; endpoint?: string }): void {
   if (member !== undefined && endpoint !== undefined)
     throw new PgorbitError(

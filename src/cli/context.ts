@@ -39,7 +39,7 @@ export class Context implements Control {
   readonly signal: AbortSignal;
   /** The value of `--cluster`, else PGORBIT_CLUSTER. */
   readonly wantedCluster: string | undefined;
-  /** The value of `--timeout`, ms. */
+  /** The value of `--timeout` in milliseconds. */
   readonly timeoutMs: number | undefined;
 
   constructor(surroundings: Surroundings, options: CommonOptions) {

@@ -7,7 +7,7 @@ import { INTERRUPTED, runCommandLine } from './program.ts';
 const interrupt = new AbortController();
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   process.on(signal, () => {
-    // A second signal ends the process at once.
+    // A second signal terminates the process at once.
     if (interrupt.signal.aborted) process.exit(INTERRUPTED);
     interrupt.abort(new Interrupted());
   });

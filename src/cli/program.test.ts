@@ -7,13 +7,13 @@ import { commandIn, runCommandLine, wantsJson } from './program.ts';
 import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 let home: string;
-/** What standard input holds. */
+/** The text on standard input. */
 let input = '';
 beforeEach(() => {
   home = temporaryFolder();
 });
 
-/** Runs the command line in-process with an empty home; standard input is no terminal. */
+/** Runs the command line in-process, with an empty PGORBIT_HOME and without a terminal. */
 async function pgorbit(...argv: string[]): Promise<{ code: number; out: string; err: string }> {
   let out = '';
   let err = '';
@@ -164,14 +164,14 @@ describe('the command line', () => {
 });
 
 describe('commandIn and wantsJson', () => {
-  it('find the command behind options with values', () => {
+  it('find the command after options that take a value', () => {
     expect(commandIn(['--cluster', 'status', 'up'])).toBe('up');
     expect(commandIn(['--json', 'status'])).toBe('status');
     expect(commandIn(['help', 'up'])).toBe('up');
     expect(commandIn(['--help'])).toBeUndefined();
   });
 
-  it('do not mistake an operand for the option', () => {
+  it('treat --json after -- as an operand', () => {
     expect(wantsJson(['status', '--json'])).toBe(true);
     expect(wantsJson(['psql', '--', '--json'])).toBe(false);
   });

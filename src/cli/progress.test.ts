@@ -60,7 +60,7 @@ describe('TerminalProgress', () => {
 });
 
 describe('Output', () => {
-  it('is one document with --json, and text without', () => {
+  it('writes one document with --json, and text otherwise', () => {
     const json = recorder(false);
     const out = new Output(json.sink, true);
     out.text('for people');
@@ -75,7 +75,7 @@ describe('Output', () => {
     expect(plain.text()).toBe('for people');
   });
 
-  it('is the error if the command fails', () => {
+  it('writes the error as the document if the command fails', () => {
     const { text, sink } = recorder(false);
     new Output(sink, true).failure({ code: 'locked', message: 'busy', hint: 'wait' });
     expect(JSON.parse(text())).toEqual({

@@ -15,7 +15,7 @@ export interface Sink {
 export interface ProgressOptions {
   sink: Sink;
   style?: Style;
-  /** Returns the time of a monotonic clock, ms. */
+  /** Returns the time of a monotonic clock in milliseconds. */
   now: () => number;
   /**
    * Calls `draw` at regular intervals until the returned function is called. If absent, the
@@ -26,7 +26,7 @@ export interface ProgressOptions {
   report?: (news: News) => void;
 }
 
-/** The minimum interval between two details if the output is not a terminal, ms. */
+/** The minimum interval between two lines from detail() if the output is not a terminal. */
 const DETAIL_MS = 10_000;
 
 const FRAMES = ['⠋', '⠙', '⠹', '⠸', '⠼', '⠴', '⠦', '⠧', '⠇', '⠏'];

@@ -85,7 +85,7 @@ export async function openSql(options: SqlOptions): Promise<SqlSession> {
   // pg only keeps the first word of a command tag such as `CREATE TABLE`.
   let tags: string[] = [];
   connection.on('commandComplete', ({ text }) => tags.push(text));
-  // A coordinator's session has no process of its own. Its statement ends with the connection.
+  // A coordinator has no backend to signal. It cancels the statement when the client disconnects.
   const cancel = (): void =>
     member.role === 'coordinator' ? cut(client) : void cancelBackend(options, pid);
   options.signal.addEventListener('abort', cancel, { once: true });

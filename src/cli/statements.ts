@@ -53,7 +53,6 @@ export function splitStatements(text: string): string[] {
         at = close === -1 ? text.length : close + token.length;
       } else {
         const word = token.toLowerCase();
-        // An `e` before a quote belongs to the string constant that follows.
         words.push(word);
         begins = atomicDepth(begins, words);
       }

@@ -86,7 +86,7 @@ describe('the driver', () => {
     expect(b.sent()).toEqual(['heartbeat-reply']);
     await b.heartbeat();
     expect(driver.status()).toMatchObject({ role: 'follower', leader: 'a' });
-    // The next pause is excused as well, because the leader was heard in between.
+    // The next pause starts no election either, because the leader was heard in between.
     await b.clock.advance(950);
     await b.freeze(3000);
     await b.clock.advance(850);

@@ -1,7 +1,7 @@
 /**
- * The event loop around the Raft core. It takes a Ready, makes it durable, sends messages, applies
- * entries, calls advance(), and only then handles new input. A slow disk therefore delays
- * heartbeats, and a leader that can't write loses its leadership.
+ * The event loop around the Raft core. It takes a Ready (the core's pending work), makes it
+ * durable, sends messages, applies entries, calls advance(), and only then handles new input. A
+ * slow disk therefore delays heartbeats, and a leader that can't write loses its leadership.
  */
 import type { CasResult } from './store.ts';
 import type { Clock } from '../system/clock.ts';
@@ -15,8 +15,8 @@ const FROM_LEADER: ReadonlySet<Message['type']> = new Set(['append', 'heartbeat'
 
 export interface Timing {
   /**
-   * All values in ms. The heartbeat interval and the election timeout should be multiples of the
-   * tick. An election begins after one to two election timeouts without a leader.
+   * All values are in milliseconds. The heartbeat interval and the election timeout should be
+   * multiples of the tick. An election begins after one to two election timeouts without a leader.
    */
   tickMs: number;
   heartbeatMs: number;
@@ -37,7 +37,8 @@ export interface DriverOptions {
   /** Called when role, leader, term, membership or mandate may have changed. */
   onProgress: () => void;
   /**
-   * Called when the node has stopped for good, because its disk failed or an invariant is violated.
+   * Called when the node has stopped permanently, because its disk failed or an invariant is
+   * violated.
    */
   onFatal: (error: unknown) => void;
   /** The log is compacted after this many entries or characters of data. */
@@ -85,7 +86,7 @@ export class Driver {
   #busy = false;
   #pumping: Promise<void> = Promise.resolve();
   #stopped = false;
-  /** Whether a pause of this process has been excused since a leader was last heard. */
+  /** Whether a pause of this process has restarted the election timer since a leader was heard. */
   #pauseExcused = false;
   /** When the last counted tick was due. */
   #lastTick: number;
@@ -127,7 +128,7 @@ export class Driver {
     });
   }
 
-  /** Resolves when nothing runs any more. Waiting callers get `again`. */
+  /** Resolves when the loop has stopped. Pending proposals get the outcome `again`. */
   async stop(): Promise<void> {
     this.#halt();
     await this.#pumping;
@@ -142,8 +143,8 @@ export class Driver {
   }
 
   /**
-   * When this node's mandate as the leader ends, in ms of the monotonic clock; -Infinity if it has
-   * none.
+   * When this node's mandate as the leader ends, in milliseconds of the monotonic clock; -Infinity
+   * if it has none.
    */
   mandateEnd(): number {
     const { timing } = this.#options;
@@ -339,11 +340,11 @@ export class Driver {
   /**
    * Counts the ticks that have passed.
    *
-   * It never counts more ticks than time has passed, since promises to other nodes are measured in
-   * ticks. If the wake-up was late, the missed ticks are skipped: time in which this process could
-   * not run, for example because of a slow disk, must not count as silence of the leader. After a
-   * long pause the silence before it is not counted either. This happens only once until a leader
-   * is heard again, so that a failed leader is replaced even on a machine where every tick is late.
+   * Ticks never run ahead of the clock, because the promise not to vote is measured in ticks. If
+   * the wake-up was late, the missed ticks are skipped: time in which this process could not run,
+   * for example because of a slow disk, must not count as silence of the leader. A long pause also
+   * restarts the election timer, but only once until a leader is heard again, so that a failed
+   * leader is replaced even on a machine where every tick is late.
    */
   #countTicks(): void {
     const {

@@ -1,7 +1,8 @@
 /**
- * Tracks whether this agent is the leader. `self` is true only while the mandate lasts, and the clock
- * is checked on every call. A process that was frozen for longer than its mandate therefore never
- * takes itself for the leader, even before its first timer or message after waking up.
+ * Tracks whether this agent is the leader. `self` is true only during the mandate, the time in
+ * which no other leader can be elected. The clock is checked on every call. A process that was
+ * frozen for longer than its mandate therefore never considers itself the leader, even before its
+ * first timer or message after waking up.
  */
 import type { Leadership } from './store.ts';
 import type { Clock } from '../system/clock.ts';
@@ -41,8 +42,8 @@ export class LeadershipWatch {
   }
 
   /**
-   * Recomputes the leadership and informs the listeners of changes, beginning with a loss on this
-   * node.
+   * Recomputes the leadership and informs the listeners of changes. If this node has lost its
+   * leadership, they learn that first.
    */
   refresh(): void {
     const status = this.#source.status();

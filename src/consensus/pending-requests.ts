@@ -46,7 +46,7 @@ export class PendingRequests {
     if (this.#open.get(id)?.to === from) this.#close(id, answer);
   }
 
-  /** Ends the waiting for all hosts but this one; their requests resolve with null. */
+  /** Stops waiting for replies from all hosts except `host`. Those requests resolve with null. */
   cancelExcept(host: string | null): void {
     for (const [id, { to }] of this.#open) if (to !== host) this.#close(id, null);
   }

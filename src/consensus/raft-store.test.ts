@@ -33,7 +33,7 @@ describe('RaftStore', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('sends watchers the present documents, then each change, on every agent', async () => {
+  it('sends watchers the existing documents, then each change, on every agent', async () => {
     const leader = await start(THREE);
     const [one] = others(leader) as [string];
     await write(leader, 'g/1', 0, 'old');
@@ -107,15 +107,15 @@ describe('RaftStore', () => {
     expect(cluster.story.filter(({ self }) => self).length).toBeGreaterThan(6);
   });
 
-  it('never takes itself for the leader after it was frozen for longer than its mandate, not even when it has just woken up', async () => {
+  it('never considers itself the leader after it was frozen for longer than its mandate, not even when it has just woken up', async () => {
     const frozen = await start(THREE);
     await cluster.advance(3000);
     expect(cluster.store(frozen).leadership()).toMatchObject({ leader: frozen, self: true });
     const lost: boolean[] = [];
     cluster.store(frozen).onLeadership(({ self }) => lost.push(self));
     cluster.freeze(frozen);
-    // Its listeners can't know yet, because the process does not run. But a query compares the
-    // mandate with the clock.
+    // The frozen agent's listeners can't know yet, because the process does not run. But a query
+    // compares the mandate with the clock.
     await cluster.clock.advance(5000);
     expect(cluster.hosts.get(frozen)!.told.self).toBe(true);
     expect(lost).toEqual([]);
@@ -232,7 +232,7 @@ describe('RaftStore', () => {
     expect(await read(behind, 'k29')).toMatchObject({ value: 29 });
   });
 
-  it('stops for good and gives up leadership when its disk fails', async () => {
+  it('stops permanently and gives up leadership when its disk fails', async () => {
     const leader = await start(THREE);
     cluster.hosts.get(leader)!.storage.broken = new Error('EIO');
     await expect(write(leader, 'k', 0, 1)).rejects.toMatchObject({ code: 'agent-failed' });

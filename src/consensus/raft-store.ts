@@ -32,7 +32,7 @@ export interface RaftStoreOptions {
   storage: RaftStorage;
   transport: RaftTransport;
   timing?: Partial<Timing>;
-  /** How long a call retries before it fails, ms. */
+  /** How long a call retries before it fails, in milliseconds. */
   requestMs?: number;
   clock?: Clock;
   /** Returns a random integer in [0, limit), for election timeouts. */
@@ -43,7 +43,7 @@ export interface RaftStoreOptions {
   run?: string;
   compactAfter?: { entries: number; characters: number };
   /**
-   * Called when the store has stopped for good, because its disk failed or an invariant is
+   * Called when the store has stopped permanently, because its disk failed or an invariant is
    * violated. Its leadership has ended by then.
    */
   onFatal: (error: unknown) => void;
@@ -100,9 +100,9 @@ export class RaftStore implements StateStore {
   }
 
   /**
-   * Creates a new group with the voters `hosts`. Call it on each of them with the same list, before
-   * start(), and only if nothing is stored yet. An agent that joins an existing group starts
-   * without it, and is added by addLearner().
+   * Creates a new Raft group with the voters `hosts`. Call it on each of them with the same list,
+   * before start(), and only if nothing is stored yet. An agent that joins an existing group skips
+   * this call, and is added by addLearner().
    * @throws PgorbitError `unsafe` if the storage already belongs to a group
    */
   async bootstrap(hosts: string[]): Promise<void> {
@@ -391,9 +391,9 @@ export class RaftStore implements StateStore {
   }
 
   /**
-   * Whether the message is one that a learner sends: an answer to the leader, or a request to read.
-   * A learner that belongs to an attacker can't forge a leader's message, write documents, or end a
-   * leadership by a higher term: it has learned its term from a leader, so no voter needs it.
+   * Whether a learner may send this message: a reply to the leader, or a read request. This keeps a
+   * compromised learner from posing as a leader, writing documents, or deposing the leader with a
+   * higher term. Ignoring that term is safe, because a learner gets its terms only from leaders.
    */
   #isFromLearner(envelope: Envelope): boolean {
     if (envelope.kind !== 'raft') return false;
@@ -432,7 +432,7 @@ export interface RaftTransport {
   send(to: string, message: object): void;
   /**
    * Sets the handler for incoming messages, replacing an earlier one. `from` is the authenticated
-   * sender. `mayVote` is false for a host that never was a voter, and that only learns.
+   * sender. `mayVote` is false for a learner that has never been a voter.
    */
   onMessage(handler: (from: string, message: unknown, mayVote: boolean) => void): void;
 }

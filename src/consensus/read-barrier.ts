@@ -1,7 +1,7 @@
 /**
  * Waits until everything that was committed before the call has been applied here. Calls that
  * arrive while a query to the leader is in progress share the next query, because the leader may
- * have answered the present one before they arrived.
+ * have answered the current one before they arrived.
  */
 import type { Clock } from '../system/clock.ts';
 import type { Driver } from './driver.ts';

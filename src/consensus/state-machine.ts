@@ -97,7 +97,7 @@ export class StateMachine {
 
   /**
    * Replaces the state by that of a snapshot; '' is the empty state. Returns the differences for
-   * watchers, by revision.
+   * watchers, sorted by revision.
    */
   restore(text: string): Change[] {
     const document: SnapshotDocument =

@@ -38,7 +38,7 @@ export interface StateStore {
    */
   compareAndSet(key: string, revision: number, value: unknown): Promise<CasResult>;
   /**
-   * Calls `onChange` for each present document, then for each change. A deleted document has the
+   * Calls `onChange` for each existing document, then for each change. A deleted document has the
    * value null. Returns a function that ends the watch.
    */
   watch(prefix: string, onChange: (document: Versioned) => void): () => void;

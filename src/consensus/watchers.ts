@@ -18,8 +18,8 @@ export class Watchers {
   }
 
   /**
-   * Calls `listener` for the present documents under `prefix`, but not before this function has
-   * returned, and then for each change. Returns a function that removes it.
+   * Calls `listener` for the existing documents under `prefix`, but not before this function has
+   * returned, and then for each change. Returns a function that removes the listener.
    */
   watch(prefix: string, listener: Listener): () => void {
     const watcher = { prefix, listener, begun: false };

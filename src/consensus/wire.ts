@@ -82,11 +82,11 @@ const answer = z.discriminatedUnion('kind', [
   }),
   z.strictObject({ kind: z.literal('done') }),
   /**
-   * Not done, but worth another try: for example, this agent is not the leader, or another change
-   * is in progress.
+   * The request may be retried: for example, this agent is not the leader, or another change is in
+   * progress.
    */
   z.strictObject({ kind: z.literal('again'), why: z.string() }),
-  /** Never possible, because it would be unsafe. */
+  /** The request is unsafe, so retrying it does not help. */
   z.strictObject({ kind: z.literal('refused'), why: z.string() }),
 ]);
 
@@ -163,5 +163,5 @@ export function parseEnvelope(
     : { ok: false, why: z.prettifyError(parsed.error) };
 }
 
-/** The core's messages and those on the wire have the same type. */
+/** Wraps a message of the core in an envelope. The message itself needs no conversion. */
 export const asWire = (message: Message): Envelope => ({ v: WIRE_VERSION, kind: 'raft', message });

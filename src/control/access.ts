@@ -28,7 +28,7 @@ export async function fetchLogins(control: Control, cluster: ClusterState): Prom
   const { superuser, agent, replication, monitor } = await cluster.secrets();
   const { spec } = await cluster.document();
   const kinds = new Set(Object.values(spec.groups).map((one) => serverTls(one.settings)));
-  // One setting is used for all groups, so it is the one that the weakest group supports.
+  // All groups are reached with the same TLS settings, so the group with the weakest TLS decides.
   const kind = (['off', 'own'] as const).find((one) => kinds.has(one)) ?? 'cluster';
   const tls = {
     remoteTls: remoteTlsOf(kind, cluster.authorities),
@@ -50,8 +50,8 @@ function libpqTls(kind: ServerTls, authorities: string): Record<string, string> 
 }
 
 /**
- * Returns the member with the folder of its Unix socket in place of a loopback address, if its agent
- * uses this PGORBIT_HOME. Any user of the machine can take a port, but not that socket.
+ * Replaces the member's loopback address by the folder of its Unix socket, if the member's agent
+ * uses this PGORBIT_HOME. The socket is safer: any local user could listen on the member's port.
  */
 export async function bySocket(
   { home }: Control,

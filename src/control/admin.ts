@@ -1,6 +1,6 @@
 /**
- * The administrator's files of a cluster, in <home>/<cluster>/admin: the addresses of its agents,
- * the manifest that was applied last, and the volumes that pgorbit created outside its home.
+ * The administrator's files of a cluster, in PGORBIT_HOME/CLUSTER/admin: the agents' addresses, the
+ * manifest that was applied last, and the volumes that pgorbit created outside PGORBIT_HOME.
  */
 import { createHash } from 'node:crypto';
 import { readdir } from 'node:fs/promises';

@@ -19,7 +19,7 @@ import { certifyAgents } from './identity.ts';
 import { planAgents } from './plan/agents.ts';
 import { FIRST_AGENT_PORT, usedPorts } from '../decide/cluster/ports.ts';
 
-/** The interval at which the list of voters is polled, ms. */
+/** How often the list of voting agents is polled. */
 const POLL_MS = 200;
 
 /**
@@ -181,7 +181,7 @@ export async function startAgents(
   await Promise.all(
     agents.map(async ({ host }) => {
       const dir = agentDir(home, cluster, host);
-      // The members of the host keep running meanwhile.
+      // The members of the host keep running while their agent restarts.
       if (changed.includes(host) && (await runningAgent(dir)) !== null) await stopAgent(dir);
       await launchAgent({ home, cluster, host });
     }),

@@ -40,7 +40,7 @@ import { awaitCitus } from './shards/citus.ts';
 import { drainDatanodes } from './shards/rebalance.ts';
 
 const PORT_TRIES = 3;
-/** Before a datanode is removed, the leading agent looks into every database. */
+/** Allows the leading agent to check in every database that a removed datanode is unused. */
 const APPLY_MS = 60_000;
 
 export interface ChangeOptions {
@@ -51,7 +51,7 @@ export interface ChangeOptions {
   command: string;
   /** Whether to restart members, one at a time, if a changed setting requires it. Default: true. */
   restart?: boolean;
-  /** The time limit if the caller sets none, ms. */
+  /** The time limit in milliseconds, used if `Control.timeoutMs` is not set. */
   timeoutMs?: number;
   /** Hosts that will join from another machine, whatever their address is. */
   invited?: readonly string[];
@@ -166,7 +166,7 @@ export async function applyPlan(
     progress.background =
       'The agents continue in the background: `pgorbit status` shows how far they are, and `pgorbit up` waits for them again.';
     step('wait until every member is healthy');
-    // The restart that the change needs may be what solves the members' problems.
+    // Tolerate the members' warnings for now: the restart in followUp() may resolve them.
     let status = await waitHealthy(control, cluster, settled, deadline, true);
     progress.done();
     if (
@@ -177,7 +177,8 @@ export async function applyPlan(
     await awaitCitus(control, cluster, settled, deadline);
     const gone = await retireAgents(control, cluster, file, settled, deadline);
     await noteRemote(control, cluster, settled);
-    // If an earlier attempt was interrupted, it is not known any more which hosts were control hosts.
+    // Control hosts knew the CA key. After an interrupted attempt, the agents may no longer list a
+    // removed host, which is then assumed to have been a control host.
     const keyHolders = gone.filter(
       (name) => present.hosts?.agents.find(({ host }) => host === name)?.control !== false,
     );
@@ -190,8 +191,8 @@ export async function applyPlan(
 
 /**
  * Chooses the agents and the id of the cluster, and records them together with the volumes that
- * will be created outside the home. cluster.json is written last: if it exists, the other files are
- * complete.
+ * will be created outside PGORBIT_HOME. cluster.json is written last: if it exists, the other files
+ * are complete.
  * @param known the cluster file of an earlier attempt
  */
 async function settle(

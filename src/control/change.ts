@@ -141,7 +141,7 @@ async function checkChange(
     ],
   });
   if (isNew) await checkFounding(control, spec, engine.major);
-  // All hosts must use this major version, also when a newer one is installed later.
+  // Pin the major version, so that all hosts keep using it even if a newer one is installed later.
   if (spec.engine.bin === null) spec.engine.version = engine.major;
   progress.note(`engine: PostgreSQL ${engine.version} in ${engine.bin}`);
   for (const note of demo === null ? notes : [`volume: ${demo.why}`]) progress.note(note);

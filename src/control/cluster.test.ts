@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { chooseCluster } from './cluster.ts';
 
-it('takes the only cluster, and lists them where there are several', () => {
+it('chooses the named or the only cluster, and fails otherwise', () => {
   expect(chooseCluster(['shop'], undefined, '/h')).toBe('shop');
   expect(chooseCluster(['a', 'b'], 'b', '/h')).toBe('b');
   expect(() => chooseCluster(['a', 'b'], undefined, '/h')).toThrow('none was named');

@@ -15,7 +15,7 @@ import type { SecretsDocument } from '../model/spec.ts';
 import { listClusters, readCluster, type ClusterFile } from './admin.ts';
 import type { Control } from './control.ts';
 
-/** The time limit for connecting to an agent while there are others to try, ms. */
+/** The time limit for connecting to an agent while there are other agents to try. */
 export const CONNECT_MS = 3_000;
 
 const UNREACHED: ReadonlySet<string> = new Set<ErrorCode>(['agent-unreachable']);
@@ -43,7 +43,7 @@ export class Cluster {
     return this.file.cluster;
   }
 
-  /** The CA certificates of the cluster, PEM. */
+  /** The CA certificates of the cluster, in PEM format. */
   get authorities(): string {
     return this.#identity.ca;
   }
@@ -63,8 +63,8 @@ export class Cluster {
   }
 
   /**
-   * Like open(), but returns an error if the administrator's certificate is missing: an `up` was
-   * interrupted before it created the certificate, or a `destroy` after it removed it.
+   * Like open(), but returns the error instead of throwing it if the administrator's certificate is
+   * missing. That happens after an interrupted `up` or `destroy`.
    */
   static async openWhole(control: Control, name: string): Promise<Cluster | PgorbitError> {
     const file = await readCluster(control.home, name);
@@ -117,10 +117,9 @@ export class Cluster {
   }
 
   /**
-   * Calls the agents one after the other until one answers. If the connection to an agent fails,
-   * the agent has not received the call, so the next agent is tried. If the answer is lost after
-   * that, only a `GET` is repeated. Throws the error that an agent answers with, or
-   * `agent-unreachable`.
+   * Calls the agents in turn until one answers. If connecting to an agent fails, that agent has not
+   * received the call, so the next one is tried. If a call was sent but times out, it may have
+   * taken effect, so only a `GET` is retried. Throws the agent's error, or `agent-unreachable`.
    */
   async call<K extends CallName>(
     name: K,
@@ -203,7 +202,7 @@ export const notSetUp = (cluster: string): PgorbitError =>
 export async function isLeaderless(home: string, file: ClusterFile): Promise<boolean> {
   const here = (await runningHosts(home, file)).length;
   const elsewhere = file.remote.length;
-  // It is not known here which hosts vote, but how many.
+  // The cluster file does not say which hosts vote, but their number can be derived from it.
   const total = Math.min(file.agents.length + elsewhere, CONTROL_HOSTS);
   // If an agent of this machine runs, half of the agents may be enough: in a cluster of two, that
   // agent may be the only voter so far.

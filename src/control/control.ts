@@ -15,7 +15,7 @@ export interface Control {
   readonly cwd: string;
   /** The name of the selected cluster; undefined: the only cluster in `home`. */
   readonly wantedCluster: string | undefined;
-  /** The time limit, ms; undefined: the default of the operation. */
+  /** The time limit in milliseconds, or undefined for the operation's default. */
   readonly timeoutMs: number | undefined;
   /** Aborted when the caller stops waiting. The operation then throws `Interrupted`. */
   readonly signal: AbortSignal;
@@ -36,16 +36,14 @@ export interface Progress {
   warn(text: string): void;
   /** Reports a result before the operation ends. */
   report(news: News): void;
-  /** What continues if the caller stops waiting, and how to follow it; undefined: nothing does. */
+  /** The message to show on an interruption: which work continues, and how to watch it. */
   background: string | undefined;
 }
 
 export type News =
   /** The changes that are about to be made. */
   | { kind: 'changes'; changes: Change[] }
-  /**
-   * The operation is waiting for a host on another machine, where a person has to run the command.
-   */
+  /** The operation waits for a remote host, on which the user must run the join command. */
   | { kind: 'invitation'; invitation: Invitation }
   /** An event in the cluster while the operation is waiting. */
   | { kind: 'event'; event: OrbitEvent };
@@ -53,7 +51,7 @@ export type News =
 export interface Invitation {
   host: string;
   token: string;
-  /** ISO time */
+  /** When the token expires, in ISO 8601 format. */
   expires: string;
   /** The command to run on the host's machine. */
   command: string;

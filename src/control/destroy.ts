@@ -1,8 +1,8 @@
 /**
- * Removes a cluster: only files that carry its id, or that were recorded before they were created.
- * All other files are kept and reported. The operation can be repeated after an interruption:
- * cluster.json is removed last, and until then destroying.json marks the cluster as being
- * destroyed.
+ * Destroys a cluster. A file is deleted only if it is marked with the cluster's id, or if pgorbit
+ * recorded that it created the file. All other files are kept and reported. The operation can be
+ * repeated after an interruption: cluster.json is removed last, and until then destroying.json
+ * marks the cluster as being destroyed.
  */
 import { postgresAccount } from '../system/account.ts';
 import { readdir, rm, rmdir } from 'node:fs/promises';
@@ -109,7 +109,7 @@ export async function destroyCluster(control: Control, cluster: string): Promise
   }
   if (spec !== null) await clearPlaces(home, file, spec);
   const user = await postgresOsUser();
-  // Remove the bind mounts for PostgreSQL's OS user before the folders behind them.
+  // Unmount the bind mounts for PostgreSQL's OS user before deleting their source folders.
   const hosts = (await names(clusterDir(home, cluster))).flatMap((host) => [
     join(hostDir(home, cluster, host), 'members'),
     feedFolder(home, cluster, host),
@@ -123,11 +123,11 @@ export async function destroyCluster(control: Control, cluster: string): Promise
   }
   progress.step('remove settings and certificates');
   for (const folder of made.folders) await removeEmpty(folder, kept);
-  // This comes before the removal of cluster.json, after which no later `destroy` would find the
-  // engines.
+  // Remove the copies of the embedded PostgreSQL first: once cluster.json is gone, an interrupted
+  // `destroy` can't be repeated, and the copies would remain.
   await clearEngines(home, cluster, user);
   await clearHome(home, file, kept);
-  // Repeated, because the last two clusters may be destroyed at the same time.
+  // Check again: if the last two clusters are destroyed concurrently, each saw the other above.
   await clearEngines(home, cluster, user);
   progress.done();
   return kept;
@@ -151,8 +151,7 @@ async function clearMembers(
 ): Promise<void> {
   const volume = await openVolume(volumePath, 'auto', await postgresAccount());
   for (const dir of dirs) {
-    // The remains of an interrupted step are removed together with the member folder they belong
-    // to.
+    // A folder left by an interrupted clone or removal is deleted with its member's folder.
     const own = folderOfLeftover(dir) ?? dir;
     try {
       const marker = own === dir ? await readMarker(dir) : null;
@@ -167,7 +166,7 @@ async function clearMembers(
   }
 }
 
-/** Removes the members' socket folders outside the home, and their cgroups. */
+/** Removes the members' cgroups, and their socket folders outside PGORBIT_HOME. */
 async function clearPlaces(home: string, file: ClusterFile, spec: ClusterSpec): Promise<void> {
   const reached = await reach(home, await postgresOsUser());
   for (const group of Object.values(spec.groups)) {

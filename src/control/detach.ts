@@ -29,7 +29,7 @@ import { formatBytes } from './units.ts';
 
 /** Allows for the replay of the remaining WAL and the checkpoint of a large cache. */
 const PROMOTE_MS = 3_600_000;
-/** The old cluster only has to drop a replication slot. */
+/** The time limit for removing the member from the old cluster, which only has to drop a slot. */
 const FORGET_MS = 60_000;
 
 export interface Detached {
@@ -44,10 +44,9 @@ export interface Detached {
 }
 
 /**
- * @param name the name of the new cluster; default, only for a standby: CLUSTER-MEMBER
- * @param force detach the member even if no agent answers for the old cluster, because that is lost
- * @throws `unsafe` without `force` if no agent answers for the old cluster; and the errors of
- * findDetachable()
+ * @param name the name of the new cluster; for a standby, the default is CLUSTER-MEMBER
+ * @param force regard the old cluster as lost if none of its agents answers
+ * @throws `unsafe` if no agent answers and `force` is not set; the errors of findDetachable()
  */
 export async function detachMember(
   control: Control,
@@ -164,7 +163,7 @@ async function check(
   if (lag) progress.note(`${member.name} lacks ${formatBytes(lag)} of WAL at the moment`);
 }
 
-/** Returns the storage folder of a member whose data are in the home of its agent. */
+/** Returns the storage folder of a member whose data are in PGORBIT_HOME. */
 export const storageIn = (
   home: string,
   cluster: string,

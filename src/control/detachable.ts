@@ -16,7 +16,7 @@ import { listClusters, readCluster } from './admin.ts';
 import { isLeaderless, chooseCluster, withNamedCluster } from './cluster.ts';
 import type { Control } from './control.ts';
 
-/** The time that a newly started agent may take to read its documents, ms. */
+/** The time that a newly started agent may take to load the cluster's state. */
 const LOAD_MS = 10_000;
 const POLL_MS = 100;
 
@@ -100,7 +100,7 @@ export async function isDetachable(control: Control, wanted: string): Promise<bo
   }
 }
 
-/** Returns the documents that the agent of a host knows, once it has read them. */
+/** Returns an agent's local copy of the cluster's state, waiting for the agent to load it. */
 async function knownTo(
   control: Control,
   cluster: string,

@@ -1,6 +1,6 @@
 /**
  * The checks of `pgorbit doctor`, one function each. They change nothing, except that the embedded
- * PostgreSQL may be copied into the home.
+ * PostgreSQL may be copied into PGORBIT_HOME.
  */
 import { readFile, statfs } from 'node:fs/promises';
 import { freemem, totalmem } from 'node:os';

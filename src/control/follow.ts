@@ -27,7 +27,7 @@ import { placeIn } from './plan/storage.ts';
 import type { Outcome } from './apply.ts';
 
 export interface FollowRequest {
-  /** The name of the old cluster, whose folder is in this home. */
+  /** The name of the old cluster, which must be in this machine's PGORBIT_HOME. */
   old: string;
   /**
    * The member of the old cluster whose data are used; default: the member with the most recent
@@ -46,9 +46,9 @@ interface Remains {
   group: GroupSpec;
   member: MemberSpec;
   dir: string;
-  /** Whether the data are in the home of the member's agent. */
+  /** Whether the data are in PGORBIT_HOME. */
   inHome: boolean;
-  /** Higher for more recent data: ordered by term, and within a term the primary comes first. */
+  /** Higher for more recent data: the term, plus 0.5 if the member was the primary. */
   rank: number;
 }
 
@@ -250,7 +250,7 @@ async function take(
     systemIdentifier,
     madeAt: new Date().toISOString(),
   });
-  // The fence refers to the terms of the old cluster.
+  // The fence mark names a term of the old cluster, which means nothing in the new cluster.
   await rm(join(dir, 'fenced'), { force: true });
   if (!inHome) return dir;
   await moveStorage(dir, target);

@@ -1,7 +1,6 @@
 /**
- * Creates a cluster as the standby site of another cluster. The two clusters exchange certificates,
- * and the new one uses the PostgreSQL accounts of the other, because they are part of the data that
- * it copies.
+ * Creates a cluster as the standby site of another cluster. The two clusters exchange certificates.
+ * The standby site uses the primary site's PostgreSQL accounts, because roles are replicated too.
  */
 import { runningMajor } from '../decide/cluster/compare.ts';
 import { authorityFrom, certifySite } from '../agent/identity/ca.ts';

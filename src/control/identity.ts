@@ -78,8 +78,8 @@ export async function certifyAgents(control: Control, file: ClusterFile): Promis
 }
 
 /**
- * Compares two configurations, except that `before` may list more agents: an agent updates its list
- * itself.
+ * Returns whether the existing configuration `before` matches `wanted`. Only the agents of this
+ * machine (`own`) are compared, because a running agent updates its list of agents itself.
  */
 function saysAsMuch(
   before: AgentConfig,

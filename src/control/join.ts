@@ -48,7 +48,7 @@ export async function joinCluster(control: Control, text: string): Promise<Joine
       hint: `\`pgorbit agent --cluster ${cluster} --host ${name} --background\` starts its agent`,
     });
   }
-  // The port is chosen before the token is used up.
+  // Choose the port first, so that a port conflict does not use up the single-use token.
   const port = await findPort({
     address,
     from: token.port ?? FIRST_AGENT_PORT,
@@ -107,7 +107,7 @@ export async function logIn(control: Control, text: string): Promise<string> {
     );
   }
   await writeIdentity(adminDir(control.home, cluster), { ca: answer.ca, cert: answer.cert, key });
-  // This machine's copy of the CA key may have been replaced in the meantime.
+  // The CA may have been replaced, so any copy of its key on this machine may be obsolete.
   await removeOwnAuthority(adminDir(control.home, cluster));
   const here = new Set(
     (await listAgents(control.home))
@@ -143,9 +143,7 @@ async function takeOver(control: Control, name: string): Promise<void> {
   });
 }
 
-/**
- * Returns the key of an interrupted attempt, because the token is bound to it, or else a new key.
- */
+/** Generates a private key, or reuses that of an interrupted attempt: the token is bound to it. */
 async function keyIn(dir: string): Promise<string> {
   const file = join(dir, 'tls.key');
   const earlier = await readText(file);

@@ -9,7 +9,7 @@ beforeEach(() => {
   home = temporaryFolder();
 });
 
-it('keeps a second process out, and names what the first one does', async () => {
+it('refuses a second command, and names the command that holds the lock', async () => {
   mkdirSync(join(home, 'shop'));
   const result = await withLock(home, 'shop', 'add replica', async () => {
     await expect(withLock(home, 'shop', 'scale', async () => 'never')).rejects.toEqual(
@@ -24,7 +24,7 @@ it('keeps a second process out, and names what the first one does', async () => 
   expect(readdirSync(join(home, 'shop'))).toEqual([]);
 });
 
-it('removes the folders that it had to make, unless something else is in them', async () => {
+it('removes the folders that it created for the lock, unless they contain other files', async () => {
   const below = join(home, 'new');
   const failed = withLock(below, 'shop', 'up', () => Promise.reject(new Error('refused')));
   await expect(failed).rejects.toThrow('refused');

@@ -19,9 +19,9 @@ const FILE = 'up.lock';
 const RENEW_MS = LOCK_EXPIRY_MS / 3;
 
 /**
- * Calls `work` while holding both locks. Throws `locked`. While no agent leads, `work` runs with the
- * lock of this machine alone, because it may be what starts the agents. Even then no change
- * overwrites another one, because the manifest is replaced by compare-and-set.
+ * Calls `work` while holding both locks. Throws `locked`. If there is no leading agent, only the
+ * local lock is taken, because `work` may have to start the agents. Even then no change overwrites
+ * another one, because the manifest is replaced by compare-and-set.
  */
 export function withClusterLock<T>(
   control: Control,
@@ -30,7 +30,7 @@ export function withClusterLock<T>(
   work: () => Promise<T>,
 ): Promise<T> {
   const { home, progress } = control;
-  // The lock of this machine proves that an earlier command with the same `holder` has ended.
+  // `holder` needs no process id: the local lock excludes other commands in this PGORBIT_HOME.
   const holder = `${hostname()}:${home}`;
   const setLock = (wanted: string | null): Promise<void> =>
     withNamedCluster(control, name, async (cluster) => {
@@ -38,7 +38,7 @@ export function withClusterLock<T>(
       const signal = AbortSignal.timeout(RENEW_MS);
       await cluster.call('POST /v1/lock', { holder, command: wanted }, { signal });
     }).catch((error: unknown) => {
-      // If the cluster is missing or unreachable, `work` reports that, and a held lock expires.
+      // Ignore other errors: `work` reports an unreachable cluster, and an unreleased lock expires.
       if (wanted !== null && hasCode(error, 'locked')) throw error;
     });
   return withLock(home, name, command, async () => {

@@ -22,8 +22,8 @@ export async function memoryFacts(): Promise<MemoryFacts> {
 }
 
 /**
- * Returns a container's memory limit in bytes, or null if there is none: cgroup v2 then says `max`,
- * and v1 a huge number.
+ * Returns a container's memory limit in bytes, or null if there is none. Without a limit, the file
+ * contains `max` (cgroup v2) or a huge number (v1).
  */
 async function limitIn(file: string): Promise<number | null> {
   const text = await readFile(file, 'utf8').catch(() => 'max');
@@ -31,7 +31,7 @@ async function limitIn(file: string): Promise<number | null> {
   return Number.isFinite(limit) && limit > 0 && limit < 2 ** 60 ? limit : null;
 }
 
-/** A comma-separated list that replaces the detected addresses of this machine. */
+/** This variable's comma-separated list overrides the detected addresses of this machine. */
 const LOCAL_ADDRESSES = 'PGORBIT_LOCAL_ADDRESSES';
 
 /**
@@ -69,8 +69,8 @@ export const findPsql = (env: NodeJS.ProcessEnv): Promise<string | null> =>
   which('psql', env['PATH'] ?? '');
 
 /**
- * Returns the major version of that psql, or null if there is none. Other programs on this machine
- * usually have the libpq of the same version.
+ * Returns the major version of the first psql on the PATH, or null if there is none. Other programs
+ * on this machine usually use the same version of libpq.
  */
 export async function psqlMajor(env: NodeJS.ProcessEnv): Promise<number | null> {
   const program = await findPsql(env);

@@ -21,10 +21,7 @@ export interface ManifestInput {
    * of the operation.
    */
   edited?: true;
-  /**
-   * Set if the text is this machine's copy of the manifest in force, which may be outdated: see
-   * inForce().
-   */
+  /** Set for this machine's possibly outdated copy of the manifest, which inForce() refreshes. */
   copy?: true;
   /** The absolute path of the user's file, or null if there is none. */
   source: string | null;
@@ -41,7 +38,7 @@ export function parseManifest(input: ManifestInput): Manifest {
   const loaded = loadManifest(input.text, {
     file: input.shown,
     baseDir: input.baseDir,
-    // The settings differ little between versions.
+    // Assume the default version if none is given: settings differ little between versions.
     checkSetting: (name, value, major) => checkSetting(name, value, major ?? NEWEST_BY_DEFAULT),
   });
   if (loaded.ok) return { ...input, spec: loaded.spec };
@@ -59,8 +56,8 @@ export function parseManifest(input: ManifestInput): Manifest {
 }
 
 /**
- * Replaces this machine's copy of the manifest in force by the agents' version, because it may have
- * been changed from another machine. Returns any other manifest unchanged. Pure.
+ * If `manifest` is this machine's copy, returns the agents' version instead, because another
+ * machine may have changed the manifest. Returns any other manifest unchanged. Pure.
  */
 export const inForce = (manifest: Manifest, document: ClusterDocument | null): Manifest =>
   manifest.copy === true && document !== null

@@ -21,7 +21,7 @@ export const addMember = (control: Control, member: NewMember): Promise<Outcome 
     },
   );
 
-/** Adds a datanode or a coordinator to a sharded cluster, and returns when it serves. */
+/** Adds a datanode or a coordinator to a sharded cluster, and returns when it is ready. */
 export async function addNode(
   control: Control,
   kind: 'datanode' | 'coordinator',
@@ -37,8 +37,8 @@ export async function addNode(
 }
 
 /**
- * Removes members with their replication slots and files, coordinators, and datanodes, whose rows
- * are moved away first. Throws `remove-primary`, `unsafe`.
+ * Removes members, coordinators or datanodes. A member's replication slot and files are deleted. A
+ * datanode's rows are first moved to other datanodes. Throws `remove-primary`, `unsafe`.
  */
 export const removeMembers = (control: Control, members: string[]): Promise<Outcome & Edited> =>
   edit(control, { kind: 'remove', members }, { command: `remove ${members.join(' ')}` });

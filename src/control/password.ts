@@ -1,4 +1,4 @@
-/** Changes the password of the superuser `postgres`, in PostgreSQL and in pgorbit's documents. */
+/** Changes the password of the superuser `postgres`, in PostgreSQL and in the agents' state. */
 import { setPassword } from '../engine/accounts.ts';
 import { SqlSession } from '../engine/sql.ts';
 import { PgorbitError } from '../system/errors.ts';

@@ -58,7 +58,7 @@ export async function preflight(input: PreflightInput): Promise<PreflightAnswer>
     async () => requireUserName(),
   ]);
   if (problems.length > 0) throw together(problems);
-  // This check comes last, because it may copy the embedded PostgreSQL into the home.
+  // This check comes last, because it may copy the embedded PostgreSQL into PGORBIT_HOME.
   const engine = await findEngine(input.after.engine, input.home);
   await refuseBadSettings(engine, input.after);
   return { engine, notes };

@@ -57,7 +57,7 @@ export async function readPresent(control: Control, cluster: string): Promise<Pr
   )
     return { ...local, ...SILENT };
   const asked = await askAgents(control, cluster).catch((error: unknown) => {
-    // startAgents() waits for agents that are running but don't answer yet.
+    // The agents may still be starting. That is no error: startAgents() waits for them later.
     if (isSilence(error)) return SILENT;
     throw error;
   });

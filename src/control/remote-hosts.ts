@@ -11,7 +11,7 @@ import type { Control, Deadline, Invitation } from './control.ts';
 import { withRemote } from './present.ts';
 import { waitFor } from './wait.ts';
 
-/** The default lifetime of a token, ms. */
+/** The default lifetime of a token. */
 export const TOKEN_TTL_MS = 3_600_000;
 
 export async function invite(

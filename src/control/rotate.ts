@@ -30,7 +30,7 @@ export function rotateCertificates(control: Control): Promise<Renewed[]> {
 
 /**
  * Replaces the CA in three steps: all agents trust the new CA, the new CA signs all certificates,
- * and the old CA is no longer trusted. After an interruption, calling the function again continues.
+ * and the old CA is no longer trusted. A repeated call resumes an interrupted replacement.
  */
 export const rotateAuthority = (control: Control): Promise<Renewed[]> =>
   locked(control, (name) => replaceAuthority(control, name));

@@ -1,7 +1,6 @@
 /**
- * Operations on a pair of sites: the switchover between them, the promotion of one after the other
- * is lost, and their separation. The agents perform these operations, and continue if this process
- * ends.
+ * Operations on two sites (linked clusters, one of which replicates the other): switchover,
+ * promotion and detaching. The agents perform these operations, and continue if this process exits.
  */
 import type { StatusDocument } from '../model/api.ts';
 import type { RecoveryPoint } from '../model/report.ts';
@@ -21,7 +20,7 @@ export interface SwitchedOver {
 }
 
 /**
- * Makes `to` the primary site; null: the current standby site.
+ * Makes `to` the primary site. If `to` is null, the current standby site is chosen.
  * @throws `operation-failed` if the agents have canceled the switchover
  */
 export function switchSites(control: Control, to: string | null): Promise<SwitchedOver> {
@@ -103,22 +102,22 @@ function missingForSwitchover(
   ];
 }
 
-/** The site first replays the WAL that it has received. */
+/** Allows the site to replay all WAL that it has received before it is promoted. */
 const PROMOTE_MS = 300_000;
-/** The agents first try once more to reach the other site. */
+/** Allows the agents one more attempt to reach the other site before they answer. */
 const CALL_MS = 60_000;
 
 export interface PromotedSite {
   cluster: string;
   epoch: number;
-  /** The recovery points, by group. */
+  /** For each group, the position up to which this site had WAL when it was promoted. */
   points: Record<string, RecoveryPoint>;
   status: StatusDocument;
 }
 
 /**
- * Makes this site the primary site after the other one is lost.
- * @throws `unsafe` while the other site answers, and without `force` if it does not
+ * Makes this site the primary site after the other site is lost.
+ * @throws `unsafe` if the other site still answers, or if `force` is not set
  */
 export function promoteSite(control: Control, force: boolean): Promise<PromotedSite> {
   const { progress, signal } = control;

@@ -31,7 +31,7 @@ export async function readStatus(control: Control, cluster: Cluster): Promise<St
 
 async function readLocalStatus(home: string, file: ClusterFile): Promise<StatusDocument> {
   const applied = await readApplied(home, file.cluster);
-  // Which hosts vote is known for certain only where all do. Other hosts may have replaced founders.
+  // In a small cluster all hosts vote. Otherwise assume that the founding hosts are still voters.
   const allVote = file.agents.length + file.remote.length <= CONTROL_HOSTS;
   const isVoter = (host: string): boolean => allVote || file.founders.includes(host);
   const agents = await Promise.all(

@@ -1,4 +1,4 @@
-/** Stops a cluster: the members through their agents, and processes without an agent directly. */
+/** Stops a cluster. Agents stop their members; processes without an agent are stopped directly. */
 import { postgresAccount } from '../system/account.ts';
 import { readdir } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
@@ -216,7 +216,7 @@ async function stopStrayServices(
 }
 
 /**
- * Returns the data directories of the cluster's members: on its volumes, in its home and in the
+ * Returns the data directories of the cluster's members: on its volumes, in PGORBIT_HOME and in the
  * members' own folders, including copies that were set aside.
  */
 async function dataDirs(

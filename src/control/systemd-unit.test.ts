@@ -63,7 +63,7 @@ it('quotes arguments that systemd would split or expand', () => {
   expect(text).toContain('Environment="TZ=a b%%"\n');
 });
 
-/** What systemd-analyze says of a unit; null where there is none. */
+/** Returns the result of `systemd-analyze verify`, or null if that program is not installed. */
 async function verify(text: string): Promise<{ code: number; said: string } | null> {
   const dir = temporaryFolder();
   const file = join(dir, 'pgorbit-shop-h1.service');

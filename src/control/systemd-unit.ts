@@ -11,7 +11,7 @@ export interface UnitFacts {
   command: readonly string[];
   /** Environment variables in addition to those that systemd sets. */
   environment: Readonly<Record<string, string>>;
-  /** The user that runs the agent, by name or number; null: the user of the service manager. */
+  /** The name or uid of the user that runs the agent, or null for the service manager's user. */
   user: string | null;
   logFile: string;
   /** The exit status of an agent that was asked to stop and must not be restarted. */
@@ -60,7 +60,7 @@ WantedBy=${wantedBy}
 `;
 }
 
-/** `%` begins a specifier in most values. */
+/** Escapes `%`, which begins a systemd specifier in most values. */
 const specifiers = (text: string): string => text.replaceAll('%', '%%');
 
 /** Quotes a value where it needs quotes: systemd.syntax(7), "Quoting". */
@@ -71,5 +71,5 @@ function quoted(text: string): string {
     : `"${escaped.replaceAll('\\', '\\\\').replaceAll('"', '\\"')}"`;
 }
 
-/** In ExecStart, `$` begins a variable as well. */
+/** Quotes an argument of ExecStart, where `$` would begin a variable and is escaped too. */
 const argument = (text: string): string => quoted(text).replaceAll('$', '$$$$');

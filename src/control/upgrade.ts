@@ -1,7 +1,7 @@
 /**
- * Moves the members of a running cluster to the minor release of PostgreSQL that is installed on
- * their hosts: in each group first the replicas and standbys, one after the other, then the primary
- * by a switchover. Loggers have no PostgreSQL.
+ * Upgrades the members of a running cluster to the minor release of PostgreSQL that is installed on
+ * their hosts. In each group, the replicas and standbys restart one at a time, and then the primary
+ * is upgraded by a switchover. Loggers do not run PostgreSQL and are skipped.
  */
 import type { GroupStatus, StatusDocument } from '../model/api.ts';
 import { unhealthy } from '../decide/cluster/health.ts';
@@ -17,7 +17,7 @@ import { waitFor } from './wait.ts';
 const DEFAULT_TIMEOUT_MS = 1_800_000;
 
 export interface Upgraded {
-  /** The restarted members with the releases that they ran and run, by group. */
+  /** The restarted members, with their old and new releases. */
   members: { group: string; member: string; from: string; to: string }[];
   /** The releases that the cluster runs now, usually one. */
   releases: string[];
@@ -82,7 +82,7 @@ export function upgrade(
   });
 }
 
-/** Restarting further members could take away the majority that commits need. */
+/** Throws if a member is unhealthy: restarting another could leave commits without a quorum. */
 function refuseUnhealthy(group: GroupStatus): void {
   const down = unhealthy(group);
   if (down.length === 0) return;

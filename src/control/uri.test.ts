@@ -19,14 +19,14 @@ const members = [
 const login = 'postgresql://postgres:p%40%3A%2F%C3%9F@';
 
 describe('uri', () => {
-  it('names one member, quoted as a URI needs it', () => {
+  it('names one member, with special characters percent-encoded', () => {
     expect(memberUri(place('n1', 'primary', 5433), options)).toBe(`${login}127.0.0.1:5433/my%20db`);
     expect(memberUri(place('n1', 'primary', 5433, '::1'), options)).toBe(
       `${login}[::1]:5433/my%20db`,
     );
   });
 
-  it('names every member that has a port, the likeliest first', () => {
+  it('lists every member that has a port, those with the wanted role first', () => {
     expect(endpointUri('rw', { members }, options)).toBe(
       `${login}127.0.0.1:5434,127.0.0.1:5433,127.0.0.1:5435/my%20db?target_session_attrs=read-write`,
     );
@@ -42,12 +42,12 @@ describe('uri', () => {
     );
   });
 
-  it('asks libpq 16 and later to give the password to no other program', () => {
+  it('adds require_auth, so that libpq 16 and later authenticates only by SCRAM', () => {
     const uri = memberUri(place('n1', 'primary', 5433), { ...options, requireAuth: true });
     expect(uri).toMatch(/\/my%20db\?require_auth=scram-sha-256$/);
   });
 
-  it('has clients check servers on other machines', () => {
+  it('makes clients verify the certificates of servers on other machines', () => {
     const libpqTls = { sslmode: 'verify-full', sslrootcert: '/h/ca.crt' };
     const far = place('n1', 'primary', 5433, '10.0.0.1');
     const checked = { ...options, account: { ...account, libpqTls } };
@@ -65,7 +65,7 @@ describe('uri', () => {
     );
   });
 
-  it('refuses split and a group without data', () => {
+  it('refuses the endpoint split without a router, and a group without data', () => {
     expect(() => endpointUri('split', { members }, options)).toThrow('router');
     expect(() => endpointUri('rw', { members: [] }, options)).toThrow('no member with data');
   });
@@ -76,7 +76,7 @@ describe('uri', () => {
     );
   });
 
-  it('leaves loggers out, and refuses one that is named', () => {
+  it('omits loggers, and refuses a connection to a logger', () => {
     const logger = place('n5', 'logger', 5436);
     expect(endpointUri('ro', { members: [...members, logger] }, options)).not.toContain('5436');
     expect(libpqEnvironment([...members.slice(0, 2), logger], account, {})['PGPORT']).toBe(

@@ -43,8 +43,8 @@ export function memberUri(member: Place, options: UriOptions): string {
 }
 
 /**
- * Returns the coordinator with this name, or else the first one that accepts clients; null if the
- * group is not a gtm. Throws `usage` if there is no coordinator with the name.
+ * Returns the coordinator named `wanted`, or by default the first one that accepts clients. Returns
+ * null if the group has no coordinators. Throws `usage` if `wanted` does not exist.
  */
 export function coordinatorOf(
   { routers = [] }: Pick<GroupStatus, 'routers'>,
@@ -74,7 +74,7 @@ export function coordinatorOf(
 /** The part of a group's status that a URI needs. */
 export interface Reachable {
   members: readonly Place[];
-  /** Absent in the status of an older agent. */
+  /** Absent if the agent runs an older version of pgorbit. */
   routers?: readonly Pick<RouterStatus, 'address' | 'ports'>[];
 }
 

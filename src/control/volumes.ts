@@ -30,7 +30,7 @@ const MEASURE_MS = 600_000;
 const CLONE_MS = 120_000;
 
 /**
- * Records the folders and images that the cluster needs outside the home, before makeVolumes()
+ * Records the folders and images that the cluster needs outside PGORBIT_HOME, before makeVolumes()
  * creates them. After an interrupted `up`, `destroy` can therefore find all of them.
  */
 export async function noteVolumes(
@@ -191,7 +191,7 @@ export async function growVolume(
   return record;
 }
 
-/** Checks a volume or an image file for damage; undefined: all volumes of the cluster. */
+/** Checks a volume or an image file for damage; by default, all volumes of the cluster. */
 export async function checkVolumes(
   control: Control,
   path: string | undefined,

@@ -1,4 +1,4 @@
-/** Waits for a running cluster, and reports its events and errors meanwhile. */
+/** Waits for a cluster to reach a given state, and reports its events and errors meanwhile. */
 import { isSilence } from '../agent/site/peer-line.ts';
 import type { OperationResult } from '../model/record.ts';
 import type { StatusDocument } from '../model/api.ts';
@@ -9,13 +9,13 @@ import type { Control, Deadline } from './control.ts';
 import { EventReader } from './events.ts';
 import { complaints, missing } from '../decide/cluster/health.ts';
 
-/** The interval at which the status is polled, ms. An agent answers within a few ms. */
+/** How often the status is polled. An agent answers within a few milliseconds. */
 const POLL_MS = 200;
 
 /**
  * Waits until every member of `spec` is healthy and all other members are gone. Throws `timed-out`
- * with a list of what is missing.
- * @param despiteProblems see missing()
+ * with a list of the unmet conditions.
+ * @param despiteProblems whether to accept members that are up but report warnings
  */
 export function waitHealthy(
   control: Control,
@@ -54,8 +54,8 @@ export async function waitOperation(
 }
 
 /**
- * Polls the status until nothing is missing in it, and returns it. Meanwhile reports new events,
- * and new errors of members.
+ * Polls the status until `missingIn` returns no unmet condition, and returns that status. Meanwhile
+ * reports new events, and new errors of members.
  */
 export async function waitFor(
   control: Control,

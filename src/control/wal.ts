@@ -17,7 +17,7 @@ import { isFolder } from './files.ts';
 import { placeIn } from './plan/storage.ts';
 import { readPresent, specInForce } from './present.ts';
 
-/** A folder with WAL: `pg_wal`, a data directory, or the folder of a member. Or a member's name. */
+/** Selects WAL by a member's name or a path (`pg_wal`, a data directory or a member's folder). */
 export interface WalOf {
   path: string | undefined;
   member: string | undefined;
@@ -31,7 +31,7 @@ export interface WalOf {
 export const listWal = (control: Control, of: WalOf): Promise<WalContents> =>
   inspect(control, of, listWalTask);
 
-/** Reads every record. @throws like listWal() */
+/** Verifies every WAL record. Throws the same errors as listWal(). */
 export const verifyWal = (control: Control, of: WalOf): Promise<WalCheck> =>
   inspect(control, of, verifyWalTask);
 
@@ -60,8 +60,9 @@ async function inspect<O>(
 }
 
 /**
- * PostgreSQL's account if it can change the files, because root must not open them then. An archive
- * that belongs to another user may be closed to that account.
+ * Chooses the OS user that reads the WAL. If PostgreSQL's account controls the files, that account
+ * is used, because it could plant links for root to follow. Otherwise the current user is used,
+ * because PostgreSQL's account may have no access, as with another user's archive.
  */
 async function accountFor(folder: string): Promise<Account> {
   const postgres = await postgresAccount();

@@ -1,7 +1,7 @@
 /**
  * Checks rules for pg_hba.conf and pg_ident.conf as PostgreSQL parses them (next_token() and
  * parse_hba_line() in src/backend/libpq/hba.c). PostgreSQL does not start with an invalid rule, so
- * one must never reach a server. Pure.
+ * such a rule must never reach a server. All functions are pure.
  */
 import { isIP } from 'node:net';
 
@@ -16,7 +16,7 @@ const METHODS =
   'scram-sha-256 reject trust peer md5 password ident cert gss sspi pam bsd ldap radius oauth'.split(
     ' ',
   );
-/** These cannot be used on Unix sockets. */
+/** Methods that cannot be used on Unix sockets. */
 const REMOTE_ONLY = new Set(['gss', 'sspi', 'cert']);
 const WITH_MAP = new Set(['ident', 'peer', 'gss', 'sspi', 'cert', 'oauth']);
 /** The options of the methods that have any, besides `map` and `clientcert`. */
@@ -122,7 +122,7 @@ function optionsProblem(kind: string, how: string, options: string[]): RuleError
     : { message: `\`${how}\` needs the option \`${missing}\``, expected: `\`${missing}=…\`` };
 }
 
-/** The fields of a line, each with its list of words. */
+/** Splits a line into fields, and each field into its comma-separated words. */
 export function fieldsOfRule(line: string): string[][] | RuleError {
   const one = 'one rule on one line, without a comment';
   // A backslash at the end would join the next line to this one.

@@ -1,4 +1,4 @@
-/** What pgorbit's accounts may do, and what others can do to them, on real servers. */
+/** Tests on real servers what pgorbit's accounts may do, and that other roles cannot abuse them. */
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Client } from 'pg';
@@ -65,7 +65,7 @@ describe.each(await testEngines(home))('PostgreSQL $version', (engine) => {
     await connect({ ...secrets.monitor, database: 'postgres' });
   });
 
-  test('the agent gets in while clients use up all connections', async () => {
+  test('the agent can connect while clients occupy all connection slots', async () => {
     const { user, password } = secrets.superuser;
     const clients: Client[] = [];
     const target = { host: '127.0.0.1', port: instance.port, user, password };
@@ -96,7 +96,7 @@ describe.each(await testEngines(home))('PostgreSQL $version', (engine) => {
     }
   });
 
-  test('the agent gets in if a missing library or an event trigger refuses every login', async () => {
+  test('the agent can connect even if a missing library or an event trigger refuses every login', async () => {
     const login = { host: '127.0.0.1', port: instance.port, ...secrets.agent };
     const settings = superuserSettings(engine.major);
     const refuse =
@@ -132,7 +132,7 @@ describe.each(await testEngines(home))('PostgreSQL $version', (engine) => {
     await sql.query('create role mallory');
     await sql.query('grant create on schema public to mallory');
     await sql.query('set role mallory');
-    // A better match than pg_catalog's, which takes any type on the right.
+    // This || matches (text, int) better than pg_catalog's, whose right operand may have any type.
     await sql.query(
       `create function public.trap(text, int) returns text language sql as $$ select 'run as ' || current_user::text $$`,
     );

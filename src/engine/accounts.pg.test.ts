@@ -17,7 +17,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
   let sql: SqlSession;
   beforeAll(async () => {
     server = await TestPostgres.create(version);
-    // PostgreSQL refuses to close the database that a session is connected to.
+    // PostgreSQL refuses to disallow connections to the session's current database.
     sql = server.session('template1');
     await sql.query('create role pgorbit_agent superuser login');
   });
@@ -26,14 +26,14 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     await server.destroy();
   });
 
-  it('replaces passwords that were replaced in the secrets, and leaves those that a person chose', async () => {
+  it('applies new passwords from the secrets, and accepts a superuser password that a person chose', async () => {
     expect(await accountsAreSet(sql, secrets)).toBe(false);
     await setUpAccounts(sql, secrets);
     expect(await accountsAreSet(sql, secrets)).toBe(true);
     await sql.query("alter role somebody password 'chosen by a person'");
     expect(await accountsAreSet(sql, secrets)).toBe(true);
 
-    // The server was down while a first host was removed, and then a second one.
+    // The server was down while two hosts were removed. Each removal changes the passwords.
     const next = withNewPasswords(withNewPasswords(secrets));
     expect(next.agent.password).not.toBe(secrets.agent.password);
     expect(await accountsAreSet(sql, next)).toBe(false);
@@ -43,7 +43,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     expect(await accountsAreSet(sql, next)).toBe(true);
   });
 
-  it('restores what its own accounts need', async () => {
+  it('restores the privileges that the accounts of pgorbit need', async () => {
     await setUpAccounts(sql, secrets);
     for (const change of [
       "alter role pgorbit_replication password 'x'",
@@ -63,7 +63,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     }
   });
 
-  it('does not replace a password that a person has given the superuser, but one that pgorbit has replaced', async () => {
+  it('keeps a superuser password that a person chose, but replaces a former password from the secrets', async () => {
     const storedPassword = async () =>
       (await sql.query("select rolpassword from pg_authid where rolname = 'somebody'"))[0];
     await setUpAccounts(sql, secrets);

@@ -1,17 +1,17 @@
-/** The accounts that pgorbit makes in a new database system. */
+/** Creates and checks the database roles (accounts) that pgorbit needs in every group. */
 import { createHmac, randomBytes } from 'node:crypto';
 import type { Account, Accounts, SecretsDocument } from '../model/spec.ts';
 import { formatVerifier, makeVerifier, MOST_ITERATIONS, parseVerifier } from '../wire/scram.ts';
 import { quoteIdent } from './quote.ts';
 import type { Sql } from './sql.ts';
 
-/** A random password of 144 bits, in letters that need no quoting anywhere. */
+/** A random password of 144 bits, whose characters never need quoting. */
 export const drawPassword = (): string => randomBytes(18).toString('base64url');
 
 /** How many former passwords are kept. */
 const FORMER_AT_MOST = 8;
 
-/** The same accounts with other passwords. */
+/** Returns the accounts with new random passwords. The old ones are added to `former`. */
 export function withNewPasswords(secrets: SecretsDocument): SecretsDocument {
   const { superuser, agent, replication, monitor } = secrets;
   const renewed = ({ user }: Account): Account => ({ user, password: drawPassword() });
@@ -25,8 +25,9 @@ export function withNewPasswords(secrets: SecretsDocument): SecretsDocument {
 }
 
 /**
- * The same accounts with this password of the superuser. Of the entries in `former` that differ only
- * in this password, just the last one is kept, so that they do not displace passwords of the agents.
+ * Returns the accounts with a new password for the superuser. The list `former` has a limited
+ * length. Of its entries that differ only in the superuser's password, just the newest is kept, so
+ * that repeated changes do not push out old passwords of the agent's account.
  */
 export function withPassword(secrets: SecretsDocument, password: string): SecretsDocument {
   if (secrets.superuser.password === password) return secrets;
@@ -54,7 +55,7 @@ function formerOf({
   return [present, ...former].slice(0, FORMER_AT_MOST);
 }
 
-/** What each account needs for its work. */
+/** The role attributes that each account needs. */
 const ATTRIBUTES: Record<keyof Accounts, string> = {
   superuser: 'superuser createdb createrole replication bypassrls login',
   agent: 'superuser login',
@@ -63,17 +64,17 @@ const ATTRIBUTES: Record<keyof Accounts, string> = {
 };
 
 /**
- * initdb makes the agent's account; the others follow from it. Idempotent: an account that exists
- * gets its password and its rights again.
- * @param keepChosen whether the superuser keeps a password and rights that a person has given it
+ * Creates the missing accounts, and restores the passwords and privileges of the existing ones. The
+ * agent's account already exists, because initdb creates it. May be called repeatedly.
+ * @param keepChosen whether the superuser keeps a password and privileges that a person has set
  */
 export async function setUpAccounts(
   sql: Sql,
   secrets: SecretsDocument,
   keepChosen = false,
 ): Promise<void> {
-  // Commits of the replicas' new passwords can't wait for replicas: those could not connect before
-  // the commit has reached them. A change that a failover loses is made again.
+  // These commits must not wait for replicas, which may be unable to connect until the new
+  // replication password is committed. If a failover loses a change, the agent repeats it.
   await sql.query('set synchronous_commit = local');
   for (const key of ['superuser', 'replication', 'monitor', 'agent'] as const) {
     const { user, password } = secrets[key];
@@ -108,7 +109,7 @@ export async function setUpAccounts(
   await sql.query('reset synchronous_commit');
 }
 
-/** The agents connect to the database `postgres`, and so does the synchronization of logical slots. */
+/** Makes the database `postgres` accessible: agents and slot synchronization connect to it. */
 async function openDatabase(sql: Sql, { replication, monitor }: SecretsDocument): Promise<void> {
   const [found] = await sql.query<{ open: boolean }>(
     "select datallowconn as open from pg_database where datname = 'postgres'",
@@ -120,7 +121,7 @@ async function openDatabase(sql: Sql, { replication, monitor }: SecretsDocument)
   );
 }
 
-/** Whether a password of the superuser that pgorbit has replaced is still in force. */
+/** Whether the stored verifier matches one of the superuser's former passwords. */
 const isFormer = ({ former = [] }: SecretsDocument, stored: string | null): boolean =>
   former.some(({ superuser }) => isFor(stored, superuser));
 
@@ -130,7 +131,7 @@ const connecting = ({ agent, replication }: SecretsDocument): string[] => [
   replication.user,
 ];
 
-/** The settings that ALTER ROLE has given to these accounts, which might hinder their work. */
+/** Selects the ALTER ROLE settings that could hinder the sessions of agents and replicas. */
 export const withSettings = (
   secrets: SecretsDocument,
   all: readonly SessionSettings[],
@@ -143,23 +144,23 @@ export async function setPassword(sql: Sql, { user, password }: Account): Promis
 }
 
 /**
- * What PostgreSQL stores of a password, and takes in its place ("Password Authentication"). The
- * server's log and its views of statements show this instead of the password. Nothing in it needs
- * to be quoted.
+ * The SCRAM verifier of a password, which PostgreSQL stores and accepts in place of the password
+ * ("Password Authentication" in the manual). Sending the verifier keeps the password out of the
+ * server's log and statistics views. A verifier contains no characters that need escaping.
  */
 const verifier = (password: string, salt?: Buffer): string =>
   formatVerifier(makeVerifier(password, salt));
 
 /**
- * The same in all groups of a cluster, because coordinators log in to the datanodes with what a
- * client has proven to know, which depends on the salt. It tells nothing about the password.
+ * An account's SCRAM salt, which reveals nothing about the password. It is the same in all groups:
+ * coordinators log in to datanodes with the client's SCRAM keys, which depend on the salt.
  */
 const saltOf = ({ agent }: SecretsDocument, user: string): Buffer =>
   createHmac('sha256', agent.password).update(`salt\0${user}`).digest().subarray(0, 16);
 
 /**
- * Whether every account is there and can do its work. The superuser belongs to the user, who may
- * have given it another password, but not one that pgorbit has replaced.
+ * Whether all accounts exist with the right passwords and privileges. The superuser belongs to the
+ * user, so any password is accepted for it, except a former one that pgorbit has replaced.
  */
 export async function accountsAreSet(sql: Sql, secrets: SecretsDocument): Promise<boolean> {
   const rows = await sql.query<{ name: string; verifier: string | null; able: boolean }>(
@@ -188,7 +189,7 @@ export async function accountsAreSet(sql: Sql, secrets: SecretsDocument): Promis
   );
 }
 
-/** Whether the verifier that PostgreSQL stores was made from the account's password. */
+/** Whether the verifier that PostgreSQL stores was computed from the account's password. */
 export const isPasswordOf = (account: Account, stored: string): boolean =>
   isFor(stored, account.password);
 
@@ -199,7 +200,7 @@ export const isPasswordOf = (account: Account, stored: string): boolean =>
 const compared = new Map<string, boolean>();
 const COMPARED_AT_MOST = 100;
 
-/** Was PostgreSQL's stored verifier made from this password? */
+/** Whether the stored verifier was computed from this password. */
 function isFor(stored: string | null, password: string): boolean {
   if (stored?.startsWith('SCRAM-SHA-256$') !== true) return false;
   const key = `${stored} ${password}`;
@@ -214,10 +215,10 @@ function isFor(stored: string | null, password: string): boolean {
   return result;
 }
 
-/** Settings that new sessions of a role, in a database, or both, begin with. */
+/** Session defaults that ALTER ROLE or ALTER DATABASE has set for a role, a database, or both. */
 export interface SessionSettings {
   role: string | null;
   database: string | null;
-  /** `name=value` */
+  /** Each entry has the form `name=value`. */
   settings: string[];
 }

@@ -29,7 +29,7 @@ it('reports a refused ALTER SYSTEM with the reason and an alternative', async ()
   expect(secret).not.toContain('password');
 });
 
-it('reports an edited pg_hba.conf, also if it was edited while no agent ran', async () => {
+it('reports an edited pg_hba.conf, even if it was edited while no agent ran', async () => {
   const text = renderIdent(['staff alice bob']);
   expect(await changed({ '/d/pg_ident.conf': text })).toEqual([]);
   expect(await changed({ '/d/pg_ident.conf': `${text}staff eve bob\n` })).toEqual([

@@ -9,7 +9,7 @@ export const OLDEST_CITUS = 13.1;
 
 /**
  * Returns the release of Citus, such as 13.2, or null if it is not installed or too old.
- * @param bin the folder of PostgreSQL's programs, with the names of those in `tools`
+ * @param bin the folder of PostgreSQL's programs; `tools` lists the programs in it
  */
 export async function citusIn(bin: string, tools: ReadonlySet<string>): Promise<string | null> {
   if (!tools.has('pg_config')) return null;

@@ -143,7 +143,7 @@ export const AUTO_CONF_FILE = 'postgresql.auto.conf';
 
 /**
  * Removes dangerous settings from postgresql.auto.conf. ALTER SYSTEM and pg_basebackup -R write
- * them there, and a clone copies them. PostgreSQL reads this file last, so that they would override
+ * them there, and a clone copies them. PostgreSQL reads this file last, so they would override
  * pgorbit's. Other settings remain.
  * @returns the removed settings
  */

@@ -57,7 +57,7 @@ export interface ControlData {
 
 /** Offsets that differ between the formats of the file. */
 interface Layout {
-  /** The fields after the copy of the checkpoint, which begins at 40. */
+  /** The first field after the copy of the checkpoint record. That copy begins at offset 40. */
   afterCheckpoint: number;
   /** xlog_blcksz and the fields after it. */
   walBlockSize: number;
@@ -65,9 +65,9 @@ interface Layout {
 }
 
 /**
- * By format version. PostgreSQL 17 placed the checkpoint's wal_level into former padding, so that no
- * offset changed. PostgreSQL 18 added default_char_signedness. PostgreSQL 19 made the checkpoint
- * longer, and added slru_pages_per_segment before xlog_blcksz.
+ * The layouts by format version. PostgreSQL 17 placed the checkpoint's wal_level into former
+ * padding, so that no offset changed. PostgreSQL 18 added default_char_signedness. PostgreSQL 19
+ * made the checkpoint longer, and added slru_pages_per_segment before xlog_blcksz.
  */
 const LAYOUTS: Readonly<Record<number, Layout>> = {
   1300: { afterCheckpoint: 128, walBlockSize: 224, crc: 288 },

@@ -68,13 +68,13 @@ export interface DataDirectory {
   look(expected: Expected): Promise<DataLook>;
   /** Creates a new database system. @returns its system identifier */
   initdb(options: Omit<InitdbOptions, 'dataDir'>): Promise<string>;
-  /** Copies a running server: see baseBackup(). */
+  /** Fills the data directory with a base backup of a running server (baseBackup()). */
   copyFrom(
     options: Omit<BaseBackupOptions, 'dir' | 'signal' | 'onProgress'>,
     onProgress: (progress: BaseBackupProgress) => void,
     signal: AbortSignal,
   ): Promise<BaseBackupResult>;
-  /** See rewind(). */
+  /** Undoes the changes that diverge from the new primary's history, like pg_rewind (rewind()). */
   rewind(
     options: Pick<
       RewindOptions,
@@ -83,7 +83,7 @@ export interface DataDirectory {
   ): Promise<RewindResult>;
   /**
    * Deletes the files in a clone that matter only to the source server, and writes backup_label
-   * unless it is null.
+   * unless `label` is null.
    * @param label the column `labelfile` of pg_backup_stop(), or null if the clone is atomic
    */
   finishClone(label: string | null): Promise<void>;
@@ -98,19 +98,19 @@ export interface DataDirectory {
   becomeStandby(): Promise<void>;
   /** Sends SIGTERM with PostgreSQL's account, which cannot signal processes of other accounts. */
   terminate(pids: readonly number[]): Promise<void>;
-  /** See guardTablespaces(). */
+  /** Makes pg_tblspc read-only on a standby, and writable otherwise (tablespaces.ts says why). */
   guardTablespaces(): Promise<void>;
-  /** See placeTablespaces(). */
+  /** Prepares a standby whose replay stopped at a tablespace to continue (placeTablespaces()). */
   placeTablespaces(log: string): Promise<SegmentEdit[] | null>;
-  /** The end of the last valid WAL record. @param replayed see positionOnDisk() */
+  /** The end of the last valid WAL record. Reading starts at `replayed`, or at the redo point. */
   walEnd(replayed: string | null, signal: AbortSignal): Promise<PromisedPosition>;
   /** The newest timeline whose WAL is present. */
   newestTimeline(): Promise<number>;
   /** The starting points of a timeline and its ancestors, except the first timeline. */
   history(timeline: number): Promise<TimelineFork[]>;
-  /** See reserveTimelines(). */
+  /** Reserves the timeline numbers between the two, so that a promotion chooses `wanted`. */
   reserveTimelines(present: number, wanted: number): Promise<void>;
-  /** See forgetReserved(). */
+  /** Removes the timeline reservations of a failed promotion (reserve-timelines.ts). */
   forgetReserved(): Promise<void>;
   /** Examines the WAL that a dead primary left here. @throws like readLeftWal() */
   leftWal(successor: Successor, signal: AbortSignal): Promise<LeftWal>;
@@ -124,8 +124,8 @@ const kept = new KeptReads();
 const keptText = (file: string): Promise<string | null> => kept.of(file, () => readText(file));
 
 /**
- * Files that cannot be read count as missing: pgorbit must still be able to show a damaged member,
- * so that it can be reinitialized or removed.
+ * Reads the state of a data directory. Files that cannot be read count as missing: pgorbit must
+ * still be able to show a damaged member, so that it can be reinitialized or removed.
  */
 const look = task(
   'look',
@@ -147,7 +147,7 @@ const look = task(
 
 const makeSystem = task('initdb', async (options: InitdbOptions) => {
   await initdb(options);
-  // The files of initdb would count as edited by a person.
+  // The files that initdb wrote lack pgorbit's checksum, so they would count as edited by a person.
   await replaceFile(join(options.dataDir, 'pg_hba.conf'), sealed('pg_hba', []));
   await replaceFile(join(options.dataDir, 'pg_ident.conf'), renderIdent([]));
   return (await readControlFile(options.dataDir)).systemIdentifier;
@@ -218,7 +218,7 @@ const configure = task(
   },
 );
 
-/** Keeps a copy if a person has edited the file. */
+/** Writes pg_hba.conf or pg_ident.conf, and keeps a copy if a person has edited the old file. */
 async function replaceAccessFile(file: string, text: string): Promise<void> {
   const before = await keptText(file);
   if (before === text) return;
@@ -266,7 +266,7 @@ const left = task(
 
 /** Gives access to the data directory `path`, which belongs to `account`. */
 export function openDataDirectory(account: Account, path: string): DataDirectory {
-  /** Whether the last look has shown that the account can read `path` without a bind mount. */
+  /** Whether the last call of look() could read `path` without a bind mount. */
   let direct = false;
   const at = async (): Promise<string> => (direct ? path : reach(path, account.user));
   return {

@@ -32,8 +32,8 @@ const FILES_AT_ONCE = 4;
 export const embeddedPackage = (): string => `@embedded-postgres/linux-${process.arch}`;
 
 /**
- * The package's folder: what a user has installed in `home` for this major version, or else the
- * optional dependency of pgorbit. Null if npm installed neither.
+ * The folder of the npm package. A package that the user has installed in `home` for this major
+ * version is preferred to pgorbit's optional dependency. Null if neither is installed.
  */
 async function packageFolder(home: string, major: number | null): Promise<string | null> {
   const added = join(home, `postgres-${major}`, 'node_modules', embeddedPackage());
@@ -92,9 +92,10 @@ async function copyFolder(source: string, target: string): Promise<void> {
 
 /**
  * Returns the folder with the programs of the embedded PostgreSQL, or null if the package is not
- * installed. Its major version may be another one than `major` if the user has installed none. The first call copies them to `home`, as clones if the file system supports this. The
- * copy gets its final name by a single rename, so that several processes may do this at the same
- * time and none sees an incomplete copy.
+ * installed. If the user has installed no package for `major`, the version may differ. The first
+ * call copies the programs to `home`, as clones if the file system supports this. The copy gets its
+ * final name by a single rename, so that several processes may do this at the same time and none
+ * sees an incomplete copy.
  */
 export async function installEmbedded(
   home: string,
@@ -143,8 +144,8 @@ const asideOf = (target: string): string =>
   `${target}.${process.pid}.${randomBytes(4).toString('hex')}`;
 
 /**
- * Removes incomplete copies of processes that no longer run. The names of these copies contain the
- * process ID.
+ * Removes incomplete copies left by processes that no longer run. The names of these copies contain
+ * the process ID.
  */
 async function removeLeftovers(target: string): Promise<void> {
   for (const name of await readdir(dirname(target))) {

@@ -2,7 +2,7 @@
 import type { ErrorCode, ErrorReport } from '../system/errors.ts';
 
 interface Explanation {
-  /** Matches the server's message. In `message`, `%` stands for the first group. */
+  /** Matches the server's message. Its first capture group replaces `%` in `message`. */
   pattern: RegExp;
   code: ErrorCode;
   message: string;
@@ -196,7 +196,7 @@ export function explainStartFailure(logTail: string): ErrorReport {
   };
 }
 
-/** See LogChildExit() in postmaster.c. Exit codes 0 and 1 are no crash. */
+/** Matches the messages of LogChildExit() in postmaster.c. Exit codes 0 and 1 are not crashes. */
 const CRASHED =
   /LOG:\s+(.* \(PID \d+\) (?:was terminated by .*|exited with exit code (?![01]$)\d+))$/gm;
 

@@ -1,7 +1,7 @@
 /**
  * Fencing kills all processes of a PostgreSQL instance, so that it can acknowledge nothing more.
  * The processes are found by their cgroup, or in /proc if there is no cgroup: the working directory
- * of every PostgreSQL process is the data directory. The postmaster is stopped first, so that it
+ * of every PostgreSQL process is the data directory. The postmaster is suspended first, so that it
  * starts no new backends.
  */
 import { readFileSync } from 'node:fs';
@@ -58,9 +58,8 @@ function folderArgument(pid: number): string | null {
 }
 
 /**
- * Kills every process of the instance, also if its postmaster has died already, and verifies that
- * none is left. May be called repeatedly. Throws `fence-failed` if a process does not die within 15
- * s.
+ * Kills every process of the instance, even if its postmaster has already died, and verifies that
+ * none is left. May be called repeatedly. Throws `fence-failed` if a process survives for 15 s.
  */
 export async function fence(dataDir: string, cgroup: Cgroup | null): Promise<FenceResult> {
   let byCgroup = 0;
@@ -82,7 +81,7 @@ async function killByScan(dataDir: string): Promise<number> {
   for (;;) {
     const found = postgresProcessesIn(dataDir);
     if (found.length === 0) return killed.size;
-    // The postmaster is stopped first, so that it starts no new backends while the others die.
+    // The postmaster is suspended first, so that it starts no new backends while the others die.
     const heads = found.filter((id) => childrenOf(id.pid).length > 0);
     for (const id of heads) if (isAlive(id)) sendSignal(id.pid, 'SIGSTOP');
     const all = withDescendants(postgresProcessesIn(dataDir).map((id) => id.pid))

@@ -12,8 +12,8 @@ beforeEach(() => {
 
 async function fake(version: string): Promise<void> {
   for (const name of ['postgres', 'initdb']) {
-    // Another process writes the file. A child of another test's thread could inherit a descriptor
-    // of this process, and the file could then not be run (ETXTBSY).
+    // `tee` writes the file. If this process opened it for writing, a child of another test's
+    // thread could inherit the descriptor, and running the file would fail with ETXTBSY.
     const input = `#!/bin/sh\necho "${name} (PostgreSQL) ${version}"\n`;
     execFileSync('tee', [join(bin, name)], { input });
     await chmod(join(bin, name), 0o755);

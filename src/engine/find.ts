@@ -9,7 +9,7 @@ import { citusIn, howToInstallCitus, OLDEST_CITUS } from './citus.ts';
 import { run } from '../system/programs.ts';
 
 const DEBIAN = '/usr/lib/postgresql';
-/** npm writes the files of a package one after the other. */
+/** npm may still be writing a package whose `postgres` changed more recently than this. */
 const SETTLED_MS = 10_000;
 
 export interface Engine {
@@ -67,8 +67,8 @@ async function pathEngines(): Promise<Engine[]> {
 }
 
 /**
- * Identifies the files of an installation. Another value means that an update has replaced them.
- * Null if they are missing, or if npm may still be writing them.
+ * Returns a fingerprint of the installed `postgres` program, which changes when an update replaces
+ * the program. Returns null if it is missing, or if npm may still be writing the package.
  */
 export async function buildOf(
   { bin, source, major }: Engine,
@@ -163,8 +163,8 @@ function refuseUnsupported(major: number, what: string): void {
 /**
  * Chooses the PostgreSQL for a manifest: the folder that it specifies, otherwise the newest
  * installed version up to 18 (with Debian's packages before the PATH), and the embedded one only if
- * no other fits. If the manifest specifies a version, it must match. Throws `engine-missing` with the places
- * that were searched and a command that installs PostgreSQL.
+ * no other fits. If the manifest specifies a version, it must match. Throws `engine-missing` with
+ * the places that were searched and a command that installs PostgreSQL.
  */
 export async function findEngine(spec: EngineSpec, home: string): Promise<Engine> {
   if (spec.needsCitus) return engineWithCitus(spec);

@@ -57,7 +57,7 @@ test("the manifest's rules come before the default, and can't lock pgorbit out",
     expect(lines.slice(0, at)).toContain(own);
 });
 
-test("routers get through the manifest's rules, which they apply themselves", () => {
+test("routers are exempt from the manifest's rules, which they apply themselves", () => {
   const rule = 'host all all all reject';
   const memberAddresses = ['10.0.0.2'];
   const line = `host\tall\tall\t10.0.0.2/32\t${scram}`;
@@ -94,7 +94,7 @@ test('connections from other machines need TLS', () => {
   ]);
 });
 
-test('names that would be read as something else are quoted', () => {
+test('names that are keywords or contain special characters are quoted', () => {
   expect(renderHba({ ...input, replicationUser: 'all' })).toContain('local\treplication\t"all"\t');
   expect(renderHba({ ...input, replicationUser: 'a b' })).toContain('\t"a b"\t');
   expect(hbaAddress('a b')).toBe('"a b"');

@@ -1,7 +1,7 @@
 /**
- * Generates pg_hba.conf and pg_ident.conf of a member. By default everyone needs a password, by
- * SCRAM, and TLS from another machine. The replication account may connect only from the cluster's
- * addresses, and only replicate.
+ * Generates pg_hba.conf and pg_ident.conf of a member. By default every connection needs SCRAM
+ * authentication, and connections from other machines need TLS. The replication account may connect
+ * only from the cluster's addresses, and only for replication.
  */
 import { isIP } from 'node:net';
 import { sealed } from './sealed-file.ts';
@@ -16,18 +16,18 @@ export interface HbaInput {
   /** Whether the members' hosts run routers, which apply the rules to their clients themselves. */
   routers: boolean;
   /**
-   * Members copy logical slots from one another, for which the replication user has to reach the
-   * database `postgres`.
+   * Whether members synchronize logical slots. The replication account must then be able to connect
+   * to the database `postgres`.
    */
   logicalSlots: boolean;
   /** IP addresses or host names of the group's members and agents. */
   memberAddresses: readonly string[];
   /**
-   * Who may connect beyond the members: `samenet` (every subnet that the server itself has an
-   * address in), `all`, or CIDR blocks and host names; none where it is empty.
+   * The addresses from which clients may connect, in addition to those of the members: `samenet`
+   * (every subnet in which the server has an address), `all`, CIDR blocks or host names.
    */
   clients: readonly string[];
-  /** Whether connections to an address that is not a loopback one have to use TLS. */
+  /** Whether connections from addresses other than loopback must use TLS. */
   tls: boolean;
   /** Whether the members' hosts log in as any user with a certificate (node-certificate.ts). */
   citus?: boolean | undefined;
@@ -35,7 +35,7 @@ export interface HbaInput {
 
 const KEYWORDS = new Set(['all', 'samehost', 'samenet']);
 
-/** A field that is no keyword and holds no character that ends a field. */
+/** Quotes a name if it is a keyword of pg_hba.conf or contains special characters. */
 const quote = (word: string): string =>
   /^[A-Za-z0-9_][A-Za-z0-9_-]*$/.test(word) &&
   !KEYWORDS.has(word.toLowerCase()) &&
@@ -43,7 +43,7 @@ const quote = (word: string): string =>
     ? word
     : `"${word.replaceAll('"', '""')}"`;
 
-/** An IP address with the mask of one host; names and CIDR blocks as they are. */
+/** Appends the mask of a single host to an IP address. Host names and CIDR blocks get no mask. */
 export function hbaAddress(address: string): string {
   const family = isIP(address);
   if (family === 0) return /^[A-Za-z0-9_.:/-]+$/.test(address) ? address : `"${address}"`;
@@ -51,11 +51,12 @@ export function hbaAddress(address: string): string {
 }
 
 /**
- * The whole file. PostgreSQL uses the first line that matches the connection type, database, user
- * and address, and refuses the connection if none does (documentation, "The pg_hba.conf File"). The
- * lines for pgorbit's own accounts come first, so that no rule of the manifest can lock them out,
- * and the default comes last. `all` as a database does not match physical replication, but it
- * matches logical replication, with which the replication account could read a whole database.
+ * Returns the text of pg_hba.conf. PostgreSQL uses the first line that matches the connection type,
+ * database, user and address, and refuses the connection if none does (documentation, "The
+ * pg_hba.conf File"). The lines for pgorbit's own accounts come first, so that no rule of the
+ * manifest can lock them out, and the default comes last. `all` as a database does not match
+ * physical replication, but it matches logical replication, with which the replication account
+ * could read a whole database.
  */
 export function renderHba(input: HbaInput): string {
   const members = [...new Set(input.memberAddresses.map(hbaAddress))].sort();
@@ -98,5 +99,5 @@ export function renderHba(input: HbaInput): string {
   return sealed('pg_hba', lines);
 }
 
-/** The whole pg_ident.conf. pgorbit needs no mappings of its own. */
+/** Returns the text of pg_ident.conf. pgorbit needs no mappings of its own. */
 export const renderIdent = (mappings: readonly string[]): string => sealed('pg_ident', mappings);

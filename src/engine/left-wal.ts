@@ -1,7 +1,7 @@
 /**
- * Examines the WAL that a dead primary left on the shared volume, and whether it is complete. A
- * crash, even of the machine, does not remove flushed WAL. So if WAL is missing, it was damaged or
- * deleted, and acknowledged commits are lost with it.
+ * Checks whether the WAL that a dead primary left on the shared volume is complete. A crash, even
+ * of the machine, does not remove flushed WAL. So if WAL is missing, it was damaged or deleted, and
+ * acknowledged commits are lost with it.
  */
 import { join } from 'node:path';
 import { PgorbitError } from '../system/errors.ts';
@@ -37,7 +37,7 @@ export interface LeftWal {
    * is a sign of damage.
    */
   end: { lsn: string; laterSegment: string | null } | null;
-  /** The reason why flushed WAL must be missing, or null if there is none. */
+  /** Evidence that flushed WAL is missing, as a message, or null if there is no such evidence. */
   doubt: string | null;
 }
 

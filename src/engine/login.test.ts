@@ -8,7 +8,7 @@ import { listenOnLoopback } from '../system/testing/fixtures.ts';
 
 const PASSWORD = 'correct-horse';
 
-/** Answers the first packet of each connection with `answer`, and keeps whatever comes. */
+/** Answers the first packet of each connection with `answer`, and records all received data. */
 async function impostor(answer: Buffer): Promise<{ port: number; heard: () => string }> {
   const heard: Buffer[] = [];
   const server = createServer((socket) => {

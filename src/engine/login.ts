@@ -1,12 +1,12 @@
 /**
- * Opens a connection of node-postgres without ever giving the password away. By default that client
- * answers whatever a server asks for, so that whoever took the port of a member that is down could
- * collect passwords. This is libpq's `require_auth=scram-sha-256`.
+ * Connects with node-postgres without revealing the password, like libpq's
+ * `require_auth=scram-sha-256`. By default node-postgres uses any method that the server requests,
+ * so a program that has taken the port of a stopped member could collect passwords.
  */
 import type { Client } from 'pg';
 import { PgorbitError } from '../system/errors.ts';
 
-/** Not in pg's types: the connection below the client. */
+/** The internal connection of a node-postgres client, which its type definitions omit. */
 interface Connection {
   stream: { destroy(): void };
   /** Sends a PasswordMessage in clear text or as MD5; SCRAM has methods of its own. */
@@ -18,15 +18,15 @@ interface Connection {
 const connectionOf = (client: Client): Connection =>
   (client as unknown as { connection: Connection }).connection;
 
-/** Ends the connection at once, also to a server that does not answer. */
+/** Closes the connection at once, even if the server does not answer. */
 export const cut = (client: Client): void => connectionOf(client).stream.destroy();
 
 /**
- * Connects, and insists that the server proves to know the password, too.
- * @param password what `client` was made with; where it is empty the server need not ask for any.
- * (The client itself may have found another one in the environment.)
- * @throws PgorbitError `unsafe` where the server asks for the password in another way, or not at
- * all; else what pg throws. The connection is closed then.
+ * Connects, and requires the server to prove by SCRAM that it knows the password, too.
+ * @param password the password with which `client` was created. If it is empty, no proof is
+ * required. (`client.password` may differ, because node-postgres also reads the environment.)
+ * @throws PgorbitError `unsafe` if the server requests the password by another method or not at
+ * all; otherwise the errors of node-postgres. After an error the connection is closed.
  */
 export async function login(client: Client, password: string): Promise<Client> {
   const connection = connectionOf(client);
@@ -38,7 +38,7 @@ export async function login(client: Client, password: string): Promise<Client> {
   connection.password = () =>
     connection.emit('error', refusal('asks for the password in clear text or as MD5'));
   let proven = password === '';
-  // Emitted before the client checks the signature; a wrong one fails connect().
+  // This event precedes the check of the server's signature. If that check fails, connect() throws.
   connection.once('authenticationSASLFinal', () => (proven = true));
   try {
     await client.connect();

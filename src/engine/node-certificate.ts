@@ -1,8 +1,8 @@
 /**
- * The client certificate with which the nodes of Citus connect to each other. Citus connects in the
- * name of the user whose statement it executes, and does not know this user's password.
+ * The client certificate with which the nodes of Citus connect to each other. Citus connects as the
+ * user whose statement it executes, and does not know this user's password.
  *
- * The certificate is its own authority, so agents do not accept it, and servers accept no other.
+ * The certificate is self-signed, so agents reject it. Servers accept no other client certificate.
  * Every host derives it from the agents' password, so it changes whenever the passwords do.
  */
 import { createHmac, createPrivateKey, createPublicKey, sign, X509Certificate } from 'node:crypto';
@@ -22,7 +22,7 @@ const ED25519 = hex('300506032b6570');
 const BEFORE_SEED = hex('302e020100300506032b657004220420');
 const COMMON_NAME = hex('0603550403');
 
-/** Returns the certificate and its key as PEM. Ed25519 makes the same signature each time. */
+/** Returns the certificate and its key as PEM. Ed25519 signatures are deterministic. */
 export function nodeCertificate({ agent }: Pick<Accounts, 'agent'>): { cert: string; key: string } {
   const seed = createHmac('sha256', agent.password).update('node certificate').digest();
   const key = createPrivateKey({

@@ -1,4 +1,7 @@
-/** Starts, adopts, watches and stops a postmaster. It continues to run when the agent exits. */
+/**
+ * Starts, watches and stops a postmaster. The postmaster continues to run when the agent exits, and
+ * the next agent adopts it, that is, finds and watches it again.
+ */
 import { writeFileSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -25,9 +28,7 @@ import { reach } from '../system/reach.ts';
 import { guardTablespacesTask } from './tablespaces.ts';
 
 export interface StartOptions extends Plan {
-  /**
-   * The agent opens this file, so that it may be in a folder where PostgreSQL's user cannot write.
-   */
+  /** The agent opens this file, so PostgreSQL's account needs no write access to its folder. */
   logFile: string;
   cgroup: Cgroup | null;
   /** Passed on the command line, so that they override all configuration files. */
@@ -146,10 +147,10 @@ async function upAndHolding(
 }
 
 /**
- * Returns the postmaster that runs in a data directory, whoever started it, or null. After a crash,
- * postmaster.pid remains, and another program may have the same process ID. So the process must run
- * `postgres` in that folder and as this account, and must not be a backend. The start time in the
- * file is no proof, because the system clock may have been changed since.
+ * Returns the postmaster that runs in a data directory, no matter who started it, or null. After a
+ * crash, postmaster.pid remains, and another program may have the same process ID. So the process
+ * must run `postgres` in that folder and as this account, and must not be a backend. The start time
+ * in the file is no proof, because the system clock may have been changed since.
  * @param pid the process ID in postmaster.pid
  */
 export function findPostmaster(

@@ -55,8 +55,9 @@ export async function checkBeforeStart(plan: Plan): Promise<void> {
 /**
  * PostgreSQL considers a lock file valid if kill(pid, 0) finds its process (see CreateLockFile() in
  * src/backend/utils/init/miscinit.c). This is also true for a zombie. If a postmaster is killed
- * after its agent, it remains a zombie until process 1 reaps it, which never happens in a container
- * without an init process. A zombie holds no resources, so its lock file can be removed.
+ * after its agent has exited, it remains a zombie until process 1 reaps it, which never happens in
+ * a container without an init process. A zombie holds no resources, so its lock file can be
+ * removed.
  */
 async function clearZombieLock(file: string): Promise<void> {
   const pid = Number((await readText(file))?.split('\n')[0]);

@@ -39,8 +39,8 @@ export async function refuseBadSettings(engine: Engine, spec: ClusterSpec): Prom
 }
 
 /**
- * `postgres -C` exits before PostgreSQL checks this. @returns the problem, or null if there are
- * connections that are not reserved
+ * Returns an error message if all connections are reserved, otherwise null. PostgreSQL checks this
+ * too, but `postgres -C` exits before that check.
  */
 export function reservesAll(settings: Readonly<Record<string, string>>): string | null {
   const reserved =

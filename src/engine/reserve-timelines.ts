@@ -1,8 +1,9 @@
 /**
  * Makes a promotion create exactly the timeline that was assigned to it. PostgreSQL uses the first
  * number for which it finds no history file (findNewestTimeLine() in timeline.c). But a candidate
- * whose promotion was cancelled may have created a timeline that this server does not know. So its
- * number is reserved by a history file without a parent timeline, which no standby ever follows.
+ * whose promotion was cancelled may have created a timeline that this server does not know. Such
+ * numbers are therefore reserved, each by a history file without a parent timeline, which no
+ * standby ever follows.
  */
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

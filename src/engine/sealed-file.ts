@@ -1,17 +1,17 @@
 /**
- * Files that pgorbit writes into a data directory, where people may edit them. The first line has a
- * checksum of the others, so that an edited file is recognized by any agent, even after a restart,
- * and in any copy of the data directory.
+ * Detects edits of files that pgorbit writes into a data directory. The first line of such a file
+ * contains a checksum of the remaining lines, so any agent recognizes an edited file, even after a
+ * restart or in a copy of the data directory.
  */
 import { createHash } from 'node:crypto';
 
-/** @param key the key in the manifest with which people change the file */
+/** Prepends the checksum line, which tells people to edit `key` in the manifest instead. */
 export function sealed(key: string, lines: readonly string[]): string {
   const text = lines.map((line) => `${line}\n`).join('');
   return `# Written by pgorbit, which undoes all changes. Use \`${key}\` in the manifest. Checksum: ${sumOf(text)}\n${text}`;
 }
 
-/** Whether the text is not as pgorbit has written it. */
+/** Whether the text differs from what pgorbit wrote. */
 export function isEdited(text: string): boolean {
   const [, sum, rest] =
     /^# Written by pgorbit[^\n]* Checksum: ([0-9a-f]+)\n([^]*)$/.exec(text) ?? [];

@@ -1,10 +1,10 @@
-/** How the servers of a group use TLS, by the settings that the manifest has for them. Pure. */
+/** Pure functions that derive from a group's settings how its servers use TLS. */
 import { isOff } from './settings.ts';
 import { isLocal, type RemoteTls } from '../wire/remote-tls.ts';
 
 /**
- * `cluster`: with certificates of the cluster's own authority, which is the default. `own`: with
- * files that the user names in `settings`. `off`: `ssl` is off there.
+ * `cluster` (the default): servers use certificates from the cluster's authority. `own`: they use
+ * the files that the user names in `settings`. `off`: the user has turned `ssl` off.
  */
 export type ServerTls = 'cluster' | 'own' | 'off';
 
@@ -13,7 +13,7 @@ export function serverTls(settings: Readonly<Record<string, string>>): ServerTls
   return settings['ssl_cert_file'] === undefined ? 'cluster' : 'own';
 }
 
-/** What clients demand of these servers. @param ca the cluster's authorities, PEM */
+/** The TLS options for clients of such servers. @param ca the cluster's CA certificates as PEM */
 export function remoteTlsOf(kind: ServerTls, ca: string): RemoteTls | undefined {
   if (kind === 'off') return undefined;
   return kind === 'own' ? { rejectUnauthorized: false } : { ca };
@@ -23,7 +23,7 @@ export function remoteTlsOf(kind: ServerTls, ca: string): RemoteTls | undefined 
 export const hasRequireAuth = (major: number): boolean => major >= 16;
 
 /**
- * Whether a server at this address shows a certificate, and its replicas verify it. Without
+ * Whether a server at this address needs a certificate for its replicas to verify. Without
  * `require_auth` that is necessary on loopback addresses, too: a replica would send its password to
  * any program that has taken the port of a stopped server.
  * @param major null if it is unknown

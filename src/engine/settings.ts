@@ -382,7 +382,7 @@ const REMOVED: readonly { name: string; in: number; instead: string }[] = [
 export function withCitus(settings: Readonly<Record<string, string>>): Record<string, string> {
   const libraries = settings['shared_preload_libraries']?.match(/[^\s,]+/g) ?? [];
   return {
-    // A session can have several connections to each datanode, and each prepares a transaction.
+    // A session can have several connections to a datanode, each with a prepared transaction.
     max_connections: '300',
     max_prepared_transactions: String(2 * (Number(settings['max_connections']) || 300)),
     // Citus has a background process in each database.
@@ -392,7 +392,7 @@ export function withCitus(settings: Readonly<Record<string, string>>): Record<st
     'citus.enable_recurring_outer_join_pushdown': 'off',
     'citus.enable_statistics_collection': 'off',
     ...settings,
-    // The agents finish transactions that are in doubt: see sharding/citus/upkeep.ts.
+    // The agents, not Citus, resolve in-doubt transactions (sharding/citus/upkeep.ts).
     'citus.recover_2pc_interval': '-1',
     // Citus has to be the first library.
     shared_preload_libraries: [...new Set(['citus', ...libraries])].join(', '),
@@ -401,7 +401,7 @@ export function withCitus(settings: Readonly<Record<string, string>>): Record<st
 
 /**
  * The settings for Citus that depend on the version of PostgreSQL. With presorted aggregates, Citus
- * gives wrong results for count(DISTINCT) beside an aggregate with ORDER BY.
+ * gives wrong results for count(DISTINCT) combined with an aggregate with ORDER BY.
  */
 export const citusSettingsFor = (major: number): Record<string, string> =>
   major >= 16 ? { enable_presorted_aggregate: 'off' } : {};

@@ -1,6 +1,6 @@
 /**
- * One connection to one server, for the agent's own statements: opened when needed, opened again
- * after it broke.
+ * A connection to one server for the agent's own statements. It is opened on first use, and
+ * reopened if it was lost.
  */
 import { connect } from 'node:net';
 import { isAbsolute, join } from 'node:path';
@@ -16,9 +16,9 @@ export interface SqlTarget {
   port: number;
   user: string;
   password: string;
-  /** `postgres` when it is left out. */
+  /** The default is `postgres`. */
   database?: string;
-  /** 2000 when it is left out. */
+  /** The default is 2000. */
   connectTimeoutMs?: number;
   /** How TLS is used if the server is on another machine. By default it is not used. */
   remoteTls?: RemoteTls | undefined;
@@ -29,9 +29,7 @@ export interface SqlTarget {
 }
 
 export interface QueryOptions {
-  /**
-   * How long an answer may take; 5000 when it is left out. Afterwards the connection is dropped.
-   */
+  /** How long to wait for the result before the connection is closed. The default is 5000. */
   timeoutMs?: number;
   /** Keeps the statement prepared under this name, so that the server plans it only once. */
   name?: string;
@@ -42,8 +40,8 @@ const QUERY_TIMEOUT_MS = 5_000;
 const CLOSE_TIMEOUT_MS = 1_000;
 
 /**
- * The settings of pgorbit's own sessions. They are sent with the connection, so that they override
- * ALTER ROLE, ALTER DATABASE and the server's configuration.
+ * The settings of pgorbit's own sessions. They are sent in the startup packet, so that they
+ * override ALTER ROLE, ALTER DATABASE and the server's configuration.
  */
 export const OWN_SETTINGS = [
   'statement_timeout=0',
@@ -52,16 +50,16 @@ export const OWN_SETTINGS = [
   'idle_session_timeout=0',
   'default_transaction_read_only=off',
   'role=none',
-  // Whoever may create operators or functions in a schema on the search path could have them run
-  // with the agent's rights ("Writing SECURITY DEFINER Functions Safely" in PostgreSQL's manual).
+  // A user who may create operators or functions in a schema on the search path could run them with
+  // the agent's privileges ("Writing SECURITY DEFINER Functions Safely" in PostgreSQL's manual).
   'search_path=pg_catalog,pg_temp',
 ];
 
-/** Each agent looks after its own server, so Citus must not repeat its commands on other nodes. */
+/** Each agent manages its own server, so Citus must not propagate an agent's commands. */
 const ONLY_THIS_NODE = 'citus.enable_ddl_propagation=off';
 
 /**
- * Settings that only a superuser may make. With them, the agent gets in even if a library is
+ * Settings that only a superuser may change. They let the agent connect even if a library is
  * missing or an event trigger refuses every login.
  */
 export const superuserSettings = (major: number): string[] => [
@@ -73,8 +71,8 @@ export const superuserSettings = (major: number): string[] => [
 export const TOO_MANY_CONNECTIONS = '53300';
 
 /**
- * SQLSTATE classes 08 and 57P ("PostgreSQL Error Codes"), a connection that failed and a server
- * that starts or stops; and the socket's own.
+ * Matches socket errors, and the SQLSTATEs 08xxx (the connection failed) and 57Pxx (the server is
+ * starting or stopping). See "PostgreSQL Error Codes" in the manual.
  */
 const AWAY = /^(?:08...|57P..|ECONN[A-Z]+|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|EPIPE)$/;
 
@@ -85,11 +83,11 @@ export function isAway(error: unknown): boolean {
   // A server that stops removes its Unix socket.
   const { code, syscall } = error as NodeJS.ErrnoException;
   if (code === 'ENOENT' && syscall === 'connect') return true;
-  // What pg says of a connection that ended has no code.
+  // node-postgres reports a closed connection with an error that has no code.
   return AWAY.test(code ?? '') || error.message.startsWith('Connection terminated');
 }
 
-/** Why a server that runs does not answer its agent; null if it is only starting or stopping. */
+/** Explains why a running server failed the agent's query; null if it is starting or stopping. */
 export function whyUnanswered(error: unknown): ErrorReport | null {
   const said = error instanceof DatabaseError && !isAway(error) ? error.message : null;
   if (said === null && errnoOf(error) !== 'timed-out') return null;
@@ -105,14 +103,14 @@ export type Sql = Pick<SqlSession, 'query' | 'close'>;
 
 interface Session {
   client: Client;
-  /** Whether the server takes simple queries only, which have no parameters. */
+  /** Whether the connection supports only the simple query protocol, which has no parameters. */
   simple: boolean;
 }
 
 /**
- * Statements run one after the other. Errors are pg's own, with SQLSTATE in `code` (or the socket's
- * errno); an answer that does not come in time is PgorbitError `timed-out`, and then nobody knows
- * whether the statement ran.
+ * Runs statements one after the other. Throws the errors of node-postgres, whose `code` is the
+ * SQLSTATE or the socket's errno. A timeout throws PgorbitError `timed-out`; it is then unknown
+ * whether the statement was executed.
  */
 export class SqlSession {
   readonly #target: SqlTarget;
@@ -123,7 +121,7 @@ export class SqlSession {
     this.#target = target;
   }
 
-  /** The rows. `params` take the places $1, $2 ... */
+  /** Runs a statement and returns its rows. `params` are the values of $1, $2 and so on. */
   async query<T extends object = Record<string, unknown>>(
     text: string,
     params: readonly unknown[] = [],
@@ -161,8 +159,8 @@ export class SqlSession {
   }
 
   /**
-   * Opens another connection, without a login, and closes it when the server has answered. A login
-   * takes several times as long.
+   * Checks that the server responds to new connections: opens one, and closes it after the first
+   * response. It does not log in, which would take several times as long.
    * @throws the errors of the socket, and PgorbitError `timed-out`
    */
   async greet(): Promise<void> {
@@ -186,14 +184,14 @@ export class SqlSession {
     }
   }
 
-  /** Ends the connection; a server that does not answer is cut off. Later queries fail. */
+  /** Closes the connection, by force if the server does not answer. Later queries fail. */
   async close(): Promise<void> {
     this.#closed = true;
     const client = (await this.#session?.catch(() => undefined))?.client;
     this.#session = undefined;
     if (client === undefined) return;
     const timer = setTimeout(() => cut(client), CLOSE_TIMEOUT_MS);
-    await client.end().catch(() => undefined); // a connection that broke is closed as well
+    await client.end().catch(() => undefined); // A broken connection is already closed.
     clearTimeout(timer);
   }
 
@@ -211,8 +209,8 @@ export class SqlSession {
   }
 
   /**
-   * Walsenders have connections of their own, and execute SQL as well ("Streaming Replication
-   * Protocol"). So the agent gets in while clients use up all others.
+   * If clients occupy all connection slots, the agent connects to a walsender instead. Walsenders
+   * have separate slots, and can execute SQL too ("Streaming Replication Protocol" in the manual).
    */
   async #open(lost: () => void): Promise<Session> {
     try {
@@ -247,7 +245,7 @@ export class SqlSession {
       ssl: tlsTo(target.host, target.remoteTls) ?? false,
       ...more,
     } as ClientConfig);
-    // A broken idle connection is no error: the next query opens another.
+    // A broken idle connection is not an error: the next query opens another.
     let open = false;
     const end = (): void => {
       if (open) lost();
@@ -264,7 +262,7 @@ export class SqlSession {
   }
 }
 
-/** `text` with the values of $1, $2 ... in it. Arrays are those of names. */
+/** Replaces $1, $2 and so on in `text` by literals. Arrays may contain only names. */
 const withParameters = (text: string, params: readonly unknown[]): string =>
   text.replaceAll(/\$(\d+)/g, (_, number: string) => {
     const value = params[Number(number) - 1];

@@ -34,8 +34,8 @@ interface Place {
 }
 
 /**
- * Prevents a standby from creating links in pg_tblspc, and allows it to all other servers. This is
- * called before each start, and after a promotion.
+ * Makes pg_tblspc read-only on a standby, so that replay cannot create links there, and writable on
+ * all other servers. This is called before each start, and after a promotion.
  */
 export async function guardTablespaces(dataDir: string): Promise<void> {
   const isThere = (name: string): Promise<boolean> => exists(join(dataDir, name));
@@ -56,7 +56,7 @@ export const guardTablespacesTask = task('guard-tablespaces', ({ dataDir }: Plac
  *
  * @param log the server's last messages
  * @returns the changes in its WAL, which must also be made in segments that restore_command
- * provides; null if there was nothing to do, so that the server has stopped for another reason
+ * provides; null if there was nothing to do, which means that the server stopped for another reason
  */
 async function placeTablespaces(
   dataDir: string,
@@ -80,11 +80,11 @@ export const placeTablespacesTask = task(
 );
 
 /**
- * Repeats the recovery of a copy that stops at tablespaces, until it succeeds.
+ * Runs the recovery of a copied data directory, and restarts it each time it stops at a tablespace.
  *
  * @param recover starts the server, and waits until it has recovered
  * @param place stops the server if it still runs, and calls placeTablespaces()
- * @param change makes the changes in segments that restore_command provides
+ * @param change applies the edits to the segments that restore_command provides
  * @throws the last error of `recover`
  */
 export async function recoverPastTablespaces<T>(

@@ -24,7 +24,7 @@ export async function timelinesOf(walDir: string, segmentSize: number): Promise<
 
 /**
  * The timelines whose history files are in `walDir`. A history file without a parent timeline only
- * reserves a number (reserve-timelines.ts), so that `begun` is false.
+ * reserves a number (reserve-timelines.ts), and has `begun: false`.
  */
 export async function historiesIn(walDir: string): Promise<{ timeline: number; begun: boolean }[]> {
   const found: { timeline: number; begun: boolean }[] = [];

@@ -33,8 +33,8 @@ export function* checkCommit({ group, at, isValid }: GroupInput): Problems {
     );
   if (rolesValid && areValid('preferred_primary')) yield* checkPreferred(group, at);
 
-  // A disconnected primary may keep running after another member was promoted. With a quorum it
-  // can't acknowledge commits then, but without one it would.
+  // A disconnected primary may keep running after another member was promoted. With quorum commit
+  // it can't acknowledge commits then, but with asynchronous commit it would.
   if (
     areValid('storage', 'commit', 'failover', 'without_majority') &&
     group.storage === 'local' &&

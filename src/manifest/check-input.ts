@@ -1,8 +1,8 @@
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
 
 /**
- * The verdict of the engine on a setting. `reason` is printed after a colon. `major` is null if the
- * version is not known yet.
+ * Checks whether a PostgreSQL setting is allowed. In the error message, `reason` follows a colon.
+ * `major` is the PostgreSQL major version, or null if it is not known yet.
  */
 export type CheckSetting = (
   name: string,
@@ -14,7 +14,7 @@ export interface CheckInput {
   spec: ClusterSpec;
   /** The manifest as written, which shows what was specified explicitly. */
   raw: unknown;
-  /** Returns false if the structure at the path, or at one of its parents, is already wrong. */
+  /** Returns false if the schema check found an error at this path or at one of its parents. */
   isValid: (...path: string[]) => boolean;
   checkSetting: CheckSetting;
 }

@@ -38,7 +38,7 @@ function* checkSource(group: GroupSpec, member: MemberSpec, path: string[]): Pro
       `\`${member.name}\` and \`${source}\` would follow each other`,
       'a source that does not follow this member',
     );
-  // A role that no member has at present is allowed: the primary is the source until one has it.
+  // `source` may name a role that no member has yet. The standby then follows the primary.
   else if (!others.includes(source) && !ROLES.includes(source))
     yield inValue(
       path,

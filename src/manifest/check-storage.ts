@@ -92,8 +92,8 @@ function insteadOfVolume(group: GroupSpec, member: MemberSpec): string {
 }
 
 /**
- * Checks that no two members on a machine share a folder or are nested in each other's, and that no
- * folder is inside a volume or contains one.
+ * Checks that the folders of two members on the same machine do not overlap, and that no member's
+ * folder overlaps with a volume. Folders overlap if they are equal or one contains the other.
  */
 export function* checkFolders({ spec, isValid }: CheckInput): Problems {
   const taken: { machine: string; folder: string; who: string }[] = [];

@@ -1,6 +1,6 @@
 /**
- * Checks that the parts of a manifest are consistent with each other. Each check ignores parts
- * whose structure is already wrong.
+ * Checks that the parts of a manifest are consistent with each other. Each check skips the parts in
+ * which the schema check (structure.ts) has already found an error.
  */
 import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from './routers.ts';
 import { checkHbaRule, checkIdentMapping } from '../engine/access-rules.ts';
@@ -15,7 +15,7 @@ import { membersOf, type CheckInput, type GroupInput } from './check-input.ts';
 import { suggest } from './words.ts';
 import { isOff } from '../engine/settings.ts';
 
-/** Returns all problems between parts, in no particular order. */
+/** Returns all inconsistencies, in no particular order. */
 export function checkConsistency(subject: CheckInput): Problem[] {
   const inGroups = (check: (input: GroupInput) => Problems): Problem[] =>
     Object.values(subject.spec.groups).flatMap((group) => [
@@ -228,7 +228,7 @@ function* checkPorts({ spec, isValid }: CheckInput): Problems {
     }
 }
 
-/** A common spelling for the addresses of this machine. */
+/** Normalizes an address for comparison; `localhost` and `::1` become 127.0.0.1. */
 function plainAddress(address: string): string {
   const lower = address.toLowerCase().replace(/\.$/, '');
   return lower === 'localhost' || lower === '::1' ? '127.0.0.1' : lower;
@@ -247,7 +247,7 @@ function* checkAccess({ raw, at, isValid }: GroupInput): Problems {
   }
 }
 
-/** The nodes of Citus recognize each other by a client certificate (engine/node-certificate.ts). */
+/** Refuses settings that break the client certificates of Citus (engine/node-certificate.ts). */
 function* checkCitus({ group: { name, settings, usesCitus } }: GroupInput): Problems {
   for (const [key, value] of Object.entries(usesCitus ? settings : {}))
     if (key === 'ssl_ca_file' || (key === 'ssl' && isOff(value)))

@@ -37,7 +37,7 @@ function refused(
 }
 
 type Edit = (spec: ClusterSpec) => void;
-/** Makes edits that assign values to one part of the spec. */
+/** Returns a factory for edits that assign values to one part of the spec. */
 const editsOf =
   <T extends object>(part: (spec: ClusterSpec) => T) =>
   (values: Partial<T>): Edit =>
@@ -237,14 +237,14 @@ describe('a change that is impossible in a running cluster is refused', () => {
     ['- group main (3 members, refused)', cluster({ groups: {} })],
   ])('%s', (line, change) => expect(refused(change)).toBe(line));
 
-  it('a driver that was set explicitly', () => {
+  it('changing a driver that was set explicitly', () => {
     expect(refused(driver('reflink'), driver('btrfs'))).toBe(
       '~ volume main: driver btrfs → reflink (refused)',
     );
     expect(lines(demo(), demo(driver('btrfs')))).toEqual(['~ volume main: driver auto → btrfs']);
   });
 
-  it('another major version than the one that is running, if that is known', () => {
+  it('changing the major version of PostgreSQL', () => {
     expect(refused(version(18), version(17))).toBe('~ engine postgres: version 17 → 18 (refused)');
     expect(lines(demo(), demo(version(18)), 18)).toEqual([]);
     expect(lines(demo(), demo(version(18)), 17)[0]).toBe(
@@ -253,7 +253,7 @@ describe('a change that is impossible in a running cluster is refused', () => {
     expect(lines(demo(version(18)), demo(), 18)).toEqual([]);
   });
 
-  it('standby_of, unless the cluster was created with it; it may be omitted later', () => {
+  it('adding or changing standby_of, although it may be removed', () => {
     const of = (standbyOf: string) => cluster({ standbyOf });
     expect(refused(of('shop'))).toMatch(/standby_of none → shop/);
     expect(refused(of('shop'), of('store'))).toMatch(/standby_of store → shop/);

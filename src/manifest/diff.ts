@@ -50,7 +50,7 @@ export function diffSpecs(
     });
   }
   const major = running ?? after.engine.version;
-  // These groups can be removed, because their rows move to other datanodes first.
+  // Unlike other groups, datanodes can be removed: their rows move to other datanodes first.
   const datanodes = new Set(
     Object.values(before.groups).flatMap((g) => g.sharding?.datanodes ?? []),
   );
@@ -366,7 +366,7 @@ function memberChanges(group: string, b: MemberSpec, a: MemberSpec): Change[] {
       a.role,
       elected(a.role) && elected(b.role) ? 'switchover' : otherRole,
     ),
-    // If the manifest no longer names a port, the present one is kept.
+    // If the manifest no longer names a port, the current one is kept.
     ...compare('port', portText(b.port), portText(a.port ?? b.port), 'restart'),
   ];
 }
@@ -414,8 +414,8 @@ const minus = (
 ): Change => ({ ...BARE, op: '-', kind, name, group, detail, refused });
 
 /**
- * Returns a function that compares one field of an object, and gives no change or one. Its last
- * argument says what a change needs, or why it is refused.
+ * Returns a function that compares one field of an object, and returns a list of at most one
+ * change. Its argument `effect` says what the change needs, or why it is refused.
  */
 function fieldsOf(kind: Change['kind'], name: string, group: string | null = null) {
   return (

@@ -271,7 +271,7 @@ function checked(edited: string, intended: Data, what: string): string {
 
 /**
  * Converts a document to plain data in which each YAML alias has its own copy. checked() can then
- * see that an edit has changed the places of aliases as well.
+ * detect that an edit of an anchored value has also changed the aliases that refer to it.
  */
 const dataOf = (doc: Document.Parsed): Data => JSON.parse(JSON.stringify(doc.toJS() ?? {})) as Data;
 

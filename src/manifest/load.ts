@@ -85,8 +85,8 @@ function plainData({ doc }: Parsed): { raw: unknown } | { flaw: string } {
 }
 
 /**
- * Returns a function that says whether a path is valid: neither the path nor a parent has an error,
- * and no misspelt key was probably meant to be this one.
+ * Returns a function that says whether a path is valid. A path is invalid if it or one of its
+ * parents has an error, or appears to be misspelt in the manifest.
  */
 function validityOf(structure: readonly Problem[]): (...path: string[]) => boolean {
   const bad = structure.flatMap((p) =>

@@ -56,7 +56,7 @@ const rangeOf = (node: Node): Range => ({
 const resolve = (doc: Document.Parsed, node: Node | null): unknown =>
   isAlias(node) ? node.resolve(doc) : node;
 
-/** Returns the last pair with this key, since the last one counts, or else one from a merge key. */
+/** Finds the pair with this key. The last duplicate wins; merge keys (`<<`) are searched next. */
 function findPair(doc: Document.Parsed, map: YAMLMap, key: string): Pair | undefined {
   const own = map.items.findLast((p) => isScalar(p.key) && String(p.key.value) === key);
   if (own) return own;

@@ -1,13 +1,13 @@
 /**
- * Checks names: those of hosts, volumes, groups and members, which are used in folders, slots and
- * application names, and those of settings.
+ * Checks the names of settings, hosts, volumes, groups and members. The last four are restricted
+ * because they appear in folder names, replication slot names and application_name.
  */
 import type { ClusterSpec } from '../model/spec.ts';
 import { type Problem, valueAt, inKey } from './problem.ts';
 
 /**
- * Together with a prefix, and with `_` instead of `-`, a name must be a valid slot name. PostgreSQL
- * allows up to 63 characters of [a-z0-9_] (replication/slot.c).
+ * A slot name consists of a prefix and such a name, with `_` instead of `-`. PostgreSQL allows up
+ * to 63 characters of [a-z0-9_] in slot names (replication/slot.c).
  */
 export const NAME = /^[a-z][a-z0-9-]{0,30}$/;
 export const NAME_RULE =

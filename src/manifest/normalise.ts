@@ -123,7 +123,7 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
     requireTls: (value['require_tls'] as boolean | undefined) ?? GROUP.requireTls,
     logger: logger(mapping(value['logger'])),
     archive: archive(value['archive'], baseDir),
-    // Nobody could use a sharded cluster without a coordinator.
+    // A sharded group has a router by default, because the router serves as its coordinator.
     router: router(value['router'] ?? value['sharding'] !== undefined),
     members: each(value['members'], (member, v) => memberOf(member, v, onlyHost, baseDir)),
   };
@@ -186,7 +186,7 @@ function shardingOf(
 ): Pick<GroupSpec, 'sharding'> {
   if (gtm['sharding'] === undefined) return {};
   const value = mapping(gtm['sharding']);
-  // By default, coordinators run where the routers of another group would.
+  // By default, a coordinator runs on each host that the `router` settings select.
   const routers = router(gtm['router']) ?? ROUTER;
   const byDefault = hostsOf(hosts, routers).map(({ name }, i) => [
     `co${i + 1}`,
@@ -221,8 +221,8 @@ function memberOf(name: string, value: unknown, onlyHost: string, baseDir: strin
 }
 
 /**
- * Setting names are converted to lower case. PostgreSQL ignores their case, so two spellings of one
- * name would both be written.
+ * Converts setting names to lower case. PostgreSQL ignores their case, and otherwise one setting
+ * could appear twice in the configuration file.
  */
 function settings(value: unknown): Record<string, string> {
   const found: Record<string, string> = {};

@@ -27,9 +27,7 @@ export interface Parsed {
   doc: Document.Parsed;
   lines: LineCounter;
   flaws: Flaw[];
-  /**
-   * False if the text is not valid YAML. Further checks would then only find consequences of this.
-   */
+  /** False if the text is not valid YAML. Further checks would only report follow-on errors. */
   usable: boolean;
 }
 
@@ -52,7 +50,7 @@ const EXPECTED: Partial<Record<ErrorCode, string>> = {
  * because there `0640` is not the same as 640.
  */
 export function parse(text: string): Parsed {
-  // The parser itself leaves out lines after some errors.
+  // Count the lines here, because the parser's own count skips lines after some errors.
   const lines = new LineCounter();
   lines.addNewLine(0);
   for (const { index } of text.matchAll(/\n/g)) lines.addNewLine(index + 1);

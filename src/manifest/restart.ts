@@ -30,8 +30,8 @@ wal_decode_buffer_size wal_level wal_log_hints
 const RELOAD_SINCE: Readonly<Record<string, number>> = { autovacuum_max_workers: 18 };
 
 /**
- * Whether a change of the setting needs a restart. If `major` is null, the version is unknown, and
- * the strictest one counts.
+ * Returns whether a change of the setting needs a restart. If the version is unknown (`major` is
+ * null), returns true if any supported version needs one.
  */
 export function needsRestart(setting: string, major: number | null): boolean {
   const name = setting.toLowerCase();

@@ -1,4 +1,4 @@
-/** Where a group's routers run. Pure. */
+/** Determines on which hosts a group's routers (the proxies for its clients) run. Pure. */
 import type {
   ClusterSpec,
   GroupSpec,
@@ -11,8 +11,8 @@ import type {
 export const ROUTER_ENDPOINTS: readonly RouterEndpoint[] = ['rw', 'ro', 'split'];
 
 /**
- * The hosts that run a router of the group. Hosts that share an address, as in tests, have one
- * between them. A gtm has coordinators instead.
+ * Returns the hosts that run a router of the group. Of several hosts with the same address, as in
+ * tests, only the first runs one. The gtm of a sharded cluster has coordinators instead.
  */
 export function routerHosts(spec: ClusterSpec, { router, sharding }: GroupSpec): HostSpec[] {
   return !router || sharding !== undefined ? [] : hostsOf(spec.hosts, router);

@@ -338,7 +338,7 @@ const Router = shortOrMapping(z.boolean({ error: routerForm }), routerForm, {
     ROUTER.maxLagMs,
     'A replica that is further behind gets no reads.',
   ),
-  // Each step of a switchover has a minute, in which it also needs a checkpoint.
+  // At most 30 s: a switchover step times out after a minute, and must also run a checkpoint.
   drain: duration(
     0,
     30_000,
@@ -468,7 +468,7 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
   })
     .describe('Makes the group the gtm of a sharded cluster. Default: the group is not sharded.')
     .optional(),
-  // YAML reads this as null if all lines below the key are comments.
+  // Nullable, because YAML reads `settings:` as null if all lines below it are comments.
   settings: Settings.nullable().describe(SETTINGS).optional(),
   pg_hba: rules(
     'host all app 10.0.0.0/8 scram-sha-256',

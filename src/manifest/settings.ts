@@ -9,8 +9,8 @@ import { describe } from './words.ts';
 import type { GroupInput, CheckSetting } from './check-input.ts';
 
 /**
- * The engine's own rules. While the version is unknown, rules for particular versions are skipped;
- * they are checked when the member starts.
+ * Checks a setting by the rules in src/engine. While the PostgreSQL version is unknown, rules for
+ * particular versions are skipped; they are checked when the member starts.
  */
 export const ENGINE_CHECK: CheckSetting = (name, value, major) =>
   engineCheck(name, value, major ?? 0);

@@ -4,8 +4,8 @@
 export const PRIVILEGED_PORTS = 1024;
 
 /**
- * Bytes. There must be room for a new member, its WAL up to the first checkpoint, and the
- * structures of the file system; XFS needs at least 300 MB.
+ * The minimum size of a volume in bytes. There must be room for a new member, its WAL up to the
+ * first checkpoint, and the file system's metadata; XFS needs at least 300 MB.
  */
 export const SMALLEST_VOLUME = 512 * 1024 ** 2;
 
@@ -46,8 +46,8 @@ const TIMES: Readonly<Record<string, number>> = {
 };
 
 /**
- * Converts a time with a unit of PostgreSQL (ms, s, min, h, d) to milliseconds. Returns null if the
- * text is not valid. See parseSize.
+ * Converts a time with a unit of PostgreSQL (ms, s, min, h, d; case-sensitive) to milliseconds.
+ * Returns null if the text is not valid.
  */
 export function parseDuration(text: string): number | null {
   const found = /^(\d+(?:\.\d+)?) ?(ms|s|min|h|d)$/.exec(text.trim());

@@ -55,10 +55,7 @@ function distance(a: string, b: string): number {
   return above[b.length]!;
 }
 
-/**
- * The most similar candidate, or undefined if more than a third of the letters differ from all of
- * them.
- */
+/** Returns the candidate most similar to `word`, if at most a third of the letters differ. */
 export function closest(word: string, candidates: readonly string[]): string | undefined {
   const lower = word.toLowerCase();
   let best: string | undefined;

@@ -1,7 +1,7 @@
 /**
  * The loop that runs a member, whatever its role. Each round gathers the facts, decides on one
- * step, takes it, and reports. The loop wakes when the member's orders change or its process ends,
- * so that neither waits for the next round.
+ * step, takes it, and reports. The loop wakes immediately when the member's orders (its goal and
+ * settings) change or its process exits.
  */
 import { toReport, type ErrorReport } from '../system/errors.ts';
 import type { Clock } from '../system/clock.ts';
@@ -31,21 +31,21 @@ interface Controlled<F> {
 }
 
 /**
- * Pause between rounds while the member waits for something, ms. It grows with the time that the
- * member has waited, so that a change is noticed at most a twentieth of that time too late.
+ * The pause between rounds while the member waits for something. Within these limits, the pause is
+ * a twentieth of the time already waited, so polling adds little to the total wait.
  */
 export const WAITING_MS = 50;
 const WAITING_LIMIT_MS = 500;
 /**
- * An upstream that is just starting does not answer, and a member that has just started does not
- * stream yet. Only after this time is the cause determined and reported. ms
+ * How long a member may fail to stream before the cause is determined and reported. A short delay
+ * is normal while the member or its upstream is starting.
  */
 export const UNREACHED_MS = 2_000;
-/** Pause after a failed step, ms. Each further failure doubles it, up to the limit. */
+/** Pause after a failed step. Each further failure doubles it, up to the limit. */
 const RETRY_MS = 200;
 const RETRY_LIMIT_MS = 10_000;
 
-/** The pause after so many failures in a row, ms. */
+/** The pause after the given number of consecutive failures, in milliseconds. */
 export const backOff = (failures: number): number =>
   Math.min(RETRY_LIMIT_MS, RETRY_MS * 2 ** (failures - 1));
 
@@ -85,9 +85,9 @@ export abstract class MemberLoop<F, S extends { do: string }> {
   /** The last facts if they are enough for the first step under new orders; otherwise null. */
   protected knownFacts?(orders: Orders): F | null;
   protected abstract decide(orders: Orders, facts: F): S | Rest;
-  /** @param signal aborts when newer orders, or the agent's end, make the step pointless */
+  /** @param signal aborts when newer orders, or the agent's shutdown, make the step pointless */
   protected abstract take(step: S, signal: AbortSignal): Promise<void>;
-  /** @returns the pause until the next round, ms */
+  /** @returns the pause until the next round, in milliseconds */
   protected abstract rest(step: Rest): Promise<number>;
   /** Stops watching the member's process, which keeps running. */
   protected abstract release(): Promise<void> | void;
@@ -117,19 +117,19 @@ export abstract class MemberLoop<F, S extends { do: string }> {
     this.#bell.ring();
   }
 
-  /** The member waits for nothing any more. */
+  /** Resets the waiting time, because the member's wait is over. */
   protected arrived(): void {
     this.#waitingSince = null;
   }
 
-  /** How long the member has been waiting, ms. */
+  /** How long the member has been waiting, in milliseconds. */
   protected waited(): number {
     const now = this.clock.now();
     this.#waitingSince ??= now;
     return now - this.#waitingSince;
   }
 
-  /** The pause until the next round while the member waits for something, ms. */
+  /** The pause until the next round while the member waits for something, in milliseconds. */
   protected pause(): number {
     return Math.min(WAITING_LIMIT_MS, Math.max(WAITING_MS, this.waited() / 20));
   }
@@ -173,7 +173,7 @@ export abstract class MemberLoop<F, S extends { do: string }> {
     await this.release();
   }
 
-  /** @returns the pause until the next round, ms */
+  /** @returns the pause until the next round, in milliseconds */
   async #round(signal: AbortSignal): Promise<number> {
     const { member } = this;
     try {
@@ -190,7 +190,7 @@ export abstract class MemberLoop<F, S extends { do: string }> {
       if (known === null) this.tell();
       this.arrived();
       await this.#take(step, signal);
-      // The next orders follow a promise soon. Another look would only delay them.
+      // New orders arrive soon after a promise. Gathering the facts again now would delay them.
       return step.do === 'promise' ? WAITING_MS : 0;
     } catch (error) {
       return this.#failed(error, signal);

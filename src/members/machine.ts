@@ -84,7 +84,7 @@ export const MACHINE = {
 
   /** The process ID of the agent. */
   pid: process.pid,
-  /** @throws `postgres-failed` if the process has ended */
+  /** @throws `postgres-failed` if the process has exited */
   async lockOwner(host: string, pid: number, term: number): Promise<LockOwner> {
     const id = identify(pid);
     if (id === null) throw new PgorbitError('postgres-failed', `process ${pid} ended at once`);

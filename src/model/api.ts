@@ -72,7 +72,9 @@ export interface StatusDocument {
   /** The datanodes whose members are being deleted; absent if there are none. */
   leaving?: string[];
   volumes: VolumeStatus[];
-  /** Those of the only group or the only gtm. Otherwise they are null: see `GroupStatus.endpoints`. */
+  /**
+   * The endpoints of the only group or gtm. With several, these are null; each group has its own.
+   */
   endpoints: Endpoints;
 }
 /** Connection URIs with all hosts, without user and password. */
@@ -121,9 +123,9 @@ export interface RouterStatus {
   host: string;
   address: string;
   ports: Record<RouterEndpoint, number | null>;
-  /** Null if it does not run. */
+  /** Null if the router is not running. */
   pid: number | null;
-  /** Why clients can't connect to it; null if they can. */
+  /** Why clients can't connect to the router; null if they can. */
   error: ErrorReport | null;
 }
 /** The state of WAL archiving for a group. */
@@ -155,7 +157,7 @@ export interface MemberStatus {
   lagMs: number | null;
   /** The member that this one streams from; null for a primary, and while it streams from none. */
   upstream: string | null;
-  /** How much WAL the upstream retains for this member's slot, bytes; null if it has no slot. */
+  /** The bytes of WAL that the upstream retains for this member's slot; null without a slot. */
   retainedBytes: number | null;
   /**
    * Whether the member votes in elections and, unless it is the primary, counts for quorum commits.
@@ -179,14 +181,14 @@ export interface VolumeStatus {
   warning: string | null;
 }
 
-/** What a new cluster gets together with a detached standby. */
+/** What is needed to create a new cluster from a detached standby. */
 export interface DetachedStandby {
   detached: Detachment;
   /** The major version of its PostgreSQL. */
   major: number;
   /** The folder whose subfolder `data` is PGDATA. */
   dir: string;
-  /** Whether that folder lies in the agent's home and has to be moved to the new cluster's. */
+  /** Whether `dir` is inside the agent's home, and so must be moved to the new cluster's home. */
   inHome: boolean;
   secrets: SecretsDocument;
 }
@@ -203,11 +205,11 @@ export interface Admission {
 /** A change of a running cluster that leaves everything else in its manifest as it is. */
 export type ClusterEdit =
   | ({ kind: 'add' } & NewMember)
-  /** Members, as `n1` or `main/n1`, with their replication slots and files. */
+  /** Removes members, named as `n1` or `main/n1`, with their replication slots and files. */
   | { kind: 'remove'; members: string[] }
-  /** Adds or removes replicas until there are so many beside the primary. */
+  /** Adds or removes replicas until the group has this many, not counting the primary. */
   | { kind: 'scale'; replicas: number; group?: string | undefined }
-  /** Settings of PostgreSQL; null goes back to the default. */
+  /** Changes PostgreSQL settings; null resets a setting to its default. */
   | { kind: 'set'; settings: Record<string, string | null>; group?: string | undefined };
 
 export interface NewMember {
@@ -220,17 +222,17 @@ export interface NewMember {
   host?: string | undefined;
   /** Default: a free one. */
   port?: number | undefined;
-  /** The folder of its data, absolute; default: in the home of its agent, or on the volume. */
+  /** The absolute path for the member's data. Default: in its agent's home, or on the volume. */
   path?: string | undefined;
-  /** For a standby: a volume of its own, one of the manifest. */
+  /** For a standby: the name of its own volume, which the manifest must define. */
   volume?: string | undefined;
   /** For a standby: the member that it copies and follows, or `primary`, `replica`, `logger`. */
   source?: string | undefined;
-  /** For a standby: the most that its copy may read, bytes a second. */
+  /** For a standby: the rate limit of its base backup, in bytes per second. */
   rate?: number | undefined;
 }
 
-/** What an edit of the manifest comes to. */
+/** The effects of an edit of the manifest. */
 export interface Edited {
   added: string[];
   removed: string[];
@@ -257,7 +259,7 @@ export interface Calls {
   };
   /**
    * Edits the manifest in force. The answer comes when the new one is in force; `GET /v1/status`
-   * then shows how far the members are.
+   * then shows the members' progress.
    * @throws `state-conflict` when somebody else changes the cluster at the same time
    */
   'POST /v1/edit': { request: ClusterEdit; answer: Edited & { revision: number } };
@@ -279,7 +281,7 @@ export interface Calls {
     answer: { secrets: SecretsDocument | null };
   };
   /**
-   * Stores the new password of the superuser. It must have been set on the servers before. Their
+   * Stores the new password of the superuser. The caller must first set it on the servers. The
    * agents set it again if a failover has lost the change.
    */
   'POST /v1/password': { request: { password: string }; answer: Record<string, never> };
@@ -300,8 +302,8 @@ export interface Calls {
     answer: { port: number | null };
   };
   /**
-   * Lines of a member's log, newest last. The answer's `offset` is for the next call; -1 returns
-   * the last `lines` lines.
+   * Returns lines of a member's log, newest last. Pass the answer's `offset` to the next call to
+   * continue reading; the offset -1 returns the last `lines` lines.
    */
   'GET /v1/logs': {
     request: { group: string; member: string; offset: string; lines: string };
@@ -353,7 +355,7 @@ export interface Calls {
   };
   'POST /v1/volume/usage': { request: { volume: string }; answer: VolumeStatus };
   /**
-   * Ends the agent. Its members keep running unless `stopMembers` is set. With `leave`, the agent
+   * Stops the agent. Its members keep running unless `stopMembers` is set. With `leave`, the agent
    * is also removed from the cluster.
    */
   'POST /v1/shutdown': {
@@ -397,13 +399,15 @@ export interface Calls {
    * cluster's documents.
    */
   'POST /v1/announce': {
-    /** `seal`: the host's public key for secrets in the state. */
+    /**
+     * `seal` is the public key with which secrets in the agents' state are encrypted for the host.
+     */
     request: { address: string; port: number; seal: string };
     answer: { known: boolean };
   };
   /**
    * The called agent creates a new key and has it certified. `issuer` is the SHA-256 of the CA
-   * certificate that signed.
+   * certificate that signed the new certificate.
    */
   'POST /v1/renew': { request: Record<string, never>; answer: { validTo: string; issuer: string } };
   /** The CA certificates that this agent trusts now, as SHA-256. */
@@ -414,7 +418,7 @@ export interface Calls {
     answer: { next: RotationStep; ca: string };
   };
 
-  /** What this site tells the other one, the cluster with the id `from`. */
+  /** Returns this site's state to the other site. `from` is the caller's cluster id. */
   'GET /v1/site': { request: { from: string }; answer: SiteAnswer };
   /**
    * Makes another cluster the standby site of this one. `peer` says how to reach it and holds the
@@ -430,21 +434,21 @@ export interface Calls {
     answer: { ca: string; cert: string };
   };
   /**
-   * Makes the site `to` the primary site; null means the present standby site. Either site may be
+   * Makes the site `to` the primary site; null means the current standby site. Either site may be
    * asked.
    */
   'POST /v1/site/switchover': { request: { to: string | null }; answer: { to: string } };
   /**
-   * Makes this site the primary one without the other's help. `points` says by group name up to
-   * where its data go.
+   * Promotes this site without the cooperation of the other site. `points` gives the recovery point
+   * of each group, by group name.
    */
   'POST /v1/site/promote': {
     request: { force: boolean };
     answer: { epoch: number; points: Record<string, RecoveryPoint> };
   };
   /**
-   * Ends the relation between the two sites. `told`: the other site was informed. With `destroying`,
-   * this cluster is about to be destroyed, so only the other site's documents change.
+   * Unlinks the two sites. `told` says whether the other site was informed. With `destroying`, this
+   * cluster is about to be destroyed, so only the other site's documents change.
    */
   'POST /v1/site/detach': {
     request: { destroying?: true };

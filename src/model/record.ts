@@ -38,7 +38,7 @@ export type Goal =
    */
   | { kind: 'primary'; slots: string[]; synchronousNames: string; change: number }
   /**
-   * Follow `upstream` as a standby. A member without data of its present incarnation first gets a
+   * Follow `upstream` as a standby. A member without data of its current incarnation first gets a
    * clone or a base backup.
    * - `name`: the application_name, such as `n2@7`. It holds the term, so that an acknowledgement
    *   counts in that term only.
@@ -64,8 +64,8 @@ export type Goal =
    * Promise the term: store it durably, disconnect from the upstream so that no acknowledgement for
    * an older term can be sent any more, and only then read and report the WAL position
    * (`MemberReport.promised`). Follow nobody until the next goal.
-   * - `synchronousNames`, `slots`: those of the goal `promote`, set in advance on the member that
-   *   will probably be elected.
+   * - `synchronousNames`, `slots`: the values of the goal `promote`, set in advance on the member
+   *   that will probably be elected.
    */
   | { kind: 'promise'; synchronousNames?: string; slots?: string[] }
   /**
@@ -77,7 +77,7 @@ export type Goal =
    */
   | {
       kind: 'promote';
-      /** See Promotion.firstTried. */
+      /** Copied from `Promotion.firstTried`; used to recognize a promotion by hand. */
       firstTried?: Record<string, number>;
       predecessors: Predecessor[];
       acceptLoss: boolean;
@@ -85,7 +85,7 @@ export type Goal =
       timeline: number | null;
       catchUp: CatchUp | null;
       atLeast: WalPosition | null;
-      /** See `Promotion.acceptAstray`. */
+      /** Promote the member even though somebody has already promoted it by hand. */
       acceptAstray?: true;
       slots: string[];
     }
@@ -104,10 +104,10 @@ export type Goal =
   /** Stop, and delete everything that pgorbit created for this member. */
   | { kind: 'remove' };
 
-/** A WAL position (LSN) and the timeline that it lies on. */
+/** A WAL position (LSN) and its timeline. */
 export interface WalPosition {
   timeline: number;
-  /** `X/Y` */
+  /** The LSN, written as `X/Y`. */
   lsn: string;
 }
 
@@ -170,18 +170,15 @@ export interface MemberRecord {
    * longer.
    */
   reinitAttempts: number;
-  /**
-   * How the next incarnation is made from existing data: `rewind` rewinds them, `copy` replaces
-   * them by a new copy.
-   */
+  /** How the member is reinitialized: by rewinding its data, or by replacing them with a copy. */
   reinitMethod: 'rewind' | 'copy';
 }
 
 /** A change of primary in progress. */
 export interface Promotion {
   /**
-   * Shared storage, after a failed attempt: the term in which each candidate was first tried, unless
-   * it may have accepted writes before.
+   * The term in which each candidate was first tried. Set only on shared storage, after a failed
+   * attempt. A member that may have accepted writes before it became a candidate has no entry.
    */
   firstTried?: Record<string, number>;
   /**
@@ -204,16 +201,16 @@ export interface Promotion {
    */
   atLeast: WalPosition | null;
   /**
-   * The members that may have accepted writes, in that order: the old primary, then every candidate
-   * whose promotion was abandoned, since it may have got as far as accepting writes. Empty if their
-   * storage is lost for good.
+   * The members that may have accepted writes, in chronological order: the old primary, then every
+   * candidate whose promotion was abandoned, since it may have got as far as accepting writes.
+   * Empty if their storage is permanently lost.
    */
   predecessors: Predecessor[];
   /** The primary before the promotion; null if there was none. */
   primary: string | null;
   /**
    * Shared storage: an administrator accepted the loss of WAL that can't be read from the
-   * predecessors. This applies to the present candidate only.
+   * predecessors. This applies to the current candidate only.
    */
   acceptLoss: boolean;
   /**
@@ -224,8 +221,8 @@ export interface Promotion {
   /** Number of candidates that have failed. Each further attempt waits longer. */
   attempts: number;
   /**
-   * The members that somebody had promoted by hand before the first election of this promotion.
-   * Their latest WAL is not the group's.
+   * The members that somebody had promoted by hand before the first election of this promotion. The
+   * WAL that they have written since is not part of the group's history.
    */
   strays?: string[];
   /**
@@ -245,7 +242,7 @@ export type Operation =
       from: string;
       to: string;
       step: 'checkpoint' | 'stop' | 'promote';
-      /** Whether logical slots may be lost that the new primary does not have yet. */
+      /** Whether to proceed even if logical slots have not been copied to the new primary yet. */
       losesSlots?: boolean;
     }
   | { id: string; kind: 'promote'; to: string; acceptLoss: boolean }
@@ -295,8 +292,8 @@ export interface ArchiveRecord {
   /** The repository, as in `ArchiveSettings`. */
   to: string;
   /**
-   * Whether the repository contains WAL. If it does and is then missing, for example because a disk
-   * is not mounted, it must not be created again.
+   * Whether WAL has been archived to the repository. If so, a missing repository must not be
+   * created again: its disk may merely be unmounted.
    */
   begun: boolean;
   /**
@@ -312,7 +309,7 @@ export interface ArchiveRecord {
 
 export interface GroupRecord {
   group: string;
-  /** Set for a datanode that was added to a running cluster: the gtm as whose copy it begins. */
+  /** For a datanode added to a running cluster: the gtm from which its initial data are copied. */
   copyOf?: string;
   /** PostgreSQL's system identifier, in decimal; null until the first member has run initdb. */
   systemIdentifier: string | null;
@@ -350,13 +347,13 @@ export interface GroupRecord {
 }
 
 /**
- * What a user may request for a group. The answer is an id at once; the leading agent then carries
- * out the operation.
+ * An operation that a user requests for a group. The request returns an id at once, and the leading
+ * agent then carries out the operation.
  */
 export type OperateRequest =
   | { kind: 'switchover'; group: string; to: string | null }
   /**
-   * With `acceptLoss`, WAL that can't be read from the old primary is given up. Such a request may
+   * With `acceptLoss`, WAL that can't be read from the old primary is discarded. Such a request may
    * also replace a promotion that fails for that reason.
    */
   | { kind: 'promote'; group: string; member: string; force: boolean; acceptLoss?: boolean }

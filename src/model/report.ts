@@ -26,25 +26,25 @@ export interface Follower {
 }
 
 /**
- * Something about a running member that a person has to know or put right: mostly that somebody
- * changed what the cluster relies on.
+ * A condition of a running member that an administrator must know about or correct. In most cases
+ * somebody has changed a setting or file on which the cluster relies.
  */
 export interface MemberProblem {
-  /** Stable word for scripts; its event has it as its kind. */
+  /** A stable identifier for scripts. It is also the `kind` of the problem's event. */
   code: string;
   /**
-   * `warning`: the group does not do all that it should, and counts as degraded. `info`: somebody
-   * may have wanted it so.
+   * `warning`: the group is impaired, and counts as degraded. `info`: the condition may be
+   * intentional.
    */
   level: 'info' | 'warning';
   message: string;
-  /** What to do. */
+  /** How to correct the problem. */
   hint: string;
-  /** ISO 8601: when the member's agent first saw it. */
+  /** When the member's agent first saw the problem, in ISO 8601 format. */
   since: string;
 }
 
-/** The code of a problem of a server to which its replicas can't connect. */
+/** The problem code that a server reports if its replicas can't connect to it. */
 export const REPLICAS_REFUSED = 'replicas-refused';
 
 export interface LogicalSlot {
@@ -58,9 +58,9 @@ export interface LogicalSlot {
 
 /** PostgreSQL releases, such as `18.7`. */
 export interface Release {
-  /** The one that the server runs. */
+  /** The release that the server is running. */
   runs: string;
-  /** The one that its host has installed, with which the server would start again. */
+  /** The release installed on the host, which the server would run after a restart. */
   installed: string;
 }
 
@@ -71,7 +71,7 @@ export interface MemberReport {
   /** The incarnation and term that the data directory is marked with; 0 if there are no data. */
   incarnation: number;
   term: number;
-  /** Whether the agent has looked for data under the present goal and found none. */
+  /** Whether the agent has looked for data under the current goal and found none. */
   empty: boolean;
   /** The value of `MemberRecord.restarts` that the running postgres was started for. */
   restarts: number;
@@ -94,7 +94,7 @@ export interface MemberReport {
   received: string | null;
   /** `host:port` of the upstream while the WAL receiver is streaming, else null. */
   streamingFrom: string | null;
-  /** Time since the last message from the upstream in ms, while the WAL receiver is streaming. */
+  /** Milliseconds since the upstream's last message; null unless the WAL receiver is streaming. */
   heardMs: number | null;
   /**
    * The oldest LSN that a logger still has; null for other members, which keep WAL according to
@@ -110,7 +110,7 @@ export interface MemberReport {
   logicalSlots?: LogicalSlot[];
   /**
    * The members that stream from this one. `term` comes from the application_name and is null if
-   * that holds none.
+   * the name contains no term.
    */
   followers: Follower[];
   /**
@@ -118,9 +118,9 @@ export interface MemberReport {
    * older term could be sent any more.
    */
   promised: ({ term: number } & PromisedPosition) | null;
-  /** The present value of synchronous_standby_names on a primary. */
+  /** The current value of synchronous_standby_names on a primary. */
   synchronousNames: string | null;
-  /** The change of the voters that a primary has applied: see `VoterChange.number`. */
+  /** The `VoterChange.number` of the last change of the voters that a primary has applied. */
   change: number | null;
   /**
    * Forks of a running primary's timeline and its ancestors, except timeline 1, which has no
@@ -133,7 +133,7 @@ export interface MemberReport {
   /** Changed settings that take effect only after a restart. */
   pendingRestart: string[];
   problems: MemberProblem[];
-  /** The last goal that was reached completely. The decision waits for it. */
+  /** The last goal that the member has fully reached. The decider's rules wait for this value. */
   reached: Goal['kind'] | null;
   /** The term of the record on which the agent acted when it wrote this report. */
   goalTerm: number;
@@ -146,16 +146,16 @@ export interface MemberReport {
    * this is false even while other processes of the server are left and `pid` is still set.
    */
   cleanStop: boolean | null;
-  /** Where the WAL of a primary ends that was stopped cleanly because of the goal `stop`, else null. */
+  /** The end of a primary's WAL after the goal `stop` has shut it down cleanly; otherwise null. */
   stoppedAt: WalPosition | null;
   error: ErrorReport | null;
-  /** How many times in a row the present goal has failed. */
+  /** How many times in a row the current goal has failed. */
   failures: number;
 }
 
 /** How far a group's WAL has been archived. */
 export interface ArchiveProgress {
-  /** The member that WAL is taken from, or was last. */
+  /** The member from which WAL is being received, or was last received. */
   source: string | null;
   timeline: number | null;
   /** All WAL before this LSN is stored durably in the repository; `X/Y`. */
@@ -172,7 +172,7 @@ export interface ArchiveProgress {
 /** The router of a group on the reporting host. */
 export interface RouterReport {
   group: string;
-  /** Null if it does not run. */
+  /** Null if the router is not running. */
   pid: number | null;
   error: ErrorReport | null;
 }
@@ -187,8 +187,8 @@ export interface ArchiveReport extends ArchiveProgress {
   /** `waiting`: no WAL arrives, `error` says why. `stopped`: the process does not run. */
   state: 'starting' | 'streaming' | 'waiting' | 'stopped';
   /**
-   * An upper bound for the age of the oldest WAL that the source has and the repository lacks, ms;
-   * 0 if it lacks none.
+   * An upper bound, in milliseconds, for the age of the oldest WAL that the source has and the
+   * repository lacks; 0 if the repository lacks none.
    */
   behindMs: number | null;
   error: ErrorReport | null;
@@ -201,10 +201,10 @@ export interface ArchiveGap {
   to: string;
 }
 
-/** The point up to which a copy of the data goes. */
+/** The point up to which a copy of the data has replayed WAL. */
 export interface RecoveryPoint {
   timeline: number;
-  /** `X/Y` */
+  /** The LSN, written as `X/Y`. */
   lsn: string;
   /**
    * Commit or abort time of the last replayed transaction, ISO 8601; null if none was replayed

@@ -1,4 +1,6 @@
-/** Clusters of two sites: the document that each site keeps, and what the sites tell each other. */
+/**
+ * Types for two linked clusters (sites): each site's document, and the state that they exchange.
+ */
 import type { AgentAddress } from './agents.ts';
 import type { WalPosition, Endpoint, GroupRecord } from './record.ts';
 
@@ -18,7 +20,7 @@ export interface SiteDocument {
   side: 0 | 1;
   peer: PeerSite;
   handOver: HandOver | null;
-  /** The epoch of a hand-over that this site has declined for good; 0 if there is none. */
+  /** The epoch of a hand-over that this site has permanently declined; 0 if there is none. */
   declined: number;
   /**
    * The WAL position that each group must have before it gets a primary in this epoch; null: any
@@ -36,10 +38,7 @@ export interface PeerSite {
   agents: AgentAddress[];
   /** Addresses of its hosts, whose members may replicate from this site. */
   addresses: string[];
-  /**
-   * Its CA certificates, and the client certificate with its key that the other site issued for
-   * this one.
-   */
+  /** The other site's CA certificates, and the client certificate and key for connecting to it. */
   ca: string;
   cert: string;
   key: string;
@@ -69,7 +68,7 @@ export interface SiteAnswer {
   } | null;
   agents: AgentAddress[];
   addresses: string[];
-  /** Its CA certificates, PEM. */
+  /** The answering site's CA certificates, in PEM format. */
   ca: string;
   groups: Record<string, SiteGroup>;
 }
@@ -94,7 +93,7 @@ export interface SiteStatus {
   epoch: number;
   peer: {
     cluster: string;
-    /** The role that it reported last; null if it has not answered yet. */
+    /** The role that the other site last reported; null if it has not answered yet. */
     role: 'primary' | 'standby' | null;
     epoch: number | null;
     /** Time since its last answer in ms; null if there was none. */
@@ -108,7 +107,7 @@ export interface SiteStatus {
   note: string | null;
   groups: {
     name: string;
-    /** How much WAL the standby site lacks, bytes. */
+    /** How many bytes of WAL the standby site lacks. */
     lagBytes: number | null;
     position: WalPosition | null;
     /** The newest timeline and where it forks from its parent. */

@@ -55,7 +55,7 @@ export interface MemberSpec {
    * unavailable the standby follows the primary. Null: the primary.
    */
   source: string | null;
-  /** Rate limit for a standby's base backup, bytes per second; null: no limit. */
+  /** The rate limit of a standby's base backup, in bytes per second; null for no limit. */
   rate: number | null;
 }
 
@@ -63,16 +63,16 @@ export interface MemberSpec {
 export interface LoggerSettings {
   /** Whether old WAL is removed at all. */
   purge: boolean;
-  /** Time between two purges, ms. */
+  /** Time between two purges, in milliseconds. */
   purgeEveryMs: number;
-  /** How much of the newest WAL is always kept, bytes. */
+  /** How many bytes of the newest WAL are always kept. */
   keepBytes: number;
-  /** WAL beyond that is kept for this long, ms, as long as it does not exceed `maxBytes`. */
+  /** Older WAL is kept for this many milliseconds, provided that `maxBytes` is not exceeded. */
   keepMs: number;
   maxBytes: number;
-  /** A follower that has sent nothing for this long is disconnected, ms. */
+  /** A follower that has sent nothing for this many milliseconds is disconnected. */
   sendTimeoutMs: number;
-  /** The largest WAL message that is sent to a follower, bytes. */
+  /** The largest WAL message that is sent to a follower, in bytes. */
   packetBytes: number;
 }
 
@@ -88,10 +88,7 @@ export interface ArchiveSettings {
    * has one, else the primary.
    */
   source: 'primary' | 'logger' | 'replica' | null;
-  /**
-   * How often the part of the current segment that has arrived is stored durably in the repository,
-   * ms.
-   */
+  /** The interval at which the partial segment is flushed to the repository, in milliseconds. */
   flushMs: number;
   /** The hosts that may archive; null: every host that has a member of the group. */
   hosts: string[] | null;
@@ -103,19 +100,19 @@ export interface RouterSettings {
   hosts: string[] | null;
   /** The ports, which are the same on all hosts; null: not chosen yet. */
   ports: Record<RouterEndpoint, number | null>;
-  /** What reads through `split` see that run on a replica. */
+  /** Which commits a read through the `split` endpoint is guaranteed to see on a replica. */
   consistency: 'session' | 'global' | 'eventual';
-  /** The processes of one router that serve clients. Missing in the documents of earlier versions. */
+  /** The number of worker processes per router. Absent in the documents of earlier versions. */
   workers?: number;
-  /** Connections of one router to one member at most. */
+  /** The maximum number of connections from one router to one member. */
   connections: number;
-  /** Clients of one endpoint at most. */
+  /** The maximum number of clients of one endpoint. */
   clients: number;
-  /** How long a request waits for a server, ms. */
+  /** How long a request waits for a server, in milliseconds. */
   waitMs: number;
-  /** A replica that is further behind gets no reads, ms. */
+  /** A replica that lags by more than this many milliseconds gets no reads. */
   maxLagMs: number;
-  /** A switchover lets statements finish that need less than this, ms. */
+  /** How long a switchover waits for running statements to finish, in milliseconds. */
   drainMs: number;
 }
 
@@ -146,23 +143,20 @@ export interface GroupSpec {
   recloneAbove: number;
   /** The kind of checkpoint that is run before a clone. */
   checkpoint: 'fast' | 'spread';
-  /** How long a primary's host may be silent before a replica takes over, ms. */
+  /** How long a primary's host may be silent before a replica takes over, in milliseconds. */
   electionTimeoutMs: number;
   /**
-   * How long to wait in addition before a failed primary is replaced, ms. It remains the primary if
-   * it comes back in time.
+   * An additional wait before a failed primary is replaced, in milliseconds. A primary that
+   * recovers within this time keeps its role.
    */
   electionDelayMs: number;
   /** The member that becomes the primary again once it keeps up; null: any. */
   preferredPrimary: string | null;
-  /** A voter is removed again if its addition is not confirmed within this time, ms. */
+  /** A voter is removed again if its addition is not confirmed within this many milliseconds. */
   membershipTimeoutMs: number;
-  /** A new member becomes a voter once it lags by no more than this, bytes. */
+  /** A new member becomes a voter once it lags by no more than this many bytes. */
   joinLagBytes: number;
-  /**
-   * With `commit: async`, a replica that lags by more than this is not promoted automatically,
-   * bytes.
-   */
+  /** With `commit: async`, the maximum lag in bytes of a replica that is promoted automatically. */
   electableLagBytes: number;
   /**
    * Local storage: what a healthy primary does when its agent has lost contact with the majority of
@@ -188,7 +182,7 @@ export interface GroupSpec {
 export interface ShardingSettings {
   /** What divides statements among the datanodes: the coordinators, or the extension Citus. */
   engine: 'postgres' | 'citus';
-  /** The groups that have the rows, in this order. */
+  /** The ordered list of the groups that store the rows. */
   datanodes: string[];
   coordinators: Record<string, CoordinatorSpec>;
 }
@@ -215,9 +209,7 @@ export interface ClusterSpec {
 
 /** The document at SECRETS_KEY: the PostgreSQL accounts of the cluster. */
 export interface SecretsDocument extends Accounts {
-  /**
-   * Passwords that were replaced, the newest first: a server that was down meanwhile still has them.
-   */
+  /** Previous passwords, newest first. A server that was down during a change still uses them. */
   former?: Record<keyof Accounts, string>[];
 }
 

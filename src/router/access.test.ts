@@ -18,7 +18,7 @@ async function refusal(rules: string[], client: Partial<Stranger> = {}): Promise
   );
 }
 
-it('takes the first rule that applies, and lets others try', async () => {
+it('applies the first matching rule, and admits clients that match none', async () => {
   const rules = ['host all ann 10.1.0.0/16 scram-sha-256', 'host all all 10.0.0.0/8 reject'];
   expect(await refusal(rules)).toBeNull();
   expect(await refusal(rules, { address: '192.168.0.1' })).toBeNull();
@@ -58,7 +58,7 @@ it('refuses physical replication that no rule allows', async () => {
   expect(await refusal([], { replicates: true })).toContain('no pg_hba.conf entry');
 });
 
-it('refuses those whom it could not authenticate as the rule says', async () => {
+it('refuses a client whose rule requires an unsupported method', async () => {
   expect(await refusal(['hostssl all all all cert'])).toContain("can't authenticate");
   expect(await refusal(['hostssl all all all scram-sha-256 clientcert=verify-ca'])).toContain(
     "can't authenticate",

@@ -19,10 +19,10 @@ export interface Stranger {
 }
 
 /**
- * Returns the check of a client's startup parameters for ServerConnection.handshake().
- * The parameters have to mean the same here as to the server (ProcessStartupPacket()), or a client
- * could get around a rule by another spelling.
- * @param rules undefined to admit everybody
+ * Returns the function with which ServerConnection.handshake() checks a client's startup
+ * parameters. It must interpret them as the server does (ProcessStartupPacket()), or a client could
+ * bypass a rule by spelling a parameter differently.
+ * @param rules undefined to admit every client
  */
 export const admission =
   (rules: AccessRules | undefined, socket: Pick<Socket, 'remoteAddress'>) =>
@@ -56,7 +56,7 @@ export class AccessRules {
   readonly #rules: Rule[];
   readonly #isMember: (user: string, role: string) => Promise<boolean>;
 
-  /** @param rules valid rules, see checkHbaRule() */
+  /** @param rules rules that checkHbaRule() has accepted */
   constructor(
     rules: readonly string[],
     isMember: (user: string, role: string) => Promise<boolean>,

@@ -1,6 +1,6 @@
 /**
- * The database `pgorbit` of a router, in which administrators look at it and hold it up. The
- * commands are those that users of pgbouncer know.
+ * The router's virtual database `pgorbit`, in which administrators inspect and pause the router.
+ * The commands are modeled on those of pgbouncer.
  */
 import { once } from 'node:events';
 import {
@@ -18,9 +18,9 @@ export const ADMIN_DATABASE = 'pgorbit';
 export type Table = Record<string, string | number | boolean | null>[];
 
 export interface Administered {
-  /** By the name after SHOW, in upper case. */
+  /** The SHOW commands, keyed by the word after SHOW in upper case. */
   tables: Record<string, () => Promise<Table>>;
-  /** See Servers.pause(). */
+  /** Returns true once no server connection is in use, or false if resume() is called first. */
   pause(): Promise<boolean>;
   resume(): Promise<void>;
   /** Reads the configuration again. */
@@ -36,7 +36,7 @@ export async function administer(client: ServerConnection, router: Administered)
   for (let message = await client.next(); message !== null; message = await client.next()) {
     if (message.type === 'X') break;
     if (message.type !== 'Q') {
-      // psql and all drivers can send simple queries. Sync ends what else they have sent.
+      // Only simple queries are supported. Skip other messages, and report the error at Sync.
       if (message.type !== 'S') continue;
       await client.write(
         Buffer.concat([
@@ -77,7 +77,7 @@ async function run(text: string, router: Administered, signal: AbortSignal): Pro
   throw new ClientError('42601', 'unknown command', { hint: 'SHOW HELP lists the commands.' });
 }
 
-/** A pause that is not complete ends when its administrator disconnects. */
+/** If the administrator disconnects while PAUSE is still waiting, the router resumes. */
 async function pause(router: Administered, gone: AbortSignal): Promise<void> {
   const isPaused = await Promise.race([router.pause(), once(gone, 'abort')]);
   if (isPaused === true) return;
@@ -85,7 +85,7 @@ async function pause(router: Administered, gone: AbortSignal): Promise<void> {
   throw new ClientError('57014', 'the pause was ended before all transactions had finished');
 }
 
-/** SHOW POOLS from the rows of SHOW CLIENTS. The columns have the names that pgbouncer uses. */
+/** Computes SHOW POOLS from the rows of SHOW CLIENTS, with pgbouncer's column names. */
 export function poolsOf(clients: Table): Table {
   const pools = new Map<string, Table>();
   for (const client of clients) {

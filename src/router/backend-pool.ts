@@ -1,13 +1,13 @@
 /**
- * The connections to one server. A session keeps its connection while no other needs it. When all
- * connections are in use, the session that has rested for the longest time gives up its own.
+ * The pool of connections to one server. A session keeps its connection until the pool runs out;
+ * then the session that has rested (been idle outside a transaction) longest releases its own.
  */
 import { PgorbitError } from '../system/errors.ts';
 import { UpstreamError } from '../wire/client.ts';
 import type { Backend } from './backend.ts';
 import { NO_STATE, type SessionState } from './session-state.ts';
 
-/** What the connections of sessions that can share them have in common. */
+/** A class of interchangeable connections. Sessions share only connections of the same kind. */
 export interface Kind {
   /** Equal for equal users, databases and startup parameters. */
   key: string;
@@ -23,9 +23,9 @@ interface Free {
 
 interface Waiting {
   kind: Kind;
-  /** What the session has set: a connection where this is still in force is preferred. */
+  /** The session's settings. A connection that still has them is preferred. */
   state: SessionState;
-  /** performance.now() when the session gives up. */
+  /** The time at which the wait times out, as a value of performance.now(). */
   until: number;
   resolve: (backend: Backend) => void;
   reject: (error: unknown) => void;
@@ -35,10 +35,10 @@ export const TIMED_OUT = new Error('the time is up');
 const vacated = (): PgorbitError =>
   new PgorbitError('host-unreachable', 'the server is not used any more');
 
-/** How long the first connections to a server may hold the others up. */
+/** For how long #opensEnough() limits the number of connections that are opened concurrently. */
 const HEAD_START_MS = 200;
 const FULL_MS = 1_000;
-/** How long a connection may still take to open when the session's time is up. */
+/** How long a connection attempt may continue after the session's wait has timed out. */
 const OPEN_MS = 1_000;
 
 /** too_many_connections in "PostgreSQL Error Codes": the limit of the server, a role or a database. */
@@ -50,7 +50,7 @@ export class BackendPool {
   /** The connections that are open, with the keys of their kinds. */
   readonly #keys = new Map<Backend, string>();
   readonly #free: Free[] = [];
-  /** Connections whose sessions may give them up, in the order in which those began to rest. */
+  /** The connections of resting sessions, the one that has rested longest first. */
   readonly #resting = new Set<Backend>();
   /** The sessions that wait for a connection. The first one is served first. */
   #waiting: Waiting[] = [];
@@ -59,14 +59,14 @@ export class BackendPool {
   #serving = false;
   /** Whether something has changed since the first waiting session could not be served. */
   #changed = false;
-  /** Connections, also those that are being opened. */
+  /** The number of connections, including those that are being opened. */
   #count = 0;
-  /** The server accepts no more connections: sessions share those that there are until then. */
+  /** After a too_many_connections error, the pool does not grow until this time. */
   #fullUntil = 0;
-  /** performance.now() when the first of the present connections was asked for. */
+  /** performance.now() when the pool last began to open a connection while it was empty. */
   #firstAt = 0;
 
-  /** @param limit the number of connections at most */
+  /** @param limit the maximum number of connections */
   constructor(limit: number) {
     this.#limit = limit;
   }
@@ -94,8 +94,8 @@ export class BackendPool {
   }
 
   /**
-   * Ends the waits whose time is up, and closes connections that no session has had for `unusedMs`.
-   * To be called regularly: a timer for each wait would cost more than a short transaction.
+   * Rejects the waits that have timed out, and closes connections that were unused for `unusedMs`.
+   * Call this periodically: a timer for each wait would cost more than a short transaction.
    */
   sweep(now: number, unusedMs: number): void {
     for (const { until, reject } of this.#waiting) if (until <= now) reject(TIMED_OUT);
@@ -108,7 +108,7 @@ export class BackendPool {
     this.#serve();
   }
 
-  /** The session that uses the connection may have to give it up from now on. */
+  /** Records that the connection's session is resting, so it may be asked to release it. */
   rests(backend: Backend): void {
     const isScarce = this.#count >= this.#limit;
     // The order matters only when connections are scarce.
@@ -122,14 +122,14 @@ export class BackendPool {
   }
 
   /**
-   * Takes back a connection, which is closed if it is not usable. What a session has left beside
-   * settings, such as locks, is removed at once.
+   * Takes back a connection, and closes it if it is not usable. If the session may have left more
+   * than settings in it, such as locks, the connection is reset at once.
    */
   release(backend: Backend, usable: boolean): void {
     const key = this.#keys.get(backend);
     if (key === undefined) return;
     this.#resting.delete(backend);
-    // The last client may have been slow to read.
+    // The socket may still be paused because the last client was slow to read.
     backend.resume();
     if (!usable) backend.close();
     else if (backend.state !== null) this.#offer(backend, key);
@@ -140,7 +140,7 @@ export class BackendPool {
       );
   }
 
-  /** Gives the connection to the first waiting session if it fits as it is, or else keeps it. */
+  /** Gives a clean connection to the first waiter if the kinds match, or else marks it free. */
   #offer(backend: Backend, key: string): void {
     if (backend.retired || backend.closed) return backend.close();
     if (this.#waiting[0]?.kind.key === key && backend.state === NO_STATE)
@@ -150,8 +150,8 @@ export class BackendPool {
   }
 
   /**
-   * Closes all connections as soon as their sessions can do without: at once, or at the end of a
-   * transaction. The sessions that wait have to choose a server again.
+   * Closes each connection as soon as its session can release it: at once, or at the end of the
+   * transaction. Waiting sessions have to choose a server again.
    */
   vacate(): void {
     for (const { reject } of this.#waiting.splice(0)) reject(vacated());
@@ -219,8 +219,8 @@ export class BackendPool {
   }
 
   /**
-   * After a failover, all sessions need a connection. If these were opened at once, the first one would
-   * be ready hardly sooner than the last one. So their number doubles step by step.
+   * After a failover, all sessions need a connection. If all were opened concurrently, the first
+   * would be ready hardly sooner than the last. The pool therefore doubles its size step by step.
    */
   #opensEnough(): boolean {
     return (
@@ -231,7 +231,7 @@ export class BackendPool {
   #open(waiting: Waiting): boolean {
     const { kind, resolve, reject } = waiting;
     if (this.#count >= this.#limit || (this.#count > 0 && performance.now() < this.#fullUntil)) {
-      // A free connection of another kind makes room.
+      // Make room by closing a free connection of another kind.
       const other = this.#free.shift();
       if (other === undefined) return false;
       other.backend.close();
@@ -272,7 +272,7 @@ export class BackendPool {
     return true;
   }
 
-  /** Prefers a session whose connection can be used as it is. */
+  /** Prefers a connection of the kind `key`, because any other would have to be reopened. */
   #longestResting(key: string): Backend | undefined {
     let first: Backend | undefined;
     for (const backend of this.#resting) {

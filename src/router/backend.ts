@@ -1,6 +1,6 @@
 /**
- * A connection to one server process of PostgreSQL. The sessions of the router use it in turn. It
- * passes messages on as they come, and reads only those that tell how far the server is.
+ * A connection to one PostgreSQL server process, which the router's sessions use in turn. Messages
+ * are forwarded as they arrive; only those needed to track the protocol state are parsed.
  */
 import type { Socket } from 'node:net';
 import { PgorbitError } from '../system/errors.ts';
@@ -25,7 +25,7 @@ export interface BackendUser {
   reply(bytes: Buffer): boolean;
   /** Everything that was sent has been answered. */
   answered(): void;
-  /** The server has not accepted a named statement. */
+  /** The Parse or Close message for this statement has failed, or was skipped after an error. */
   notPrepared(name: string): void;
   lost(loss: Loss): void;
   /** The server waits for the data of a COPY. */
@@ -33,25 +33,25 @@ export interface BackendUser {
   /** The server reads again after send() has returned false. */
   drained(): void;
   /**
-   * Gives up the server connection, so that another session can use it.
-   * @returns false if the session needs it
+   * Releases the server connection, so that another session can use it.
+   * @returns false if the session still needs the connection
    */
   yieldBackend(): Promise<boolean>;
 }
 
-/** The end of the connection to a server process. */
+/** Describes the loss of the connection to a server process. */
 export interface Loss {
-  /** What the server said before, if it said anything. */
+  /** The fatal error that the server sent before it disconnected, if any. */
   error: ServerError | null;
-  /** How many times the client still waits for ReadyForQuery. */
+  /** The number of ReadyForQuery messages that the client still expects. */
   unanswered: number;
   /** Whether the client has received only a part of a message. */
   partly: boolean;
 }
 
 /**
- * Hears the answer to a request of the router's own: each message, or several CopyData messages that
- * have arrived together.
+ * Receives the answer to one of the router's own requests. It is called once for each message,
+ * except that CopyData messages that arrive together are passed in one call.
  */
 export type Hear = (type: string, messages: Buffer) => void;
 
@@ -71,7 +71,7 @@ interface OwnRequest {
 type Due = 'query' | 'sync' | 'close' | { name: string; hidden: boolean } | OwnRequest;
 
 const HEAD = 5;
-/** Differs from every Parse message. */
+/** Marks a prepared statement whose definition is unknown. It equals no real Parse message. */
 const UNKNOWN = Buffer.from('?');
 const code = (letter: string): number => letter.charCodeAt(0);
 const [READY, ERROR, NOTICE, STATUS, PARSED, CLOSED, COPY_IN, COMPLETE, DATA, NOTIFICATION] = [
@@ -86,7 +86,7 @@ const [READY, ERROR, NOTICE, STATUS, PARSED, CLOSED, COPY_IN, COMPLETE, DATA, NO
   code('d'),
   code('A'),
 ] as const;
-/** Messages that are read. All others are passed on before they have arrived completely. */
+/** The message types that are parsed. Others are forwarded without waiting for their end. */
 const READ: ReadonlySet<number> = new Set([
   READY,
   ERROR,
@@ -103,27 +103,27 @@ export class Backend {
   readonly login: string;
   readonly member: string;
   readonly isReplica: boolean;
-  /** Whether sessions have to leave it: its server is no longer the right one for them. */
+  /** Whether the connection is to be closed as soon as its session can release it. */
   retired = false;
   /**
-   * Stands for the session that may have left more here than `state` tells, such as the values that
-   * currval() returns; null if none has.
+   * Identifies the session that may have left state in the server process that `state` does not
+   * record, such as the values of currval(); null if there is no such session.
    */
   traces: symbol | null = null;
-  /** The connections of one kind share this. */
+  /** Caches the effects of triggers and other stored code. Connections of one kind share it. */
   code = new StoredCode();
   /** The reported settings of the server process, such as `TimeZone`. */
   readonly parameters: Map<string, string>;
   /** The named statements of the server process, by name: the Parse message of each. */
   readonly statements = new Map<string, Buffer>();
   user: BackendUser | null = null;
-  /** What its last session has set; null if that is not known. */
+  /** The state that the last session has left in the server process; null if unknown. */
   state: SessionState | null = NO_STATE;
   status: TransactionStatus = 'I';
   /** Whether the server waits for the data of a COPY. It ignores Sync meanwhile. */
   copiesIn = false;
   closed = false;
-  /** Whether the server has sent an error to the client. Its user resets it. */
+  /** Whether the server has sent an error to the client. The session resets this flag. */
   failed = false;
   readonly #socket: Socket;
   readonly #write: (bytes: Buffer) => boolean;
@@ -150,7 +150,7 @@ export class Backend {
     this.parameters = connection.parameters;
     const { socket, received } = connection.detach();
     this.#socket = socket;
-    // A server that is shutting down says so at once.
+    // Data directly after the login means that the server is shutting down.
     if (received.length > 0) throw connectionLost();
     this.#write = writerOf(socket);
     socket.on('drain', () => this.user?.drained());
@@ -184,13 +184,13 @@ export class Backend {
     return true;
   }
 
-  /** To be called for each message that is answered, in the order in which they are sent. */
+  /** Must be called for each message that gets an answer, in the order of sending. */
   expect(answer: 'query' | 'sync' | 'close' | { name: string; hidden: boolean }): void {
     // The server ignores Sync while it waits for the data of a COPY.
     if (answer !== 'sync' || !this.copiesIn) this.#due.push(answer);
   }
 
-  /** The server process may have any statement of this name, or none: it is closed before its use. */
+  /** Marks this prepared statement as unknown, so that it is closed before its name is reused. */
   doubt(name: string): void {
     this.statements.set(name, UNKNOWN);
   }
@@ -202,7 +202,7 @@ export class Backend {
    */
   async run(sql: string): Promise<(string | null)[][]> {
     const rows: (string | null)[][] = [];
-    // A simple query ends the unnamed statement.
+    // A simple query destroys the unnamed prepared statement.
     this.statements.delete('');
     await this.exchange(query(sql), (type, message) => {
       if (type === 'D') rows.push(parseDataRow(message.subarray(HEAD)));
@@ -234,7 +234,7 @@ export class Backend {
     });
   }
 
-  /** Sends all messages in one packet that are written before the process waits again. */
+  /** Buffers all messages until the next tick, and then sends them in a single write. */
   cork(): void {
     if (this.#corked !== null) return;
     const messages: Buffer[] = (this.#corked = []);
@@ -272,7 +272,7 @@ export class Backend {
       const type = bytes[at]!;
       const length = bytes.readInt32BE(at + 1);
       let end = at + 1 + length;
-      // A notification is for the client, whatever the server does at the moment.
+      // A notification goes to the client even during one of the router's own requests.
       const own = type === NOTIFICATION ? null : this.#ownRequest();
       if (length < 4) return this.#close(null);
       if (end > bytes.length) {
@@ -282,7 +282,7 @@ export class Backend {
         break;
       }
       if (type === ERROR && at > from) {
-        // The session has to send an error of its own after this if the server ends here.
+        // Forward the earlier messages now: after a fatal error, the session sends its own error.
         this.#reply(bytes.subarray(from, at));
         from = at;
       }
@@ -323,7 +323,7 @@ export class Backend {
       this.#skipToReady();
     } else if (type === PARSED || type === CLOSED) {
       const next = this.#due[0];
-      // Close of a portal and Parse of an unnamed statement are expected like all others.
+      // #due also has an entry for each Close of a portal and Parse of the unnamed statement.
       this.#due.shift();
       return !(typeof next === 'object' && 'hidden' in next && next.hidden);
     } else if (type === COPY_IN) {
@@ -364,8 +364,8 @@ export class Backend {
   }
 
   /**
-   * Removes the answers up to ReadyForQuery. After an error, the server has ignored all messages
-   * before the next Sync, so they are not answered.
+   * Removes the entries of #due up to the one for this ReadyForQuery. After an error, the server
+   * skips all messages until the next Sync, so their answers never arrive.
    */
   #skipToReady(): void {
     for (let due = this.#due.shift(); due !== undefined; due = this.#due.shift()) {

@@ -17,7 +17,7 @@ export interface WorkerStart {
   config: RouterConfig;
   /** The agent's topology feed, as the worker reaches it. */
   feed: string;
-  /** This worker's part of `config.connections`. */
+  /** This worker's share of `config.connections`. */
   connections: number;
   paused: boolean;
 }
@@ -30,16 +30,16 @@ export type WorkerCalls = {
   cancel(key: string): Promise<void>;
   cancelOwn(own: OwnProcess): Promise<boolean>;
   show(table: string): Table;
-  /** See Servers.pause(). */
+  /** Returns true once no server connection is in use, or false if resume() is called first. */
   pause(nothing: null): Promise<boolean>;
   resume(nothing: null): void;
-  /** Ends the sessions like Listener.close(), and then the process. */
+  /** Terminates the sessions, giving transactions `drainMs` to finish, and exits. */
   stop(drainMs: number): Promise<void>;
 };
 
-/** What concerns all workers. */
+/** The calls that a worker makes to the supervisor, because they involve all workers. */
 export type SupervisorCalls = {
-  /** Counts a client. Returns false if the endpoint has as many as it may have. */
+  /** Counts a new client. Returns false if the endpoint has reached its limit of clients. */
   enter(endpoint: Endpoint): boolean;
   leave(endpoint: Endpoint): void;
   cancel(key: string): Promise<void>;
@@ -65,7 +65,7 @@ export class Channel<Theirs extends Calls> {
   readonly #unanswered = new Map<number, (answer: Answer) => void>();
   #lastId = 0;
 
-  /** @param ours what the other process may call */
+  /** @param ours the functions that the other process may call */
   constructor(peer: Peer, ours: Calls) {
     this.#peer = peer;
     const handlers = new Map(Object.entries(ours));
@@ -80,7 +80,7 @@ export class Channel<Theirs extends Calls> {
       if ('name' in message) void answer(message, socket);
       else this.#unanswered.get(message.id)?.(message);
     });
-    // Node reports no 'disconnect' while a socket is on its way.
+    // Node does not emit 'disconnect' while a socket is being passed to the other process.
     for (const event of ['disconnect', 'exit', 'error'])
       peer.on(event, () => {
         for (const [id, settle] of this.#unanswered) settle({ id, error: ENDED });
@@ -109,7 +109,7 @@ export class Channel<Theirs extends Calls> {
   }
 
   #send(message: Call | Answer, socket?: Socket): void {
-    // If this fails, the other process has ended, which an event reports.
+    // A failure means that the other process has exited, which the constructor's listeners handle.
     this.#peer.send(message, socket, { keepOpen: true }, () => undefined);
   }
 }

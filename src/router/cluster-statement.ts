@@ -1,7 +1,7 @@
 /**
- * `ALTER SYSTEM DMA`, by which PolarDB's three-node edition changes the members of a cluster. The
- * router has the agent of its host carry it out. The router also answers pg_cancel_backend() for the
- * process IDs that it has given to its clients, which no server knows. This is how pgAdmin cancels.
+ * Cluster statements, which the router answers itself. `ALTER SYSTEM DMA` changes the members, as
+ * in PolarDB's three-node edition; the router passes it to its host's agent. pg_cancel_backend(),
+ * which pgAdmin uses, is answered for process IDs that the router issued, as no server knows them.
  */
 import { commandComplete, dataRow, rowDescription } from '../wire/backend.ts';
 import { int16, message } from '../wire/buffer.ts';
@@ -15,7 +15,7 @@ const KNOWN: [string, (member: string) => MemberOperation][] = [
   [`drop (?:follower|learner) ${MEMBER}`, (member) => ({ kind: 'remove', member })],
   [`change leader to ${MEMBER}`, (to) => ({ kind: 'switchover', to })],
 ];
-/** What PolarDB knows and pgorbit does in another way, with what to do instead. */
+/** PolarDB commands that pgorbit does not support, each with a hint. */
 const OTHERWISE: [string, string][] = [
   [
     `change (?:learner|follower) ${MEMBER} to (?:learner|follower)`,
@@ -48,7 +48,7 @@ export function operationOf(statement: string): MemberOperation {
 const CANCEL = /^select pg_cancel_backend\((\d{10})\)[\s;]*$/i;
 const BOOL_OID = 16;
 
-/** The process ID of CancelKeys whose query the statement cancels, or null. */
+/** If the statement is pg_cancel_backend() of a process ID from CancelKeys, returns that ID. */
 export function canceledBy(statement: string): number | null {
   const pid = CANCEL.exec(statement)?.[1];
   return pid === undefined ? null : Number(pid);
@@ -67,10 +67,10 @@ const BOUND = message('2');
 const CLOSED = message('3');
 const NO_DATA = message('n');
 const NO_PARAMETERS = message('t', int16(0));
-/** Longer than any of these statements. */
+/** A length in bytes that no cluster statement reaches. */
 const LONGEST = 1_000;
 
-/** The statements of a session that reach no server: what is said about them is answered here. */
+/** Tracks a session's cluster statements, and answers the protocol messages that refer to them. */
 export class ClusterStatements {
   readonly #prepared = new Map<string, string>();
   /** The statement that the next Execute message runs. */
@@ -113,7 +113,7 @@ export class ClusterStatements {
   }
 }
 
-/** Spares almost all statements a closer look. */
+/** A cheap test that rules out almost all other statements without decoding their text. */
 function mayBegin(type: string, bytes: Buffer, body: number): boolean {
   if (type !== 'Q' && type !== 'P') return false;
   const first = bytes[type === 'Q' ? body : bytes.indexOf(0, body) + 1] ?? 0;

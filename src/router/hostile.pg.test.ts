@@ -1,4 +1,4 @@
-/** Clients that do not keep to the protocol, or do not read what they have asked for. */
+/** Clients that violate the protocol, or do not read their results. */
 import { connect as connectSocket, type Socket } from 'node:net';
 import { once } from 'node:events';
 import type { Client } from 'pg';
@@ -19,7 +19,7 @@ const MESSAGES = EVERYTHING ? 1_000_000 : 10_000;
 const BATCH = 100;
 const MB = 1024 ** 2;
 
-describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (version) => {
+describe.each(suiteVersions(18).slice(0, 1))('a router in front of PostgreSQL %i', (version) => {
   let server: TestPostgres;
   let router: TestRouter;
   let honest: Client;
@@ -42,7 +42,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
     await router?.stop();
     await server?.destroy();
   });
-  /** Serves those who have been there before, and those who come now. */
+  /** Checks that the router serves both existing and new clients. */
   const serves = async (): Promise<void> => {
     expect(await value(honest, 'select 1')).toBe(1);
     const other = await router.connect();
@@ -83,7 +83,8 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
           socket.write(messages.subarray(0, cut));
           if (random(4) === 0) await sleep(0);
           socket.write(messages.subarray(cut));
-          // Only messages count that the router has read, and after which the session still answers.
+          // Count only messages that the router has read, and after which the session still
+          // answers.
           if (!(await answers(socket, `batch ${i}`))) break;
           read += BATCH;
         }
@@ -127,7 +128,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
     await expect.poll(() => router.clients.length).toBe(1);
   });
 
-  it('keeps little of a huge result whose reader is slow', async () => {
+  it('buffers little of a huge result when the client reads slowly', async () => {
     const socket = await logIn();
     socket.pause();
     const before = process.memoryUsage().rss;
@@ -140,7 +141,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
     socket.destroy();
   });
 
-  it('cancels nothing for those who guess the key', async () => {
+  it('ignores cancel requests with guessed keys', async () => {
     const running = value(honest, 'select 4 from pg_sleep(1)');
     for (let i = 0; i < 200; i += 1) {
       const request = Buffer.alloc(16);
@@ -156,7 +157,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router before PostgreSQL %i', (v
   });
 });
 
-/** Asks until the session answers with `mark`. Returns false if it ends before. */
+/** Sends queries until the session answers with `mark`. Returns false if it ends first. */
 async function answers(socket: Socket, mark: string): Promise<boolean> {
   const heard = new AbortController();
   const hear = (chunk: Buffer): void => {
@@ -207,7 +208,7 @@ const TEXTS = [
 const randomBytes = (random: Random, length: number): Buffer =>
   Buffer.from(Array.from({ length }, () => random(256)));
 
-/** A message of a known type. One in four is cut off somewhere, and goes on with random bytes. */
+/** A message of a known type. One in four is truncated and continued with random bytes. */
 function randomMessage(random: Random): Buffer {
   const type = TYPES[random(TYPES.length)]!;
   const name = (): Buffer => cstring(['', 'a', 'b'][random(3)]!);

@@ -1,4 +1,4 @@
-/** Logs in the clients of one endpoint of a router, and begins their sessions. */
+/** Authenticates the clients of one endpoint (port) of a router, and starts their sessions. */
 import type { Socket } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
 import type { RemoteTls } from '../wire/remote-tls.ts';
@@ -34,9 +34,9 @@ export interface ListenerOptions {
   requireTls?: boolean;
   /** How servers on other machines are verified. */
   remoteTls?: RemoteTls | undefined;
-  /** The keys of this worker's clients. */
+  /** The cancel keys issued to this worker's clients. */
   cancelKeys: CancelKeys;
-  /** What concerns all workers: see SupervisorCalls. */
+  /** Calls that go through the supervisor, because they involve all workers. */
   workers: {
     enter(): Promise<boolean>;
     leave(): void;
@@ -45,7 +45,7 @@ export interface ListenerOptions {
   };
   /** What the commands in the database `pgorbit` act on. */
   administered: Administered;
-  /** Carries out a statement for the cluster, in the name of a user who has logged in. */
+  /** Executes ALTER SYSTEM DMA on behalf of an authenticated user. */
   carryOut?: ((statement: string, user: string, keys: ScramKeys) => Promise<void>) | undefined;
 }
 
@@ -67,9 +67,9 @@ export class Listener {
     Session,
     { user: string; database: string; address: string; since: number }
   >();
-  /** What is known about the statements of each kind of login. */
+  /** Caches which statements are read-only, for each Login.key. */
   readonly #readOnly = new Map<string, ReadOnlyStatements>();
-  /** Also those of clients that have no session. */
+  /** All client sockets, including those that have no session. */
   readonly #sockets = new Set<Socket>();
 
   constructor(options: ListenerOptions) {
@@ -94,8 +94,8 @@ export class Listener {
   }
 
   /**
-   * Ends the sessions: each one as soon as it is outside a transaction, and the last ones after
-   * `drainMs`. A client that has only just connected first gets the time to do what it has come for.
+   * Terminates each session as soon as it is outside a transaction, and the rest after `drainMs`. A
+   * session younger than YOUNG_MS is spared meanwhile, so that it can run its first statements.
    */
   async close(drainMs = 0): Promise<void> {
     const until = performance.now() + drainMs;
@@ -153,7 +153,7 @@ export class Listener {
     const login = this.#loginOf(parameters, client.keys);
     if (parameters.has('replication')) return this.#replicate(client, login);
     const backends = this.#backendsFor(login, client.keys);
-    // A server checks now whether the database exists and whether the user may connect to it.
+    // Acquire a connection now, so that a missing database or privilege makes the login fail.
     const backend = await backends.acquire({
       need: this.#options.endpoint === 'write' ? 'write' : 'read',
       state: NO_STATE,
@@ -180,7 +180,7 @@ export class Listener {
     });
   }
 
-  /** A replication connection has the server to itself. */
+  /** A replication client gets a dedicated connection to the primary. */
   async #replicate(client: ServerConnection, login: Login): Promise<void> {
     const server = await this.#options.servers.connectToPrimary(login);
     const { cancelKeys } = this.#options;
@@ -232,7 +232,7 @@ export class Listener {
 
   #loginOf(parameters: Map<string, string>, keys: ScramKeys | null): Login {
     const { remoteTls, endpoint } = this.#options;
-    // Where no replica is available, reads go to the primary, which must not accept writes either.
+    // Without a replica, the read endpoint uses the primary, and must refuse writes there too.
     const settings = endpoint === 'read' ? { default_transaction_read_only: 'on' } : {};
     return loginOf(parameters, keys, remoteTls, settings);
   }
@@ -244,5 +244,5 @@ const SHUTDOWN = {
 };
 const YOUNG_MS = 3_000;
 const CLOSING_MS = 50;
-/** Without probes, a client whose machine is gone would keep its locks and its server connection. */
+/** Without TCP keepalives, a client whose machine has died would keep its locks and connection. */
 const KEEPALIVE_MS = 60_000;

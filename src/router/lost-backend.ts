@@ -6,23 +6,23 @@ import type { ServerError } from '../wire/backend.ts';
 import type { TransactionStatus } from './backend.ts';
 
 export interface Interrupted {
-  /** The status before the requests that have not been answered. */
+  /** The transaction status before the unanswered requests. */
   status: TransactionStatus;
   /** Whether one of these requests may have committed something. */
   commits: boolean;
   /** Whether these requests only begin a transaction. */
   begins: boolean;
-  /** What the server said last. */
+  /** The server's fatal error, if it sent one. */
   cause: ServerError | null;
 }
 
 export interface Outcome {
   error: ServerError;
-  /** The status in which the session goes on. */
+  /** The transaction status with which the session continues. */
   status: TransactionStatus;
 }
 
-/** See "PostgreSQL Error Codes" for the codes. */
+/** "PostgreSQL Error Codes": 40001 serialization_failure, 08007 transaction_resolution_unknown. */
 export function outcomeOf({ status, commits, begins, cause }: Interrupted): Outcome {
   const detail = cause === null ? {} : { detail: `The server said: ${cause.message}` };
   if (status !== 'I' && !commits)

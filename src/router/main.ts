@@ -1,8 +1,8 @@
 /**
- * The router's program, which is its supervisor: `node main.js CONFIG.json`. The file contains a
- * SupervisorFile. It names a command and holds secrets, so only the agent's account may have access.
- *
- * SIGHUP has the configuration read again, and SIGUSR2 replaces the workers in any case.
+ * The router's main program, the supervisor of its workers: `node main.js CONFIG.json`. The file
+ * contains a SupervisorFile. Only the agent's account may access it, because it holds secrets and a
+ * command to run. SIGHUP reloads the configuration; SIGUSR2 also replaces the workers, even if
+ * nothing has changed.
  */
 import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -33,7 +33,7 @@ async function run(file: string | undefined): Promise<void> {
     await supervisor.load({ restart });
     log('info', readyLine(process.pid));
   };
-  // The agent finds the reason in the log, as after a start that has failed.
+  // Log a failed reload in the format of a failed start, so that the agent finds the reason.
   const report = (error: unknown): void =>
     void process.stderr.write(fatalLine(new Date().toISOString(), toReport(error)));
   const stop = async (): Promise<void> => {

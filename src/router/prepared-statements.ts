@@ -1,7 +1,7 @@
 /**
- * The statements that a session has prepared by the extended query protocol. A server process may
- * lack them, or have those of another session under the same names. Each method returns the messages
- * that correct this, which have to be sent before the client's own; null if there are none.
+ * The statements that a session has prepared with the extended query protocol. A server process may
+ * lack them, or have another session's under the same names. Methods that take a backend return the
+ * messages that correct this, to be sent before the client's message, or null if none are needed.
  */
 import { cstring, int16, message } from '../wire/buffer.ts';
 import type { Backend } from './backend.ts';
@@ -20,7 +20,7 @@ export function preparedBy(bytes: Buffer, at: number, end: number): [name: strin
   const first = endOfName(bytes, at + HEAD, end);
   const name = nameAt(bytes, at + HEAD, end);
   let parse = end <= bytes.length ? bytes.subarray(at, end) : NOTHING;
-  // A statement that is kept for long must not keep the memory of other messages.
+  // Named statements live long. Copy the bytes, so that the receive buffer can be freed.
   if (name !== '') parse = Buffer.from(new Uint8Array(parse).buffer);
   return [name, { parse, traits: traitsAt(bytes, first + 1, bytes.indexOf(0, first + 1)) }];
 }
@@ -47,7 +47,7 @@ export class PreparedStatements {
   parse(name: string, prepared: Prepared, backend: Backend): Buffer | null {
     const isDuplicate = name !== '' && this.#byName.has(name) && backend.isAnswered;
     const before = name === '' ? null : this.use(name, backend);
-    // The server refuses the second statement of a name, and keeps the first one.
+    // The server rejects a Parse message with a duplicate name, and keeps the first statement.
     if (isDuplicate) backend.expect('close');
     else {
       this.#byName.set(name, prepared);
@@ -70,7 +70,10 @@ export class PreparedStatements {
     return null;
   }
 
-  /** For SQL that names or lists prepared statements. None of the returned messages can fail. */
+  /**
+   * Hides other sessions' prepared statements from SQL that names or lists them, and ensures that
+   * DEALLOCATE finds the session's own. None of the returned messages can fail.
+   */
   showToSql({ deallocates }: Traits, backend: Backend): Buffer | null {
     const messages: (Buffer | null)[] = [];
     for (const [name, parse] of backend.statements)
@@ -83,14 +86,14 @@ export class PreparedStatements {
     for (const name of this.#byName.keys())
       if (name !== '' && (deallocates === 'all' || deallocates === name)) {
         this.#byName.delete(name);
-        // DEALLOCATE fails in a transaction that has failed.
+        // The server may keep the statement, because DEALLOCATE fails in an aborted transaction.
         backend.doubt(name);
       }
     return together(messages);
   }
 }
 
-/** Has the server process get this statement under the name, or none. */
+/** Returns the messages that prepare `wanted` as `name`; without `wanted`, they only close it. */
 function replace(name: string, wanted: Buffer | undefined, backend: Backend): Buffer | null {
   const present = backend.statements.get(name);
   if (wanted === present) return null;

@@ -1,13 +1,13 @@
 /**
- * The router's own connection to a server, by which it learns how far the server's WAL goes, and the
- * passwords' verifiers. Callers who ask for the same at the same time share one query.
+ * The router's own connection to a server, used to read the server's WAL position and the users'
+ * password verifiers. Concurrent requests for the position share one query.
  */
 import { PgorbitError } from '../system/errors.ts';
 import { parseLsn, type Lsn } from '../system/lsn.ts';
 import type { Backend } from './backend.ts';
 import { quoteLiteral } from '../engine/quote.ts';
 
-/** A server that does not answer within this time is not used for reads. ms */
+/** A server that does not answer within this time is not used for reads. */
 const ANSWER_MS = 1_000;
 
 /**
@@ -18,9 +18,9 @@ const POSITION = `select case when pg_catalog.pg_is_in_recovery() then pg_catalo
   else pg_catalog.pg_current_wal_insert_lsn() end`;
 
 /**
- * If the last record ends with its page, the primary reports the place behind the header of the next
- * page (24 or 40 bytes), which no replica reaches before more is written. Records have 24 bytes at
- * least, so no two of them end within the first 40 bytes of a page or at its beginning.
+ * If the last record ends at a page boundary, the primary reports the position after the next page
+ * header (24 or 40 bytes), which no replica reaches until more WAL is written. Rounding down is
+ * safe: a record has at least 24 bytes, so at most one ends at offsets 0 to 40 of a page.
  */
 const withoutPageHeader = (lsn: Lsn): Lsn => {
   const offset = lsn % 8192n;
@@ -58,7 +58,7 @@ export class Probe {
         .finally(() => (this.#asked = null));
       return this.#asked;
     }
-    // The query that is under way may have been answered already.
+    // The query in progress may have read its position before this call, so another one is needed.
     this.#next ??= this.#asked
       .catch(() => undefined)
       .then(() => {
@@ -88,7 +88,6 @@ export class Probe {
     return found === 't';
   }
 
-  /** The names of the functions that PostgreSQL comes with. */
   async builtInFunctions(): Promise<Set<string>> {
     const rows = await this.#run(
       `select distinct proname from pg_catalog.pg_proc

@@ -1,7 +1,7 @@
 /**
- * Runs a router as a single process that has its own ports, as coordinators do. Its configuration file
- * contains a RouterFile as JSON. It holds a password and a key, and must have mode 0600. SIGHUP has it
- * read the configuration again.
+ * Runs a router as a single process without a supervisor, as the coordinators of sharded clusters
+ * run. The configuration file contains a RouterFile as JSON, and must have mode 0600 because it
+ * holds a password and a key. SIGHUP reloads it.
  */
 import { mkdirSync, readFileSync } from 'node:fs';
 import { claimFolder } from '../system/companion.ts';
@@ -20,13 +20,13 @@ export interface RouterFile extends RouterConfig {
 }
 
 interface Running {
-  /** Takes over what can change while clients are connected: the certificate. */
+  /** Applies the only setting that can change while clients are connected: the certificate. */
   use(config: RouterConfig): void;
   stop(): Promise<void>;
 }
 
 /**
- * @param start begins to accept clients
+ * Starts a router that accepts clients.
  * @param reload reads the configuration again
  */
 export type Start = (
@@ -56,7 +56,7 @@ async function run(file: string | undefined, start: Start): Promise<void> {
   const stop = (): void => {
     if (stopping) process.exit();
     stopping = true;
-    // A client that does not read what it is sent can't hold this process up.
+    // A client that does not read its results must not keep this process from exiting.
     setTimeout(() => process.exit(), STOP_MS).unref();
     const stopped = router.stop();
     lock

@@ -6,13 +6,13 @@ import { quoteLiteral } from '../engine/quote.ts';
 import { traitsOf, type Traits } from './statement.ts';
 import type { Run } from './stored-code.ts';
 
-/** A changed view or function is noticed after this time at the latest, ms. */
+/** How long a result is cached, and so how long a changed view or function can go unnoticed. */
 const KEPT_MS = 10_000;
 
 export class ReadOnlyStatements {
   readonly #known = new WeakMap<Traits, { at: number; readOnly: boolean }>();
 
-  /** False if it is not known yet. */
+  /** Returns false for a statement that has not been checked yet. */
   mayRunOnReplica(traits: Traits): boolean {
     return traits.reads && (this.#known.get(traits)?.readOnly ?? false);
   }
@@ -24,8 +24,8 @@ export class ReadOnlyStatements {
   }
 
   /**
-   * Looks up what the statement names. Until this is done, the last answer applies.
-   * After an error, the statement runs on the primary until the next check.
+   * Looks up the objects that the statement names. Meanwhile, the previous result applies. After an
+   * error, the statement runs on the primary until the next check.
    */
   async check(traits: Traits, run: Run): Promise<void> {
     const before = this.#known.get(traits)?.readOnly ?? false;
@@ -38,14 +38,14 @@ export class ReadOnlyStatements {
 const EQ = 'operator(pg_catalog.=)';
 
 /**
- * Functions that PostgreSQL declares volatile only because their results change. All others that
- * are volatile may write, or tell about the server on which they run.
+ * Functions that PostgreSQL declares volatile only because their results vary. Any other volatile
+ * function may write, or return information specific to the server on which it runs.
  */
 const HARMLESS = ['random', 'clock_timestamp', 'timeofday', 'gen_random_uuid', 'uuidv4', 'uuidv7'];
 
 /**
- * The condition for a function that does not write. A function in SQL or PL/pgSQL can call one that
- * writes, even if it is declared stable, and an aggregate function consists of others.
+ * An SQL condition that holds if the function `proc` cannot write. User-defined aggregates, and SQL
+ * or PL/pgSQL functions even if declared stable, fail it: they can call a function that writes.
  */
 const harmless = (proc: string): string => `(
   case when ${proc}.pronamespace ${EQ} 'pg_catalog'::pg_catalog.regnamespace
@@ -58,9 +58,9 @@ const names = (list: readonly string[]): string =>
   `array[${list.map(quoteLiteral).join(', ')}]::pg_catalog.name[]`;
 
 /**
- * One row: whether everything that has one of the names is harmless, and the definitions of the
- * views among them. Foreign and unlogged tables can't be read on a replica, policies call functions,
- * and PostgreSQL's own views tell about the server on which they are read.
+ * A query that returns whether all objects with the given names are safe on a replica, and the
+ * definitions of the views among them. Foreign and unlogged tables can't be read on a replica,
+ * policies call functions, and system views describe the server on which they are read.
  */
 const lookUp = ({ functions, operators, relations }: Traits): string => `select
   not exists (select from pg_catalog.pg_proc p

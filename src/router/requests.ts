@@ -3,7 +3,7 @@ import { traitsAt, PARSED_BYTES, type Traits } from './statement.ts';
 
 const HEAD = 5;
 const STATEMENT = 'S'.charCodeAt(0);
-/** The beginning of this many statements is looked at; a longer pipeline runs on the primary. */
+/** The maximum number of statements to examine. A longer pipeline runs on the primary. */
 const MOST = 100;
 
 /**
@@ -18,7 +18,7 @@ export function statementsIn(
 ): Traits[] | null {
   const found: Traits[] = [];
   let parsed: Map<string, Traits> | undefined;
-  /** Statements that are prepared or described: best where they will run. */
+  /** Statements that are parsed or described, preferably on the server that will run them. */
   const mentioned: Traits[] = [];
   for (let at = 0; bytes.length - at >= HEAD && found.length <= MOST;) {
     const end = at + 1 + bytes.readInt32BE(at + 1);
@@ -62,24 +62,24 @@ export function statementsIn(
 }
 
 export const NOTHING = Buffer.alloc(0);
-/** Portals and statements with longer names are refused. Bytes. */
+/** How much of a Bind, Describe or Close message is awaited in order to read the names in it. */
 const NAMES_BYTES = 1024;
-/** A longer Parse message is not kept, so the session can't leave its server connection. Bytes. */
+/** A longer Parse message is not stored, which ties the session to its server connection. */
 const KEPT_PARSE_BYTES = 16 * 1024 * 1024;
-/** How much of a message has to be there before it is forwarded, bytes. */
+/** How many bytes of a message must have arrived before it is forwarded. */
 export function neededOf(type: string): number {
   if (type === 'Q') return PARSED_BYTES;
   if (type === 'P') return KEPT_PARSE_BYTES;
   return type === 'B' || type === 'D' || type === 'C' ? NAMES_BYTES : 0;
 }
 
-/** Like subarray(), which takes noticeable time, but without a new object in the usual cases. */
+/** Like subarray(), but avoids the cost of a new object for an empty or complete range. */
 export function part(bytes: Buffer, from: number, end: number): Buffer {
   if (from >= end) return NOTHING;
   return from === 0 && end === bytes.length ? bytes : bytes.subarray(from, end);
 }
 
-/** The position of the zero byte after a name, or else the end of what there is of the message. */
+/** The position of a name's terminating zero byte, or else the end of the message so far. */
 export function endOfName(bytes: Buffer, from: number, end: number): number {
   const limit = Math.min(end, bytes.length);
   while (from < limit && bytes[from] !== 0) from += 1;

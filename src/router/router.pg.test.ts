@@ -20,7 +20,7 @@ import {
 } from './testing/test-router.ts';
 import { Users } from './users.ts';
 
-describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) => {
+describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (version) => {
   let server: TestPostgres;
   let users: Users;
   let router: TestRouter;
@@ -56,14 +56,14 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
   beforeEach(() => start());
   afterEach(() => router.stop());
 
-  it('lets in who knows the password, with errors in PostgreSQL’s words', async () => {
+  it('checks passwords, and reports failed logins as PostgreSQL does', async () => {
     expect(await value(await connect(), 'select current_user::text')).toBe('ann');
     expect(await failure(connect({ password: 'wrong' }))).toBe('28P01');
     expect(await failure(connect({ user: 'nobody' }))).toBe('28P01');
     expect(await failure(connect({ database: 'missing' }))).toBe('3D000');
   });
 
-  it('shares the connections that there are if the server accepts no more', async () => {
+  it('shares the existing connections if the server accepts no more', async () => {
     const admin = await server.connect();
     await admin.query('alter role ann connection limit 2');
     await admin.end();
@@ -78,7 +78,7 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     await direct.end();
   });
 
-  it('has clients wait for a server, and says after a while that there is none', async () => {
+  it('makes clients wait for a server, and reports an error after the timeout', async () => {
     await restart({ waitMs: 300 });
     const client = await connect();
     router.servers.use({ primary: null, replicas: [] });
@@ -93,7 +93,7 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     expect(await value(client, 'select 1')).toBe(1);
   });
 
-  it('keeps everything apart that sessions leave in a shared connection', async () => {
+  it('isolates the state of sessions that share a connection', async () => {
     await restart({ connections: 1 });
     const [one, two] = [await connect(), await connect()];
     const pid = await value(one, 'select pg_backend_pid()');
@@ -247,7 +247,7 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     ]);
   });
 
-  it('shows SQL no prepared statement and no sequence value of another session', async () => {
+  it('hides the prepared statements and sequence values of other sessions', async () => {
     await restart({ connections: 1 });
     const [one, two] = [await connect(), await connect()];
     const secret = { name: 'secret', text: 'select 1' };
@@ -255,7 +255,7 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     expect(await value(two, 'select count(*)::int from pg_prepared_statements')).toBe(0);
     await one.query(secret);
     expect(await failure(two.query('execute secret'))).toBe('26000');
-    // psycopg and PHP's PDO end their statements like this.
+    // psycopg and PHP's PDO close their prepared statements like this.
     await one.query('deallocate secret');
     await one.query('create table numbered (a serial)');
     await one.query('insert into numbered default values');
@@ -307,7 +307,7 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     },
   );
 
-  it('lets a database be dropped whose clients have left', async () => {
+  it('allows DROP DATABASE after the clients have disconnected', async () => {
     await restart({ unusedMs: 0 });
     const root = await connect({ user: 'root', password: 'root' });
     await root.query('create database scratch');
@@ -315,7 +315,7 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     expect(await failure(root.query('drop database scratch'))).toBeUndefined();
   });
 
-  it('passes on that a server refuses the password', async () => {
+  it('reports to the client that a server has refused the password', async () => {
     const verifier = formatVerifier(makeVerifier('former'));
     await restart({ users: new Users(async () => ({ verifier, isSuperuser: false })) });
     expect(await failure(connect({ password: 'former' }))).toBe('28P01');
@@ -400,7 +400,7 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     socket.destroy();
   });
 
-  it('goes on with another server process, and says what became of what was under way', async () => {
+  it('continues with another server process, and reports interrupted requests', async () => {
     const [idle, open, busy, tied] = [
       await connect(),
       await connect(),
@@ -467,7 +467,7 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     expect(await failure(connect({ database: 'pgorbit' }))).toBe('3D000');
   });
 
-  it('passes on notifications that arrive while it looks at the state of the session', async () => {
+  it('forwards notifications that arrive while it reads the session state', async () => {
     const [listener, other] = [await connect(), await connect()];
     const heard: string[] = [];
     listener.on('notification', ({ payload = '' }) => heard.push(payload));
@@ -479,7 +479,7 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     await expect.poll(() => heard).toEqual(sent);
   });
 
-  it('has statements for the cluster carried out, in every protocol', async () => {
+  it('executes cluster statements in the simple and the extended protocol', async () => {
     const orders: string[] = [];
     await restart({
       carryOut: async (statement, user) => {
@@ -501,7 +501,7 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     expect(await value(root, 'select 1')).toBe(1);
   });
 
-  it('leads a replication connection to the primary', async () => {
+  it('routes a replication connection to the primary', async () => {
     const client = await connect({
       user: 'root',
       password: 'root',
@@ -510,7 +510,7 @@ describe.each(suiteVersions(18))('the router before PostgreSQL %i', (version) =>
     expect((await client.query('IDENTIFY_SYSTEM')).rows).toMatchObject([{ dbname: 'postgres' }]);
   });
 
-  it('survives clients that do not keep to the protocol', async () => {
+  it('survives clients that violate the protocol', async () => {
     const send = (bytes: Buffer): Promise<void> =>
       new Promise((resolve) => {
         const socket = connectSocket(router.port, '127.0.0.1');

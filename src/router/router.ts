@@ -1,4 +1,4 @@
-/** What a worker of a router consists of: its endpoints, and the servers to which they lead. */
+/** Assembles a router's worker process: a listener for each endpoint, and the server pools. */
 import type { Socket } from 'node:net';
 import { Lifecycle } from '../system/lifecycle.ts';
 import type { Account } from '../model/spec.ts';
@@ -21,7 +21,7 @@ export interface RouterConfig {
   group: string;
   /** The account that may read the verifiers of passwords. */
   account: Account;
-  /** The groups that have the rows, if the router is a coordinator (src/sharding). */
+  /** The groups that store the rows, if the router is a coordinator (src/sharding). */
   datanodes?: string[];
   /** Whether the cluster has other coordinators, too. */
   isShared?: boolean;
@@ -29,16 +29,16 @@ export interface RouterConfig {
   endpoints: { endpoint: Endpoint; host: string; port: number }[];
   /** The number of processes that serve clients. */
   workers: number;
-  /** Server connections to one member at most. */
+  /** The maximum number of server connections to one member. */
   connections: number;
-  /** Clients at most, for each endpoint. */
+  /** The maximum number of clients of each endpoint. */
   clients: number;
-  /** How long a request waits for a server, ms. */
+  /** How long a request waits for a server. */
   waitMs: number;
-  /** A replica that is further behind gets no reads, ms. */
+  /** A replica that lags by more than this gets no reads. */
   maxLagMs: number;
   consistency: Consistency;
-  /** PEM. Null if clients can't use TLS. */
+  /** The key and certificate in PEM format; null if clients can't use TLS. */
   tls: { key: string; cert: string } | null;
   /** Refuses clients without TLS. */
   requireTls: boolean;
@@ -50,9 +50,9 @@ export interface RouterConfig {
 }
 
 const PROBE_MS = 5_000;
-/** DROP DATABASE and CREATE DATABASE wait 5 s for the connections of clients that have left. */
+/** Unused connections close within the 5 s that DROP and CREATE DATABASE wait for them. */
 const UNUSED_MS = 3_000;
-/** A process ID and the longest secret of CancelKeys. */
+/** The maximum length of a cancel key: a process ID and the longest secret of CancelKeys. */
 const KEY_BYTES = 36;
 
 export class Router {
@@ -142,7 +142,7 @@ export class Router {
       : [{ clients: clients.length, memory: process.memoryUsage.rss() }];
   }
 
-  /** See Listener.close(). */
+  /** Terminates the sessions, giving transactions `drainMs` to finish. */
   async stop(drainMs: number): Promise<void> {
     this.servers.keepNoConnections();
     await Promise.all([...this.#listeners.values()].map((listener) => listener.close(drainMs)));
@@ -180,8 +180,8 @@ export const openProbe =
         port,
         ...account,
         applicationName: 'pgorbit router',
-        // The owner of a database can change its defaults. With an encoding such as GBK, a backslash
-        // can be part of a character, so that the name of a user could end its quotation.
+        // Override the defaults, which the database's owner can change. In an encoding such as GBK,
+        // a backslash can be part of a character, so a user name could escape from its quotes.
         parameters: { database, search_path: 'pg_catalog,pg_temp', client_encoding: 'UTF8' },
         remoteTls: remoteTls ?? undefined,
         timeoutMs: PROBE_MS,
@@ -206,7 +206,7 @@ export function serversOf({ writes, members }: GroupTopology): Topology {
 }
 
 /**
- * The states of replicas that may answer queries. An agent that has just started does not know them
- * yet, and the router finds out itself who answers.
+ * The states in which a replica may get queries. `unknown` is included because an agent that has
+ * just started knows no states yet; the router checks for itself which replicas answer.
  */
 const READS: ReadonlySet<string> = new Set(['streaming', 'catching-up', 'unknown']);

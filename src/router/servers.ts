@@ -1,6 +1,6 @@
 /**
- * The servers of a group, as the sessions of the router use them: writes go to the primary, and
- * reads to a replica that has what the session must see. When the servers change, the sessions move
+ * Chooses among the servers of a group: writes go to the primary, and reads to a replica that has
+ * replayed the WAL that the session must see. When the topology changes, sessions switch servers
  * before their next request.
  */
 import { PgorbitError } from '../system/errors.ts';
@@ -22,19 +22,19 @@ export interface ServerAddress {
 }
 
 export interface Topology {
-  /** Null while there is none: requests wait, and transactions that have begun go on. */
+  /** Null while there is no primary: new requests wait, and open transactions continue. */
   primary: ServerAddress | null;
   replicas: readonly ServerAddress[];
 }
 
 export interface ServersOptions {
-  /** The number of connections to one server at most. */
+  /** The maximum number of connections to one server. */
   connections: number;
-  /** How long a request waits for a server, ms. */
+  /** How long a request waits for a server. */
   waitMs: number;
-  /** A replica that is further behind is not used, ms. */
+  /** A replica that lags by more than this is not used. */
   maxLagMs: number;
-  /** A connection that no session has had for so long is closed, ms. By default it stays open. */
+  /** A connection that has been unused for this long is closed. By default it stays open. */
   unusedMs?: number;
   /** Opens a connection for the router's own queries. */
   probe: (server: ServerAddress, signal: AbortSignal) => Promise<ClientConnection>;
@@ -47,15 +47,15 @@ export interface Login {
   connect(server: ServerAddress, signal: AbortSignal): Promise<ClientConnection>;
 }
 
-/** What a session asks for. */
+/** A session's requirements for a server connection. */
 export interface Wish {
   /** A read may run on a replica. */
   need: 'write' | 'read';
-  /** What the session has set: a connection where this is still in force is preferred. */
+  /** The session's settings. A connection that still has them is preferred. */
   state: SessionState;
-  /** What a read must see; null if any state will do. */
+  /** The WAL position that a replica must have replayed; null if any position will do. */
   after: Lsn | null;
-  /** The replica from which the session has read before, so that it does not go back in time. */
+  /** The replica that the session last used. It is preferred, as another may have older data. */
   member: string | null;
 }
 
@@ -64,9 +64,9 @@ interface Server {
   isPrimary: boolean;
   pool: BackendPool;
   probe: Probe;
-  /** A position that the server has reached. */
+  /** The server's WAL position at the last poll. */
   position: Lsn;
-  /** For how long the server has lacked WAL of the primary, ms. */
+  /** The age of the oldest WAL of the primary that this server has not replayed. */
   lagMs: number;
   answers: boolean;
   /** How many transactions have ended. */
@@ -76,13 +76,13 @@ interface Server {
 const LOOK_MS = 500;
 const DRAIN_MS = 20;
 const RETRY_MS = 50;
-/** Less than the time in which a client has to log in. */
+/** How long the lookup of a user waits for a server: less than the client's login timeout. */
 const LOGIN_MS = 20_000;
 const idOf = (role: string, { member, host, port }: ServerAddress): string =>
   `${role} ${member} ${host}:${port}`;
 
 export class Servers {
-  /** The names of PostgreSQL's own functions. Others may leave something in a session. */
+  /** The names of the built-in functions. Any other function may change the session's state. */
   builtIn: ReadonlySet<string> = new Set();
   readonly #options: ServersOptions;
   readonly #servers = new Map<string, Server>();
@@ -92,7 +92,7 @@ export class Servers {
   #unusedMs: number;
   #primary: Server | null = null;
   #replicas: Server[] = [];
-  /** When the primary had which position: the newest last. For the length of the lag. */
+  /** The primary's WAL positions over time, the newest last, from which lags are computed. */
   #history: { at: number; position: Lsn }[] = [];
   readonly #serverOf = new WeakMap<Backend, Server>();
   readonly #waiting = new Set<() => void>();
@@ -129,7 +129,7 @@ export class Servers {
     for (const wake of this.#waiting) wake();
   }
 
-  /** Leaves the connections that no session needs to the worker that replaces this one. */
+  /** Stops keeping unused connections, to make room for the worker that replaces this one. */
   keepNoConnections(): void {
     this.#unusedMs = 0;
   }
@@ -167,7 +167,7 @@ export class Servers {
       this.#servers.delete(id);
       this.#former.add(server);
     }
-    // The machine of a primary that has been replaced may be gone without closing its connections.
+    // Disconnect from a replaced primary: its machine may have died without closing connections.
     for (const { isPrimary, address, pool } of this.#former)
       if (isPrimary && primary !== null && address.member !== primary.member) {
         pool.close();
@@ -210,7 +210,7 @@ export class Servers {
         if (!isUnreachable(error)) throw error;
         last = error;
         if (reader !== null) reader.answers = false;
-        // A server may come back at the same address.
+        // Retry soon, because the primary may restart without any change of the topology.
         else if (server === this.#primary) await this.#change(RETRY_MS);
       }
     } while (this.#mayWait(until));
@@ -245,8 +245,8 @@ export class Servers {
   }
 
   /**
-   * Everything that was committed before this call is in the WAL up to this position. Waits while
-   * there is no primary.
+   * Returns a WAL position that covers all commits made before this call. Waits while there is no
+   * primary.
    * @throws ClientError
    */
   async position(): Promise<Lsn> {
@@ -274,7 +274,7 @@ export class Servers {
     }));
   }
 
-  /** Waits while no server answers, and then throws the last error. */
+  /** Looks up a user. Retries while no server answers, and throws the last error on timeout. */
   user(name: string): Promise<KnownUser> {
     return this.#ask((probe) => probe.user(name));
   }
@@ -375,7 +375,7 @@ export class Servers {
   }
 }
 
-/** A longer lag is measured only if the limit is longer. */
+/** How far #history reaches back, unless maxLagMs is longer. */
 const HISTORY_MS = 60_000;
 
 /** A replica that is a second behind gets half as many sessions as one that keeps up. */

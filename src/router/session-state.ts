@@ -1,6 +1,6 @@
 /**
- * What a session has left in its server process, so that it can go on with another one: its
- * settings move with it. What can't move ties the session to its server process.
+ * Reads and restores a session's state, so that the session can move to another server process.
+ * Settings can move. Other state, such as a temporary table, ties the session to its process.
  */
 import { quoteLiteral } from '../engine/quote.ts';
 import type { Backend } from './backend.ts';
@@ -9,16 +9,15 @@ import { SETS_CUSTOM } from './statement.ts';
 export interface SessionState {
   /** Settings that differ from those that the session began with, by name. */
   settings: Record<string, string>;
-  /** Why the session needs its server process, in words for a message; null if it does not. */
+  /** What ties the session to its server process, worded for an error message; null if nothing. */
   tie: string | null;
 }
 
 export const NO_STATE: SessionState = { settings: {}, tie: null };
 
 /**
- * Reads the state of a session that is outside a transaction. `pg_settings` does not contain the
- * role and custom settings, so they are asked for by name. pg_cursors then has only cursors WITH
- * HOLD.
+ * Reads the state of a session that is outside a transaction, where pg_cursors lists only cursors
+ * WITH HOLD. pg_settings omits the role and custom settings, so these are read by name.
  * @param functions the names of functions whose bodies may name further custom settings
  * @throws PgorbitError if the server does not answer
  */
@@ -54,7 +53,7 @@ export async function readState(
   const hasRole = role !== undefined && role !== 'none';
   if (!hasRole && tie === null && Object.keys(others).length === 0) return NO_STATE;
   return {
-    // The role comes last: the other settings may need the rights of the user who has logged in.
+    // The role is restored last, because the other settings may need the login user's privileges.
     settings: hasRole ? { ...others, role } : others,
     tie: tie ?? null,
   };
@@ -74,7 +73,7 @@ export function removeTraces(backend: Backend): void {
     .catch(() => backend.cut());
 }
 
-/** Gives a server process the state of the session that goes on with it. */
+/** Applies a session's settings to the server process to which the session moves. */
 export async function restoreState(backend: Backend, { settings }: SessionState): Promise<void> {
   const changed = Object.entries(settings);
   if (changed.length === 0) return;

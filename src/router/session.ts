@@ -1,6 +1,6 @@
 /**
- * A client's session. It has a server connection while it needs one, and continues with another one
- * if its server stops or if other sessions need the connection more.
+ * A client's session. It moves to another server connection if its server stops, or if another
+ * session has taken its connection while it was at rest (idle outside a transaction).
  */
 import type { Socket } from 'node:net';
 import { UpstreamError } from '../wire/client.ts';
@@ -39,27 +39,27 @@ export interface Backends {
   release(backend: Backend, usable: boolean): void;
   /** Finds out whether a statement may run on a replica, for `readOnly`. It never fails. */
   check(traits: Traits): Promise<void>;
-  /** The end of the WAL of everything that has been committed. */
+  /** Returns a WAL position that covers all commits so far. */
   position(): Promise<Lsn>;
-  /** Whether a function with this name may leave something in the session. */
+  /** Whether the function is not built in, so that it may change the session's state. */
   isUserDefined(functionName: string): boolean;
   /**
-   * Carries out a statement for the cluster (cluster-statement.ts), and returns the answer.
+   * Executes a cluster statement, such as ALTER SYSTEM DMA, and returns the answer.
    * @throws ClientError and PgorbitError
    */
   carryOut(statement: string): Promise<Buffer>;
 }
 
 /**
- * What reads on replicas see: the session's own writes, everything that anybody has committed before
- * the read begins, or some earlier state.
+ * What a read on a replica is guaranteed to see: the session's own writes (`session`), all commits
+ * made before the read began (`global`), or just some earlier state (`eventual`).
  */
 export type Consistency = 'session' | 'global' | 'eventual';
 
 const HEAD = 5;
-/** PQ_LARGE_MESSAGE_LIMIT of PostgreSQL, bytes. */
+/** PostgreSQL's PQ_LARGE_MESSAGE_LIMIT, in bytes. */
 const MAX_MESSAGE = 0x3fff_ffff;
-/** How much a client may send while its request waits, before it is no longer read. Bytes. */
+/** How much input is buffered while a request waits, before the client's socket is paused. */
 const HELD_BYTES = 64 * 1024;
 const SYNC = 'S'.charCodeAt(0);
 const STATEMENT = 'S'.charCodeAt(0);
@@ -70,9 +70,9 @@ const LOGIN_REFUSED = new Set(['28000', '28P01', '3D000']);
 const readyForQuery = (status: TransactionStatus): Buffer => message('Z', Buffer.from(status));
 
 /**
- * What happens to a message of the client: it is forwarded, after the bytes if there are any; it
- * has to wait for a server connection, or is queued until the requests before it are answered; or it
- * is not forwarded.
+ * What to do with a client's message: forward it, wait for a server connection or a cluster
+ * statement, queue it until earlier requests are answered, or drop it. A Buffer means: send these
+ * bytes to the server, and then forward the message.
  */
 type Decision = 'forward' | 'wait' | 'queue' | 'drop' | Buffer;
 
@@ -81,11 +81,11 @@ export class Session implements BackendUser {
   readonly #write: (bytes: Buffer) => boolean;
   readonly #backends: Backends;
   #backend: Backend | null = null;
-  /** The status that the client knows. */
+  /** The transaction status last reported to the client. */
   #status: TransactionStatus = 'I';
-  /** The beginning of a message that can't be decided on yet. */
+  /** Input that is not processed yet, because it is incomplete or has to wait. */
   #held: Buffer | null;
-  /** How many bytes of the current message are still to come, and whether they are forwarded. */
+  /** How many bytes of the current message are still to come, and whether they are dropped. */
   #left = 0;
   #drops = false;
   /** Whether messages of the extended protocol were sent after the last Sync. */
@@ -98,30 +98,30 @@ export class Session implements BackendUser {
   #giveUp: ((reason: Error) => void) | null = null;
   /** Cancel requests on their way to the server. They must not reach another session's statement. */
   #cancels = 0;
-  /** What the next request is answered with, instead of being forwarded. */
+  /** If set, the next request is answered with this error instead of being forwarded. */
   #refusal: ServerError | null = null;
-  /** What ends the session when it is at rest. */
+  /** If set, the session is terminated with this error as soon as it is at rest. */
   #farewell: Omit<ServerError, 'severity'> | null = null;
   #ended = false;
   readonly #prepared = new PreparedStatements();
-  /** What is known of the requests that have not been answered. */
+  /** The combined traits of the unanswered requests, needed if the connection is lost. */
   #pending = { commits: false, begins: true, rollsBack: false };
   readonly #tracker = new StateTracker();
   /** Whether the session has written since it last asked for the end of the WAL. */
   #unseen = false;
-  /** What the session's reads must see. */
+  /** The WAL position that a replica must have replayed to serve this session's reads. */
   #after: Lsn | null = null;
-  /** The replica from which it has read. */
+  /** The replica that the session last used. */
   #reader: string | null = null;
   #need: Wish['need'] = 'write';
   /** Whether the connection has been chosen for the next request. */
   #placed = false;
   readonly #clusterStatements = new ClusterStatements();
-  /** The statement for the cluster that has to be carried out before the next message. */
+  /** The cluster statement that has to be executed before the next message is processed. */
   #order: string | null = null;
   /** The answer to that statement. */
   #carriedOut: Buffer | null = null;
-  /** Backend.reported, as the client knows it. */
+  /** The server parameters last reported to the client, in the form of Backend.reported. */
   #reported: string;
 
   /** @param backend the connection with which the session begins; the client knows its parameters */
@@ -213,7 +213,7 @@ export class Session implements BackendUser {
     else this.#backends.rests(backend);
   }
 
-  /** Whether the session needs nothing of its server connection but its state. */
+  /** Whether the session has a server connection and is idle outside a transaction. */
   #rests(): boolean {
     const backend = this.#backend;
     return (
@@ -248,7 +248,7 @@ export class Session implements BackendUser {
     if (this.#queued) this.#goOn();
   }
 
-  /** Tells the client what became of its requests. */
+  /** Reports the outcome of the client's requests after the server connection was lost. */
   #report({ error, unanswered, partly }: Loss): void {
     const backend = this.#backend;
     this.#backend = null;
@@ -258,7 +258,7 @@ export class Session implements BackendUser {
     const tie = this.#tracker.unrestorable;
     const waits = unanswered > 0 || this.#unsynced;
     if (partly) {
-      // An error in the middle of a message would be read as a part of it.
+      // The client has received part of a message, and would take an error for the rest of it.
       this.#client.destroy();
       return this.#leave();
     }
@@ -287,14 +287,14 @@ export class Session implements BackendUser {
     this.#skips = true;
   }
 
-  /** Does what the message has to wait for that was held back, and then goes on with it. */
+  /** Acquires a connection or executes a cluster statement, and then resumes the held messages. */
   async #prepareForNext(): Promise<void> {
     this.#connecting = true;
     const order = this.#order;
     this.#order = null;
     try {
       if (order !== null) this.#carriedOut = await this.#backends.carryOut(order);
-      // A session that can't move stays until its server stops.
+      // A session that is tied to its connection keeps it until the server stops.
       else if (this.#backend !== null) await this.yieldBackend();
       while (order === null && this.#backend === null && !this.#ended)
         await this.#moveTo(await this.#waitForBackend());
@@ -309,7 +309,7 @@ export class Session implements BackendUser {
     this.#goOn();
   }
 
-  /** Goes on with the messages that were held back. */
+  /** Processes the messages that were held back. */
   #goOn(): void {
     this.#queued = false;
     this.drained();
@@ -333,13 +333,13 @@ export class Session implements BackendUser {
     });
   }
 
-  /** Finds out what the next read must see. */
+  /** Determines the WAL position that the next read must see. */
   async #catchUp(): Promise<void> {
     const { consistency } = this.#backends;
     if (consistency === 'global' || (consistency === 'session' && this.#unseen)) {
       const waiter = this.#giveUp;
       const position = await this.#backends.position();
-      // After a cancel request, the session may have written again meanwhile.
+      // If this wait was canceled, the session may have written since, so the position is stale.
       if (this.#giveUp !== waiter) throw CANCELED;
       this.#after = position;
       this.#unseen = false;
@@ -361,7 +361,7 @@ export class Session implements BackendUser {
       this.#tracker.clean(backend);
       if (backend.state !== this.#tracker.state) await restoreState(backend, this.#tracker.state);
       backend.state = this.#tracker.state;
-      // The transaction that was lost has failed for the client, too, until it ends it.
+      // The client must still end its lost transaction, so put the server in an aborted one.
       if (this.#status === 'E')
         await backend.run('begin; rollback to pgorbit').catch(() => undefined);
     } catch (error) {
@@ -386,7 +386,7 @@ export class Session implements BackendUser {
   #leave(): void {
     if (this.#ended) return;
     this.#ended = true;
-    // A socket that is not read does not notice that the client has closed it.
+    // A paused socket would not notice that the client has closed it.
     this.#client.resume();
     const backend = this.#backend;
     const rests = this.#rests();
@@ -396,7 +396,7 @@ export class Session implements BackendUser {
     const { state, stale, reading } = this.#tracker;
     const isKnown = reading === null && stale !== 'yes' && this.#cancels === 0;
     backend.state = stale === 'no' && backend.traces === null ? state : null;
-    // DISCARD ALL leaves traces of what ties a session, such as the schema of temporary tables.
+    // Close a tied session's connection: DISCARD ALL leaves traces, such as the temporary schema.
     this.#backends.release(backend, rests && isKnown && state.tie === null);
   }
 
@@ -411,7 +411,7 @@ export class Session implements BackendUser {
           ? this.#held
           : Buffer.concat([this.#held, chunk]);
     this.#held = null;
-    // The answers for a client that sends without reading must not pile up.
+    // Stop reading from a client that does not read its answers, or they would pile up.
     if (this.#client.writableNeedDrain) this.#client.pause();
     if (this.#connecting || this.#queued) {
       if (bytes.length > HELD_BYTES) this.#client.pause();
@@ -514,7 +514,7 @@ export class Session implements BackendUser {
         return type === 'P' && this.#defersBegin(bytes, at, end) ? 'drop' : 'wait';
     }
     if (backend === null) return 'wait';
-    // In a pipeline, only the answers tell whether the next request may go to another server.
+    // The next request may need another server, but only the pending answers show if it can move.
     const mayMove = backend.retired || (backend.isReplica && this.#backends.endpoint === 'split');
     if (mayMove && !this.#unsynced && backend.isBusy) return 'queue';
     this.#placed = false;
@@ -525,7 +525,7 @@ export class Session implements BackendUser {
     let traits = FUNCTION_CALL;
     if (type === 'Q') {
       traits = traitsAt(bytes, at + HEAD, end - 1);
-      // A simple query ends the unnamed statement.
+      // A simple query destroys the unnamed prepared statement.
       this.#prepared.forget('');
       backend.statements.delete('');
     }
@@ -535,8 +535,8 @@ export class Session implements BackendUser {
   }
 
   /**
-   * Preparing BEGIN needs no server, because it can't fail. While pgbench waits for this answer, it
-   * does not go on with its other sessions, whose transactions may have all connections.
+   * Answers a Parse of BEGIN without a server, since it can't fail. Waiting could deadlock: pgbench
+   * blocks its other sessions until this answer, and their transactions may hold all connections.
    */
   #defersBegin(bytes: Buffer, at: number, end: number): boolean {
     if (bytes[end] !== SYNC || this.#status !== 'I') return false;
@@ -551,8 +551,8 @@ export class Session implements BackendUser {
   }
 
   /**
-   * Answers a message about a statement for the cluster; null for all other messages. In a transaction,
-   * and behind messages that are not answered yet, the server gets the statement, and refuses it.
+   * Handles a message that refers to a cluster statement; returns null for other messages. In a
+   * transaction, or while earlier messages are unanswered, the statement goes to the server.
    */
   #forCluster(type: string, bytes: Buffer, at: number, end: number): Decision | null {
     if (!this.#clusterStatements.mayTake(type, bytes, at)) return null;
@@ -582,7 +582,7 @@ export class Session implements BackendUser {
     return backend.isReplica && consistency !== 'global';
   }
 
-  /** What the requests need a server for that follow each other up to ReadyForQuery. */
+  /** Whether the requests up to the next ReadyForQuery need the primary or can use a replica. */
   #needOf(bytes: Buffer, at: number): Wish['need'] {
     const { endpoint, readOnly } = this.#backends;
     if (endpoint !== 'split') return endpoint;
@@ -597,7 +597,7 @@ export class Session implements BackendUser {
     return statements.every((traits) => readOnly.mayRunOnReplica(traits)) ? 'read' : 'write';
   }
 
-  /** Notes a message of the extended query protocol. Returns what has to be sent before it. */
+  /** Tracks a message of the extended query protocol. Returns any messages to send before it. */
   #extended(type: string, bytes: Buffer, at: number, end: number, backend: Backend): Buffer | null {
     if (type === 'E') return null;
     const body = at + HEAD;
@@ -620,12 +620,12 @@ export class Session implements BackendUser {
     return type === 'D' ? this.#prepared.use(name, backend) : this.#prepared.close(name, backend);
   }
 
-  /** Remembers what a statement that is about to run can change. Returns what is sent before it. */
+  /** Records the possible effects of the next statement. Returns any messages to send first. */
   #note(traits: Traits, backend: Backend): Buffer | null {
     this.#tracker.note(traits, backend, this.#backends);
     if (!backend.isReplica && this.#backends.endpoint === 'split')
       this.#unseen ||= !this.#backends.readOnly.mayRunOnReplica(traits);
-    // What follows ROLLBACK in a pipeline is committed by itself.
+    // A statement that follows ROLLBACK in a pipeline commits implicitly.
     this.#pending.commits ||= traits.commits || this.#pending.rollsBack;
     this.#pending.rollsBack ||= traits.rollsBack;
     this.#pending.begins &&= traits.begins;
@@ -639,7 +639,7 @@ export class Session implements BackendUser {
     const { code } = error;
     if (code === '40001' && this.#status === 'T')
       this.#status = traits?.commits === true ? 'I' : 'E';
-    // Who rolls back does not have to be told that the transaction has been rolled back.
+    // A client that sends ROLLBACK needs no error saying that its transaction was rolled back.
     if (code === '40001' && traits?.rollsBack === true) return 'wait';
     this.#write(errorResponse(error));
     if (isQuery) this.#write(readyForQuery(this.#status));
@@ -648,7 +648,7 @@ export class Session implements BackendUser {
   }
 }
 
-/** The SQLSTATEs of pgorbit's own errors. All others mean that something can't be reached. */
+/** The SQLSTATEs of pgorbit's own errors. Others are reported as 57P03 (cannot_connect_now). */
 const STATES: Partial<Record<ErrorCode, string>> = {
   usage: '22023',
   'no-such-member': '42704',
@@ -660,7 +660,7 @@ const STATES: Partial<Record<ErrorCode, string>> = {
   unsafe: '55000',
 };
 
-/** What the client is told if its request can't reach a server: the server's own words if possible. */
+/** Converts an exception to an error for the client. A server's error keeps its code and text. */
 export function serverErrorOf(error: unknown): ServerError {
   if (error instanceof UpstreamError) return { ...error.error, severity: 'ERROR' };
   if (error instanceof ClientError) return error.report('ERROR');

@@ -67,7 +67,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await expect.poll(() => value(client, sql)).toBe(onReplica());
   };
 
-  it('sends what only reads to a replica, and all else to the primary', async () => {
+  it('sends read-only statements to a replica, and all others to the primary', async () => {
     const client = await connect();
     await settled(client, `select ${where}`);
     await settled(client, `select ${where} from plain right join (select 1) one on true`);
@@ -119,7 +119,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     expect(await value(client, "select current_setting('work_mem')")).toBe('777kB');
   });
 
-  it('sends a write to the primary that follows a read in a pipeline', async () => {
+  it('sends a write to the primary even if it follows a read in a pipeline', async () => {
     const { host, port } = await connect();
     const client = await ClientConnection.connect({
       host,

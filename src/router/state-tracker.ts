@@ -1,6 +1,6 @@
 /**
- * What the router knows of a session's state. Reading the state takes a millisecond or more, so it is
- * read only after statements that may have changed it.
+ * Tracks a session's state, such as its settings and temporary tables. Reading the state from the
+ * server takes a millisecond or more, so it is read only after statements that may have changed it.
  */
 import type { Backend } from './backend.ts';
 import { NO_STATE, readState, removeTraces, type SessionState } from './session-state.ts';
@@ -8,25 +8,25 @@ import type { Traits } from './statement.ts';
 import { forgetStoredCode, type Effects } from './stored-code.ts';
 
 const UNREAD = 'settings that could not be read';
-/** With more statements than this, the session's state is read instead of their code. */
+/** The maximum size of #unchecked. Any further statement is assumed to change the state. */
 const MOST_UNCHECKED = 1_000;
 const INTERRUPTED = new Error('the client has sent another request');
 
 export class StateTracker {
   state: SessionState = NO_STATE;
-  /** Whether `state` is outdated: for certain, or only if stored code has changed it. */
+  /** Whether `state` is outdated. `perhaps`: a trigger or function may have changed it. */
   stale: 'no' | 'perhaps' | 'yes' = 'no';
-  /** The queries that are under way. It never fails. */
+  /** The read of the state or lookup of stored code that is in progress. It never rejects. */
   reading: Promise<void> | null = null;
-  /** Whether `state` was certainly outdated when these queries began. */
+  /** Whether `stale` was `yes` when `reading` began. */
   #wasStale = false;
   /** Why the session needs its connection, if no query would reveal it: for example, setseed(). */
   #tie: string | null = null;
   /** The session's latest value of Backend.traces. */
   #traces: symbol | null = null;
-  /** The statements whose code has to be looked up before the session gives up its connection. */
+  /** The statements whose stored code must be looked up before the connection is released. */
   readonly #unchecked = new Set<Traits>();
-  /** Whether the present transaction may have changed code. */
+  /** Whether the current transaction may have created or changed stored code. */
   #defines = false;
   readonly #customSettings = new Set<string>();
   /** The user-defined functions that the session has called. */
@@ -37,7 +37,7 @@ export class StateTracker {
     return this.reading === null && this.stale === 'no' && this.#unchecked.size === 0;
   }
 
-  /** Why the session has to end if its server stops now; null if it can go on. */
+  /** Why the session has to end if its server stops now; null if it can continue. */
   get unrestorable(): string | null {
     const isUnread = this.stale === 'yes' || (this.reading !== null && this.#wasStale);
     return this.state.tie ?? (isUnread ? UNREAD : null);
@@ -67,9 +67,10 @@ export class StateTracker {
       this.#functions.add(name);
       this.doubt();
     }
-    // Code that seems harmless may have changed since it was looked up, so it counts as leaving traces.
+    // Only plain reads leave no traces. Even harmless stored code may have changed since its
+    // lookup.
     if (readsTables && this.stale === 'no') return;
-    // A replica has no values of sequences, so those on the primary remain the latest ones.
+    // nextval() can't run on a replica, so the session's traces on the primary remain current.
     if (backend.isReplica) backend.traces = this.#traces ??= Symbol();
     else this.#traces = backend.traces ??= Symbol();
   }
@@ -104,8 +105,8 @@ export class StateTracker {
   }
 
   /**
-   * If the server stops meanwhile, the state stays outdated. If it refuses the query, such as after a
-   * very short statement_timeout, the session keeps its connection.
+   * Reads the state from the server. If the server stops meanwhile, `state` stays outdated. If the
+   * query fails, say from a very short statement_timeout, the session is tied to its connection.
    */
   read(backend: Backend): Promise<void> {
     this.#wasStale = this.stale === 'yes';

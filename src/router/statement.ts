@@ -1,11 +1,11 @@
 /**
- * What the router has to know about a statement before it forwards it, from PostgreSQL's own parse
- * tree.
+ * Derives a statement's traits from PostgreSQL's own parse tree. Traits are the properties that the
+ * router must know before it forwards the statement.
  */
 import { loadModule, parseSync } from 'libpg-query';
 
 export interface Traits {
-  /** It may end a transaction successfully, so its outcome is unknown if the answer is lost. */
+  /** The statement may commit, so its outcome is unknown if the answer is lost. */
   commits: boolean;
   /** It does nothing but begin a transaction. */
   begins: boolean;
@@ -21,11 +21,11 @@ export interface Traits {
   leavesState: boolean;
   /** It may create or change code, or run code that stored-code.ts does not find. */
   defines: boolean;
-  /** It only reads, unless something that it names writes (read-only.ts). */
+  /** It only reads, unless a function or view that it uses writes, which read-only.ts checks. */
   reads: boolean;
   /** It begins a transaction that can't write. */
   beginsReadOnly: boolean;
-  /** It needs the answer of the last nextval() of the same server connection. */
+  /** It calls currval() or lastval(), which depend on nextval() in the same server process. */
   needsSequence: boolean;
   /** The names of all functions that it calls, without their schemas. */
   functions: readonly string[];
@@ -99,15 +99,16 @@ export function traitsOf(text: string | null): Traits {
 }
 
 /**
- * Strings, quoted names, and numbers but for those of parameters; last, everything behind which a quote may not begin a string,
- * and set_config(), whose argument names a setting.
+ * Matches strings, numbers (but not $1), and quoted names (group 1). Group 2 matches where removing
+ * literals is unsafe: syntax that changes the meaning of later quotes, such as a comment, and
+ * set_config(), whose argument names a setting.
  */
 const LITERALS =
   /'(?:[^'\\]|'')*'|("(?:[^"]|"")*")|(?<![$\u0080-\uffff])\b\d+(?:\.\d+)?\b|(--|\/\*|\$[\w\u0080-\uffff]*\$|\\|\b(?:e|x|b|u&)'|set_config)/gi;
 
 /**
- * Returns the statement without its literals, so that statements that differ only in these are
- * parsed once.
+ * Returns the statement's shape: its text with each string replaced by '' and each number by 0.
+ * Statements with the same shape are parsed only once.
  */
 export function shapeOf(text: string): string {
   let shape = '';
@@ -124,7 +125,7 @@ export function shapeOf(text: string): string {
   return shape + text.slice(from);
 }
 
-/** The strings and numbers that shapeOf() removes, as they are written, with their places. */
+/** The strings and numbers that shapeOf() replaces, as they are written, with their offsets. */
 export function literalsIn(text: string): { at: number; text: string }[] {
   const found: { at: number; text: string }[] = [];
   // matchAll() would copy the regular expression for each statement.
@@ -141,14 +142,14 @@ const NESTS =
 const MOST_NESTS = 2_000;
 
 /**
- * Whether the parser's stack is certainly large enough for the statement. Each overflow loses memory,
- * and after some dozens the parser fails for good.
+ * Whether the parser's stack is certainly large enough for the statement. Each overflow leaks
+ * memory, and after a few dozen the parser fails permanently.
  */
 const isShallow = (text: string): boolean => (text.match(NESTS)?.length ?? 0) <= MOST_NESTS;
 
 /**
- * Finds the custom settings that the body of a function changes. PostgreSQL's regular expressions
- * read it in the same way.
+ * Matches the custom settings that a function body changes. The pattern is used both in JavaScript
+ * and in SQL, so it must mean the same in both.
  */
 export const SETS_CUSTOM = String.raw`(?:set\s+(?:session\s+)?"?|set_config\s*\(\s*'+)(\w+(?:\.\w+)+)`;
 
@@ -181,7 +182,7 @@ function traitsIn(statements: [string, Node][]): Traits {
     const fields = node as Node;
     leavesState ||= LEAVES_STATE[kind]?.(fields) ?? false;
     seesPrepared ||= NAMES_PREPARED.has(kind);
-    // This is how the name of a temporary function or type begins.
+    // The name of a temporary function or type is qualified with pg_temp.
     leavesState ||= kind === 'String' && fields['sval'] === 'pg_temp';
     if (kind === 'DefElem' && fields['defname'] === 'as')
       for (const [, name] of lastName([fields['arg']]).matchAll(new RegExp(SETS_CUSTOM, 'gi')))
@@ -212,7 +213,7 @@ function traitsIn(statements: [string, Node][]): Traits {
   return {
     commits: statements.some(
       ([kind, node], i) =>
-        // What follows ROLLBACK is committed by itself.
+        // A statement that follows ROLLBACK commits implicitly.
         (node['kind'] === 'TRANS_STMT_ROLLBACK' && i < statements.length - 1) ||
         kind === 'CallStmt' ||
         kind === 'DoStmt' ||
@@ -239,7 +240,7 @@ function traitsIn(statements: [string, Node][]): Traits {
 const ORDINARY =
   /^(?:Select|Insert|Update|Delete|Merge|Copy|Call|Explain|Transaction|Lock|Variable\w+|ConstraintsSet|DeclareCursor|Fetch|ClosePortal|Prepare|Execute|Deallocate|Discard|Listen|Unlisten|Notify)Stmt$/;
 const COMMITS = new Set(['TRANS_STMT_COMMIT', 'TRANS_STMT_PREPARE']);
-/** Functions of PostgreSQL that leave something in the session. */
+/** Built-in functions that change the session's state. */
 const LEAVE_STATE = /^(?:pg_(?:try_)?advisory_(?:lock|unlock)(?:_shared|_all)?|setseed)$/;
 const NAMES_PREPARED = new Set(['PrepareStmt', 'ExecuteStmt', 'DeallocateStmt', 'DiscardStmt']);
 const WRITES = new Set([
@@ -249,7 +250,7 @@ const WRITES = new Set([
   'MergeStmt',
   'intoClause',
   'lockingClause',
-  // Its method is a function, which is not looked up.
+  // A TABLESAMPLE method is a function that read-only.ts does not check, so assume that it writes.
   'RangeTableSample',
 ]);
 /** The fields in which nodes name their operators. */

@@ -1,7 +1,7 @@
 /**
- * Finds out whether a statement can leave something in its session through code that it does not
- * name: triggers, views, rules, policies, defaults and constraints, and all that these use in turn.
- * Code is judged by its words, each of which may be the name of further code.
+ * Determines whether a statement can change its session's state through stored code: triggers,
+ * views, rules, policies, defaults, constraints, and the functions that these call. The code is not
+ * parsed: it is searched for keywords, and each word is looked up as a possible name of more code.
  */
 import { SETS_CUSTOM, type Traits } from './statement.ts';
 
@@ -9,7 +9,7 @@ import { SETS_CUSTOM, type Traits } from './statement.ts';
 export type Run = (sql: string) => Promise<(string | null)[][]>;
 
 export interface Effects {
-  /** Whether any code belongs to what the statement names. */
+  /** Whether the relations and functions that the statement names run any stored code. */
   runsCode: boolean;
   leavesState: boolean;
   /** The settings of the form `app.tenant` that the code changes. */
@@ -23,11 +23,11 @@ interface Code extends Omit<Effects, 'runsCode'> {
   names: readonly string[];
 }
 
-/** A definition that does not pass through this process is noticed after this time, ms. */
+/** How long results are cached. DDL that bypasses this process goes unnoticed for this long. */
 const KEPT_MS = 10_000;
 /** Stands for casts, operators and domains, which any statement may use without naming them. */
 const IMPLICIT = '';
-/** The names of a session with another encoding than UTF-8 can't be compared. */
+/** Appears in non-ASCII names if the client encoding is not UTF-8. These can't be looked up. */
 const GARBLED = '\ufffd';
 
 let definitionsChangedAt = 0;
@@ -37,7 +37,7 @@ export function forgetStoredCode(): void {
   definitionsChangedAt = performance.now();
 }
 
-/** What is known about one database on one server. */
+/** A cache of the stored code of one database on one server. */
 export class StoredCode {
   readonly #byName = new Map<string, Code[]>();
   #effects = new WeakMap<Traits, Effects>();
@@ -99,7 +99,7 @@ export class StoredCode {
     }
   }
 
-  /** Returns the code that can run, and adds the names to `missing` that have to be looked up. */
+  /** Returns the code reachable from the names `first`. Adds uncached names to `missing`. */
   #reach(first: readonly string[], writes: boolean, missing: Set<string>): Code[] {
     const reached: Code[] = [];
     const names = new Set(first);
@@ -122,7 +122,7 @@ const isOpaque = (name: string): boolean => RUNS_SQL.test(name) || name.includes
 
 const LEAVES_STATE =
   /\b(?:set_config|pg_(?:try_)?advisory_lock\w*|temp|temporary|pg_temp|listen|prepare|hold|reset|execute)\b/i;
-/** SET at the beginning of a statement, which leaves out that of UPDATE. */
+/** Matches SET only at the beginning of a statement, to exclude UPDATE ... SET. */
 const SETS =
   /(?:^|;|\*\/|--.{0,500}\n|\b(?:begin|then|else|loop))\s*set\s+(?!\s|local\s|constraints\s)/i;
 /** NAMEDATALEN - 1 of PostgreSQL. */
@@ -131,7 +131,7 @@ const NAME_LENGTH = 63;
 function codeOf(text: string, onWrite: boolean): Code {
   const folded = text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
   const words = folded.match(/[a-z_\u0080-\uffff][\w$\u0080-\uffff]*/g) ?? [];
-  // A quote in a comment would confuse what is inside and outside, so both count.
+  // A stray quote in a comment would shift the pairs, so take the text between any two quotes.
   const quoted = text.split('"').slice(1, -1);
   return {
     onWrite,
@@ -148,9 +148,9 @@ function codeOf(text: string, onWrite: boolean): Code {
 const USER_OID = 16384;
 
 /**
- * Each row has the number of a name, Code.onWrite, and the text of code that belongs to the name.
- * The query runs with a client's settings, so the names are sent in a form that is safe in every
- * encoding. Printing a definition locks its relation, for which the client must not have to wait.
+ * A query whose rows have the position of a name in `names`, Code.onWrite, and the text of code for
+ * that name. It runs with a client's settings, so names are sent in hex, which is safe in every
+ * encoding. Deparsing a definition locks its relation; lock_timeout keeps the client from waiting.
  */
 const codeQuery = (names: readonly string[]): string => `
   set local search_path = pg_catalog, pg_temp; set local lock_timeout = 20; set local jit = off;

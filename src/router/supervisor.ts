@@ -1,7 +1,7 @@
 /**
- * Keeps the ports of a router open, and hands each client to one of the worker processes. Workers
- * come and go without a connection being refused. The supervisor runs with the agent's account so
- * that it can start them. Because it has these privileges, it never reads what a client sends.
+ * Keeps a router's ports open and passes each client to a worker process, so that workers can be
+ * replaced without refusing connections. The supervisor needs the agent's account to start the
+ * workers. Because it has these privileges, it never reads what a client sends.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
@@ -28,7 +28,7 @@ interface Worker {
   clients: Map<Endpoint, number>;
 }
 
-/** How long the transactions of a worker that is replaced may go on. */
+/** How long the transactions of a replaced worker may continue. */
 const DRAIN_MS = 30_000;
 /** How long a worker may take to exit after its sessions were ended. */
 const EXIT_MS = 5_000;
@@ -36,10 +36,10 @@ const RETRY_MS = 1_000;
 /** How long a client waits for a worker, and the pause between two attempts. */
 const WAIT_MS = 30_000;
 const POLL_MS = 10;
-/** The kernel's own limit applies, too. */
+/** The listen() backlog. The kernel may limit it further. */
 const BACKLOG = 4096;
 
-/** Divides the server connections among the workers. No worker runs without one. */
+/** Divides the server connections among the workers, omitting workers that would get none. */
 function sharesOf({ connections, workers }: RouterConfig): number[] {
   const length = Math.min(workers, connections);
   return Array.from({ length }, (_, i) => Math.floor((connections + i) / length));
@@ -54,16 +54,15 @@ export class Supervisor {
   readonly #bell = new Bell();
   #config: SupervisorConfig | null = null;
   readonly #ports = new Map<string, Server>();
-  /** All workers, also those that are starting or are being replaced. */
+  /** All workers, including those that are starting or are being replaced. */
   readonly #workers = new Set<Worker>();
   /** The workers that get new clients, in the order of sharesOf(). */
   #serving: Worker[] = [];
   #turn = 0;
   #paused = false;
-  /** The end of the last change of the workers. */
+  /** Resolves when the last queued change of the workers has finished. */
   #changing: Promise<unknown> = Promise.resolve();
 
-  /** @param read reads the configuration */
   constructor(read: () => SupervisorConfig, log: (text: string) => void) {
     this.#read = read;
     this.#log = log;
@@ -80,8 +79,8 @@ export class Supervisor {
   }
 
   /**
-   * Reads the configuration. If more than the certificate has changed, or with `restart`, new workers
-   * take the place of the present ones. After an error everything continues as before.
+   * Reads the configuration. If more than the certificate has changed, or with `restart`, new
+   * workers replace the current ones. After an error everything continues as before.
    * @throws `port-in-use`, and `operation-failed` if a worker does not start
    */
   load({ restart = false } = {}): Promise<void> {
@@ -94,7 +93,8 @@ export class Supervisor {
       }
       let leaving: Worker[] = [];
       try {
-        // The first clients wait for the workers. Later, no port is closed before they have started.
+        // At startup, listen first, so that clients wait for the workers. On a reload, change the
+        // ports only after the new workers have started.
         if (this.#config === null) await this.#listenOn(config.endpoints);
         for (const share of sharesOf(config)) leaving.push(await this.#start(config, share));
         await this.#listenOn(config.endpoints);
@@ -216,7 +216,7 @@ export class Supervisor {
     return worker;
   }
 
-  /** @param clients the numbers of clients of the worker that calls */
+  /** @param clients the calling worker's number of clients for each endpoint */
   #callsOf(clients: Worker['clients']): SupervisorCalls {
     return {
       enter: (endpoint) => {
@@ -246,7 +246,7 @@ export class Supervisor {
     };
   }
 
-  /** Returns the answers of all workers but those that end meanwhile. */
+  /** Returns the answers of all workers, except those that exit meanwhile. */
   async #askAll<T>(ask: (worker: Worker) => Promise<T>): Promise<T[]> {
     const answers = [...this.#workers].map(async (worker): Promise<T[]> => {
       try {

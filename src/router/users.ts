@@ -6,11 +6,11 @@ import { randomBytes } from 'node:crypto';
 import { mockVerifier, parseVerifier, type ScramVerifier, type Verifiers } from '../wire/scram.ts';
 import type { KnownUser } from './probe.ts';
 
-/** A changed password is accepted after this time at the latest, ms. */
+/** How long a user is cached, and so how long a changed password can go unnoticed. */
 const KEPT_MS = 2_000;
 
 export class Users implements Verifiers {
-  /** For the salts of users who do not exist. */
+  /** Seeds the mock verifiers of users who do not exist. */
   readonly #secret = randomBytes(32);
   readonly #read: (user: string) => Promise<KnownUser>;
   readonly #known = new Map<string, KnownUser & { at: number }>();
@@ -36,7 +36,7 @@ export class Users implements Verifiers {
     if (known !== undefined && performance.now() - known.at < KEPT_MS) return known;
     try {
       const found = await this.#read(user);
-      // Strangers can send any number of names.
+      // Unknown users are not cached, because unauthenticated clients can send any number of names.
       if (found.verifier === null) this.#known.delete(user);
       else this.#known.set(user, { at: performance.now(), ...found });
       return found;

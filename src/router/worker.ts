@@ -26,7 +26,7 @@ const calls: WorkerCalls = {
   },
 };
 const supervisor = new Channel<SupervisorCalls>(process as unknown as Peer, calls);
-// Nobody could find or stop a worker without its supervisor.
+// Exit with the supervisor, because nothing else could find or stop this worker.
 if (!process.connected) process.exit();
 for (const event of ['disconnect', 'SIGTERM'])
   process.on(event, () => void calls.stop(0).catch(endWith));

@@ -1,4 +1,4 @@
-/** Finds out where the coordinator has to execute a statement, from its text alone. */
+/** Determines from a statement's text whether it runs on the gtm, one datanode or several nodes. */
 import {
   parseSync,
   type A_Const,
@@ -37,12 +37,12 @@ export type Analysis =
   | {
       kind: 'gtm';
       writes: boolean;
-      /** If it may change settings: the source code of the functions that it calls. */
+      /** Null unless it may change settings; then the source code of the functions it calls. */
       changesSession: string | null;
       /** The name of the prepared statement that it deallocates, or `all`. */
       deallocates: string | null;
     }
-  /** Runs unchanged on one of `nodes`, if all pins select the same one. */
+  /** Runs unchanged on one of `nodes` if all pins (`key = constant` conditions) select it. */
   | {
       kind: 'routed';
       pins: readonly Pin[];
@@ -118,7 +118,7 @@ export class Analyst {
    * @throws ClientError 54001 if it is nested too deeply
    */
   analyse(text: string): Analysis {
-    // A statement without literals is its own shape.
+    // The cache is keyed by shape: the text with its literals replaced. Try the text itself first.
     let found = this.#known.get(text);
     if (found !== undefined) return found;
     const shape = text.length > KEPT_LENGTH ? text : shapeOf(text);
@@ -130,8 +130,8 @@ export class Analyst {
     const statement = parse(shape);
     if (statement == null || 'DoStmt' in statement)
       return this.#analyse(text, parse(text), valueOf);
-    // A statement such as `id = 0` equals its shape, and still shares it with `id = 1`. Only a text
-    // whose literals shapeOf() does not replace is alone in its entry of the cache.
+    // Appending a literal tests whether shapeOf() replaces this text's literals, so that other
+    // statements share the cache entry. `shape !== text` would not do: `id = 0` is its own shape.
     const isShared = shape.length <= KEPT_LENGTH && shapeOf(`${shape} 1`).endsWith('0');
     found = this.#analyse(shape, statement, isShared ? keysIn(shape) : valueOf);
     if (this.#known.size >= KEPT_ANALYSES) this.#known.clear();
@@ -249,7 +249,7 @@ export class Analyst {
     if (pins?.length !== all.length - copied.length) return PLANNED;
     let locks = false;
     walk([statement], (kind) => void (locks ||= kind === 'LockingClause'));
-    // Transactions find each other's locks on a replicated table only if they use the same copy.
+    // Row locks on a replicated table conflict only on the same copy, so lock the first copy.
     const nodes =
       copied.length === 0
         ? pins[0]!.distribution.nodes
@@ -311,8 +311,8 @@ export const valueOf: KeyOf = ({ ival, fval, sval, isnull }: A_Const): Key | nul
 };
 
 /**
- * Returns the positions of constants among the literals that shapeOf() has replaced. They are the
- * same in all statements of this shape.
+ * Returns a function that finds a constant's index among the literals that shapeOf() has replaced.
+ * The index is the same in all statements of this shape.
  */
 function keysIn(shape: string): KeyOf {
   return (constant) => {
@@ -322,7 +322,7 @@ function keysIn(shape: string): KeyOf {
     const literals = literalsIn(shape);
     const literal = literals.findIndex((one) => one.at === at + Number(negative));
     if (literal < 0) return null;
-    // A number can go on with an exponent, and a string with another one in the next line.
+    // Give up on a partial literal: a number such as 1.5e3, or a string continued on the next line.
     const { at: start, text } = literals[literal]!;
     return /^(?:\.|\s*')/.test(shape.slice(start + text.length)) ? null : { literal, negative };
   };

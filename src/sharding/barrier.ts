@@ -7,14 +7,14 @@ import type { Phase, SharedLock } from './shared-lock.ts';
 
 /**
  * After this time, nothing more can join a phase, so that other coordinators get their turn. A
- * phase of commits stays open for so long even if it is empty, which saves the next commit a
- * request to the gtm. ms
+ * commit phase stays open this long even if it is empty, which saves the next commit a request to
+ * the gtm.
  */
 const PHASE_MS = 20;
 /**
  * The time limit for a commit or snapshot within a phase. One that takes longer probably waits for
  * a datanode that is down, and the phase ends without it. Snapshots can detect such a commit
- * (snapshot.ts). A snapshot that took too long has to be taken again. ms
+ * (snapshot.ts). A snapshot that took too long has to be taken again.
  */
 const HOLD_MS = 250;
 /** After this attempt, the time limit of a snapshot no longer grows. */
@@ -49,7 +49,7 @@ export class Barrier {
    */
   async run<T>(phase: Phase, work: () => Promise<T>, attempt = 1): Promise<T> {
     if (this.isOff) return work();
-    // Nothing joins the phase while others wait, so that neither kind of phase can block the other.
+    // Nothing joins the phase while others wait, so that neither commits nor snapshots starve.
     if (phase === this.#phase && this.#waiting.length === 0 && !this.#isOver) this.#running += 1;
     else if (this.#running === 0) this.#begin(phase, 1);
     else await new Promise<void>((start) => this.#waiting.push({ phase, start }));

@@ -5,7 +5,7 @@
  */
 import { DEFINITION_FUNCTIONS } from './definitions.sql.ts';
 
-/** The same as gidOf() in transaction.ts. */
+/** Derives a prepared transaction's identifier from its secret, like gidOf() in transaction.ts. */
 const GID = `'pgorbit_' || encode(sha256(convert_to(secret, 'UTF8')), 'hex')`;
 
 /** Keeps pg_dump from dumping the privileges on these relations in pg_catalog. */
@@ -15,7 +15,7 @@ insert into pg_init_privs
   where relname = any ('{${names.join()}}') and relnamespace = 'pg_catalog'::regnamespace and relacl is not null
     and not exists (select from pg_init_privs where objoid = oid and classoid = 'pg_class'::regclass);`;
 
-/** Creates what the gtm has with both engines. A superuser has to execute it. */
+/** Creates the objects that the gtm needs with either sharding engine. Requires a superuser. */
 export const SET_UP_GTM = `
 set local allow_system_table_mods = on;
 set local client_min_messages = warning;

@@ -9,7 +9,7 @@ export interface Message {
   payload: Buffer;
 }
 
-/** The coordinator stops receiving data while more than this has not been read. Bytes. */
+/** The socket is paused while more than this amount of input is waiting to be processed. */
 const HELD_BYTES = 1024 * 1024;
 
 export class ClientStream {
@@ -61,7 +61,8 @@ export class ClientStream {
    * @throws like next()
    */
   take(): Message | null {
-    // A forwarder of COPY data may still wait although its COPY has failed.
+    // Discard a pending next(): the loop that forwards COPY data may still wait after a failed
+    // COPY.
     this.#waiting = null;
     const first = this.#peeked ?? this.#splitter.next();
     this.#peeked = null;
@@ -72,7 +73,7 @@ export class ClientStream {
   }
 
   /**
-   * Sends messages, together with all others that are written before the process waits again.
+   * Queues messages. All queued messages are sent together on the next tick.
    * @returns false if the client does not keep up
    */
   write(bytes: Buffer): boolean {

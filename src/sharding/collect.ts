@@ -23,9 +23,9 @@ export interface Part {
 }
 
 const MB = 1024 ** 2;
-/** Rows up to this size are cheaper in the text of a statement than in a temporary table. Bytes. */
+/** Up to this total size, rows are cheaper in a statement's text than in a temporary table. */
 const FEW_BYTES = MB / 4;
-/** The maximum size of rows in the text of a statement, and in a temporary table. Bytes. */
+/** The maximum total size of rows in a statement's text, and in a temporary table. */
 export const TEXT_BYTES = 32 * MB;
 const TABLE_BYTES = 4096 * MB;
 const HEAD = 5;
@@ -71,7 +71,7 @@ async function collectPart(
   const table = `pg_temp.${newName()}`;
   let rows: Buffer[] = [];
   let [bytes, storedBytes] = [0, 0];
-  /** What runs beside the readings: the COPY into the table, and a request to cancel them. */
+  /** Concurrent work to await at the end: the COPY into the table, and any cancel request. */
   const pending: Promise<unknown>[] = [];
   let storeError: unknown = null;
   const store = (to: Backend): boolean => {
@@ -114,7 +114,7 @@ async function collectPart(
   return storedBytes > 0 ? `select * from ${table}` : queryFor(rows, columns);
 }
 
-/** Returns a query that contains DataRow messages, as an array of text for each column. */
+/** Returns a query that yields the given DataRow messages, from one text array for each column. */
 export function queryFor(messages: readonly Buffer[], columns: Heading): string {
   const rows = messages.map((message) => parseDataRow(message.subarray(HEAD)));
   if (columns.length === 0) return `select from pg_catalog.generate_series(1, ${rows.length})`;

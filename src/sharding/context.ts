@@ -5,11 +5,11 @@ import type { Message } from './client-stream.ts';
 import type { Database } from './database.ts';
 import type { Transaction } from './transaction.ts';
 
-/** What is known about a DDL statement. Both facts save time. */
+/** Facts about a DDL statement that let the coordinator reread fewer definitions. */
 export interface DefinitionChange {
   /** False if it has certainly renamed nothing. */
   renames: boolean;
-  /** True if its transaction ends with it. */
+  /** True if it is the last statement of its transaction. */
   isLast: boolean;
 }
 
@@ -29,7 +29,7 @@ export interface Context {
   definitionsChanged(change?: DefinitionChange): Promise<void>;
   /** To be called after a statement that may have changed settings or temporary relations. */
   sessionChanged(): void;
-  /** To be called before definitions change: no datanode comes or goes until the transaction ends. */
+  /** Call before DDL. Blocks the addition and removal of datanodes until the transaction ends. */
   holdDatanodes(): Promise<void>;
   /** Returns a new name for a temporary table. */
   newName(): string;

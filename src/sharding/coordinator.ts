@@ -42,17 +42,17 @@ export interface CoordinatorOptions {
   sessions: number;
   /** Connects to the primary of a node with pgorbit's own account. */
   connect: (node: string, database: string) => Promise<Backend>;
-  /** Whether the agents say that a node has no running primary. This may be some seconds late. */
+  /** Whether the agents report that a node has no running primary. This may lag by seconds. */
   isDown?: (node: string) => boolean;
   /** Whether the cluster has other coordinators. */
   isShared: boolean;
   /** Whether queries may see a part of a transaction, so that commits never wait for them. */
   isEventual?: boolean;
-  /** Set if the engine is Citus: how long a statement waits until Citus can use a datanode, ms. */
+  /** Set if the engine is Citus: how long a statement waits until Citus can use a datanode. */
   citus?: { waitMs: number } | undefined;
 }
 
-/** A database with the number of its sessions, and the connections that former ones have left. */
+/** A database in use, with its number of sessions and the idle connections of ended sessions. */
 interface Used {
   database: Database;
   engine: Engine;
@@ -63,13 +63,13 @@ interface Used {
 
 /**
  * The connections to a database are closed this long after its last session has ended. DROP
- * DATABASE waits five seconds for that (CountOtherDBBackends() in storage/ipc/procarray.c). ms
+ * DATABASE waits five seconds for that (CountOtherDBBackends() in storage/ipc/procarray.c).
  */
 const LINGER_MS = 2_000;
 
 export class Coordinator {
   readonly #options: CoordinatorOptions;
-  /** One for each address. */
+  /** One listening socket for each address. */
   readonly #servers: Server[] = [];
   readonly #cancelKeys = new CancelKeys();
   readonly #barrier: Barrier;
@@ -110,7 +110,7 @@ export class Coordinator {
     return (server.address() as AddressInfo).port;
   }
 
-  /** From now on, the cluster may have other coordinators. */
+  /** Extends the barrier between commits and snapshots to the cluster's other coordinators. */
   share(): void {
     this.#barrier.share(new SharedLock(() => this.#options.connect(GTM, 'postgres')));
   }
@@ -267,7 +267,8 @@ export class Coordinator {
       for (const one of idle) if (one.closed) idle.delete(one);
       if (node === GTM || !wasUsed || Number(state.settings[MAP_SETTING]) >= database.tables.map)
         return backend;
-      // A server process checks a table's guard once, and this one may have served a newer map.
+      // The session's map of row locations is outdated. A server process checks the map's version
+      // only once per table (datanode.sql.ts), so a reused one might not refuse the session.
       servers.release(backend, false);
       return acquire(node, state);
     };

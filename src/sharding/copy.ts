@@ -1,6 +1,6 @@
 /**
  * COPY between a client and distributed tables. The usual formats go directly between the client
- * and the datanodes. All others pass the gtm, which reads and writes every format.
+ * and the datanodes. All others go through the gtm, where PostgreSQL handles every format.
  */
 import type { CopyStmt, DefElem } from 'libpg-query';
 import { quoteIdent } from '../engine/quote.ts';
@@ -45,7 +45,7 @@ export function copy(text: string, statement: CopyStmt, context: Context): Promi
     const canAppend =
       filename === undefined && !options.has('header') && options.get('format') !== 'binary';
     return transaction.within(async () => {
-      // COPY takes its snapshot when it runs, so the transaction must already have one.
+      // The datanodes run COPY one after another, which is consistent only with fixed snapshots.
       if (canAppend && transaction.isolated) return appendCopies(text, table, context);
       return throughGtm(
         `select ${columns.map(quoteIdent).join(', ')} from only ${fullName(table)}`,

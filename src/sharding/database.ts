@@ -1,6 +1,6 @@
 /**
- * The definitions of one database, which all sessions of a coordinator share. A coordinator that
- * has changed definitions notifies the others, and waits until they have read them again.
+ * Caches the definitions of one database's tables and functions for all sessions of a coordinator.
+ * After DDL, a coordinator notifies the others and waits until they have reread the definitions.
  */
 import { quoteLiteral } from '../engine/quote.ts';
 import type { Backend, BackendUser } from '../router/backend.ts';
@@ -19,11 +19,11 @@ import { Tables, type SearchPath } from './tables.ts';
 const NAME = 'pgorbit definitions';
 export const CHANNEL = 'pgorbit_definitions';
 /**
- * The payload of a notification after which all definitions have to be read again: the name of an
- * object is a part of the definitions of others.
+ * The payload of the notification after a rename. All definitions must then be reread, because the
+ * renamed object can appear in the definitions of others.
  */
 const RENAMED = 'renamed';
-/** Returns these connections of all other coordinators. */
+/** Lists the connections with which the other coordinators read definitions. */
 const OTHERS = `
 select pid, application_name from pg_catalog.pg_stat_activity
 where datname = pg_catalog.current_database() and usename = current_user
@@ -31,7 +31,7 @@ where datname = pg_catalog.current_database() and usename = current_user
 const POLL_MS = 5;
 /**
  * The time that a coordinator has to read a change. After that, its connection is terminated, so
- * that it has to connect again and read all definitions. ms
+ * that it has to connect again and read all definitions.
  */
 const PATIENCE_MS = 2_000;
 const RETRY_MS = 200;
@@ -46,7 +46,7 @@ export class Database {
   #builtIn: BuiltIn | null = null;
   #tables: Tables | null = null;
   #loading: Promise<void> = Promise.resolve();
-  /** What the next reading has to read, if one is waiting for its turn. */
+  /** The extent of the queued reload; null if none is queued. */
   #queued: 'all' | 'changes' | null = null;
   #changes = 0;
   #closed = false;

@@ -1,6 +1,6 @@
 /**
- * The coordinator's part of membership.ts: while one of its sessions changes definitions, no datanode
- * is added or removed. All sessions share one lock.
+ * Keeps datanodes from being added or removed (membership.ts) while a session of this coordinator
+ * executes DDL. All sessions share one lock on the gtm's table pgxc_datanode.
  */
 import type { Backend } from '../router/backend.ts';
 import { sleep } from '../system/lifecycle.ts';
@@ -26,7 +26,7 @@ export class DatanodeLock {
     this.#datanodes = datanodes;
   }
 
-  /** Waits until the coordinator knows the present datanodes, which then stay until release(). */
+  /** Takes the lock, waiting until the coordinator's list of datanodes matches the gtm's. */
   async take(holder: object): Promise<void> {
     this.#holders.add(holder);
     if (this.#isHeld && !this.#backend!.closed) return;

@@ -1,8 +1,8 @@
 /** The functions on the datanodes with which coordinators move rows (redistribute.ts). */
 
 /**
- * The setting in which a session tells a datanode by which version of the map (pgxc_map) its
- * statements are routed. Each move of rows begins a new version.
+ * The map is the assignment of rows to datanodes; each move of rows increases its version
+ * (pgxc_map). This setting tells a datanode which version the session's statements are routed by.
  */
 export const MAP_SETTING = 'pgorbit.map';
 export const OLD_MAP = 'could not serialize access because the rows of a table have been moved';
@@ -10,11 +10,11 @@ export const OLD_MAP = 'could not serialize access because the rows of a table h
 const PLPGSQL = 'language plpgsql set search_path = pg_catalog, pg_temp';
 
 /**
- * A table whose rows have moved gets a guard: an empty index with the predicate pgxc_guard(VERSION).
- * The function claims to be immutable, so a server process calls it when it first uses the table
- * after the move, once it has the table's lock, and caches the result (RelationGetIndexPredicate()).
- * The datanode itself thus refuses statements that were routed by an older map, also those that have
- * waited for the move, and those of a coordinator that has not heard of it.
+ * A table whose rows have moved gets a guard: an empty index with the predicate
+ * pgxc_guard(VERSION). As the function is declared immutable, a server process calls it on its
+ * first use of the table after the move, holding the table's lock, and caches the result
+ * (RelationGetIndexPredicate()). The datanode thus refuses statements routed by an older map, even
+ * if they waited for the move's lock or come from a coordinator that is unaware of the move.
  */
 const GUARD = `
 create or replace function pg_catalog.pgxc_guard(version int8) returns bool immutable parallel safe ${PLPGSQL} as $$
@@ -55,8 +55,8 @@ begin
 end $$;`;
 
 /**
- * Takes away what would react to moving rows, or hide some: foreign keys, triggers, rules and row
- * security. Returns the statements that put it back, which check the foreign keys again. Unlike
+ * Disables everything that would react to moving rows or hide rows: foreign keys, triggers, rules
+ * and row security. Returns the statements that restore them and recheck the foreign keys. Unlike
  * session_replication_role, this needs no superuser.
  */
 const SUSPEND = `

@@ -21,7 +21,7 @@ export const DEADLOCK = {
 export const SESSION_NAME = 'pgorbit session ';
 
 const LOOK_MS = 500;
-/** A session has to wait for this time before the coordinator looks for a deadlock. ms */
+/** How long a statement must have been running before the coordinator checks for a deadlock. */
 const DEADLOCK_TIMEOUT_MS = 1_000;
 
 /** Returns the sessions that wait for a lock, each with a session that holds it. */
@@ -36,11 +36,9 @@ where waiter.wait_event_type operator(pg_catalog.=) 'Lock'`;
 
 /** A session of this coordinator. */
 export interface Waiting {
-  /** Its process ID on the gtm and its login role. Another role can forge only the first. */
+  /** Its process ID on the gtm and its login role, which other roles cannot forge. */
   readonly id: string;
-  /**
-   * performance.now() when it began to wait for its current statement; null if it does not wait.
-   */
+  /** performance.now() when its current request began; null if the session is idle. */
   readonly waitsSince: number | null;
   /** Cancels the statement. The client gets PostgreSQL's error for deadlocks. */
   breakDeadlock(): Promise<void>;
@@ -87,7 +85,8 @@ async function waitsOn(
 ): Promise<[string, string][]> {
   const idOf = ([pid, name, user]: (string | null)[]): string => {
     if (isGtm) return `${pid} ${user}`;
-    // Other processes sort first, so that they are never chosen as the victim.
+    // The leading space marks a process that is no coordinator's session, and so cannot be a
+    // victim.
     return name?.startsWith(SESSION_NAME)
       ? `${name.slice(SESSION_NAME.length)} ${user}`
       : ` ${backend.connection.where} ${pid}`;
@@ -108,7 +107,7 @@ export function watchDeadlocks(
     const limit = performance.now() - DEADLOCK_TIMEOUT_MS;
     const isLate = ({ waitsSince }: Waiting): boolean => waitsSince !== null && waitsSince < limit;
     if (![...sessions()].some(isLate)) return;
-    // Under load, a move would never get the locks of all datanodes if it could be the victim.
+    // Spare sessions that move rows: under load, they would otherwise never lock all datanodes.
     const movers = new Set<string>();
     const waits = await onNodes((backend, isGtm) => waitsOn(backend, isGtm, movers));
     // PostgreSQL itself ends a deadlock within one server, and may choose another victim.

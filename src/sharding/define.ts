@@ -44,8 +44,8 @@ const WRITES_NOTHING = /^(?:Lock|ConstraintsSet)Stmt$/;
 const KEEPS_DEFINITIONS = /^(?:Lock|ConstraintsSet|Truncate|Index|\w+Role|AlterOwner)Stmt$/;
 
 /**
- * @param text the statement without the clauses DISTRIBUTE BY and TO of Postgres-XC
- * @param clause these clauses
+ * @param text the statement without Postgres-XC's clauses DISTRIBUTE BY and TO
+ * @param clause the contents of those clauses
  */
 export async function define(
   request: Request,
@@ -59,7 +59,7 @@ export async function define(
   if (clause !== NO_CLAUSE) await describe(gtm, text, request.types);
   const kind = kindOf(parseStatement(text));
   const isQuery = kind === 'SelectStmt' || kind === 'CreateTableAsStmt';
-  // Outside a transaction block, PostgreSQL reports that LOCK is not allowed there.
+  // Let the gtm raise the error for LOCK outside a transaction block.
   if (transaction.status === 'I' && kind === 'LockStmt') await gtm.run(text);
   const end = await transaction.within(async (isNew) => {
     if (!isQuery) return defineEverywhere(text, clause, context, isNew);
@@ -226,11 +226,12 @@ async function createAs(
     false,
     columns === null ? undefined : `${head} select ${columns.join(', ')} with no data`,
   );
-  // With IF NOT EXISTS, a notice with the code duplicate_table says that the table is an old one.
+  // With IF NOT EXISTS, a duplicate_table notice means that the table already existed.
   if (into!.skipData || end.includes('\0C42P07\0')) return end;
   const { schemaname = context.analyst().path.schemas[0]!, relname } = into!.rel!;
   const table = `${isTemporary ? 'pg_temp' : quoteIdent(schemaname)}.${quoteIdent(relname!)}`;
-  // The names in the query have to keep their meaning, although the new table may hide one of them.
+  // Qualify any relation in the query that has the new table's name, or the new table could hide
+  // it.
   const qualified = sql.with([
     sql.replacement(0, queryAt, `insert into ${table}`),
     ...(saysWithData ? [sql.replacement(length - 2, length, '')] : []),
@@ -252,8 +253,8 @@ const computedColumns = ({ cmds = [] }: AlterTableStmt): AlterTableCmd[] =>
     .filter(({ subtype }) => subtype === 'AT_AddColumn' || subtype === 'AT_AlterColumnType');
 
 /**
- * Moves rows whose distribution column has got another value, and makes the copies of a replicated
- * table equal again.
+ * After ALTER TABLE, moves the rows whose distribution column has a new value, and makes the copies
+ * of a replicated table equal again.
  * @throws ClientError if the values should have come from the gtm
  */
 async function checkComputedValues(

@@ -156,8 +156,8 @@ end $$;`;
 
 /**
  * Returns the definitions that distributed tables cannot have, such as constraints that a datanode
- * cannot check because it has only a part of the rows. Another distribution of the table `culprit`
- * would allow the definition: that of the table `model`, if there is one.
+ * cannot check on its own rows. `culprit` is the table whose distribution would have to change.
+ * `model`, if not null, is the table whose distribution it would need.
  */
 const VIOLATIONS = `
 create or replace function pg_catalog.pgxc_violations()

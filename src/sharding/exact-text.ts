@@ -1,7 +1,7 @@
 /**
- * Values travel between nodes as text. With some settings, PostgreSQL prints text from which it
- * would read another value: rounded floats, or an ambiguous abbreviation of a time zone.
- * postgres_fdw solves this in the same way (set_transmission_modes() in postgres_fdw.c).
+ * Values travel between nodes as text. With some settings, PostgreSQL's output does not read back
+ * as the same value: floats are rounded, and time zone abbreviations are ambiguous. These settings
+ * are overridden meanwhile, as postgres_fdw does (set_transmission_modes() in postgres_fdw.c).
  */
 import { quoteLiteral } from '../engine/quote.ts';
 import type { Backend } from '../router/backend.ts';
@@ -17,7 +17,7 @@ const EXACT: OutputStyle = { dateStyle: 'ISO', floatDigits: 1 };
 export const isExact = ({ dateStyle, floatDigits }: OutputStyle): boolean =>
   dateStyle.startsWith('ISO') && floatDigits > 0;
 
-/** Whether the expressions of a statement may have other results within exactly(). */
+/** Whether a statement may convert values to text, so that exactly() could change its result. */
 export const dependsOnStyle = (sql: string, { inexactStyle }: Transaction): boolean =>
   inexactStyle !== null && /text|char|concat|format|string|json|\|\|/i.test(sql);
 
@@ -39,7 +39,7 @@ export async function exactly<T>(
   try {
     return await work();
   } finally {
-    // This fails in a transaction that has failed, whose rollback restores the settings.
+    // Ignore errors: in an aborted transaction, the rollback restores the settings.
     await Promise.allSettled(use(inexactStyle));
   }
 }

@@ -5,7 +5,7 @@ import { cstring, Fields, int16, int32, message } from '../wire/buffer.ts';
 const HEAD = 5;
 export const SYNC = message('S');
 
-/** The protocol's counts of parameters go up to 65535. */
+/** Encodes a count as an unsigned 16-bit integer, since there can be up to 65535 parameters. */
 const count = ({ length }: readonly unknown[]): Buffer => int16((length << 16) >> 16);
 
 export interface Parameter {

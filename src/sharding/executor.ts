@@ -66,10 +66,10 @@ export abstract class Executor {
 
   protected abstract execute(request: Request, statement: Statement): Promise<Buffer>;
 
-  /** Is called before a savepoint and before a FunctionCall message, which execute() does not see. */
+  /** Called before a savepoint and before a FunctionCall message, which execute() does not see. */
   async prepareTransaction(_writesOnGtm: boolean): Promise<void> {}
 
-  /** Returns what the client is told about the error of a statement or a commit. */
+  /** Translates the error of a statement or a commit for the client. */
   explain(error: unknown): unknown {
     return error;
   }
@@ -106,7 +106,7 @@ export abstract class Executor {
     return end;
   }
 
-  /** @param code the source code of the functions that may change settings; null if nothing does */
+  /** @param code the source of the called functions; null if the statement changes no setting */
   protected noteSettings({ text, parameters }: Request, code: string | null): void {
     if (code !== null)
       this.view.changed([code, text, ...parameters.map(({ value }) => value)].join(' '));
@@ -142,7 +142,7 @@ export abstract class Executor {
       write(request.opening(withFormats(description, request.formats)));
       return await work(text, description);
     } catch (error) {
-      // The position refers to a statement of the coordinator, which the client has never seen.
+      // Drop the error position: it refers to a rewritten statement that the client has never seen.
       if (error instanceof UpstreamError) delete error.error.others?.['P'];
       throw error;
     }

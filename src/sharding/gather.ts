@@ -20,7 +20,7 @@ export interface Plan {
   parts: Part[];
 }
 
-/** No statement can contain the character zero. */
+/** Placeholders are delimited by NUL characters, which no statement can contain. */
 export const placeholder = (index: number): string => `\0${index}\0`;
 
 /** @param queries a query for the rows of each part */
@@ -36,9 +36,9 @@ const SYSTEM_COLUMNS = new Set(['ctid', 'tableoid', 'xmin', 'xmax', 'cmin', 'cma
 
 /**
  * @param canPushDown whether datanodes may evaluate the conditions on single tables
- * @param isThere whether a relation needs no copy, because the statement can read it where it runs.
- * By default, it runs on the gtm.
- * @throws ClientError if the statement would have another result on copies
+ * @param isThere whether a relation needs no copy, because it is on the node that runs the
+ * statement. The default assumes that this node is the gtm.
+ * @throws ClientError if the statement would have a different result on copies
  */
 export function gather(
   statement: string,
@@ -154,10 +154,7 @@ function dependentColumns(
   });
 }
 
-/**
- * Returns the names of all columns that a query may use, among other names, or null if it may use
- * every column.
- */
+/** Returns a superset of the column names that a query uses, or null if it may use any column. */
 function needsOf(
   tree: Node,
   relations: ReadonlyMap<RangeVar, Relation>,
@@ -179,9 +176,7 @@ function needsOf(
   return all ? null : names;
 }
 
-/**
- * Returns the conditions on each table alone. Their columns are written without the table's alias.
- */
+/** Returns for each table the conditions that involve no other table, with unqualified columns. */
 function filtersOf(
   tree: Node,
   relations: ReadonlyMap<RangeVar, Relation>,

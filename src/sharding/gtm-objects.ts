@@ -4,7 +4,7 @@ import { deparse } from './deparse.ts';
 import { notSupported, type Scope } from './inspect.ts';
 import { nameOf, walk, type Fields } from './tree.ts';
 
-/** For objects whose names begin with that of a relation: the number of identifiers after it. */
+/** The number of identifiers after the relation in an object's name: 1 for `table.column`. */
 const partsAfterRelation = (type: unknown): number | null => {
   if (/^OBJECT_(?:TABLE|VIEW|INDEX|SEQUENCE)$/.test(String(type))) return 0;
   return /^OBJECT_(?:COLUMN|TRIGGER|RULE|POLICY|TABCONSTRAINT)$/.test(String(type)) ? 1 : null;

@@ -83,7 +83,7 @@ export async function insert(text: string, wanted: Wanted, context: Context): Pr
   return insertByKey(found.rows, statementFor, table.distribution!, wanted, context);
 }
 
-/** The datanodes execute ON CONFLICT and RETURNING, so these can use only what they have. */
+/** Datanodes execute ON CONFLICT and RETURNING, so these clauses cannot depend on other nodes. */
 function checkClauses(statement: InsertStmt, table: Relation, context: Context): void {
   const scope = context.analyst();
   const { relations, unknown, functions } = inspect(
@@ -156,8 +156,8 @@ async function listedRows(
   });
   for (let from = 0; from < asked.length; from += ASKED_AT_ONCE) {
     const some = asked.slice(from, from + ASKED_AT_ONCE);
-    // A value of a sequence has to be durable on the gtm before a datanode commits it. Outside the
-    // transaction it is so at once.
+    // A sequence value must be durable on the gtm before a datanode commits it. So either the gtm
+    // commits as a writer of the transaction, or the query runs outside it and commits at once.
     const { transaction } = context;
     const line = await (transaction.has(GTM) ? transaction.on(GTM, true) : transaction.reach(GTM));
     const query = `select ${some.map(({ expression }) => expression).join(', ')}`;

@@ -29,7 +29,7 @@ export const CHANGES = new Set(['InsertStmt', 'UpdateStmt', 'DeleteStmt', 'Merge
 export const notSupported = (text: string, hint?: string): ClientError =>
   new ClientError('0A000', text, hint === undefined ? {} : { hint });
 
-/** Returns the names of the functions in a tree. Special syntax counts as a call, too. */
+/** Returns the functions that a tree calls, even by operators or syntax such as CURRENT_DATE. */
 export function functionsIn(tree: unknown, tables: Tables): string[] {
   const names = new Set<string>();
   walk([tree], (kind, fields) => {
@@ -38,7 +38,7 @@ export function functionsIn(tree: unknown, tables: Tables): string[] {
     if (kind === 'A_Expr')
       for (const one of tables.functionsOfOperator(lastName(fields['name'] as Node[])))
         names.add(one);
-    // The OID of an object differs between the nodes.
+    // OIDs differ between nodes, so treat a cast such as ::regclass as a call that needs the gtm.
     const { arg, typeName } = fields as TypeCast;
     if (kind === 'TypeCast' && 'A_Const' in arg! && OID_TYPES.test(lastName(typeName?.names)))
       names.add('to_regclass');
@@ -149,7 +149,7 @@ function checkPolicies({ name, policies, distribution }: Relation, { tables, pat
     );
 }
 
-/** Checks what PostgreSQL executes on its own when a statement changes the rows of a table. */
+/** Checks the rules, triggers, constraints and defaults that run when a table's rows change. */
 function checkTarget(target: Relation, tables: Tables): void {
   if (target.kind !== 'local' && target.definition !== null)
     throw notSupported(
@@ -194,7 +194,7 @@ function checkAssignments(fields: Fields, { name, columns, distribution }: Relat
   const { targetList = [] } = (fields['onConflictClause'] ?? fields) as UpdateStmt;
   return targetList.flatMap((one) => {
     const { name: column, val } = (one as { ResTarget: ResTarget }).ResTarget;
-    // The new row of a conflict has the same key, and tools often assign all of its columns.
+    // Allow `key = excluded.key`: it cannot change the key, and tools often assign all columns.
     const [table, ...rest] = 'ColumnRef' in val! ? (val.ColumnRef.fields ?? []) : [];
     const isSame =
       'onConflictClause' in fields &&

@@ -37,7 +37,7 @@ export class Line implements BackendUser {
   readonly backend: Backend;
   readonly #owner: LineOwner;
   #passing: { resolve: (rest: Buffer) => void; reject: (error: unknown) => void } | null = null;
-  /** The last part of the answer that has arrived. After an error, it begins with the error. */
+  /** The latest chunk of the answer, not sent yet. After an error, it begins with the error. */
   #held = NOTHING;
   #hasFailed = false;
 
@@ -71,7 +71,7 @@ export class Line implements BackendUser {
     else {
       const before = this.#held;
       this.#held = bytes;
-      // Backend begins a new part with each error.
+      // Backend starts a new chunk at each error, so `before` does not contain the error.
       this.#hasFailed = this.backend.failed;
       return this.#owner.write(before);
     }
@@ -103,7 +103,7 @@ export class Line implements BackendUser {
     if (loss.unanswered === 0 && this.#held.at(-READY_BYTES) === READY) return this.answered();
     const passing = this.#passing;
     this.#passing = null;
-    // The client may already have the beginning of a message that ends in this part.
+    // Send the held chunk, because it may complete a message that the client has partly received.
     if (!this.#hasFailed) this.#owner.write(this.#held);
     this.#held = NOTHING;
     passing?.reject(new Lost(this.node, loss));

@@ -35,7 +35,8 @@ export async function maintain(request: Request, context: Context): Promise<Buff
   if ('CreateTableSpaceStmt' in statement)
     undo = `drop tablespace ${quoteIdent(statement.CreateTableSpaceStmt.tablespacename!)}`;
   if ('IndexStmt' in statement && transaction.status === 'I') {
-    // The table is empty on the gtm, so a trial there costs nothing.
+    // Try the index on the gtm's empty table, to check it against the distribution and get its
+    // name.
     const sql = new SqlText(text);
     const at = sql.find(0, 'concurrently');
     try {

@@ -1,4 +1,4 @@
-/** Decides which tables move together, and which rows go from which datanode to which. Pure. */
+/** Plans a redistribution: which tables move together, and which rows go to which datanode. */
 import { quoteIdent } from '../engine/quote.ts';
 import { areColocated, placeExpression, type Distribution } from './distribution.ts';
 
@@ -87,12 +87,12 @@ export function rowSteps(old: Distribution, next: Distribution): RowStep[] {
       ...next.nodes.slice(1).map((node) => all(first, node)),
     ];
   }
-  // Without a key, the position of a row decides, which is the same for the copy and the deletion.
+  // Without a distribution column, hash the ctid, so that COPY and DELETE select the same rows.
   const place =
     next.column === null
       ? placeExpression({ ...next, method: 'hash', family: 'text' }, 'moving.ctid')
       : placeExpression(next, `moving.${quoteIdent(next.column)}`);
-  // Rows without a key that have just arrived have this transaction's ID, and stay where they are.
+  // Rows that have just arrived have a new ctid. Exclude them by xmin, or they would move again.
   const isOld =
     next.column === null ? ' and pg_catalog.age(moving.xmin) operator(pg_catalog.>) 0' : '';
   const where = (operator: string, from: string, node: string): string =>

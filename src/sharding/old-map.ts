@@ -1,4 +1,4 @@
-/** Runs a statement again that a datanode has refused because rows have moved (datanode.sql.ts). */
+/** Helps to retry a statement that a datanode has refused because the table's rows have moved. */
 import { UpstreamError } from '../wire/client.ts';
 import { ClientError } from '../wire/server.ts';
 import { OLD_MAP } from './datanode.sql.ts';
@@ -15,7 +15,7 @@ export const isOldMap = (error: unknown): boolean =>
     ? error.error.message === OLD_MAP
     : error instanceof ClientError && error.message === OLD_MAP;
 
-/** Follows how much of the answer to a statement the client has received. */
+/** Tracks how much of the answer to a statement the client has received. */
 export class AnswerSoFar {
   /** The number of messages that precede the rows; null if the client has received anything else. */
   #count: number | null = null;

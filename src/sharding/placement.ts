@@ -66,8 +66,9 @@ export async function chooseMethod(
 }
 
 /**
- * @param isAutomatic whether the coordinator has chosen the distribution. If it is null, that stays
- * true as long as the method and the column stay the same.
+ * Stores a table's distribution in pgxc_class.
+ * @param isAutomatic whether the coordinator, not the user, chose the distribution. With null, an
+ * automatic distribution stays automatic if its method and column are unchanged.
  */
 export async function record(
   gtm: Backend,
@@ -109,7 +110,7 @@ async function placedAs(gtm: Backend, oid: string | null | undefined): Promise<P
   return row ? { ...(JSON.parse(row[1]!) as Placed), method: METHODS.get(row[0]!)! } : null;
 }
 
-/** Returns the tables that this transaction has created and not distributed yet, with a parent. */
+/** Lists the tables that this transaction has created and not distributed, and their parents. */
 const NEW_TABLES = `
 select c.oid, relname, (select inhparent from pg_catalog.pg_inherits where inhrelid ${EQ} c.oid limit 1)
 from pg_catalog.pg_class c
@@ -176,7 +177,7 @@ export async function remedyFor(
     const one = await placedAs(gtm, oid);
     return one?.parent == null ? one : rootOf(one.parent);
   };
-  /** A replicated table can reference only replicated tables, so these come first. */
+  /** A replicated table can reference only replicated tables, so those are replicated first. */
   const replicate = async (table: Placed, seen: string[]): ReturnType<typeof remedyFor> => {
     if (!table.isAutomatic || seen.includes(table.oid)) return null;
     for (const oid of table.referenced) {

@@ -103,7 +103,7 @@ class PostgresExecutor extends Executor {
     });
   }
 
-  /** A cursor is on the gtm, with all rows that its query needs. */
+  /** Declares the cursor on the gtm, after copying there all rows that its query needs. */
   async #declare(text: string, request: Request, isNew: boolean): Promise<Buffer> {
     const sql = new SqlText(text);
     const at = sql.find(0, 'for') + 1;
@@ -128,7 +128,7 @@ class PostgresExecutor extends Executor {
       from pg_catalog.pg_prepared_statements where name operator(pg_catalog.=) ${quoteLiteral(name)}`,
     );
     const types = JSON.parse(json ?? '[]') as string[];
-    // PostgreSQL reports these errors.
+    // Let the gtm report an unknown statement or a wrong number of arguments.
     if (source == null || (types.length > 0 && types.length !== params.length))
       return this.forward(GTM, request, false);
     const prepared = new SqlText(source);

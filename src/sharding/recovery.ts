@@ -1,13 +1,13 @@
 /**
  * Finishes distributed transactions whose coordinator has stopped between the two phases of the
  * commit. Those whose commit is recorded on the gtm are committed. All others are rolled back. The
- * gtm records this first, so that no coordinator can commit them any more.
+ * rollback is first recorded on the gtm, so that no coordinator can commit them any more.
  */
 import { quoteLiteral } from '../engine/quote.ts';
 import { databasesOf, within, type Connect } from './servers.ts';
 import { GID_PREFIX } from './transaction.ts';
 
-/** A transaction that has been prepared for longer is finished here. Seconds. */
+/** A transaction that has been prepared for more than this many seconds counts as abandoned. */
 const PATIENCE_S = 3;
 /** The gtm keeps the outcome of a transaction at least for this time. */
 const KEPT = '10 minutes';

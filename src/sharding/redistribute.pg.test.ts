@@ -24,7 +24,7 @@ beforeAll(async () => {
 });
 afterAll(() => shards?.stop());
 
-test('each distribution can follow each other one', async () => {
+test('a table can change from any distribution to any other', async () => {
   await run(
     owner,
     'create table t (id int, x float8, twice int generated always as (id * 2) stored)',
@@ -76,7 +76,7 @@ test('statements that have waited for a move are routed again, and old snapshots
   );
   const isolated = await shards.connect();
   await run(isolated, 'begin isolation level repeatable read', 'select from kinds');
-  // This leaves broken HOT chains, which the snapshot above keeps.
+  // This leaves broken HOT chains, which the open snapshot above keeps from being pruned.
   await run(owner, 'update m set n = 1');
   const statements = [
     { text: 'select n from m where id = 1' },

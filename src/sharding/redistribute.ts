@@ -68,7 +68,7 @@ export async function redistribute(command: Command, context: Context): Promise<
   await context.definitionsChanged();
 }
 
-/** Plans the move and locks its tables on the gtm, until the plan has no table that is not locked. */
+/** Plans the move and locks its tables on the gtm. Repeats until a plan needs no further locks. */
 async function lockMoves(command: Command, gtm: Backend, context: Context): Promise<Moves> {
   const [[oid] = []] = await gtm.run(
     `select ${quoteLiteral(command.table)}::pg_catalog.regclass::pg_catalog.oid`,

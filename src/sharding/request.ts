@@ -45,7 +45,7 @@ export const simpleRequest = (text: string): Request => ({
   maxRows: 0,
 });
 
-/** Returns a request that answers the client with another statement, which has no parameters. */
+/** Returns a request that runs `text`, which has no parameters, instead of the client's text. */
 export const rewritten = (request: Request, text: string): Request => ({
   ...request,
   text,
@@ -119,8 +119,7 @@ export function readBind({ payload }: Message, prepared: ReadonlyMap<string, Pre
 
 /**
  * Returns the request for an Execute message.
- * @param messages this message, after those for the same portal that have not been answered yet:
- * Parse, Bind and Describe
+ * @param messages the portal's unanswered Parse, Bind and Describe messages, followed by Execute
  */
 export function extendedRequest(
   { portal, statement, parameters, formats }: Bound,
@@ -147,7 +146,7 @@ export function extendedRequest(
     dues.push('sync');
     return { bytes: parts.length === 1 ? parts[0]! : Buffer.concat(parts), dues };
   };
-  // The OIDs of users' types are those of the gtm, which datanodes do not know.
+  // The client has the gtm's OIDs for user-defined types, and they differ on the datanodes.
   const canForward = has('B') && types.every((type) => type < FIRST_USER_OID);
   return {
     text,

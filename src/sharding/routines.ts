@@ -1,7 +1,7 @@
 /**
- * What the functions and procedures of a database may do. A function runs on one node, where it
- * would see no rows of a distributed table, or only a part of them. Its source code can be in any
- * language, so only its words are examined, and in doubt it is assumed to use tables.
+ * Determines which functions and procedures are safe to call. A function runs on one node, where it
+ * would see none or only some of a distributed table's rows. Its source code can be in any
+ * language, so only its words are examined; when in doubt, it is assumed to use tables.
  */
 import { ClientError } from '../wire/server.ts';
 import { USES_NO_TABLES } from './definitions.sql.ts';
@@ -9,7 +9,7 @@ import { USES_NO_TABLES } from './definitions.sql.ts';
 export interface Routine {
   name: string;
   immutable: boolean;
-  /** Whether its owner has declared this with the comment USES_NO_TABLES. */
+  /** Whether its owner has marked it with the comment USES_NO_TABLES. */
   usesNoTables: boolean;
   /** The source code. It is empty for functions in C, which are assumed not to use tables. */
   body: string;
@@ -40,7 +40,7 @@ const RUNS_QUERIES = /^(?:(?:query|table|schema|database)_to_xml.*|ts_stat|cross
 /** Built-in functions that are not immutable only because they depend on the session's settings. */
 const DEPENDS_ON_SETTINGS =
   /^(?:current_setting|extract|date|date_(?:part|trunc)|timezone|to_(?:char|date|number|timestamp|jsonb?|tsvector)|\w*to_tsquery|length|concat(?:_ws)?|format|array_to_string|row_to_json|jsonb?_build_\w+)$/;
-/** Only after one of these words can source code contain the name of a table that it uses. */
+/** Table names are searched for only after the first of these keywords in the source code. */
 const BEFORE_TABLE = /\b(?:from|into|update|table|truncate|copy|lock)\b/i;
 export const DEFINES = /\b(?:create|alter|drop|grant|revoke)\s/i;
 const DYNAMIC_SQL = /\b(?:execute\b(?!\s+(?:function|procedure|on)\b)|spi_exec)/i;

@@ -156,7 +156,7 @@ function divide(
   return { nodes, part, distribution, final: (types) => unlessIndivisible(() => final(types)) };
 }
 
-/** The final query compares with the default collation. */
+/** Rejects columns with their own collation, because the final query would use the default one. */
 function checkCollations(expressions: unknown, { sources }: Level): void {
   const collated = sources
     .flatMap(({ relation }) => relation.columns)
@@ -208,8 +208,8 @@ function nodesOf(level: Level, from: readonly Node[], relationCount: number): re
 }
 
 /**
- * Returns the tables that are joined with `first` by distribution columns: matching rows are
- * together.
+ * Returns `first` and the tables joined with it on their distribution columns, so that matching
+ * rows are on the same datanode.
  */
 export function joinedByKey(first: Source, level: Level): ReadonlySet<Source> {
   const joined = new Set([first]);
@@ -437,7 +437,7 @@ function merged(select: SelectStmt): Pick<Scatter, 'part' | 'final'> {
     }
     const one = as(name);
     const all = call(MERGED_BY[name]!, column(one));
-    // The sum of bigint values would be numeric.
+    // sum() of bigint returns numeric, so cast back to the original type.
     const total = types.get(one) === 'bigint' ? cast(all, 'int8') : all;
     return name === 'count'
       ? { CoalesceExpr: { args: [total, { A_Const: { ival: {} } }] } }

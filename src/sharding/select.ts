@@ -33,7 +33,7 @@ export async function headingOf(text: string, { transaction }: Context): Promise
 /** Types whose values cannot be read back from text. */
 const PSEUDO_TYPES = /^(?:record|void|cstring|any|pg_)/;
 
-/** @param description that of the query, if the caller has it */
+/** @param description the query's description, if the caller already has it */
 export async function planQuery(
   text: string,
   context: Context,
@@ -99,7 +99,7 @@ export async function select(
         await onAll(readings.map(({ backend, fetch }) => relay(backend, fetch, write))),
       );
     } catch (error) {
-      // A query that crashes its server must not do so again and again.
+      // Limit the retries, because the query itself may be crashing the server.
       if (!isNew || attempt > 2 || !isConnectionLost(error)) throw error;
       await context.transaction.restart();
       if (hasAnswered) throw error;

@@ -49,7 +49,7 @@ export async function confirmLocks(sql: Sql): Promise<void> {
   await sql.query('savepoint still_open');
 }
 
-/** Whether `known` are the datanodes that pgxc_datanode lists. */
+/** Whether `known` matches pgxc_datanode, which is empty until the datanodes first change. */
 export const areListed = (known: readonly string[], listed: readonly unknown[]): boolean =>
   listed.length === 0 ||
   (listed.length === known.length && known.every((name) => listed.includes(name)));

@@ -119,13 +119,13 @@ export class SessionView {
     if (!isLast) await this.refresh();
   }
 
-  /** Returns the version of the map to tell the datanodes. */
+  /** Returns the version of the map of row locations that the session reports to datanodes. */
   #mapOf({ map }: Tables): string {
     const transaction = this.#transaction;
     const former = transaction.state.settings[MAP_SETTING];
     if (transaction.status === 'I' || former === String(map)) return String(map);
     this.#isProvisional = true;
-    // In snapshots from before a move, the rows are not where the new map says.
+    // Snapshots from before a move do not match the new map, so they keep the old version.
     const hasSnapshots =
       transaction.isolated && this.#database.datanodes.some((node) => transaction.has(node));
     return hasSnapshots ? former! : String(map);

@@ -35,7 +35,7 @@ export interface SessionOptions {
 const ready = (status: string): Buffer => message('Z', Buffer.from(status));
 const READY = { I: ready('I'), T: ready('T'), E: ready('E') };
 const QUERY_CANCELED = '57014';
-/** Messages of the extended query protocol are answered when this many bytes wait, at the latest. */
+/** Extended-protocol messages are buffered until Sync or Flush, or until they reach this size. */
 const BATCH_BYTES = 1024 * 1024;
 
 export class Session implements Waiting {
@@ -241,8 +241,8 @@ export class Session implements Waiting {
   }
 
   /**
-   * Makes committed definitions known to all coordinators, and adds the settings that clients
-   * follow to the answer, because the end of a transaction may have changed them.
+   * Announces committed DDL to all coordinators. Appends ParameterStatus messages to the answer,
+   * because the end of a transaction may have changed settings.
    */
   async #afterChanges(answer: Buffer): Promise<Buffer> {
     try {

@@ -81,7 +81,7 @@ export class ShardedRouter {
 
   use(config: RouterConfig): void {
     this.#coordinator.useTls(config.tls ?? undefined);
-    // Sharing never ends before a restart, because a removed coordinator may still be running.
+    // The barrier stays shared until a restart, because a removed coordinator may still be running.
     if (config.isShared === true) this.#coordinator.share();
     this.#useNodes(config);
     this.#usePrimaries(config);

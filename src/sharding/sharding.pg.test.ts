@@ -149,7 +149,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
     await client.query('drop function readers');
   });
 
-  it('has sequences, savepoints, cursors, views and prepared statements', async () => {
+  it('supports sequences, savepoints, cursors, views and prepared statements', async () => {
     await client.query(
       'create table s (id serial primary key, name text not null) distribute by hash (id)',
     );
@@ -176,7 +176,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
     await client.query('drop view both_names; drop table s');
   });
 
-  it('changes no datanode that answers only after the statement has failed on another', async () => {
+  it('leaves a slow datanode unchanged when the statement has failed on another', async () => {
     const session = await shards.connect({ application_name: 'without connections' });
     // The session is now connected to the datanode of this row only.
     await session.query('select from t where id = 5');
@@ -187,7 +187,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
     await session.end();
   });
 
-  it('has the functions of Citus', async () => {
+  it('supports the functions of Citus', async () => {
     const undistribute = isCitus ? "select undistribute_table('t')" : '';
     await client.query(undistribute);
     await client.query("select create_reference_table('t')");
@@ -250,7 +250,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
 
   it('keeps a session that loses its connection to the gtm right after the login', async () => {
     const gtm = await shards.servers.get(GTM)!.connect();
-    // A new session first reads its settings, and now has to wait for that.
+    // The lock blocks a new session, whose first query reads pg_settings.
     await gtm.query('begin; lock pg_settings');
     const session = await shards.connect({ application_name: 'new' });
     const end =
@@ -331,7 +331,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
         await session.end();
       }
       const gtm = await shards.servers.get(GTM)!.connect();
-      // The identifier, which everybody can see, is not enough to decide.
+      // Knowing the identifier, which every role can see, is not enough to decide the outcome.
       await gtm.query(`select pgxc_settle('${gid('decided')}')`);
       await gtm.query("select pgxc_commit('decided')");
       await gtm.end();

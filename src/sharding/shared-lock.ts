@@ -1,7 +1,7 @@
 /**
- * Makes the barrier work across all coordinators of a cluster, by a lock on a table of the gtm. The
- * mode for commits and the mode for snapshots conflict with each other, but not with themselves
- * ("Table-Level Locks" in PostgreSQL's manual).
+ * Extends the barrier, which keeps commits and snapshots apart, to all coordinators by a lock on a
+ * table of the gtm. The lock modes for commits and for snapshots conflict with each other, but not
+ * with themselves ("Table-Level Locks" in PostgreSQL's manual).
  */
 import type { Backend } from '../router/backend.ts';
 
@@ -9,7 +9,7 @@ export type Phase = 'commit' | 'snapshot';
 
 const MODES: Record<Phase, string> = { commit: 'row exclusive', snapshot: 'share' };
 
-/** The gtm takes the lock from a coordinator that is frozen or cut off for this time. */
+/** A coordinator that is frozen or cut off for this long loses its connection and its lock. */
 const FROZEN = '3s';
 
 export class SharedLock {
@@ -23,9 +23,9 @@ export class SharedLock {
   }
 
   /**
-   * Releases the lock if it is held, waits for it behind other coordinators, and takes it. If the connection is lost later, so is the lock. The next
-   * snapshot then finds a commit in progress, because a datanode still lists the prepared
-   * transaction.
+   * Releases the lock if it is held, and queues for it again behind other coordinators. Losing the
+   * connection loses the lock, but a snapshot still detects a commit in progress, because a
+   * datanode lists the prepared transaction.
    * @throws PgorbitError if the gtm can't be reached
    */
   take(phase: Phase): Promise<void> {

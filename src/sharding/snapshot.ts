@@ -10,7 +10,7 @@ import { GID_PREFIX, GTM, onAll } from './transaction.ts';
 /** Returns the transactions that are prepared on a datanode. */
 const PREPARED = 'select gid from pg_catalog.pg_prepared_xact()';
 const RETRY_MS = 20;
-/** These attempts take longer than recovery.ts needs to finish a transaction. */
+/** Enough attempts to outlast the time that recovery.ts needs to finish a transaction. */
 const ATTEMPTS = 1_500;
 
 const noSnapshot = (detail: string): ClientError =>

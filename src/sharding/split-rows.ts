@@ -136,7 +136,7 @@ export class RowSplitter {
       const next = Math.min(end + 1, size);
       if (end > from && bytes[end - 1] === RETURN) end -= 1;
       this.#rows += 1;
-      // PostgreSQL takes the end of the first row as the form of all ends.
+      // Checking the first row is enough: PostgreSQL requires the same line ending in all rows.
       if (this.#rows === 1 && this.#find(bytes, RETURN, from, end) < end)
         throw new ClientError('22P04', 'the rows of a distributed table must end with line feeds');
       const isMarker = end - from === 2 && text.startsWith('\\.', from);

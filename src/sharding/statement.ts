@@ -81,7 +81,7 @@ async function withTime(text: string, statement: Node, context: Context): Promis
   return sql.with(calls.map((call, i) => sql.replacement(...call, values[i]!)));
 }
 
-/** In PostgreSQL, the rest of a statement does not see the changes of a WITH query. Here it would. */
+/** Refuses a statement that would see its WITH queries' changes, which PostgreSQL would hide. */
 export function refuseSeenChanges(sql: SqlText, statement: Node, scope: Scope): void {
   const { relations } = inspect(statement, scope);
   for (const { location, ctequery } of withQueriesOf(statement)) {

@@ -11,7 +11,7 @@ export interface Column {
   type: string;
   /** The type without its length, or the base type of a domain. A cast to it truncates nothing. */
   baseType: string;
-  /** Whether the type is not built in. Such a type has another OID on each node. */
+  /** Whether the type is not built in. Such a type has a different OID on each node. */
   hasUserType: boolean;
   /** Null for the default collation. */
   collation: string | null;
@@ -116,7 +116,7 @@ const local = (schema: string, name: string, definition: string | null = null): 
 });
 
 export class Tables {
-  /** The version of the map, which increases whenever rows have moved between datanodes. */
+  /** The version of the map of row locations. It increases when rows move between datanodes. */
   readonly map: number;
   readonly routines: Routines;
   /** The datanodes on which at least one table is stored. */

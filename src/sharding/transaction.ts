@@ -84,13 +84,13 @@ export class Transaction {
   status: TransactionStatus = 'I';
   /** The session's settings on the gtm. Its connections to datanodes get the same settings. */
   state: SessionState = NO_STATE;
-  /** The settings of its connections to datanodes, unless the session has other values. */
+  /** Default settings for the connections to datanodes. The session's settings override them. */
   datanodeDefaults: Record<string, string> = {};
   /** The ID of the session's process on the gtm, which identifies it among all coordinators. */
   sessionId = '';
   /** Whether the connection to the gtm has been replaced since the last call of useSession(). */
   hasNewGtm = false;
-  /** How the session prints values, unless that is exact (exact-text.ts). */
+  /** The session's output settings if they lose information (exact-text.ts); otherwise null. */
   inexactStyle: OutputStyle | null = null;
   /** Whether the client has begun the transaction. Otherwise the coordinator has. */
   isExplicit = false;
@@ -98,9 +98,9 @@ export class Transaction {
   modes = '';
   /** The client's portals that are open on a node, with the names that they have there. */
   readonly portals = new Map<string, { node: string; portal: string }>();
-  /** Statements that a commit on one node sends first, each with its semicolon. */
+  /** SQL to run just before a single-node COMMIT. It must end with a semicolon. */
   beforeCommit = '';
-  /** The notices of a commit on one node that has failed. Whoever reports the error resets it. */
+  /** The notices of a failed single-node commit. Citus's executor reads and resets this. */
   failedCommit: ServerError[] | null = null;
   readonly #nodes: Nodes;
   readonly #barrier: Barrier;
@@ -108,7 +108,7 @@ export class Transaction {
   readonly #lines = new Map<string, Line>();
   readonly #joined = new Set<Line>();
   readonly #writers = new Set<Line>();
-  /** Each savepoint has the modes to which the transaction returns when it ends. */
+  /** Each savepoint stores the transaction modes that RELEASE or ROLLBACK TO restores. */
   #savepoints: { name: string; modes: string }[] = [];
   #defaultModes = '';
   /** The session's settings before the transaction; null if it has not changed them. */
@@ -241,7 +241,7 @@ export class Transaction {
     this.#nodes.release(line.node, line.backend, usable);
   }
 
-  /** Cancels the statements that are running. A commit is always finished. */
+  /** Cancels the running statements, unless the transaction is committing. */
   async cancel(): Promise<void> {
     if (this.#isCommitting) return;
     const busy = [...this.lines].filter(({ backend }) => !backend.isAnswered);
@@ -310,7 +310,7 @@ export class Transaction {
     }
   }
 
-  /** A rollback takes back the settings that were applied within the transaction. */
+  /** Marks the connections' settings as unknown if a rollback is about to undo changes to them. */
   #forgetStates(): void {
     if (this.#stateBefore !== null) for (const { backend } of this.#joined) backend.state = null;
   }
@@ -372,7 +372,7 @@ export class Transaction {
     const [only] = writers;
     this.#isCommitting = true;
     try {
-      // A node that has only been read counts, too, because the transaction may rely on its locks.
+      // Check nodes that were only read, too, because the transaction may rely on its locks there.
       for (const { backend } of this.#joined)
         if (backend.status === 'E' || (backend.closed && only !== undefined)) throw rolledBack();
       if (writers.length > 1) await this.#commitInTwoPhases(writers);
@@ -411,7 +411,7 @@ export class Transaction {
     this.status = 'I';
     this.modes = this.beforeCommit = '';
     this.isExplicit = this.#isCommitting = false;
-    // If the transaction has changed settings for good, the session reads them from the gtm next.
+    // Revert to the earlier settings. The session rereads any committed changes from the gtm.
     this.state = this.#stateBefore ?? this.state;
     this.#stateBefore = null;
     this.#joined.clear();
@@ -490,8 +490,8 @@ export class Transaction {
   }
 
   /**
-   * Commits a prepared transaction on a datanode. If the datanode is down, this waits for it, while
-   * the barrier prevents queries from seeing only a part of the transaction.
+   * Commits a prepared transaction on a datanode, and waits for the datanode if it is down.
+   * Meanwhile, snapshot.ts keeps queries from seeing only a part of the transaction.
    */
   async #commitPrepared({ node, backend: first }: Line, gid: string): Promise<void> {
     let backend = first;

@@ -11,9 +11,8 @@ export const parseStatement = (text: string): Node => parseSync(text).stmts![0]!
 export const kindOf = (node: Node): string => Object.keys(node)[0]!;
 
 /**
- * Calls `visit` with the kind and the fields of each node. The kind is '' where the tree does not
- * name it, because a field always has the same kind of node. If `visit` returns false, the nodes
- * below this one are skipped.
+ * Calls `visit` with the kind and the fields of each node. The kind is '' for a node in a field of
+ * fixed type, where the tree omits it. If `visit` returns false, the node's children are skipped.
  */
 export function walk(tree: unknown, visit: (kind: string, fields: Fields) => boolean | void): void {
   if (tree === null || typeof tree !== 'object') return;
@@ -47,7 +46,7 @@ export interface Uses {
   unknown: readonly RangeVar[];
 }
 
-/** Fields whose names are those of WITH queries, aliases and new tables. */
+/** Fields that name WITH queries, aliases or new tables rather than existing relations. */
 const NOT_USES = new Set(['withClause', 'lockingClause', 'into', 'intoClause']);
 
 /** Finds the relations that a statement uses. The names of WITH queries do not count. */

@@ -1,5 +1,5 @@
 /**
- * Runs code inside folders that belong to PostgreSQL's account.
+ * Runs code inside folders that belong to PostgreSQL's operating system account.
  *
  * A database superuser controls that account (with COPY ... TO PROGRAM, for example) and can
  * therefore change everything below a data directory. At any time, a name there may become a
@@ -24,8 +24,8 @@ export interface TaskContext {
   /** Reports progress to the caller. `value` must be plain JSON. */
   progress(value: unknown): void;
   /**
-   * Asks the caller for something that the account must not have access to, such as a query on the
-   * agent's connection.
+   * Asks the caller to do something that the account must not be able to do itself, such as running
+   * a query on the agent's connection.
    */
   ask(question: string, input: unknown): Promise<unknown>;
 }
@@ -51,13 +51,13 @@ export interface Account {
    * that runs the task has exited
    */
   run<I, O>(task: Task<I, O>, input: I, options?: TaskOptions): Promise<O>;
-  /** Ends the process if there is one. A later task starts a new process. */
+  /** Terminates the process that runs the tasks, if there is one. A later task starts a new one. */
   close(): Promise<void>;
 }
 
 export const tasks = new Map<string, Task<never, unknown>>();
 
-/** Defines a task. members/tasks.ts has to import its module. */
+/** Defines a task. members/tasks.ts must import the module, so that the task process knows it. */
 export function task<I, O>(name: string, run: Task<I, O>['run']): Task<I, O> {
   if (tasks.has(name)) throw new Error(`there are two tasks ${name}`);
   const defined = { name, run };
@@ -72,8 +72,8 @@ export const openAccount = (user: OsUser | null): Account =>
 let postgres: Promise<Account> | undefined;
 
 /**
- * The account that runs PostgreSQL, for use by a command. Its process ends together with the
- * command.
+ * The account that runs PostgreSQL, for use by a command. The process that runs its tasks exits
+ * when the command does.
  * @throws like postgresOsUser()
  */
 export const postgresAccount = (): Promise<Account> =>
@@ -157,12 +157,12 @@ class OtherAccount implements Account {
         });
       });
     } catch (error) {
-      // The other process does not receive the reason of the signal.
+      // The child process does not know the signal's abort reason, so the reason is thrown here.
       throw signal?.reason instanceof PgorbitError ? signal.reason : error;
     } finally {
       signal?.removeEventListener('abort', abort);
       this.#running.delete(id);
-      // An idle process must not keep this one running.
+      // An idle child process must not keep this process from exiting.
       if (this.#running.size === 0) child.channel?.unref();
     }
   }
@@ -183,7 +183,7 @@ class OtherAccount implements Account {
     const child = fork(programFile('tasks'), {
       cwd: '/',
       env: { ...cleanEnvironment(), ...accountVariable(this.user) },
-      // See NODE_FLAGS in agent/launch.ts.
+      // The last two flags avoid delays during a failover, as in NODE_FLAGS of agent/launch.ts.
       execArgv: ['--max-old-space-size=256', '--no-flush-bytecode', '--single-threaded-gc'],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });
@@ -198,7 +198,7 @@ class OtherAccount implements Account {
       child.once('message', () => resolve());
     });
     child.on('message', (news) => this.#hear(child, news as News));
-    // The process exits by itself when this one does, and must not keep it running.
+    // The child exits by itself when this process does, and must not keep this process alive.
     child.unref();
     child.channel?.unref();
     return child;

@@ -1,6 +1,6 @@
 /**
- * Like Promise.all(), but if one fails, its error is thrown only when the others have ended as well.
- * Otherwise they would continue beside the next attempt, and could overwrite what it has written.
+ * Like Promise.all(), but an error is thrown only after all promises have settled. Otherwise the
+ * remaining work would run concurrently with the caller's retry, and could overwrite its results.
  */
 export async function allEnded<const T extends readonly unknown[]>(
   work: T,

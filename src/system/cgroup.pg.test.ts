@@ -48,7 +48,7 @@ describe.skipIf(probe === null)('a cgroup', () => {
     expect(await findCgroup(`${name}/a`)).toBeNull();
   });
 
-  test('removing one does not affect its neighbour', async () => {
+  test('can be removed without affecting its sibling', async () => {
     const [a, b] = await Promise.all([openCgroup(`${name}/a`), openCgroup(`${name}/b`)]);
     await a!.remove();
     expect(existsSync(b!.path)).toBe(true);

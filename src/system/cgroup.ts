@@ -1,6 +1,6 @@
 /**
  * Runs each PostgreSQL instance in a cgroup (version 2) of its own. The kernel can then kill all of
- * its processes at once, and tells when none is left. See Documentation/admin-guide/cgroup-v2.rst
+ * its processes at once, and reports when none is left. See Documentation/admin-guide/cgroup-v2.rst
  * of the kernel.
  */
 import { access, mkdir, rmdir, writeFile } from 'node:fs/promises';
@@ -15,10 +15,7 @@ export interface Cgroup {
   path: string;
   /** A process that writes `0` to this file moves itself into the cgroup. */
   procsFile: string;
-  /**
-   * Kills all processes in the cgroup and waits until they are gone. Throws `fence-failed` after 15
-   * s.
-   */
+  /** Kills all processes and waits until they are gone. Throws `fence-failed` after 15 s. */
   kill(): Promise<void>;
   /** Whether there is a process in this cgroup or below it. */
   populated(): Promise<boolean>;
@@ -76,8 +73,8 @@ export function ownCgroup(selfCgroup: string): string {
 function topFolder(): string | null {
   const mount = unifiedMount(readOrGone('/proc/mounts') ?? '');
   if (mount === null) return null;
-  // Root's cgroups are beside the services, not below the agent's own one, because stopping the
-  // agent's systemd unit must not stop PostgreSQL.
+  // As root, pgorbit creates its cgroups at the top of the hierarchy, not below the agent's cgroup,
+  // because stopping the agent's systemd unit must not stop PostgreSQL.
   if (process.getuid?.() === 0) return join(mount, TOP);
   return join(mount, ownCgroup(readFileSync('/proc/self/cgroup', 'utf8')), TOP);
 }
@@ -110,7 +107,7 @@ export async function openCgroup(name: string): Promise<Cgroup | null> {
   return cgroupAt(top, path);
 }
 
-/** Tries again if remove() of a neighbour deletes an empty parent at the same time. */
+/** Creates the folders. Retries if the removal of a sibling cgroup deletes their empty parent. */
 async function makeFolders(path: string): Promise<void> {
   for (let left = 3; ; left--) {
     try {
@@ -132,8 +129,8 @@ export async function findCgroup(name: string): Promise<Cgroup | null> {
 }
 
 /**
- * The text of a file of the kernel, or null if it has been removed. No disk is involved, so the
- * thread pool would only delay a failover.
+ * Reads a file of /proc or of a cgroup, or returns null if it has been removed. The read is
+ * synchronous: no disk is involved, and waiting for Node's thread pool would delay a failover.
  */
 function readOrGone(file: string): string | null {
   try {

@@ -1,10 +1,8 @@
-/** The time as a process experiences it. The simulation replaces it by virtual time. */
+/** A source of time and timers. The simulation (sim/) replaces it by virtual time. */
 export interface Clock {
-  /** A monotonic time, in ms. */
+  /** A monotonic time in milliseconds. */
   now(): number;
-  /**
-   * Calls `run` after `ms`, or never if it is Infinity. @returns a function that cancels this
-   */
+  /** Calls `run` after `ms` (never for Infinity). Returns a function that cancels the timer. */
   after(ms: number, run: () => void): () => void;
 }
 

@@ -1,6 +1,6 @@
 /**
- * The log of a companion process (a logger or an archiver). If the process fails, the last line
- * contains the reason, which the agent reads too.
+ * The log of a companion process (a logger, an archiver or a router). If the process fails, the
+ * last line contains the reason, which the agent reads too.
  */
 import { PgorbitError, toReport, type ErrorReport } from './errors.ts';
 
@@ -10,7 +10,7 @@ export function log(level: string, text: string): void {
   process.stderr.write(`${new Date().toISOString()} ${level} ${text}\n`);
 }
 
-/** Logs the error and ends this process. */
+/** Logs the error and exits. */
 export function endWith(error: unknown): never {
   process.stderr.write(fatalLine(new Date().toISOString(), toReport(error)));
   process.exit(error instanceof PgorbitError ? error.exitCode : 1);

@@ -1,7 +1,7 @@
 /**
- * Starts, adopts and stops pgorbit's own long-running processes, the loggers and archivers. They
- * are separate processes, so that their load never delays the agent's heartbeats. They continue to
- * run when the agent exits.
+ * Starts, watches and stops companions: pgorbit's own long-running processes, such as loggers,
+ * archivers and routers. They are separate processes, so that their load never delays the agent's
+ * heartbeats. They continue to run when the agent exits, and the next agent adopts them.
  */
 import { readdirSync } from 'node:fs';
 import { open } from 'node:fs/promises';
@@ -28,10 +28,7 @@ export interface CompanionOptions {
    * can access it.
    */
   configFile: string;
-  /**
-   * The agent opens this file, so that it may be in a folder where the process's account cannot
-   * write.
-   */
+  /** The agent opens this file, so the companion's account needs no write access to its folder. */
   logFile: string;
   /** The account to which the program switches (give-up-root.ts), or null for that of the agent. */
   user: OsUser | null;
@@ -126,7 +123,7 @@ async function untilReady(
 export const claimFolder = (dir: string, role: string): Promise<ProcessLock<object>> =>
   lockFolder(dir, { file: PID_FILE, details: {}, refusal: alreadyRuns(role, dir) });
 
-/** The companion that owns a folder according to its file, or null. */
+/** The companion that owns a folder according to the file `pid` in it, or null. */
 export const companionOf = (dir: string): ProcessId | null => ownerOf(dir, PID_FILE);
 
 /** Watches a companion that another process has started. Its exit is noticed within 50 ms. */

@@ -16,7 +16,7 @@ export interface DurableOptions {
    * root.
    */
   asFolderOwner?: boolean;
-  /** Whose the file is to be; null or left out: this process's user. Needs root. */
+  /** The owner of the file; by default the user of this process. Setting it requires root. */
   owner?: { uid: number; gid: number } | null;
 }
 
@@ -92,8 +92,8 @@ export async function exists(path: string): Promise<boolean> {
 }
 
 /**
- * The file system's clock is coarse: if a file was changed within this time (ms), a further change
- * may not change its timestamp.
+ * File timestamps are coarse. If a file was changed less than this many milliseconds ago, a further
+ * change may leave its timestamp the same, so the file is not cached.
  */
 const RACY_MS = 1_000;
 

@@ -1,7 +1,7 @@
 /**
- * Calls `work` for all items, with `atOnce` calls at the same time. After the first error, no more
- * calls are started, and `failed` aborts for those in progress. The error is thrown when they have
- * ended.
+ * Calls `work` for all items, with up to `atOnce` calls at the same time. After the first error, no
+ * more calls are started, and the signal `failed` is aborted. The error is thrown when the calls in
+ * progress have finished.
  */
 export async function eachOf<T>(
   items: readonly T[],

@@ -64,7 +64,7 @@ it('keeps two files of limited size, and continues the numbering', () => {
   for (let n = 1; n <= 1_000; n++) log.append(draft(`event ${n}`));
   expect(statSync(file).size).toBeLessThanOrEqual(2_000);
   expect(statSync(`${file}.1`).size).toBeLessThanOrEqual(2_000);
-  // These events come from the files, which contain fewer than the memory.
+  // These events are read from the files, which here hold fewer events than are kept in memory.
   const sequences = open({ limit: 2_000 })
     .after(0, 1_000)
     .map((event) => event.sequence);

@@ -13,16 +13,16 @@ export interface EventLogOptions {
   host: string;
   /** The maximum size of each file in bytes. The default is 1 MB. */
   limit?: number;
-  /** Returns the current time in ms. The default is Date.now. */
+  /** Returns the current time in milliseconds. The default is Date.now. */
   now?: () => number;
-  /** Called if an event could not be written. It is still kept in memory. */
+  /** Called if an event could not be written. The event is still kept in memory. */
   onError: (error: unknown, what: string) => void;
 }
 
 const DEFAULT_LIMIT = 1024 * 1024;
 /**
- * How many events are kept in memory, which is enough for followers. Older ones are read from the
- * files.
+ * How many events are kept in memory. This is enough for clients that follow the log as it grows.
+ * Older events are read from the files.
  */
 const RECENT = 200;
 
@@ -31,8 +31,8 @@ export class EventLog {
   readonly #limit: number;
   #size: number;
   /**
-   * Whether the file does not end with a line break because of a crash. The next event then starts
-   * a new line.
+   * Whether a crash or a failed write may have left the last line incomplete. The next event then
+   * starts a new line.
    */
   #torn: boolean;
   #sequence: number;
@@ -97,8 +97,8 @@ export class EventLog {
    * first one, or until `signal` aborts.
    */
   async wait(afterSequence: number, ms: number, signal?: AbortSignal): Promise<OrbitEvent[]> {
-    // A follower may have received events that were lost from the file in a crash. It continues
-    // with the next event.
+    // A client may have received events that were lost from the file in a crash. It continues with
+    // the next event.
     const after = Math.min(afterSequence, this.#sequence);
     if (this.#sequence === after) {
       const appended = new Bell();

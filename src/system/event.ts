@@ -1,11 +1,11 @@
 /** An event of the cluster. `pgorbit events` merges the events of all agents. */
 export interface OrbitEvent {
   /**
-   * The time according to the host's clock (ISO 8601 with ms). Only people use it, and no decision
+   * The time according to the host's clock (ISO 8601 with ms). It is only for display: no decision
    * depends on it.
    */
   time: string;
-  /** A number that increases within one agent, so that a follower can request later events. */
+  /** A number that increases within one agent, so that a client can request later events. */
   sequence: number;
   host: string;
   group: string | null;

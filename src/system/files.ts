@@ -15,10 +15,10 @@ export async function syncTree(path: string): Promise<void> {
 }
 
 /**
- * Deletes a file, or a folder with everything in it, if it exists. Root must use this for folders in
- * which another account can create links: rm(1) of coreutils opens each folder relative to its
- * parent and follows no links (src/remove.c). Node's rm() works with paths, so a folder that is
- * replaced by a link at the right moment leads it elsewhere.
+ * Deletes a file, or a folder with everything in it, if it exists. Root must use this for folders
+ * in which another account can create links: rm(1) of coreutils opens each folder relative to its
+ * parent and follows no links (src/remove.c). Node's rm() works with paths, so replacing a folder
+ * by a link at the right moment would make it delete other files.
  */
 export async function removeTree(path: string): Promise<void> {
   const remove = (): Promise<unknown> => run('rm', ['-rf', '--', path]);
@@ -31,8 +31,8 @@ export async function removeTree(path: string): Promise<void> {
 }
 
 /**
- * A path below `dir`. PostgreSQL's file names are bytes, and each character stands for one of them
- * (Latin-1).
+ * Joins `dir` and `path`. PostgreSQL's file names need not be valid UTF-8, so each character of
+ * `path` stands for one byte (Latin-1).
  */
 export function inside(dir: string, path: string): Buffer {
   return path === ''

@@ -2,8 +2,8 @@
 import { connect } from 'node:net';
 
 /**
- * Connects and closes the connection at once. @param done is called once, with null if the server
- * accepted the connection, or with the reason why not. Calling the returned function cancels the
+ * Connects, and closes the connection at once. Calls `done` once: with null if the server accepted
+ * the connection, otherwise with the reason for the failure. The returned function cancels the
  * attempt, and `done` is then not called.
  */
 export function knock(

@@ -16,7 +16,7 @@ export class Lifecycle {
    */
   constructor(onError: (error: unknown, what: string) => void) {
     this.#onError = onError;
-    // Every loop adds a listener, so that more than ten listeners are not a memory leak.
+    // Every loop adds a listener, so more than ten listeners are not a memory leak.
     setMaxListeners(0, this.#controller.signal);
   }
 
@@ -41,8 +41,7 @@ export class Lifecycle {
 
   /**
    * Calls `work` repeatedly, with a pause of about `ms` after each call.
-   * @param woken ends the pause immediately. If `work` returns false, it is not called again before
-   * that.
+   * @param woken ends the pause when it rings. If `work` returns false, the pause lasts until then.
    */
   every(
     ms: number,
@@ -72,9 +71,9 @@ export class Lifecycle {
 const STEP_MS = 500;
 
 /**
- * Adjusts the duration of a wait so that all waits of at least half a second end at the same
- * moments. Otherwise each would wake an idle process separately. The difference is at most a
- * quarter of a second.
+ * Rounds a wait of half a second or more so that it ends at a multiple of half a second on the
+ * clock. Timers then fire together instead of each waking an idle process separately. The duration
+ * changes by at most a quarter of a second.
  */
 export function inStep(ms: number, now: number = performance.now()): number {
   return ms < STEP_MS ? ms : Math.round((now + ms) / STEP_MS) * STEP_MS - now;
@@ -91,10 +90,7 @@ export function sleep(ms: number, signal?: AbortSignal, clock: Clock = CLOCK): P
   });
 }
 
-/**
- * Calls `done` once, after `ms` or when `signal` aborts. @returns a function that does this
- * immediately
- */
+/** Calls `done` once: after `ms`, when `signal` aborts, or when the returned function is called. */
 function restThen(
   done: () => void,
   ms: number,
@@ -112,8 +108,8 @@ function restThen(
 }
 
 /**
- * A signal that is never lost: `wait` returns immediately if `ring` was called since the last
- * `wait`.
+ * A wakeup that is never lost, like a latch in PostgreSQL: `wait` returns immediately if `ring` was
+ * called since the last `wait`.
  */
 export class Bell {
   #rung = false;

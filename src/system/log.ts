@@ -4,23 +4,23 @@ import { pino, type Logger } from 'pino';
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent';
 
 /**
- * The interface of a logger. The first parameter contains additional fields; errors are in the
- * field `err`.
+ * Writes log lines. The first parameter of each method contains additional fields; errors are in
+ * the field `err`.
  */
 export interface Log {
   debug(fields: object, message: string): void;
   info(fields: object, message: string): void;
   warn(fields: object, message: string): void;
   error(fields: object, message: string): void;
-  /** Creates a logger that adds `fields` to every line, such as `{ member }`. */
+  /** Creates a Log that adds `fields` to every line, such as `{ member }`. */
   child(fields: Record<string, unknown>): Log;
 }
 
-/** Fields that may contain a secret. They are removed at all depths at which they occur. */
+/** Fields that may contain a secret. Their values are masked in the top three levels of nesting. */
 const SECRET_FIELDS = ['password', 'conninfo', 'primary_conninfo', 'secrets', 'passphrase'];
 
 /**
- * Creates a logger that writes to `fd` (by default 1, standard output). It writes synchronously, so
+ * Creates a Log that writes to `fd` (by default 1, standard output). It writes synchronously, so
  * that no line is lost in a crash.
  */
 export function createLog(
@@ -44,7 +44,7 @@ export function createLog(
   return logger;
 }
 
-/** A logger that writes nothing. */
+/** A Log that writes nothing. */
 export function silentLog(): Log {
   return pino({ level: 'silent' });
 }

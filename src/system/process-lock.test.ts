@@ -87,7 +87,7 @@ it('ignores a dead owner, a reused process id, an earlier boot and a damaged fil
   }
 });
 
-it('respects a running owner that only has the file, as in older versions', async () => {
+it('respects a running owner that wrote the file but holds no flock, as in older versions', async () => {
   const other = spawn('sleep', ['60'], { stdio: 'ignore' });
   onTestFinished(() => void other.kill('SIGKILL'));
   writeFileSync(join(dir, FILE), JSON.stringify(identify(other.pid!)));

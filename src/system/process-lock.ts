@@ -81,7 +81,7 @@ export async function lockFolder<Details extends object>(
     if (mode !== undefined) await mkdir(dir, { recursive: true, mode });
     const fd = tryLock(dir);
     try {
-      // This is also checked with the lock, because older versions of pgorbit used only the file.
+      // Check the file even if flock succeeded: older versions of pgorbit used only the file.
       const owner = ownerOf<Details>(dir, file);
       if (owner !== null) throw refusal(owner);
       if (fd !== null) return await hold(dir, fd, file, details);

@@ -14,9 +14,9 @@ import { run } from './programs.ts';
 const RUN = '/run/pgorbit';
 
 /**
- * Runs under flock(1), because several agents may need the same mount at the same time. `-ef`
- * compares device and inode: if the folder was deleted and created again, they differ, and the
- * mount is replaced.
+ * This script runs under flock(1), because several agents may need the same mount at the same time.
+ * `-ef` compares device and inode: if the folder was deleted and created again, they differ, and
+ * the mount is replaced.
  */
 const MOUNT = `
 top=\${2%/dir}
@@ -117,7 +117,7 @@ const locked = (script: string, args: string[]): Promise<unknown> =>
 /**
  * Returns a path by which `user` can access the same files. This is `path` itself with links
  * resolved if the user may pass through all folders above it, or if `user` is null. Otherwise it is
- * a path below a bind mount, which is created if necessary. Anything below a closed folder must
+ * a path below a bind mount, which is created if necessary. The folder to be mounted must already
  * exist. Throws `permission` if mounting is not permitted.
  */
 export async function reach(path: string, user: OsUser | null): Promise<string> {

@@ -1,6 +1,6 @@
 /**
- * The folder of a member's Unix sockets. A path of its own can be too long for a socket; a folder
- * elsewhere then takes its place, in which no other user can have put a socket first.
+ * Chooses and creates the folder for a member's Unix sockets. If the usual path is too long for a
+ * socket, a shorter one is used, in which no other user can have placed a socket beforehand.
  */
 import { createHash } from 'node:crypto';
 import { chmod, lstat, mkdir } from 'node:fs/promises';
@@ -9,12 +9,12 @@ import { dirname, join } from 'node:path';
 import { errnoOf, PgorbitError } from './errors.ts';
 import { giveTo, type OsUser } from './os-user.ts';
 
-/** `.s.PGSQL.65535.lock` has to fit behind the folder in sun_path (unix(7): 108 bytes). */
+/** The folder's path plus `/.s.PGSQL.65535.lock` must fit into sun_path (unix(7): 108 bytes). */
 const LONGEST = 107 - '/.s.PGSQL.65535.lock'.length;
-/** Only root can make a folder here. */
+/** Only root can create a folder here. */
 const RUN = '/run/pgorbit';
 
-/** `wanted`, or where that is too long a folder with a short path, always the same for it. */
+/** Returns `wanted`, or if that is too long, a short path that is derived from it by a hash. */
 export function socketFolder(wanted: string): string {
   if (Buffer.byteLength(wanted) <= LONGEST) return wanted;
   const hash = createHash('sha256').update(dirname(wanted)).digest('hex').slice(0, 12);
@@ -22,22 +22,22 @@ export function socketFolder(wanted: string): string {
 }
 
 /**
- * Makes what `socketFolder` gave, or finds it again.
- * @param user who is to listen there; null: this process's own user
- * @throws PgorbitError `unsafe` where somebody else made the folder below the temporary folder
+ * Creates the folder that socketFolder() returned, unless it exists.
+ * @param user the account that will listen there, or null for the account of this process
+ * @throws PgorbitError `unsafe` if another user owns or can write to the folder in tmpdir()
  */
 export async function makeSocketFolder(folder: string, user: OsUser | null): Promise<void> {
   if (dirname(folder) === tmpdir() && user === null) return makePrivate(folder);
   await mkdir(folder, { recursive: true });
-  // Whatever this process's umask is: PostgreSQL's user and its clients have to get there.
+  // PostgreSQL's account and its clients must be able to enter the folder, whatever the umask is.
   if (dirname(folder) === RUN) await chmod(RUN, 0o755);
   await chmod(folder, 0o755);
   await giveTo(folder, user);
 }
 
 /**
- * Creates a folder for a socket in `top`, which stays root's: in a temporary folder its owner could
- * replace it by a link.
+ * Creates a socket folder for `user` inside `top`. Root remains the owner of `top`, because the
+ * owner of an entry in the system's temporary folder could replace that entry by a symbolic link.
  */
 export async function socketIn(top: string, user: OsUser | null): Promise<string> {
   const folder = join(top, 'socket');

@@ -1,6 +1,6 @@
 /**
- * A process that continues to run when the agent exits: PostgreSQL, a logger or an archiver. The
- * agent watches it, whether it is a child or was started by an earlier agent process.
+ * A process that continues to run when the agent exits: PostgreSQL, or a program such as a logger.
+ * The agent watches it, whether it is a child or was started by an earlier agent process.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

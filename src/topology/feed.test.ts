@@ -78,7 +78,7 @@ it('sends the whole topology, then each changed group', async () => {
   expect(seen).toHaveBeenCalledTimes(3);
 });
 
-it('sends a new client what has changed while there was none', async () => {
+it('sends a new client the changes made while no client was connected', async () => {
   const first = connect(socketIn(folder));
   await once(first, 'data');
   first.destroy();
@@ -90,7 +90,7 @@ it('sends a new client what has changed while there was none', async () => {
   expect(seen).toHaveBeenCalledTimes(1);
 });
 
-it('keeps the last topology without the agent, and connects again', async () => {
+it('keeps the last topology while the agent is down, and reconnects', async () => {
   const follower = follow();
   await vi.waitFor(() => expect(follower.connected).toBe(true));
   await feed.close();

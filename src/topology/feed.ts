@@ -1,4 +1,7 @@
-/** The agent's side of the topology feed. lines.ts describes what clients receive. */
+/**
+ * The agent's side of the topology feed, the Unix socket on which routers learn where primaries and
+ * replicas are. lines.ts describes what clients receive.
+ */
 import { once } from 'node:events';
 import { chmod, rm } from 'node:fs/promises';
 import { createServer, type Server, type Socket } from 'node:net';
@@ -9,22 +12,22 @@ import { makeSocketFolder } from '../system/socket-folder.ts';
 import { socketIn, VERSION, type Content, type Line } from './lines.ts';
 import type { Topology } from './topology.ts';
 
-/** A client that has so many bytes waiting does not read, and is disconnected. */
+/** A client is disconnected if more than this many bytes wait to be sent to it. */
 const WAITING_AT_MOST = 1024 * 1024;
-/** Far above the length of any request, in characters. */
+/** The maximum length of a request, in characters. Real requests are far shorter. */
 const REQUEST_AT_MOST = 64 * 1024;
-/** So that no program can use up the file descriptors of the agent. */
+/** Clients are limited so that no program can use up the file descriptors of the agent. */
 const CLIENTS_AT_MOST = 100;
 
 export interface TopologyFeedOptions {
-  /** See feedFolder(). */
+  /** The folder in which to create the socket, from feedFolder(). */
   folder: string;
   /** PostgreSQL's account; null if it is the agent's own. */
   user: OsUser | null;
   /** The topology as this agent knows it at the moment. */
   topology: () => Topology;
   /**
-   * Carries out a MemberRequest, as JSON that anybody may have sent who can connect.
+   * Carries out a MemberRequest. The JSON is untrusted: anybody who can connect may have sent it.
    * @param signal aborts when the client disconnects
    */
   carryOut: (request: string, signal: AbortSignal) => Promise<void>;
@@ -34,7 +37,7 @@ export class TopologyFeed {
   readonly #options: TopologyFeedOptions;
   readonly #server: Server;
   readonly #clients = new Set<Socket>();
-  /** What the clients know. */
+  /** The topology that was last sent to the clients. */
   #sent: Topology | null = null;
 
   constructor(options: TopologyFeedOptions) {
@@ -45,13 +48,13 @@ export class TopologyFeed {
 
   /**
    * Creates the socket. Only root, PostgreSQL's account and the members of its group may connect to
-   * it. The folder stays the same when the agent restarts, because it may be mounted elsewhere.
+   * it. The folder is not recreated when the agent restarts, because it may be bind-mounted.
    */
   async listen(): Promise<void> {
     const { folder, user } = this.#options;
     const path = socketIn(folder);
     await makeSocketFolder(folder, null);
-    // Nobody else can connect before the socket has its rights.
+    // Keep other users out until the socket has its final owner and mode.
     await chmod(folder, 0o700);
     await rm(path, { force: true });
     this.#server.listen(path);
@@ -108,7 +111,7 @@ export class TopologyFeed {
     const line = lineOf(content);
     for (const client of this.#clients) {
       client.write(line);
-      // It gets the whole topology when it connects again.
+      // The client loses nothing: it gets the whole topology when it reconnects.
       if (client.writableLength > WAITING_AT_MOST) client.destroy();
     }
   }
@@ -117,7 +120,7 @@ export class TopologyFeed {
 const lineOf = (content: Content): string =>
   `${JSON.stringify({ version: VERSION, at: Date.now(), ...content } satisfies Line)}\n`;
 
-/** Everything in which a change can't be described by lines about single groups. */
+/** The parts of a topology that a `group` line can't update. */
 const outline = ({ groups, ...rest }: Topology): object => ({
   ...rest,
   groups: groups.map(({ name }) => name),

@@ -1,6 +1,6 @@
 /**
- * Follows the topology feed of this host's agent. A client reads the present topology from memory,
- * so that it never waits for the agent. While the agent does not run, the last topology is kept.
+ * The client of the topology feed, on which this host's agent publishes primaries and replicas. The
+ * last topology is kept in memory, so readers never wait for the agent, even while it is down.
  */
 import { connect } from 'node:net';
 import { PgorbitError } from '../system/errors.ts';
@@ -8,15 +8,15 @@ import { sleep, type Lifecycle } from '../system/lifecycle.ts';
 import { VERSION, type Line } from './lines.ts';
 import type { Topology } from './topology.ts';
 
-/** Pause between attempts to connect, ms. */
+/** Pause between attempts to connect. */
 const RETRY_MS = 50;
-/** The same after a line that can't be used, which is reported each time. ms */
+/** The pause after an invalid line. It is longer, because each attempt reports an error. */
 const REFUSED_MS = 5_000;
-/** Far above the size of any topology, in characters. */
+/** The maximum length of a line, in characters. Real topologies are far shorter. */
 const LINE_AT_MOST = 16 * 1024 * 1024;
 
 export interface TopologyFollowerOptions {
-  /** The agent's socket, as this process's account reaches it. See feedFolder(). */
+  /** A path to the agent's socket that this process's account can access. */
   path: string;
   /**
    * Called after each change, and when the connection to the agent begins or ends; not after the
@@ -58,7 +58,7 @@ export class TopologyFollower {
 
   /**
    * Reads from a new connection until it ends.
-   * @returns the error because of which this side has closed it, or null
+   * @returns the error that made this client close the connection, or null
    */
   #read(signal: AbortSignal): Promise<unknown> {
     return new Promise((resolve) => {

@@ -18,21 +18,21 @@ export const VERSION = 1;
 export type Content =
   | { kind: 'topology'; topology: Topology }
   | { kind: 'group'; group: GroupTopology }
-  /** To the request of this client; null if it has been carried out. */
+  /** The answer to this client's request. `error` is null if the request succeeded. */
   | { kind: 'answer'; error: ErrorReport | null };
 
 export type Line = Content & {
   version: number;
-  /** When the agent sent the line: ms since 1970. */
+  /** When the agent sent the line, in milliseconds since 1970. */
   at: number;
 };
 
 /**
  * The folder in which the agent of a host creates the socket. If the agent runs as root, another
- * account may not be able to enter the folders above it: see reach().
+ * account may not be able to enter the parent folders, and needs the path that reach() returns.
  */
 export const feedFolder = (home: string, cluster: string, host: string): string =>
   socketFolder(join(agentDir(home, cluster, host), 'topology'));
 
-/** The socket in that folder. */
+/** The path of the socket in the folder from feedFolder(). */
 export const socketIn = (folder: string): string => join(folder, 'feed');

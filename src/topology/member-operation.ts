@@ -21,7 +21,7 @@ export type MemberOperation =
 export interface MemberRequest {
   group: string;
   user: string;
-  /** ScramKeys in base64. */
+  /** The user's SCRAM ClientKey and ServerKey, in base64. */
   clientKey: string;
   serverKey: string;
   operation: MemberOperation;

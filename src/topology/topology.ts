@@ -1,6 +1,6 @@
 /**
- * What a process that leads clients to the right server has to know about the cluster, and how an
- * agent derives it from the cluster's documents. Pure.
+ * The topology: the facts about the cluster that a router needs to send clients to the right
+ * server. An agent derives it from the cluster's documents. Pure.
  */
 import type { ClusterDocument, MemberStatus, StatusDocument } from '../model/api.ts';
 import type { GroupRecord } from '../model/record.ts';
@@ -36,7 +36,7 @@ export interface GroupTopology {
 
 export interface MemberTopology {
   name: string;
-  /** The present role: after a failover, another member than in the manifest is the primary. */
+  /** The current role. After a failover it differs from the role in the manifest. */
   role: Role;
   host: string;
   address: string;
@@ -125,7 +125,7 @@ function writesIn({
 }
 
 function nextOf({ operation, promotion }: GroupRecord): string | null {
-  // While the voters promise the term, they may still choose another candidate.
+  // Before the phase `promote`, the election may still choose another candidate.
   if (promotion !== null) return promotion.phase === 'promote' ? promotion.candidate : null;
   return operation?.kind === 'switchover' ? operation.to : null;
 }

@@ -29,8 +29,8 @@ const AT_ONCE = 2;
 
 /**
  * The time to clone a file grows with its number of extents: cloning 65,000 extents took 23 s,
- * whereas copying 1 GB takes a few seconds. Files with more extents than this are copied. Smaller
- * files are always cloned, because they cannot have enough extents to matter.
+ * whereas copying 1 GB takes a few seconds. Files with more than `extents` extents are therefore
+ * copied. Files smaller than `fromBytes` are always cloned, without counting their extents.
  */
 const SCATTERED = { extents: 20_000, fromBytes: 256 * 1024 * 1024 };
 
@@ -44,7 +44,7 @@ interface Work extends CloneOptions {
 
 /**
  * Fills the empty folder `target` from `source`. If the signal aborts, this throws its reason, and
- * the caller has to delete the files made so far.
+ * the caller has to delete the files created so far.
  */
 export async function cloneFiles(
   source: string,
@@ -60,7 +60,7 @@ export async function cloneFiles(
   let refused = 0;
   for (const entry of plan) {
     if (entry.kind !== 'folder') continue;
-    // In a standby, pg_tblspc is read-only.
+    // The copy must be writable even if the source is not, like pg_tblspc on a standby.
     if (entry.path !== '') await mkdir(join(target, entry.path), { mode: entry.mode | 0o700 });
   }
   const one = async (entry: PlannedEntry): Promise<void> => {
@@ -125,8 +125,8 @@ async function cloneFile(
     await copyFile(from, to, constants.COPYFILE_FICLONE_FORCE | constants.COPYFILE_EXCL);
     return 'cloned';
   } catch (error) {
-    // The clone of a file may not be able to have the same attributes (btrfs without data
-    // checksums, for example): the kernel then reports EINVAL or ENOTSUP.
+    // The kernel refuses a clone with EINVAL or ENOTSUP if the two files cannot have the same
+    // attributes, for example if the source is a btrfs file without data checksums.
     if (!['EINVAL', 'ENOTSUP', 'EOPNOTSUPP', 'EXDEV'].includes(errnoOf(error) ?? '')) throw error;
     await rm(to, { force: true });
     await copyBytes(from, to, entry, work.signal);

@@ -24,7 +24,7 @@ function searchPath(): string {
 /**
  * Runs `program` and returns its output and exit code, even if it fails.
  * @throws the system error if the program cannot be started (`ENOENT`), `AbortError` if `signal`
- * ended it.
+ * terminated it.
  */
 export function run(
   program: string,

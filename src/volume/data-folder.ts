@@ -1,8 +1,8 @@
 /**
- * The data directory in a member's folder. The member's folder, with its marker, lock and fence
- * mark, belongs to the agent's account: PostgreSQL's account can neither change these files nor
- * replace `data`. The contents of `data` belong to PostgreSQL's account, and only that account
- * reads or writes them.
+ * Creates and deletes the data directory `data` in a member's folder. That folder, with pgorbit's
+ * own files (marker.ts, lock.ts, fencemark.ts), belongs to the agent's account: PostgreSQL's
+ * account can neither change these files nor replace `data`. The contents of `data` belong to
+ * PostgreSQL's account, and only that account reads or writes them.
  */
 import { chmod, chown, mkdir, readdir, rmdir, unlink } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 /**
- * The fence mark is a file in a member's folder. It says that a newer term has taken over, so that
- * this data directory must not be used any more. PostgreSQL is never started in a folder with a
- * fence mark.
+ * The fence mark is a file in a member's folder. It records the term (the number of the promotion)
+ * in which another member took over from this one. PostgreSQL is never again started in this folder
+ * as a primary of that term or an earlier one.
  */
 import { join } from 'node:path';
 import { readText, writeDurably } from '../system/durable.ts';
@@ -32,8 +32,8 @@ export async function readFenced(dir: string): Promise<number | null> {
  * A fenced folder may be started as a standby, never as a primary of the term that fenced it or of
  * an earlier one.
  *
- * @param term of the orders that the start obeys: newer orders may have come since, and a later
- *   fence with them
+ * @param term the term in which the server was ordered to start. A promotion in a later term may
+ * have fenced the folder since then.
  * @throws `fenced`
  */
 export async function refuseFenced(

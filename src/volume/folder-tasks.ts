@@ -1,6 +1,6 @@
 /**
- * The work of volumes inside data directories. It runs as the account that owns them
- * (system/account.ts), and all paths are in the form in which that account can access them.
+ * The volume operations that access files inside data directories. They run as the account that
+ * owns those files (system/account.ts), so all paths must be accessible to that account.
  */
 import { chmod, lstat, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';

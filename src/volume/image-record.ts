@@ -21,7 +21,7 @@ export interface ImageRecord {
   state: 'creating' | 'ready';
   /** Whether pgorbit created the mount point. It is then removed together with the image. */
   madeMountPoint: boolean;
-  /** When the image was created (ISO 8601). Only people read this. */
+  /** When the image was created (ISO 8601). This is for information only. */
   madeAt: string;
 }
 

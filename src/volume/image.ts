@@ -38,8 +38,8 @@ const MIB = 1024 * 1024;
 const GIB = 1024 * MIB;
 
 /**
- * The minimum that mkfs accepts, rounded up: btrfs with duplicated metadata, XFS since xfsprogs
- * 5.19.
+ * The smallest sizes that mkfs accepts, rounded up: for btrfs with duplicated metadata, and for XFS
+ * since xfsprogs 5.19.
  */
 const SMALLEST_IMAGE: Record<ImageFs, number> = { btrfs: 128 * MIB, xfs: 300 * MIB };
 

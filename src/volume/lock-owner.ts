@@ -19,7 +19,7 @@ export interface LockOwner {
   term: number;
 }
 
-/** The circumstances of the process that wants the lock. */
+/** Facts about the machine and the container of the process that wants the lock. */
 export interface Surroundings {
   bootId: string;
   pidNamespace: string;
@@ -82,7 +82,7 @@ export async function lockOwner(
   };
 }
 
-/** The circumstances of this process, for a lock in `dir`. */
+/** Determines the Surroundings of this process for a lock in `dir`. */
 export async function surroundings(dir: string): Promise<Surroundings> {
   const bootId = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
   return {

@@ -2,11 +2,11 @@
  * The lock of a member's folder, which keeps two PostgreSQL servers from running on one data
  * directory.
  *
- * Node has no flock(2), and such a lock would end with the agent, while PostgreSQL continues to
- * run. So the lock is a file that names its owner. Every change creates a file with the next
- * number: `lock.7` is followed by `lock.8`. The file is created by link(2), which succeeds for one
- * process only. The file with the highest number is valid; `owner: null` in it means that the lock
- * is free.
+ * Node has no flock(2), and such a lock would be released when the agent exits, while PostgreSQL
+ * continues to run. So the lock is a file that names its owner. Every change creates a file with
+ * the next number: `lock.7` is followed by `lock.8`. The file is created by link(2), which succeeds
+ * for one process only. The file with the highest number is valid; `owner: null` in it means that
+ * the lock is free.
  *
  * Old files are removed. A slow process may therefore create a file whose number others have
  * already used and removed. It then finds a higher number and knows that it has failed.
@@ -27,10 +27,7 @@ import {
 
 export { lockOwner, type LockOwner } from './lock-owner.ts';
 
-/**
- * How many lock files are kept. With more files kept, fewer slow processes succeed in creating an
- * outdated one.
- */
+/** How many lock files are kept. While a file exists, a slow process cannot reuse its number. */
 const KEPT = 3;
 
 interface Held {

@@ -18,15 +18,13 @@ export interface Marker {
   member: string;
   /** The number of the member's data directory: each new one increments it. */
   incarnation: number;
-  /**
-   * The incarnation of data that are being rewound. `incarnation` is 0 until the rewind is complete.
-   */
+  /** During a rewind, the previous incarnation. `incarnation` is 0 until the rewind is complete. */
   rewinding?: number;
-  /** The group's term when the data directory was created. */
+  /** The term to which the data belong. It is updated when the member enters a new term. */
   term: number;
   /** PostgreSQL's system identifier in decimal, or null before initdb has run. */
   systemIdentifier: string | null;
-  /** When the folder was created (ISO 8601). Only people read this. */
+  /** When the folder was created (ISO 8601). This is for information only. */
   madeAt: string;
 }
 

@@ -1,8 +1,8 @@
 /**
- * Moves the tablespaces of a data directory into it. A server that creates a tablespace as the
- * primary keeps its files in the location, to which pg_tblspc has a link. A clone has the same link,
- * and after a failover, the new primary may use the same location. So all other servers keep their
- * files in pg_tblspc itself (see engine/tablespaces.ts).
+ * Copies a member's tablespaces into its data directory. The primary that runs CREATE TABLESPACE
+ * keeps the files in the tablespace's location, to which pg_tblspc has a link. A clone inherits
+ * that link, and after a failover the new primary may use the same location. So that no two servers
+ * write to the same files, all others keep theirs in pg_tblspc itself (engine/tablespaces.ts).
  */
 import { chmod, mkdir, readdir, readFile, readlink, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -30,7 +30,7 @@ export async function ownTablespaces(data: string, signal: AbortSignal): Promise
   await chmod(folder, 0o700);
   for (const name of unfinished) {
     const final = name.slice(0, -UNFINISHED.length);
-    // The link is removed only when the copy is complete.
+    // The link is removed only after copying, so a copy whose link still exists may be incomplete.
     if (names.has(final)) await rm(join(folder, name), { recursive: true });
     else await rename(join(folder, name), join(folder, final));
   }

@@ -1,6 +1,6 @@
 /**
- * Finds out by experiment which driver works in a folder. The file system's name alone does not
- * tell.
+ * Tests which driver (method of cloning) works in a folder. The type of the file system alone does
+ * not determine this.
  */
 import { constants, copyFile, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

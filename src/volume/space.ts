@@ -12,7 +12,7 @@ export const BALLAST_FILE = '.pgorbit-ballast';
 const MIB = 1024 * 1024;
 const GIB = 1024 * MIB;
 
-/** The used share of the volume at which each level begins. The ballast counts as free. */
+/** The fraction of the volume in use at which each level begins. The ballast counts as free. */
 const WATERMARKS = { warn: 0.8, refuse: 0.9, critical: 0.97 } as const;
 
 export type SpaceLevel = 'ok' | 'warn' | 'refuse' | 'critical';
@@ -24,8 +24,8 @@ export interface SpaceJudgement {
 }
 
 /**
- * All in bytes. `free` is what an ordinary user may still write, `ballast` is the size of the
- * ballast file, or 0.
+ * All sizes are in bytes. `free` is what an ordinary user may still write, `ballast` is the size of
+ * the ballast file, or 0.
  */
 export interface SpaceFacts {
   total: number;

@@ -1,8 +1,8 @@
 /**
- * Measures how much of a volume each member occupies. Neither file system keeps this number (btrfs
- * could with quotas, but they slow down every commit). So the physical extents of all members'
- * files are read and compared: bytes that only one member refers to are its own. The extents of
- * unchanged files are remembered.
+ * Measures how much of a volume each member occupies. Neither XFS nor btrfs tracks this number
+ * (btrfs could with quotas, but they slow down every commit). So the physical extents of all
+ * members' files are read and compared: bytes that only one member refers to are its own. The
+ * extents of unchanged files are remembered.
  */
 import { lstat, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -59,7 +59,7 @@ const SETTLED_MS = 120_000;
 const memories = new Map<string, UsageMemory>();
 
 /**
- * Runs as the account that owns the members' data. A member without a folder occupies nothing.
+ * Measures the members' files, as the account that owns them. A missing folder counts as empty.
  * @throws the system error if a folder cannot be read
  */
 export async function measureFiles({

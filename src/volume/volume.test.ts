@@ -155,7 +155,7 @@ test('completes or repeats the copy of a tablespace after a crash', async () => 
   expect(await readdir(join(spaces, '16501/PG_18_1'))).toEqual(['whole']);
 });
 
-test('refuses to go on without the files of a tablespace, whose disk may not be mounted', async () => {
+test('refuses to continue without the files of a tablespace, whose disk may not be mounted', async () => {
   const member = source;
   await symlink('/srv/fast', join(member, 'data/pg_tblspc/16500'));
   await expect(volume.ownTablespaces(member)).rejects.toThrow(/missing in \/srv\/fast/);

@@ -59,7 +59,7 @@ export interface Volume {
     targetDir: string,
     options?: CloneOptions,
   ): Promise<CloneResult & { tablespaces: string[] }>;
-  /** See ownTablespaces(). @returns the folders that were copied into the member's folder */
+  /** Replaces the links in pg_tblspc by copies of their targets. @returns the copied folders */
   ownTablespaces(dir: string): Promise<string[]>;
   /**
    * Deletes a member's folder that pgorbit created. Does nothing if it does not exist.
@@ -107,7 +107,10 @@ export async function openVolume(
   const inside = (dir: string): Promise<string> => insideOf(root, dir);
   const ownTablespaces = async (dir: string, signal?: AbortSignal): Promise<string[]> =>
     account.run(ownTablespacesTask, { data: await dataIn(dir, account) }, { signal });
-  /** The account can replace pg_wal by a link, which root must not resolve. */
+  /**
+   * Resolves only the parent: PostgreSQL's account could have replaced pg_wal by a link, which root
+   * must not follow.
+   */
   const walIn = async (walDir: string): Promise<string> =>
     join(await reach(await inside(dirname(walDir)), account.user), basename(walDir));
   return {

@@ -20,7 +20,7 @@ import { accountRanges } from './ranges.ts';
 export interface ShareWalOptions {
   /** The name of a WAL segment. Earlier segments of its timeline are complete in both folders. */
   upTo: string;
-  /** The limit for reading, or null for no limit. */
+  /** The maximum read rate, or null for no limit. */
   bytesPerSecond: number | null;
   signal?: AbortSignal | undefined;
 }
@@ -33,8 +33,8 @@ export interface ShareWalResult {
 }
 
 /**
- * PostgreSQL removes `xlogtemp.*` from pg_wal when it starts, so this file does not survive a
- * crash.
+ * The temporary name of a clone. PostgreSQL removes `xlogtemp.*` from pg_wal when it starts after a
+ * crash, so no such file is left behind.
  */
 const ASIDE = 'xlogtemp.pgorbit';
 const CHUNK = 1024 * 1024;

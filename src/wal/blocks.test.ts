@@ -117,7 +117,7 @@ describe('the headers of a record', () => {
 });
 
 describe('a walk that reports records', () => {
-  it('gives the first bytes of each, wherever pages and chunks are cut', () => {
+  it('returns the first bytes of each record, across page and chunk boundaries', () => {
     const wal = new WalBuilder({ start: 0x0300_0000n, segmentSize: 1 << 20 });
     const lengths = [0, 10, 990, 1000, 1001, 30_000, 8100, 7, 40_000, 100];
     for (const length of lengths) wal.record(length, length & 0xff);

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { FOLD_BYTES } from './crc32c-fold.ts';
 import { CRC32C_INIT, Crc32cStream, crc32c, crc32cFinish, crc32cUpdate } from './crc32c.ts';
 
-/** One bit at a time, straight from the definition. */
+/** A reference implementation that follows the definition, one bit at a time. */
 function slow(buf: Uint8Array): number {
   let crc = -1;
   for (const byte of buf) {

@@ -5,7 +5,9 @@
  */
 import { FOLD_BYTES, fold, Folding } from './crc32c-fold.ts';
 
-/** The state to which each byte leads from state 0, if `zeros` zero bytes follow it. */
+/**
+ * A lookup table: for each byte, the state after that byte and `zeros` zero bytes, from state 0.
+ */
 const tableOf = (zeros: number): Int32Array =>
   Int32Array.from({ length: 256 }, (_, byte) => {
     let crc = byte;

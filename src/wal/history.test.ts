@@ -11,7 +11,7 @@ import {
   timelineSpans,
 } from './history.ts';
 
-/** As PostgreSQL leaves it after two promotions: the copied file, an empty line, the new line. */
+/** A history file after two promotions: the parent's file, an empty line, and the new line. */
 const TEXT =
   '1\t0/3000A28\tno recovery target specified\n\n2\t0/5000000\tno recovery target specified\n';
 const three = parseHistory(3, TEXT);
@@ -55,7 +55,7 @@ describe('history files', () => {
 });
 
 describe('questions about timelines', () => {
-  it('knows which timeline a byte belongs to: a switch point already belongs to the next', () => {
+  it('finds the timeline of a position, and assigns a switch point to the new timeline', () => {
     expect(
       [0n, 0x3000a27n, 0x3000a28n, 0x4ffffffn, 0x5000000n].map((at) => timelineAt(three, at)),
     ).toEqual([1, 1, 2, 2, 3]);

@@ -1,6 +1,6 @@
 /**
- * What `pgorbit wal` shows, as plain JSON. The folder may belong to PostgreSQL's account, so these
- * functions are tasks (system/account.ts).
+ * Collects the output of `pgorbit wal` as plain JSON. Root must not open files in a folder of
+ * PostgreSQL's account, so these functions are tasks: they run as that account (system/account.ts).
  */
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -24,7 +24,7 @@ export interface WalContents {
   others: string[];
 }
 
-/** The fields are those of verifyWal(). */
+/** The result of verifyWal(), with WAL positions as text. */
 export interface WalCheck {
   dir: string;
   timeline: number;
@@ -35,7 +35,7 @@ export interface WalCheck {
 }
 
 export interface WalPlace {
-  /** The folder as the account reaches it, and as the user knows it. */
+  /** `dir` is the path by which PostgreSQL's account reaches the folder; `shown` is for output. */
   dir: string;
   shown: string;
 }

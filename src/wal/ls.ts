@@ -9,7 +9,7 @@ import { versionOfMagic } from './page.ts';
 import { SUPPORTED } from '../model/versions.ts';
 
 export type SegmentState =
-  /** The segment contains the WAL that its name says. */
+  /** The segment's first page has the WAL position that the file name indicates. */
   | 'written'
   /** The segment is kept for reuse: its first page has another WAL position. */
   | 'recycled'
@@ -84,10 +84,7 @@ export async function listWal(dir: string): Promise<WalListing> {
   return listing;
 }
 
-/**
- * Returns null if the file has been removed since it was listed, because a running server recycles
- * segments.
- */
+/** Returns null if the file no longer exists: a running server may have recycled it. */
 async function segmentState(
   file: string,
   start: Lsn,

@@ -146,9 +146,9 @@ export interface WalSink {
 export interface WalStreamOptions {
   /** Once this returns true, no WAL is written and no status message is sent. */
   isCut: () => boolean;
-  /** The connection is closed if the server has sent nothing for this time, in ms. */
+  /** The connection is closed if the server has sent nothing for this time. */
   silenceMs: number;
-  /** The interval between regular status messages, in ms. */
+  /** The interval between regular status messages. */
   statusMs: number;
 }
 

@@ -8,14 +8,14 @@ export const RECORD_HEADER = 24;
  */
 export const RECORD_CRC_AT = 20;
 /**
- * No record has headers that are longer than this in total: the record header, 33 block references
+ * An upper bound for the total length of a record's headers: the record header, 33 block references
  * of 27 bytes, and the other headers before the data.
  */
 export const RECORD_HEAD = 1024;
 
 /**
- * RM_MAX_BUILTIN_ID of PostgreSQL 19 (rmgrlist.h), and RM_MIN_CUSTOM_ID. Older versions do not write
- * RM_XLOG2_ID, the last one.
+ * RM_MAX_BUILTIN_ID of PostgreSQL 19 (rmgrlist.h), and RM_MIN_CUSTOM_ID. Older versions do not
+ * write RM_XLOG2_ID, the highest built-in ID.
  */
 const MAX_BUILTIN_RMID = 22;
 const MIN_CUSTOM_RMID = 128;

@@ -21,7 +21,7 @@ async function replayed(server: TestPostgres): Promise<Lsn> {
     let before = '';
     for (;;) {
       const now = await copy.value('select pg_last_wal_replay_lsn()');
-      // The startup process waits for more WAL only after it has tried all that is there.
+      // The startup process waits for more WAL only after it has read all available WAL.
       const waiting = await copy.value(
         `select count(*) from pg_stat_activity where backend_type = 'startup' and wait_event in ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')`,
       );

@@ -271,14 +271,14 @@ async function walk(
   return records === 0 ? null : { end, last, timeline, start: start.lsn, records, stop };
 }
 
-/** Reads pages for the walker. Returns why the WAL ends, or null if `until` was reached before. */
+/** Feeds pages to the walker. Returns why the WAL ends, or null if `until` was reached first. */
 export async function feedWalker(
   reader: SegmentReader,
   walker: RecordWalker,
   options: { until?: Lsn; signal?: AbortSignal | undefined },
 ): Promise<ScanStop | null> {
   // The buffers grow on demand. An election reads only a few pages, and should not wait for the
-  // garbage collection that large buffers start.
+  // garbage collection that large buffers trigger.
   let buffers: [Buffer, Buffer] = [Buffer.allocUnsafe(SEARCH_CHUNK), Buffer.alloc(0)];
   const room = (index: 0 | 1, bytes: number): Buffer => {
     if (buffers[index].length < bytes) buffers[index] = Buffer.allocUnsafe(CHUNK);

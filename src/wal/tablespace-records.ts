@@ -23,13 +23,13 @@ export interface ByteChange {
 }
 
 export interface TablespaceRecord {
-  /** The OID. */
+  /** The OID of the tablespace. */
   tablespace: number;
   /** The bytes to change. There are none if the record has no location. */
   changes: ByteChange[];
 }
 
-/** Returns null for all other records. */
+/** Decodes a record of CREATE TABLESPACE or DROP TABLESPACE. Returns null for any other record. */
 export function tablespaceRecord(
   record: WalkedRecord,
   segmentSize: number,
@@ -60,7 +60,7 @@ export function tablespaceRecord(
   return { tablespace, changes };
 }
 
-/** The position of byte number `offset` of a record, which headers of pages may interrupt. */
+/** The WAL position of byte `offset` of a record, allowing for a page header in between. */
 function positionIn(start: Lsn, offset: number, segmentSize: number): Lsn {
   const room = WAL_PAGE - Number(start % BigInt(WAL_PAGE));
   if (offset < room) return start + BigInt(offset);

@@ -23,7 +23,7 @@ beforeEach(() => {
 });
 
 describe('a WAL directory', () => {
-  it('is listed with what each file holds', async () => {
+  it('is listed with the state of each file', async () => {
     writeFileSync(join(dir, name(6)), wal.segment(segment(1)));
     writeFileSync(join(dir, name(7)), Buffer.alloc(MB));
     writeFileSync(join(dir, name(8)), Buffer.alloc(100));
@@ -62,7 +62,7 @@ describe('a WAL directory', () => {
 
 describe('verifying', () => {
   it('accepts intact WAL, and finds its end', async () => {
-    writeFileSync(join(dir, name(6)), wal.segment(segment(1))); // recycled: no damage
+    writeFileSync(join(dir, name(6)), wal.segment(segment(1))); // a recycled segment is not damage
     const verdict = await verifyWal(dir);
     expect([verdict.records, verdict.end, verdict.gaps, verdict.damaged]).toEqual([
       wal.records.length,
@@ -72,7 +72,7 @@ describe('verifying', () => {
     ]);
   });
 
-  it('names a missing segment, and reads on after it', async () => {
+  it('reports a missing segment, and continues after the gap', async () => {
     unlinkSync(join(dir, name(2)));
     const verdict = await verifyWal(dir);
     expect([verdict.gaps, verdict.damaged, verdict.end]).toEqual([
@@ -106,7 +106,7 @@ describe('verifying', () => {
     expect(verdict.end).toBe(wal.at);
   });
 
-  it('does not take the unfinished last record for damage', async () => {
+  it('does not report an incomplete last record as damage', async () => {
     const bytes = wal.segment(segment(5));
     bytes.fill(0, 290_000);
     writeFileSync(join(dir, name(5)), bytes);

@@ -79,7 +79,7 @@ describe('a walk over intact WAL', () => {
     }
   });
 
-  it('follows a switch to the next segment, and ends there', () => {
+  it('treats the start of the next segment as the end of an XLOG_SWITCH record', () => {
     const wal = build();
     wal.record(10);
     wal.switch();
@@ -89,7 +89,7 @@ describe('a walk over intact WAL', () => {
     expect([walker.end, walker.records]).toEqual([wal.at, 3]);
   });
 
-  it('goes past a record that a crash cut off, when its replacement follows', () => {
+  it('skips a record that a crash left incomplete, if its replacement follows', () => {
     const wal = build();
     const whole = wal.record(100);
     const cut = wal.record(20_000);
@@ -196,7 +196,7 @@ describe('a walk stops exactly after the last complete record', () => {
     for (let i = 0; i < 40; i++) old.record(100);
     const wal = build();
     for (let i = 0; i < 18; i++) wal.record(100, 0x22);
-    wal.record(232, 0x22); // as long as two of the old: the old records' boundaries are met again, their links are not
+    wal.record(232, 0x22); // ends where an old record begins, whose xl_prev is now wrong
     const bytes = old.segment(START);
     wal.segment(START).copy(bytes, 0, 0, at(wal.at));
     expect(old.records.some((record) => record.start === wal.at)).toBe(true);

@@ -157,9 +157,7 @@ export class RecordWalker {
   get nextPage(): Lsn {
     return join(this.#pageHigh, this.#pageLow);
   }
-  /**
-   * True after XLOG_SWITCH: the remaining pages of the segment need not be read; see skipToSegment.
-   */
+  /** True after XLOG_SWITCH: the caller may skip the rest of the segment with skipToSegment(). */
   get skipping(): boolean {
     return this.#skipping;
   }

@@ -6,7 +6,7 @@ import { PgorbitError } from '../system/errors.ts';
 import { SUPPORTED } from '../model/versions.ts';
 
 /**
- * The maximum length of a parsed message, bytes. PostgreSQL allows 1 GB (PQ_LARGE_MESSAGE_LIMIT),
+ * The maximum length of a parsed message in bytes. PostgreSQL allows 1 GB (PQ_LARGE_MESSAGE_LIMIT),
  * but the messages parsed here are far smaller, and the limit bounds memory use. forward.ts
  * forwards messages of any size.
  */
@@ -95,7 +95,7 @@ export class MessageSplitter {
   #at = 0;
   /** How many bytes of all pieces have not been returned yet. */
   #length = 0;
-  /** Whether the next packet has no type byte, as a startup packet. */
+  /** Whether the next packet has no type byte, like a startup packet. */
   #untyped: boolean;
 
   constructor(options: { untypedFirst: boolean }) {

@@ -18,7 +18,7 @@ export interface OwnProcess {
 }
 
 export class CancelKeys {
-  /** By process ID, the part of a key that is not secret. */
+  /** The issued keys by process ID, which is the part of a key that is not secret. */
   readonly #issued = new Map<
     number,
     { key: Buffer; onCancel: () => Promise<void>; user: string | null }
@@ -27,7 +27,7 @@ export class CancelKeys {
   /**
    * Creates the key of a client that speaks protocol 3.`minor`. `onCancel` is called for every
    * cancel request with this key until revoke().
-   * @param user who may cancel without the secret
+   * @param user the role that may cancel this client's queries by process ID alone (cancelOwn)
    */
   issue(minor: number, onCancel: () => Promise<void>, user: string | null = null): Buffer {
     const key = randomBytes(PROCESS_ID_BYTES + (minor >= 2 ? SECRET_BYTES : SECRET_BYTES_3_0));
@@ -42,7 +42,7 @@ export class CancelKeys {
     this.#issued.delete(key.readInt32BE());
   }
 
-  /** Does the same as pg_cancel_backend(). Returns false unless the user has this process ID. */
+  /** Works like pg_cancel_backend(). Returns false unless `pid` is a session of `user`. */
   async cancelOwn({ pid, user }: OwnProcess): Promise<boolean> {
     const issued = this.#issued.get(pid);
     if (issued?.user !== user) return false;

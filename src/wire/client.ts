@@ -21,7 +21,7 @@ export interface ConnectOptions {
   user: string;
   /** If it is missing or empty, the server may accept the connection without a password. */
   password?: string | undefined;
-  /** The keys that were derived from the password, in its place. */
+  /** SCRAM keys that were derived from the password. They are used instead of `password`. */
   keys?: ScramKeys | undefined;
   applicationName: string;
   /** Additional startup parameters, such as `database`. */
@@ -32,8 +32,8 @@ export interface ConnectOptions {
   remoteTls?: RemoteTls | undefined;
   timeoutMs: number;
   /**
-   * Without TLS, every read of the connection goes into this memory, and received messages are
-   * views of it. If it is missing, each read allocates new memory.
+   * A read buffer for a connection without TLS. Every read reuses it, and received messages are
+   * views of it. If it is omitted, each read allocates a new buffer.
    */
   memory?: Buffer | undefined;
 }
@@ -61,10 +61,10 @@ export class UpstreamError extends PgorbitError {
  */
 const KEEPALIVE_MS = 10_000;
 /**
- * How long to wait for more data after a read that did not fill its memory. A server sends 32 kB at
- * a time, and a wakeup for each costs more than reading it. Measured with 2.4 GB from a loaded
- * server on the same two cores: 100,000 reads and 9.3 s without this pause, 8,000 reads and 4.6 s
- * with it.
+ * How long to wait for more data after a read that did not fill the buffer. A server sends 32 kB at
+ * a time, and a wakeup for each piece costs more than reading it. Measured with 2.4 GB from a
+ * loaded server on the same two cores: 100,000 reads and 9.3 s without this pause, 8,000 reads and
+ * 4.6 s with it.
  */
 const GATHER_MS = 1;
 /** The maximum length of the data in a TLS record (RFC 8446, 5.1). */
@@ -80,14 +80,14 @@ export class ClientConnection {
   readonly parameters = new Map<string, string>();
   readonly #socket: Socket;
   readonly #options: ConnectOptions;
-  /** The payload of BackendKeyData. A cancel request repeats it. */
+  /** The payload of BackendKeyData, which must be sent in a cancel request. */
   #cancelKey: Buffer | null = null;
   readonly #splitter = new MessageSplitter({ untypedFirst: false });
   #failure: PgorbitError | null = null;
   #waiting: { resolve: (message: Message) => void; reject: (error: unknown) => void } | null = null;
   #streaming: ((message: Message) => void) | null = null;
   #onRead: (more: boolean) => void = () => {};
-  /** The maximum length of a read, bytes. A shorter read means that no more data is waiting. */
+  /** The maximum length of a read in bytes. A shorter read means that no more data is waiting. */
   readonly #readBytes: number;
   #copying: {
     splitter: CopyOutSplitter;
@@ -153,8 +153,8 @@ export class ClientConnection {
   }
 
   /**
-   * Hands the socket over to forwardMessages(). The connection must have been opened without
-   * `memory`. Afterwards only cancel() may be called.
+   * Hands the socket over to the caller. The connection must have been opened without `memory`.
+   * Afterwards only cancel() may be called.
    */
   detach(): DetachedSocket {
     this.#socket.pause().removeAllListeners('data');
@@ -164,7 +164,7 @@ export class ClientConnection {
   /**
    * Calls `onMessage` synchronously for every received message, and `onClosed` when the connection
    * ends. `onRead` is called after the last complete message of each read; its argument `more` is
-   * true when the read filled its memory, so that another read follows immediately. A payload is
+   * true when the read filled the buffer, so that another read follows immediately. A payload is
    * valid, and may be modified, until `onRead` returns.
    */
   stream(
@@ -200,8 +200,8 @@ export class ClientConnection {
   }
 
   /**
-   * Returns false if the kernel has not accepted all of `bytes` yet. `bytes` must not be changed
-   * until then.
+   * Returns false if the kernel has not accepted all of `bytes` yet. In that case Node still refers
+   * to the buffer, so the caller must not modify it.
    */
   write(bytes: Buffer): boolean {
     if (this.#socket.destroyed) return true;
@@ -429,7 +429,8 @@ async function encrypt(socket: Socket, tls: ConnectionOptions, where: string): P
       reject(new PgorbitError('host-unreachable', `${where} closed the connection`)),
     );
   });
-  // Additional bytes were sent unencrypted, possibly by an attacker in the middle (CVE-2021-23222).
+  // Any bytes after the 'S' are unencrypted, and may come from a man in the middle
+  // (CVE-2021-23222).
   if (answer.length !== 1 || answer[0] !== 0x53)
     throw new PgorbitError('unsafe', `${where} does not support TLS`, {
       hint: 'turn on ssl there, or leave TLS out here',
@@ -440,7 +441,7 @@ async function encrypt(socket: Socket, tls: ConnectionOptions, where: string): P
     secure.once('error', (error) =>
       reject(new PgorbitError('unsafe', `${where}: ${error.message}`, { cause: error })),
     );
-    // A timeout or an abort closes the socket below, for which TLS reports no error.
+    // A timeout or an abort closes the underlying socket, for which TLS reports no error.
     secure.once('close', () =>
       reject(new PgorbitError('host-unreachable', `${where} did not complete the TLS handshake`)),
     );

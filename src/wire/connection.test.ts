@@ -18,7 +18,7 @@ afterEach(() => {
   for (const connection of connections.splice(0)) connection.destroy();
 });
 
-/** Lets clients in and answers every query with one row: the user's name. Resolves to the port. */
+/** Starts a server that answers every query with the user's name. Resolves to its port. */
 async function serve(auth: ServerAuth): Promise<number> {
   const server = createServer((socket) => {
     const connection = new ServerConnection(socket);
@@ -169,7 +169,7 @@ describe('COPY data in a reused buffer', () => {
   const PIECES = 20;
   const COPY_OUT = Buffer.from([0x48, 0, 0, 0, 7, 0, 0, 0]);
 
-  /** Sends a piece each time that it is asked, after the first query. */
+  /** Starts a server that answers a query with one CopyData message; `sendOne` sends the next. */
   async function copying(): Promise<{ port: number; sendOne: () => void }> {
     let sent = 0;
     let sendOne = (): void => {};

@@ -3,10 +3,7 @@ import { expect, it } from 'vitest';
 import { message } from './buffer.ts';
 import { CopyOutSplitter } from './copy-out.ts';
 
-/**
- * Feeds `stream` in pieces of the given lengths, over and over; every chunk is overwritten after
- * use.
- */
+/** Feeds `stream` in chunks, cycling through `lengths`. Each chunk is overwritten after use. */
 function feed(stream: Buffer, lengths: number[]): { payloads: string[]; rest: string } {
   const payloads: string[] = [];
   let open: Buffer[] = [];

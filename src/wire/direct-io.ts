@@ -1,8 +1,8 @@
 /**
- * Reads and writes sockets without TLS past Node's streams, which take more time for a short message
- * than all the rest of a router. This uses two things that Node does not document: the descriptor of
- * a socket, and the option `onread` for a socket that exists already. Where they are missing, the
- * stream is used (decision "The router").
+ * Reads and writes unencrypted sockets directly, bypassing Node's streams. For a short message, the
+ * streams take more time than all other work of the router. This relies on two undocumented
+ * features of Node: a socket's file descriptor, and setting `onread` on an existing socket. If they
+ * are unavailable, the stream is used (decision "The router").
  */
 import { writeSync } from 'node:fs';
 import { Socket } from 'node:net';
@@ -20,24 +20,24 @@ const handleOf = (socket: Socket): Handle | null | undefined =>
 export function writerOf(socket: Socket): (bytes: Buffer) => boolean {
   const fd = handleOf(socket)?.fd ?? -1;
   return (bytes) => {
-    // The descriptor of a socket that is no longer writable may belong to another one by now.
+    // If the socket is no longer writable, its descriptor may have been closed and reused.
     if (fd < 0 || !socket.writable || socket.writableLength > 0) return socket.write(bytes);
     let written = 0;
     try {
       written = writeSync(fd, bytes);
     } catch {
-      // The stream waits if the kernel has no room, and reports all other errors.
+      // Fall back to the stream, which waits if the send buffer is full and reports other errors.
     }
     return written === bytes.length || socket.write(bytes.subarray(written));
   };
 }
 
-/** All sockets read into this memory, one after the other. */
+/** The read buffer that all sockets share. Data are copied out of it before the next read. */
 const MEMORY = Buffer.allocUnsafeSlow(64 * 1024);
 /** Up to this length, a loop is faster than copy(). */
 const SHORT_BYTES = 200;
 
-/** The keys under which a socket stores the two parts of the option `onread`. */
+/** The private symbols under which a socket stores `onread.buffer` and `onread.callback`. */
 const [MEMORY_KEY, CALLBACK_KEY] = (() => {
   const onread = { buffer: MEMORY, callback: () => true };
   const options = { readable: true, onread };
@@ -52,7 +52,7 @@ export function readFrom(socket: Socket, receive: (chunk: Buffer) => void): void
   socket.on('data', receive).resume();
   const handle = handleOf(socket);
   if (MEMORY_KEY === undefined || CALLBACK_KEY === undefined) return;
-  // What the stream has read already must not be overtaken.
+  // If the stream has buffered data, direct reads would deliver later data before them.
   if (handle?.useUserBuffer === undefined || socket.readableLength > 0) return;
   Reflect.set(socket, MEMORY_KEY, MEMORY);
   Reflect.set(socket, CALLBACK_KEY, (length: number) => {

@@ -26,7 +26,7 @@ const COPY_IN_BYTES = 64 * 1024;
 export class ReplicationClient extends ClientConnection {
   static override readonly parameters = { database: 'replication', replication: 'true' };
 
-  /** Runs one replication command. `input` is sent if it reads data from the client (CopyIn). */
+  /** Runs one replication command. `input` is sent if the server answers with CopyInResponse. */
   async command(text: string, input: Buffer = Buffer.alloc(0)): Promise<Answer> {
     this.write(query(text));
     const rows: (string | null)[][] = [];

@@ -140,7 +140,7 @@ export function keepalive(walEnd: Lsn, nowMs: number, replyRequested: boolean): 
 }
 
 export interface StandbyStatus {
-  /** These three are 0 when the standby reports no position. */
+  /** `write`, `flush` and `apply` are 0 if the standby reports no position. */
   write: Lsn;
   flush: Lsn;
   apply: Lsn;
@@ -154,8 +154,8 @@ const STATUS_BYTES = 34;
 export const WAL_MESSAGE_HEAD = COPY_DATA_HEAD + 25;
 
 /**
- * Builds CopyData messages with a standby status update. The memory is reused for every message,
- * because commits wait for these messages.
+ * Builds CopyData messages with a standby status update. Commits wait for these messages, so one
+ * buffer is reused to save the time of an allocation.
  */
 export class StatusMessage {
   readonly #bytes = Buffer.alloc(COPY_DATA_HEAD + STATUS_BYTES);
@@ -203,7 +203,7 @@ export function parseSenderMessage(payload: Buffer): SenderMessage {
   throw malformed(`an unknown replication message, type ${type}`);
 }
 
-/** When a message from a WAL sender was sent, by the sender's clock. ms since 1970 */
+/** The send time of a WAL sender's message, in milliseconds since 1970 by the sender's clock. */
 export const sentAt = (payload: Buffer): number =>
   Number(payload.readBigInt64BE(payload[0] === 0x77 ? 17 : 9) + EPOCH_MICROSECONDS) / 1000;
 

@@ -9,7 +9,7 @@ import {
   verifiersOf,
 } from './scram.ts';
 
-/** One exchange; true when both sides are satisfied. */
+/** Runs one SCRAM exchange. Returns true if each side accepts the other's proof. */
 function exchange(client: ScramClient, server: ScramServer): boolean {
   const final = server.finish(client.final(server.challenge(client.first())));
   if (final === null) return false;
@@ -50,7 +50,7 @@ describe('SCRAM-SHA-256', () => {
     expect(exchange(new ScramClient('secret'), serverFor('bob'))).toBe(false);
   });
 
-  it('does not trust a server that only echoes', () => {
+  it('refuses a wrong signature or nonce from the server', () => {
     const client = new ScramClient('secret');
     const server = new ScramServer(makeVerifier('other'));
     client.final(server.challenge(client.first()));

@@ -9,8 +9,8 @@ import { PgorbitError } from '../system/errors.ts';
 
 export const SCRAM_SHA_256 = 'SCRAM-SHA-256';
 /**
- * The largest accepted number of iterations, which take about half a second. PostgreSQL's default is
- * 4096. Without a limit a false server could stop this process for minutes.
+ * The highest accepted iteration count, which takes about half a second. PostgreSQL's default is
+ * 4096. Without a limit, a malicious server could block this process for minutes.
  */
 export const MOST_ITERATIONS = 1_000_000;
 
@@ -69,9 +69,9 @@ export interface Verifiers {
   get(user: string): ScramVerifier | Promise<ScramVerifier>;
 }
 
-/** The given users, and mock verifiers for all others. */
+/** Returns the verifiers of `users`, and a mock verifier for any other user name. */
 export function verifiersOf(users: ReadonlyMap<string, ScramVerifier>): Verifiers {
-  // Only this server, and those who know all passwords, have these keys.
+  // The secret for mock salts. A client would have to know all passwords to calculate it.
   const secret = Buffer.concat([...users.values()].map(({ serverKey }) => serverKey));
   return { get: (user) => users.get(user) ?? mockVerifier(user, secret) };
 }

@@ -52,7 +52,7 @@ export interface ServerAuth {
 }
 
 const LOGIN_MS = 30_000;
-/** The maximum length of unprocessed data from a client that has not logged in. Bytes. */
+/** The maximum number of unprocessed bytes from a client that has not logged in. */
 const STRANGER_BYTES = 64 * 1024;
 /** The default of ServerAuth.strangers. Thousands of clients may connect at the same moment. */
 const STRANGERS = 4096;
@@ -119,7 +119,7 @@ export class ServerConnection {
   /**
    * Startup and authentication. Resolves to the client's startup parameters, or to null when the
    * client disconnected or only sent a cancel request. A client that exceeds the time limit is
-   * disconnected, also one that was refused and keeps its end of the connection open.
+   * disconnected, even if it was already refused and keeps its end of the connection open.
    * @throws ClientError for an error that has to be reported to the client
    */
   async handshake(auth: ServerAuth): Promise<Map<string, string> | null> {
@@ -219,7 +219,7 @@ export class ServerConnection {
     });
   }
 
-  /** Hands the socket over to forwardMessages(). This object must not be used afterwards. */
+  /** Hands the socket over to the caller. This object must not be used afterwards. */
   detach(): DetachedSocket {
     this.#socket.pause().removeAllListeners('data');
     return { socket: this.#socket, received: this.#splitter.drain() };

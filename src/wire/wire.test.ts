@@ -64,7 +64,7 @@ describe('the splitter', () => {
     }
   });
 
-  it('tells an SSLRequest from a startup packet', () => {
+  it('distinguishes an SSLRequest from a startup packet', () => {
     const splitter = new MessageSplitter({ untypedFirst: true });
     splitter.push(sslRequest());
     expect(parseStartup(splitter.next()!.payload)).toEqual({ kind: 'ssl' });

@@ -6,8 +6,8 @@ export interface Difference {
   expected: string;
   actual: string;
   /**
-   * Whether it is one that no application can rely on: a plan, the order of rows without ORDER BY,
-   * or the place and context of an error.
+   * Whether only details differ on which no application can rely: a plan, the order of rows without
+   * ORDER BY, or the position and context of an error.
    */
   isHarmless: boolean;
 }
@@ -52,7 +52,7 @@ export function differencesOf(script: string, expected: string, actual: string):
   });
 }
 
-/** Later differences often follow from the first one, so only the first one decides. */
+/** Classifies a test file by its first serious difference, which often causes the later ones. */
 export function verdictOf(
   name: string,
   differences: readonly Difference[],

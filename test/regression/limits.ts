@@ -1,6 +1,6 @@
 /**
- * The limits of a sharded cluster at which files of PostgreSQL's regression suite first differ.
- * Each key is the name of a limit in docs/guide/sharded.md.
+ * The known limitations of a sharded cluster that explain the first difference in a file of
+ * PostgreSQL's regression suite. Each key is the name of a limitation in docs/guide/sharded.md.
  */
 
 /** The errors with which a coordinator refuses statements. */
@@ -15,7 +15,7 @@ export const REFUSALS: Record<string, RegExp> = {
     /not supported (?:in a sharded cluster|for distributed tables)|MERGE cannot change|EXPLAIN supports only|from a sequence|LIKE cannot copy|the temporary type|only the client encoding|does not know this syntax/,
 };
 
-/** Statements that are not refused, but have another result than on one server, by file. */
+/** Statements that run, but whose result differs from a single server's, by limit and file. */
 export const KNOWN_DIFFERENCES: Record<string, Record<string, RegExp>> = {
   'Order of rows': {
     aggregates: /balk|agg_hash/,
@@ -54,7 +54,7 @@ export const KNOWN_DIFFERENCES: Record<string, Record<string, RegExp>> = {
     encoding: /truncated/,
     prepare: /EXECUTE q3/,
     select_having: /1\/a/,
-    // The first difference only comes from the tests' role, which does not own pg_class.
+    // The first difference arises only because the tests' role does not own pg_class.
     sequence: /OWNED BY pg_class|nextval/,
     with: /v_cycle2/,
   },

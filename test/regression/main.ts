@@ -5,8 +5,8 @@
  *   test/regression/fetch-source.sh DIR
  *   npm run regress -- --source DIR [--quick | --tests "boolean char name"] [--keep DIR]
  *
- * All tests take four minutes, and need gcc and the package postgresql-server-dev-15. `--quick`, which
- * CI runs, needs neither: it has the tests that use most of the protocol and of a session's state.
+ * All tests take four minutes, and need gcc and the package postgresql-server-dev-15. CI uses
+ * `--quick`, which needs neither and runs the tests that cover the protocol and session state best.
  */
 import { spawn } from 'node:child_process';
 import {
@@ -131,7 +131,7 @@ async function run(name: 'direct' | 'routed'): Promise<void> {
   }
 }
 
-/** Resolves whatever the result, because only the difference between both runs counts. */
+/** Runs pg_regress and ignores its exit code: only differences between the two runs matter. */
 async function regress(args: string[]): Promise<void> {
   const program = `/usr/lib/postgresql/${VERSION}/lib/pgxs/src/test/regress/pg_regress`;
   const user = await postgresOsUser();

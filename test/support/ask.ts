@@ -2,7 +2,7 @@
 import type { TestCluster } from './cluster.ts';
 import { connectTo, connectToWriter, drop, type Target } from './connect.ts';
 
-/** On a busy machine, a server may need more than a second to let a client in. */
+/** On a busy machine, a server may need more than a second to accept a connection. */
 const CONNECT_MS = 5_000;
 
 /**

@@ -1,4 +1,4 @@
-/** The tests run the programs as they are shipped. They are built again if a source file is newer. */
+/** The tests run the built programs in dist, which are rebuilt if a source file is newer. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

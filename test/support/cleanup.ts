@@ -1,6 +1,6 @@
 /**
  * Removes everything that a test or benchmark has created outside of its process, even after
- * Ctrl-C. Whoever creates something registers a function that removes it.
+ * Ctrl-C. Code that creates a resource registers a function that removes it.
  */
 
 type Undo = () => Promise<void>;

@@ -1,5 +1,5 @@
 /**
- * A cluster for a test, which is controlled by the CLI as a user would do. PGORBIT_HOME and an
+ * A cluster for a test, which controls it through the CLI as a user would. PGORBIT_HOME and an
  * empty HOME are in a temporary folder. `destroy` removes everything that belongs to the cluster,
  * whatever state it is in.
  */
@@ -323,8 +323,8 @@ export class TestCluster {
     };
     let last: unknown = new Error('the cluster has no agent');
     for (const agent of agents.filter((one) => host === undefined || one.host === host)) {
-      // Tests poll, and a handshake costs far more than the call. Only a GET is sent again if the
-      // agent has closed the connection meanwhile.
+      // Tests poll, and a TLS handshake costs far more than a call, so GET requests reuse their
+      // connection. Other requests do not, because they are not retried if the agent has closed it.
       const keep = name.startsWith('GET ');
       const key = JSON.stringify([agent, identity]);
       const client = (keep ? this.#clients.get(key) : undefined) ?? new RpcClient(agent, identity);

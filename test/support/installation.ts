@@ -1,6 +1,6 @@
 /**
  * A PostgreSQL installation in a folder of its own, which a test can update while servers run. The
- * former release is made from the embedded PostgreSQL: the same programs, which report that they
+ * older release is derived from the embedded PostgreSQL: the same programs, which report that they
  * are one minor release older.
  */
 import { cp, mkdir, readFile, readdir, rename, symlink, writeFile } from 'node:fs/promises';
@@ -13,7 +13,7 @@ export interface Installation {
   /** The two minor releases, such as `18.6` and `18.7`. */
   former: string;
   present: string;
-  /** Replaces the programs as a package manager does. Running servers keep the former ones. */
+  /** Replaces the programs as a package manager does. Running servers keep the old ones. */
   update(): Promise<void>;
 }
 
@@ -26,7 +26,7 @@ export async function makeInstallation(folder: string, home: string): Promise<In
   const former = `${major}.${String(Number(minor) - 1).padStart(minor.length, '0')}`;
   const bin = join(folder, 'bin');
   await mkdir(bin, { recursive: true });
-  // PostgreSQL finds both relative to its own folder.
+  // PostgreSQL locates these two folders relative to the folder of its programs.
   for (const name of ['lib', 'share'])
     await symlink(join(embedded.bin, '..', name), join(folder, name));
   const programs = await readdir(embedded.bin);

@@ -40,7 +40,8 @@ export function describeLeftovers(left: Leftovers): string {
 }
 
 /**
- * @param folder contains the homes of the clusters. @param volumes are volumes in other folders.
+ * @param folder the folder that contains the homes of the clusters
+ * @param volumes the paths of volumes outside this folder
  */
 export async function findLeftovers(
   folder: string,
@@ -247,8 +248,8 @@ function loopsBelow(folder: string): string[] {
 }
 
 /**
- * The cgroups of the clusters whose admin/cluster.json is below the folder. See
- * src/members/postgres/place.ts for their names.
+ * The cgroups of the clusters whose admin/cluster.json is below the folder. Their names begin with
+ * the cluster's name and ID (src/members/postgres/place.ts).
  */
 async function cgroupsOf(folder: string): Promise<string[]> {
   const mount = unifiedMount(await readFile('/proc/mounts', 'utf8'));

@@ -7,8 +7,8 @@ interface CommonOptions {
   /** The folder of PostgreSQL's programs. */
   bin?: string;
   /**
-   * The first port of the agents. Members use ports from 20 above. By default pgorbit chooses the
-   * ports, which may then conflict with those of other tests.
+   * The first port of the agents. The members' ports begin at `firstPort + 20`. By default pgorbit
+   * chooses the ports, which may then conflict with those of other tests.
    */
   firstPort?: number;
   settings?: Record<string, string | number>;
@@ -75,8 +75,8 @@ export function quorumManifest(options: QuorumManifestOptions): string {
 }
 
 /**
- * @param group the lines of the group before its settings. @param before the lines before the
- * groups.
+ * @param group the lines of the group before its settings
+ * @param before the lines before the groups
  */
 function text(
   { cluster, version, bin, firstPort, settings }: CommonOptions,

@@ -62,9 +62,9 @@ export async function audit(uri: string, acknowledged: readonly number[]): Promi
 
 export class Transfers {
   readonly acknowledged: number[] = [];
-  /** Answers that no single server could have given. */
+  /** Results that an unsharded server could never have returned. */
   readonly wrong: string[] = [];
-  /** For each client, the SQLSTATEs of its errors, or `lost` for a lost connection. Readers are last. */
+  /** The SQLSTATEs of each client's errors (`lost` for a lost connection), writers first. */
   readonly errors: string[][] = [];
   readonly #rounds: number[] = [];
   readonly #running: Promise<void>[];
@@ -131,7 +131,7 @@ export class Transfers {
 
   async #transfer(client: Client): Promise<void> {
     const id = (lastId += 1);
-    // All transfers lock their accounts in the same order.
+    // All transfers lock their accounts in the same order, to avoid deadlocks.
     const [payer, payee] = [1 + random(ACCOUNTS / 2), ACCOUNTS - random(ACCOUNTS / 2)];
     await client.query('begin');
     await this.#check(client, 'update accounts set balance = balance - 1 where id = $1', [payer]);
@@ -141,7 +141,7 @@ export class Transfers {
     this.acknowledged.push(id);
   }
 
-  /** Runs a statement that has to find exactly one row. One with parameters is prepared. */
+  /** Runs a statement that must return or affect exactly one row. With `values`, it is prepared. */
   async #check(client: Client, text: string, values?: number[]): Promise<void> {
     const { rowCount } = await client.query({ text, ...(values && { values, name: text }) });
     if (rowCount !== 1) this.wrong.push(`${text}: ${rowCount} rows`);

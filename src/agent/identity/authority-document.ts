@@ -11,16 +11,16 @@ import type { RotationStep } from '../../model/agents.ts';
 
 /** The document at AUTHORITY_KEY. */
 export interface AuthorityDocument {
-  /** The authority that signs certificates, PEM. */
+  /** The authority that signs certificates, as PEM. */
   cert: string;
   key: Sealed;
   /** The new authority during a replacement: it is trusted but does not sign yet. */
   next: { cert: string; key: Sealed } | null;
-  /** The old authority during a replacement: it no longer signs but is still trusted. PEM. */
+  /** The old authority during a replacement: it no longer signs but is still trusted, as PEM. */
   previous: string | null;
 }
 
-/** The certificates that agents and the CLI trust, PEM. The signing authority comes first. */
+/** The certificates that agents and the CLI trust, as PEM. The signing authority comes first. */
 export const trusted = (document: AuthorityDocument): string =>
   [document.cert, document.next?.cert, document.previous]
     .filter((cert) => cert !== null && cert !== undefined)

@@ -15,7 +15,7 @@ import { makeKey, publicKeyOf } from './request.ts';
 
 /**
  * The TLS credentials of an agent or of the CLI, all PEM: the trusted authority certificates (more
- * than one while the authority is being replaced), the own certificate and its private key.
+ * than one while the authority is being replaced), the holder's certificate and its private key.
  */
 export interface Identity {
   ca: string;
@@ -63,7 +63,7 @@ export async function createAuthority(clusterId: string, mark?: string): Promise
       { name: 'keyUsage', keyCertSign: true, cRLSign: true, critical: true },
     ],
   );
-  // The text equals that of trusted(), because any change of it restarts the coordinators.
+  // Format the certificate exactly as trusted() does. Coordinators restart if this text changes.
   return { clusterId, cert: `${made.cert.trimEnd()}\n`, key: made.private };
 }
 
@@ -86,7 +86,7 @@ export async function issueHost(authority: Authority, of: CertifiedHost): Promis
   return { ca: authority.cert, cert: await certifyHost(authority, of, publicKeyOf(key)), key };
 }
 
-/** Like issueHost(), for an existing key pair: returns only the certificate, PEM. */
+/** Like issueHost(), for an existing key pair: returns only the certificate, as PEM. */
 export async function certifyHost(
   authority: Authority,
   of: CertifiedHost,
@@ -134,7 +134,7 @@ export async function issueAdmin(authority: Authority): Promise<Identity> {
   return { ca: authority.cert, cert: await certifyAdmin(authority, publicKeyOf(key)), key };
 }
 
-/** Like issueAdmin(), for an existing key pair: returns only the certificate, PEM. */
+/** Like issueAdmin(), for an existing key pair: returns only the certificate, as PEM. */
 export const certifyAdmin = (authority: Authority, publicKey: string): Promise<string> =>
   certify(authority, ADMIN, [], CLIENT_ONLY, publicKey);
 
@@ -185,10 +185,7 @@ export const isSite = (caller: string): boolean => caller.startsWith(SITE_PREFIX
 /** The cluster to which a site's certificate was issued. */
 export const siteNamed = (caller: string): string => caller.slice(SITE_PREFIX.length);
 
-/**
- * The SHA-256 hash of a certificate, base64url. Of several certificates in `cert`, the first
- * counts.
- */
+/** The SHA-256 hash of the first certificate in `cert`, in base64url. */
 export const fingerprintOf = (cert: string): string =>
   createHash('sha256').update(new X509Certificate(cert).raw).digest('base64url');
 
@@ -196,7 +193,7 @@ export const fingerprintOf = (cert: string): string =>
 export const certificatesIn = (pem: string): string[] =>
   pem.match(/-----BEGIN CERTIFICATE-----[\s\S]*?-----END CERTIFICATE-----\n?/g) ?? [];
 
-/** The trusted authority that has signed the identity's certificate, PEM. */
+/** The trusted authority that has signed the identity's certificate, as PEM. */
 export function issuerOf({ ca, cert }: Identity): string | undefined {
   const certificate = new X509Certificate(cert);
   return certificatesIn(ca).find((one) => {
@@ -286,8 +283,8 @@ async function generate(
     notBeforeDate: from,
     notAfterDate: until,
     extensions,
-    // The package asks for a whole key pair, but a certificate signed by an authority contains only
-    // the public key. The private key given here is not used.
+    // `selfsigned` requires a whole key pair, but a certificate signed by an authority contains
+    // only the public key. The private key given here is not used.
     ...(signed === undefined
       ? {}
       : {

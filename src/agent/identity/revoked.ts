@@ -7,7 +7,8 @@ import { X509Certificate } from 'node:crypto';
 import { fingerprintOf } from './ca.ts';
 
 /**
- * Maps the fingerprint of a certificate (see fingerprintOf()) to its expiry time, ms since 1970.
+ * Maps the fingerprint of a certificate (see fingerprintOf()) to its expiry time, in milliseconds
+ * since 1970.
  */
 export type CertificateList = Readonly<Record<string, number>>;
 

@@ -20,7 +20,7 @@ import { join } from 'node:path';
 import { readText, writeDurably } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
-/** A secret by the public key of the host that can read it. Keys and values are Base64. */
+/** Maps the public key of each host to the secret as encrypted for that host, both in Base64. */
 export type Sealed = Readonly<Record<string, string>>;
 
 const KEY_BYTES = 44;
@@ -47,7 +47,7 @@ export class Seal {
     return new Seal(privateKey);
   }
 
-  /** @throws `permission` if the secret is not sealed for this host */
+  /** @throws `permission` if the secret is not encrypted for this host */
   read(sealed: Sealed): string {
     const bytes = Buffer.from(sealed[this.publicKey] ?? '', 'base64');
     if (bytes.length < KEY_BYTES + TAG_BYTES)
@@ -81,7 +81,7 @@ export const seal = (secret: string, publicKeys: readonly string[]): Sealed =>
     }),
   );
 
-/** Both public keys are part of the derivation, so that a text can't be passed off as another's. */
+/** The derivation includes both public keys, which binds a ciphertext to its sender and reader. */
 const sharedKey = (
   privateKey: KeyObject,
   publicKey: KeyObject,

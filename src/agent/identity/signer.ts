@@ -1,7 +1,7 @@
 /**
- * Runs the package `selfsigned` in a worker thread. Loading it takes 0.2 s of CPU time without a
- * pause. In the main thread of a busy machine, that delays the heartbeats of the leading agent until
- * it loses its leadership, and a primary its lease.
+ * Runs the package `selfsigned` in a worker thread, because loading it blocks a thread for 0.2 s of
+ * CPU time. In the main thread of a busy machine, that could delay the heartbeats of the leading
+ * agent until the agent loses its leadership and a primary loses its lease.
  */
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
@@ -10,7 +10,7 @@ import type { generate } from 'selfsigned';
 
 type Signed = Awaited<ReturnType<typeof generate>>;
 
-/** An error ends the thread, and arrives as the worker's `error` event. */
+/** The worker's code. An error terminates the thread, and arrives as the `error` event. */
 const PROGRAM = `
 const { parentPort, workerData } = require('node:worker_threads');
 const { generate } = require(workerData);

@@ -1,7 +1,7 @@
 /**
- * Tokens admit a new machine to the cluster: a join token admits a host, a login token admits a
- * command line. A person copies the token to the new machine. Each token can be used once and
- * expires soon. The cluster stores only a hash of the token's secret (tokens.ts).
+ * Tokens admit a new machine to the cluster: a join token admits a host, a login token admits an
+ * administrator's CLI. A person copies the token to the new machine. Each token can be used once
+ * and expires soon. The cluster stores only a hash of the token's secret (tokens.ts).
  */
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import { PgorbitError } from '../../system/errors.ts';
@@ -9,10 +9,10 @@ import { PgorbitError } from '../../system/errors.ts';
 export interface Token {
   kind: 'join' | 'login';
   cluster: string;
-  /** Of a join token: the name of the new host. Of a login token: the name of the token. */
+  /** The name of the new host in a join token, or a random name in a login token. */
   name: string;
   /**
-   * Of a join token: the new host's address in the manifest and the port of its agent (null: the
+   * In a join token, the new host's address in the manifest and the port of its agent (null: the
    * agent chooses a port).
    */
   address: string;
@@ -20,18 +20,18 @@ export interface Token {
   /** The agents that the new machine can ask. */
   agents: { address: string; port: number }[];
   /**
-   * The SHA-256 hash of the authority's certificate, base64url. With it the new machine checks that
-   * it talks to the right cluster.
+   * The SHA-256 hash of the authority's certificate, in base64url. With it the new machine checks
+   * that it talks to the right cluster.
    */
   ca: string;
-  /** 256 random bits, base64url. */
+  /** 256 random bits, in base64url. */
   secret: string;
 }
 
 const PREFIX = 'pgorbit-';
 /**
- * The length of the checksum at the end of a token. The checksum tells an incompletely copied token
- * from a wrong one.
+ * The length of the checksum at the end of a token. The checksum distinguishes an incompletely
+ * copied token from a wrong one.
  */
 const CHECK_LENGTH = 6;
 

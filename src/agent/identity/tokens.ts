@@ -12,7 +12,7 @@ export type TokensDocument = Record<string, TokenEntry>;
 export interface TokenEntry {
   /** The hash of the token's secret. */
   hash: string;
-  /** ms since 1970 */
+  /** In milliseconds since 1970. */
   expires: number;
   /**
    * When the token was used, and the hash of the public key that it was used for. The same machine
@@ -23,7 +23,7 @@ export interface TokenEntry {
 
 export const tokenKey = (kind: Token['kind'], name: string): string => `${kind}/${name}`;
 
-/** How long an expired token is kept, so that the error message can name the reason. ms */
+/** How long an expired token is kept, so that the error message can say that it has expired. */
 const REMEMBERED_MS = 7 * 24 * 3_600_000;
 
 /** Returns the document with a new token. It replaces an earlier token with the same key. */

@@ -158,8 +158,8 @@ export class RpcClient {
   ): Promise<unknown> {
     const [method, path] = name.split(' ') as ['GET' | 'POST', string];
     const body = method === 'POST' ? JSON.stringify(request) : undefined;
-    // The agent would close the connection during such a request, and its error message might be
-    // lost.
+    // Refuse an oversized request here. The agent would close the connection while receiving it, so
+    // the agent's error message might be lost.
     if (body !== undefined && Buffer.byteLength(body) > BODY_LIMIT)
       return Promise.reject(tooLarge());
     const query =

@@ -11,7 +11,7 @@ export interface ConnectionLimits {
    * handshake is not complete.
    */
   strangers: number;
-  /** The maximum duration of a connection without a certificate, ms. */
+  /** The maximum duration of a connection without a certificate, in milliseconds. */
   strangerMs: number;
   /** The maximum number of connections of one caller with a certificate. */
   perCaller: number;
@@ -32,7 +32,7 @@ interface Stranger {
 export class Connections {
   readonly #limits: ConnectionLimits;
   readonly #all = new Set<Socket>();
-  /** By `endOf`, the oldest first. */
+  /** The connections without a certificate, by remote address and port, oldest first. */
   readonly #strangers = new Map<string, Stranger>();
   readonly #callers = new Map<string, number>();
 
@@ -59,8 +59,8 @@ export class Connections {
   }
 
   /**
-   * Counts the connection as one of `caller`, who has a certificate.
-   * @param socket the TLS socket, or the socket below it
+   * Counts the connection towards the limit of `caller`, who has presented a certificate.
+   * @param socket the TLS socket, or the underlying TCP socket
    * @returns false when the caller has too many connections already
    */
   identify(socket: Socket, caller: string): boolean {
@@ -90,8 +90,5 @@ export class Connections {
   }
 }
 
-/**
- * The remote address and port of a connection. They are the same for a TLS socket and the socket
- * below it.
- */
+/** The remote address and port, which are the same for a TLS socket and its TCP socket. */
 const endOf = (socket: Socket): string => `${socket.remoteAddress} ${socket.remotePort}`;

@@ -1,6 +1,6 @@
 /**
- * Calls of a machine that has a token but no certificate yet. The first connection fetches the
- * authority's certificate, which must match the fingerprint in the token. The token's secret is
+ * Calls of a guest: a machine that has a token but no certificate yet. The first connection fetches
+ * the authority's certificate, which must match the fingerprint in the token. The token's secret is
  * sent over a second connection, which trusts only that authority.
  */
 import { request as httpsRequest, type RequestOptions } from 'node:https';

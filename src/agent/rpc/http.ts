@@ -4,7 +4,7 @@ import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
 
 /**
  * The header in which a control host names the original caller when it forwards a call to the
- * leading agent. URI-encoded; empty for a guest.
+ * leading agent. URI-encoded; empty for a caller without a certificate.
  */
 export const CALLER_HEADER = 'pgorbit-caller';
 

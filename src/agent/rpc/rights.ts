@@ -31,7 +31,7 @@ const MAY_CALL: Readonly<Record<CallName, readonly CallerKind[]>> = {
 
   'GET /v1/ping': [...hosts, 'administrator'],
   'POST /v1/announce': hosts,
-  // A host gets a certificate only for its own name: see Enrolment.certify().
+  // Enrolment.certify() gives a host certificates only for itself and its servers.
   'POST /v1/certificate': [...hosts, 'administrator'],
 
   // On an agent's machine the CLI may have no other certificate than the agent's.

@@ -78,7 +78,7 @@ function client(port: number, identity: Identity = admin, host = 'h1'): RpcClien
 
 const pingAt = (...to: Parameters<typeof client>) => client(...to).call('GET /v1/ping', {});
 
-/** A promise and what resolves it. */
+/** A promise and the function that resolves it. */
 function deferred(): { promise: Promise<void>; resolve(): void } {
   const settle = new EventEmitter();
   return {
@@ -574,7 +574,7 @@ it('allows a host the calls for hosts, but not those for administrators', async 
     errorWith('permission', 'h2 may not call "GET /v1/secrets"'),
   );
   await expect(client(port, h2).call('GET /v1/here', {})).rejects.toMatchObject(FORBIDDEN);
-  // The command line beside an agent may have nothing but that agent's certificate.
+  // The CLI on an agent's machine may have only that agent's certificate.
   expect(await client(port, h1).call('GET /v1/here', {})).toMatchObject({ document: null });
   expect(made).toEqual([]);
   expect(await client(port).call('GET /v1/secrets', {})).toEqual({ secrets: null });

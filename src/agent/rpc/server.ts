@@ -36,9 +36,9 @@ export interface CallContext {
 }
 
 export interface PresentedCertificate {
-  /** See fingerprintOf(). */
+  /** The SHA-256 hash of the certificate, in base64url. */
   fingerprint: string;
-  /** ms since 1970 */
+  /** In milliseconds since 1970. */
   expires: number;
 }
 
@@ -50,7 +50,7 @@ export interface Trust {
   isControlHost(host: string): boolean;
 }
 
-/** The maximum size of a guest's request, bytes. */
+/** The maximum size of a guest's request, in bytes. */
 const GUEST_LIMIT = 64 * 1024;
 
 export type Handlers = {
@@ -88,7 +88,7 @@ export interface RpcServerOptions {
 
 const DEFAULT_TRUST: Trust = { isRevoked: () => false, isControlHost: () => false };
 
-/** Longer than the client keeps an idle connection. */
+/** The idle timeout. It is longer than the client's, so that the client closes first. */
 const KEEP_ALIVE_MS = 60_000;
 const HANDSHAKE_MS = 10_000;
 const REQUEST_MS = 30_000;
@@ -230,7 +230,7 @@ async function answer(
   response: ServerResponse,
 ): Promise<void> {
   const gone = (): void => aborting.abort(new Error('the caller has gone'));
-  // Without a listener, a connection error would end the process.
+  // Without a listener, a connection error would terminate the process.
   request.on('error', gone);
   response.on('error', gone);
   response.once('close', gone);
@@ -324,8 +324,8 @@ function contextFor(
   const passedOn = request.headers[CALLER_HEADER];
   if (passedOn === undefined) return { caller: shown.name, via: null, certificate, signal };
   const caller = decoded(String(passedOn));
-  // A control host may name any caller except a host: it can read the authority's key, and could
-  // issue that caller's certificate anyway. Other hosts may not forward calls.
+  // Only a control host may forward calls, and not on behalf of a host. It is trusted to name the
+  // caller because it has the authority's key, and could issue that caller's certificate anyway.
   return caller !== null &&
     kindOf(caller, '') !== 'host' &&
     kindOf(shown.name, '') === 'host' &&

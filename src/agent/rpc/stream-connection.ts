@@ -7,11 +7,11 @@ import { FRAME_LIMIT, FrameReader, frameOf } from './stream-frames.ts';
 import { itemsIn, type Item } from './stream-items.ts';
 import type { Outbox } from './stream-outbox.ts';
 
-/** When nothing has been sent for this long, an `alive` item is sent. ms */
+/** When nothing has been sent for this long, an `alive` item is sent. */
 const ALIVE_MS = 1_000;
 /**
  * When nothing has been received for this long, the peer counts as lost: it would have sent `alive`
- * items. ms
+ * items.
  */
 const DEAD_MS = 3_000;
 
@@ -21,7 +21,7 @@ export interface ConnectionOptions {
   socket: Socket;
   head: Buffer;
   outbox: Outbox;
-  /** Monotonic time, ms. */
+  /** Monotonic time, in milliseconds. */
   now: () => number;
   /** Must not throw. `alone`: the frame had no other item. */
   onItem: (item: Item, alone: boolean) => void;
@@ -64,7 +64,7 @@ export class StreamConnection {
   }
 
   /**
-   * Sends the waiting items in a microtask: after the present code has added all its items, but
+   * Sends the waiting items in a microtask: after the running code has added all its items, but
    * without waiting for the next turn of the event loop.
    */
   flush(): void {
@@ -79,7 +79,7 @@ export class StreamConnection {
   /**
    * Closes the connection when the peer counts as lost, and sends `alive` when needed. To be called
    * several times within DEAD_MS.
-   * @param late this process was itself suspended, so data from the peer may be waiting to be read
+   * @param late true if this process was suspended, so that the peer's data may still be unread
    */
   check(late: boolean): void {
     const { now, outbox } = this.#options;

@@ -5,13 +5,13 @@
  */
 
 /**
- * The maximum length of a frame without its header, bytes. A longer frame is never sent, and
+ * The maximum length of a frame without its header, in bytes. A longer frame is never sent, and
  * receiving one closes the connection.
  */
 export const FRAME_LIMIT = 64 * 1024 * 1024;
 const HEADER = 4;
 
-/** @param items each as JSON */
+/** Builds a frame from items that are already encoded as JSON. */
 export function frameOf(items: readonly string[]): Buffer {
   const text = `[${items.join(',')}]`;
   const length = Buffer.byteLength(text);
@@ -27,7 +27,7 @@ export class FrameReader {
   #pieces: Buffer[] = [];
   #bytes = 0;
   /**
-   * The length of the incomplete frame with its header, bytes; HEADER until the length is known.
+   * The length of the incomplete frame with its header, in bytes; HEADER until the length is known.
    */
   #wanted = HEADER;
 

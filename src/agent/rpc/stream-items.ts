@@ -27,8 +27,8 @@ export type Item =
   | { kind: 'alive' };
 
 /**
- * What only a leading agent sends. From other hosts it is ignored: a false answer to a report would
- * extend the lease of a primary. The consensus itself decides what it takes from whom.
+ * The items that only a leading agent sends. They are ignored unless they come from a control host,
+ * because a forged acknowledgement would extend a primary's lease. RaftStore filters Raft messages.
  */
 export const FROM_CONTROL_HOSTS: ReadonlySet<Item['kind']> = new Set(['report-ack', 'status']);
 

@@ -1,7 +1,7 @@
 /**
  * The items that wait to be sent to one agent. Their number is limited even if the agent never
  * reads: the oldest messages of the consensus are dropped, because Raft repeats them, and a new
- * report replaces the waiting one. Callers pass the current time, in ms.
+ * report replaces the waiting one. Callers pass the current time, in milliseconds.
  */
 import type { StatusDocument } from '../../model/api.ts';
 import type { ReportRequest } from '../reporter.ts';
@@ -9,7 +9,7 @@ import type { Item } from './stream-items.ts';
 
 /** The maximum number of waiting consensus messages. */
 const RAFT_AT_MOST = 256;
-/** An item that has waited for longer is dropped, because it is out of date. ms */
+/** An item that has waited for longer is dropped, because it is out of date. */
 const STALE_MS = 1_000;
 /** No further items are added to a frame of this length, in characters. */
 const FRAME_CHARACTERS = 256 * 1024;

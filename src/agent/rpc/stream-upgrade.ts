@@ -35,7 +35,7 @@ export function answerUpgrade(
   accept: AcceptStream | undefined,
 ): void {
   const { socket } = upgraded;
-  // Without a listener, a connection error would end the process.
+  // Without a listener, a connection error would terminate the process.
   socket.on('error', () => socket.destroy());
   if (caller === null) return void socket.destroy();
   const asked =

@@ -86,7 +86,7 @@ interface Node {
   streams: AgentStreams;
   server: RpcServer;
   received: { from: string; message: unknown }[];
-  /** The senders of those messages that may vote. */
+  /** The senders of the received messages that were delivered with `mayVote` true. */
   voters: string[];
   reports: ReportRequest[];
   answers: [number, boolean][];
@@ -249,14 +249,14 @@ it('accepts reports from a host without a vote, but does not treat it as a voter
   await until(() => expect(member.answers).toEqual([[1, true]]));
   expect([h1.reports, h1.voters, h1.streams.showsControl('member')]).toEqual([[report], [], false]);
   expect(member.voters).toEqual(['h1']);
-  // Its answer to a report would extend the lease of a primary.
+  // Acknowledgements from this host must be ignored: they would extend the lease of a primary.
   h1.streams.report('member', 1, { ...report, host: 'h1' });
   h1.streams.report('member', 2, { ...report, host: 'h1' });
   await until(() => expect(member.reports.length).toBeGreaterThan(0));
   member.streams.report('h1', 2, report);
   await until(() => expect(h1.reports).toHaveLength(2));
   expect(h1.answers).toEqual([]);
-  // As soon as it has become a control host, the others see its new certificate.
+  // As soon as the host has become a control host, the others see its new certificate.
   const chosen = await ours.host('member');
   member.server.setIdentity(chosen);
   member.streams.identify(chosen);
@@ -432,7 +432,7 @@ it('accepts streams only from other agents of the cluster', async () => {
     /hang up|ECONNRESET|alert/,
   );
   await expect(opened(identities['h1']!)).resolves.toBe('opened');
-  // It may have joined while this agent was away.
+  // The unknown host h3 is accepted: it may have joined while this agent was down.
   await expect(opened(identities['h3']!)).resolves.toBe('opened');
   await expect(streamTo(h2, identities['h1'], 'h3')).rejects.toThrow(/h3/);
 });

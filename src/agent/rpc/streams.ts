@@ -18,17 +18,15 @@ import { FROM_CONTROL_HOSTS, type Item } from './stream-items.ts';
 import { Outbox } from './stream-outbox.ts';
 import { openStream, type Upgraded } from './stream-upgrade.ts';
 
-/**
- * The pause between attempts to connect. It doubles after each failure, up to RETRY_LIMIT_MS. ms
- */
+/** The pause between attempts to connect. It doubles after each failure, up to RETRY_LIMIT_MS. */
 const RETRY_MS = 20;
 const RETRY_LIMIT_MS = 500;
 /**
  * The agent whose host name sorts last waits this long before it opens a connection itself: the
- * other agent may not know its address yet. ms
+ * other agent may not know its address yet.
  */
 const OTHERS_TURN_MS = 3_000;
-/** The time limit for one attempt to connect, TLS handshake and upgrade included. ms */
+/** The time limit for one attempt to connect, TLS handshake and upgrade included. */
 const OPEN_MS = 2_000;
 const CHECK_MS = 500;
 
@@ -39,12 +37,12 @@ export interface StreamsOptions {
   peers: readonly RpcTarget[];
   identity: Identity;
   /**
-   * Whether the host is known to vote, even if its certificate, from an earlier version, does not
-   * say that it is a control host.
+   * Whether the host votes. A voter is trusted as a control host even if its certificate, issued by
+   * an earlier version of pgorbit, does not mark it as one.
    */
   isVoter?: (host: string) => boolean;
   log: Log;
-  /** Monotonic time, ms. */
+  /** Monotonic time, in milliseconds. */
   now: () => number;
 }
 
@@ -159,7 +157,7 @@ export class AgentStreams implements RaftTransport {
     });
   }
 
-  /** Accepts a connection that another agent has opened: see AcceptStream. */
+  /** Accepts a connection from another agent. Returns the reason for a refusal, or null. */
   accept(caller: string, upgraded: Upgraded): string | null {
     if (caller === ADMIN || caller === this.#options.self) {
       this.#options.log.warn(

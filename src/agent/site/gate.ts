@@ -10,8 +10,8 @@ import { sleep, type Lifecycle } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 
 /**
- * ASK_MS: how long to wait for the other site before this site goes on without an answer. CALL_MS:
- * how long to wait for each agent there. ms
+ * ASK_MS: how long to wait for the other site before this site continues without an answer.
+ * CALL_MS: how long to wait for each agent there.
  */
 const ASK_MS = 3_000;
 const CALL_MS = 1_000;
@@ -55,8 +55,9 @@ export class SiteGate {
   }
 
   /**
-   * Resolves when this site may go on: the other site has not taken over, or does not answer in
-   * time. If the other site has taken over, resolves once this site's documents say so, too.
+   * Resolves when this site may run its primaries: the other site has not taken over, or does not
+   * answer in time. If the other site has taken over, resolves once this site's documents say so,
+   * too.
    */
   async pass(signal: AbortSignal): Promise<void> {
     const end = performance.now() + ASK_MS;

@@ -19,7 +19,7 @@ import { otherSite, promoteSite, switchover } from '../../decide/site/request.ts
 
 /**
  * How long to wait for an answer of the other site. It is longer than usual, because a site that
- * does not answer counts as lost. ms
+ * does not answer counts as lost.
  */
 const ASK_MS = 3_000;
 
@@ -157,8 +157,7 @@ function leaderHandlers(agent: Agent): Handlers {
         }
       }
       if (destroying === true) return { told, peer: document.peer.cluster };
-      // The other site's answer may already have changed the document. It is deleted whatever
-      // its present content is.
+      // The document may have changed during the call, so delete it whatever its revision is.
       await changeDocument<SiteDocument>(agent.store, SITE_KEY, () => null);
       agent.decider.soon();
       agent.tell({
@@ -172,7 +171,7 @@ function leaderHandlers(agent: Agent): Handlers {
 }
 
 /**
- * Refuses the call to sites other than the present one: a former site may still have a valid
+ * Refuses the call from any site but the linked one: a detached site may still have a valid
  * certificate.
  */
 function ofPeer<R, A>(

@@ -27,7 +27,6 @@ import { SITE_KEY, type StateStore } from '../../consensus/store.ts';
 
 /**
  * How often to poll the other site: normally, and while one of the sites hands over to the other.
- * ms
  */
 const POLL_MS = 500;
 const BUSY_POLL_MS = 100;
@@ -41,11 +40,11 @@ export interface KeeperOptions {
   /** Called when something has changed on which the decisions about groups depend. */
   onNews: () => void;
   agents: () => AgentAddress[];
-  /** The trusted authority certificates of this cluster, PEM. */
+  /** The trusted authority certificates of this cluster, as PEM. */
   ca: () => string;
   tell: (event: EventDraft) => void;
   log: Log;
-  /** Monotonic time, ms. */
+  /** Monotonic time, in milliseconds. */
   now: () => number;
 }
 
@@ -84,15 +83,15 @@ export class SiteKeeper {
     });
   }
 
-  /** To be called when documents or the leadership have changed: ends the pauses of both loops. */
+  /** Wakes both loops. To be called when the documents or the leadership have changed. */
   look(): void {
     this.#bell.ring();
     this.#decideBell.ring();
   }
 
   /**
-   * How long a loop pauses, in ms. Without another site, and in an agent that does not lead, the
-   * loop waits for look().
+   * How long a loop pauses, in milliseconds. Without another site, and in an agent that does not
+   * lead, the loop waits for look().
    */
   #rest(ms: number): number {
     const { store, view } = this.#options;
@@ -100,7 +99,7 @@ export class SiteKeeper {
     return this.#busy() ? BUSY_POLL_MS : ms;
   }
 
-  /** To be called when the leadership has changed: answers from before are out of date. */
+  /** To be called when the leadership has changed: discards the other site's last answer. */
   forget(): void {
     this.#heard = null;
     this.#timers = {};
@@ -203,7 +202,7 @@ export class SiteKeeper {
   }
 
   /**
-   * Writes the document that a call about sites leads to.
+   * Writes the site document for a handler in handlers.ts.
    * @throws PgorbitError `state-conflict` when the document has changed since `revision`
    */
   async write(revision: number, document: SiteDocument | null): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * Queries the leading member of each of this site's groups directly. The answers are newer and more
- * exact than the members' reports.
+ * Queries the leading member of each group: the primary or, on a standby site, the member that
+ * streams from the other site. The answers are newer and more exact than the members' reports.
  */
 import type { Agent } from '../agent.ts';
 import { SqlSession } from '../../engine/sql.ts';
@@ -9,9 +9,9 @@ import type { RecoveryPoint } from '../../model/report.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { primaryOf } from '../distributed.ts';
 
-/** How long to wait until a member has replayed all received WAL. ms */
+/** How long to wait until a member has replayed all received WAL. */
 const REPLAY_MS = 10_000;
-/** Longer than wal_receiver_timeout (engine/settings.ts). ms */
+/** How long receives() watches: longer than wal_receiver_timeout (engine/settings.ts). */
 const RECEIVER_MS = 4_000;
 const POLL_MS = 50;
 

@@ -4,7 +4,7 @@ import { RpcClient, type CallOptions } from '../rpc/client.ts';
 import { PgorbitError, hasCode } from '../../system/errors.ts';
 import type { PeerSite } from '../../model/site.ts';
 
-/** The time limit for one agent's complete answer. ms */
+/** The time limit for one agent's complete answer. */
 const CALL_MS = 2_000;
 
 export class PeerLine {

@@ -1,6 +1,6 @@
 /**
- * Archives the WAL of a group until it is stopped. After a failover it continues with the new
- * source.
+ * The foreground archiver of `pgorbit backup archive`: archives a group's WAL until it is stopped,
+ * also across failovers. The archiver that agents run is in continuous.ts.
  */
 import { createHash } from 'node:crypto';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
@@ -38,8 +38,8 @@ const SLOW_MS = 1_000;
 const SWEEP_MS = 30_000;
 
 /**
- * The name of the archiver's replication slot. Each repository has its own. pgorbit leaves slots
- * with such names alone when it manages the slots of a group.
+ * The name of the archiver's replication slot. Each repository has its own slot. pgorbit leaves
+ * slots with such names alone when it manages the slots of a group.
  */
 export function slotOf(store: Store): string {
   return `backup_${createHash('sha256').update(store.where).digest('hex').slice(0, 12)}`;

@@ -1,6 +1,6 @@
 /**
- * Records up to which time an archive has all commits. If a database was quiet, its WAL does not
- * tell whether commits of the last minutes are missing or whether there were none.
+ * Records in complete.json the time up to which an archive contains all commits. The WAL alone does
+ * not show whether the commits of the last minutes are missing or the database was idle.
  */
 import { writeDurably } from '../../system/durable.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
@@ -12,9 +12,9 @@ import type { SystemFolder } from '../repository.ts';
 import { type ArchiveSource, withSource } from './session.ts';
 import type { ArchiveWriter } from './writer.ts';
 
-/** All commits until `at` are before this position. */
+/** All commits up to the time `at` are in the WAL before `lsn`. */
 export interface Complete {
-  /** ms since 1970, by the clock of the primary, which also dates the commits. */
+  /** In milliseconds since 1970, by the primary's clock, like the timestamps of commits. */
   at: number;
   timeline: number;
   lsn: string;
@@ -31,16 +31,16 @@ export async function readComplete(system: SystemFolder): Promise<Complete | nul
 }
 
 /**
- * Updates the record while WAL is archived. WAL may come from a logger or a replica, which may lack
- * the last commits, so the primary is asked.
- * @param servers the members among which the primary is
+ * Updates complete.json periodically. The WAL position is read from the primary, because the
+ * archiver's source may be a logger or a replica that lacks the latest commits.
+ * @param servers the members, one of which is the primary
  */
 export function watchComplete(
   system: SystemFolder,
   writer: ArchiveWriter,
   servers: () => readonly ArchiveSource[],
 ): Lifecycle {
-  // The next attempt follows soon, and an error of the repository also ends the archiving.
+  // Errors are ignored: the update is retried, and the archiver notices repository errors itself.
   const life = new Lifecycle(() => {});
   life.every(EVERY_MS, 'the time until which the archive is complete', async () => {
     const seen = await askPrimary(servers(), life.signal);
@@ -74,7 +74,7 @@ async function askPrimary(
   return null;
 }
 
-/** Returns null if the server is not a primary. */
+/** Reads the server's WAL flush position and clock. Returns null if it is not a primary. */
 async function ask(client: ReplicationClient): Promise<Complete | null> {
   if (client.parameters.get('in_hot_standby') !== 'off') return null;
   const asked = performance.now();

@@ -1,6 +1,6 @@
 /**
- * The archiver's main loop. It reports each error and tries again with every member that may have
- * the WAL, until it is stopped or an archiver with a higher epoch starts.
+ * The main loop of the archiver that an agent runs. After an error it tries each member that may
+ * have the WAL. It runs until it is stopped or its successor, which has a higher epoch, starts.
  */
 import type { ErrorReport } from '../../system/errors.ts';
 import type { ArchiveProgress, ArchiveGap } from '../../model/report.ts';
@@ -18,11 +18,11 @@ import { type ArchiveSource, archiveSession, WalGone } from './session.ts';
 import type { ArchiveWriter } from './writer.ts';
 import type { WalPoint } from '../../wal/history.ts';
 
-/** What the archiver is to do now; it may change while it runs. */
+/** The part of the configuration that may change while the archiver runs. */
 export interface ArchiveOrders {
   /**
-   * In order of preference: the first that answers and has the next WAL is used. Without a slot the
-   * member retains WAL by other means.
+   * The members to stream from, in order of preference. The first member that answers and has the
+   * required WAL is used. `slot` is null for a member that retains WAL without a slot.
    */
   sources: (ArchiveSource & { slot: string | null })[];
   flushMs: number;
@@ -33,22 +33,22 @@ export interface ContinuousOptions {
   group: string;
   grant: Grant;
   /**
-   * Opens the repository. With `make` it is created where there is none. Called before each session
-   * that follows a failure.
+   * Opens the repository. If `make` is true, a missing repository is created. Called before each
+   * session that follows a failure.
    */
   open: (make: boolean) => Promise<Store>;
-  /** The repository, in messages. */
+  /** The name of the repository in messages. */
   where: string;
   orders: () => ArchiveOrders;
   onProgress: (progress: Progress) => void;
   signal: AbortSignal;
-  /** The time in ms since 1970, so that other processes of this machine can compare it. */
+  /** Returns milliseconds since 1970, which other processes can compare with their clocks. */
   now: () => number;
 }
 
 export interface Progress extends ArchiveProgress {
   state: 'starting' | 'streaming' | 'waiting';
-  /** All WAL that the source had at this moment, ms since 1970, is archived. */
+  /** All WAL that the source had at this time (milliseconds since 1970) is archived. */
   currentAt: number | null;
   error: ErrorReport | null;
 }
@@ -66,21 +66,21 @@ export const BEGINNING: Progress = {
 
 const QUICK_MS = 200;
 const SLOW_MS = 1_000;
-/** How often the orders are read while WAL is received. */
+/** How often to check for changed ArchiveOrders while WAL is received. */
 const LOOK_MS = 500;
 /** How often to check for WAL to upload, if the store is not a folder. */
 const FLUSH_MS = 1_000;
 /** After this time with a fallback source, the preferred source is tried again. */
 const BACK_MS = 15_000;
-/** How often it is checked whether a newer backup has made the gap harmless. */
+/** How often to check whether a newer backup has made a gap in the archive harmless. */
 const GAP_LOOK_MS = 30_000;
 
 /** The file that records the newest range of WAL that is missing from the archive. */
 const GAP_FILE = 'gap.json';
-/** How many entries Behind keeps. */
+/** The maximum number of WAL positions that the class Behind remembers. */
 const KEPT_MOMENTS = 1_000;
 
-/** Runs until the signal aborts. Throws Superseded. */
+/** Runs until the signal aborts. Throws Superseded if an archiver with a higher epoch starts. */
 export async function archiveContinuously(options: ContinuousOptions): Promise<void> {
   const { signal, orders } = options;
   const archiver = new Continuous(options);
@@ -203,8 +203,8 @@ class Continuous {
     if (error instanceof WalGone) this.#missing.lacks(member, error.due);
     // An error about missing WAL takes precedence over one about an unreachable member.
     const known = this.#missing.any && !(error instanceof WalGone) ? this.#progress.error : null;
-    // Something else may be mounted there by now: the repository is opened and checked again before
-    // anything is written.
+    // Another file system may be mounted at the repository's path by now, so the repository is
+    // opened and checked again before anything is written.
     this.#store = null;
     this.#tell({ state: 'waiting', error: known ?? told });
   }
@@ -215,7 +215,7 @@ class Continuous {
   }
 }
 
-/** Whether to keep this source: it is the preferred one, or it is too early to try that again. */
+/** True if `source` is the preferred source, or a fallback in use for less than BACK_MS. */
 function keepsSource(
   source: ArchiveSource,
   sources: readonly ArchiveSource[],
@@ -253,7 +253,7 @@ export class Behind {
   #ahead: { at: number; end: Lsn }[] = [];
   #currentAt: number | null = null;
 
-  /** @param now ms since 1970 */
+  /** @param now returns the time in milliseconds since 1970 */
   constructor(now: () => number) {
     this.#now = now;
   }
@@ -267,7 +267,7 @@ export class Behind {
     else if (this.#ahead.length < KEPT_MOMENTS) this.#ahead.push({ at: now, end: sourceEnd });
   }
 
-  /** The time up to which the source's WAL is archived, ms since 1970; null if unknown. */
+  /** The time up to which WAL is archived, in milliseconds since 1970; null if unknown. */
   get currentAt(): number | null {
     return this.#currentAt;
   }

@@ -1,6 +1,6 @@
 /**
  * Files with which an agent and its archiver communicate, in a folder of the agent: the agent
- * writes the configuration, the archiver its status. The archiver ends when the configuration is
+ * writes the configuration, the archiver its status. The archiver exits when the configuration is
  * deleted.
  */
 import { rename, rm, writeFile } from 'node:fs/promises';
@@ -37,7 +37,7 @@ export interface ArchiverFile {
 export interface ArchiverStatus extends Progress {
   pid: number;
   epoch: number;
-  /** When this was written, ms since 1970. */
+  /** The time at which this status was written, in milliseconds since 1970. */
   at: number;
 }
 
@@ -74,6 +74,6 @@ async function readJson<T>(file: string): Promise<T | null> {
   try {
     return text === null ? null : (JSON.parse(text) as T);
   } catch {
-    return null; // cut short by a power failure
+    return null; // the file was truncated by a power failure
   }
 }

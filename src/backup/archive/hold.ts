@@ -1,6 +1,6 @@
 /**
- * The exclusive right to write to a group's archive. The cluster grants it with a number, the
- * epoch. The archiver holds it as a lock in the repository.
+ * The exclusive right to write to a group's archive, held as a lock in the repository. The cluster
+ * grants this right to one archiver at a time, each time with a higher number, the epoch.
  */
 import { mkdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -10,7 +10,7 @@ import { explainStore } from '../folder-store.ts';
 import { grantOf, lockFile, type Grant } from '../lock.ts';
 import type { Held as StoreLock, Store } from '../store.ts';
 
-/** An archiver of the group with a higher epoch is running: this archiver has to end. */
+/** An archiver of the group with a higher epoch is running: this archiver has to exit. */
 export class Superseded extends PgorbitError {}
 
 export interface Held extends StoreLock {
@@ -23,8 +23,9 @@ export interface Held extends StoreLock {
 }
 
 /**
- * Locks a group's archive. An archiver that has lost the lock does no harm until it notices: a
- * timeline has only one WAL, so two archivers that write the same segment write the same bytes.
+ * Locks a group's archive. It is harmless if an archiver still writes after losing the lock:
+ * timeline numbers are never reused, so two archivers that write the same segment write the same
+ * bytes.
  * @throws Superseded if an archiver with a higher epoch is running, PgorbitError `locked` while
  * another process holds the lock, and the errors of the store. In a folder, the lock of an archiver
  * with a lower epoch is taken over at once.
@@ -84,13 +85,13 @@ function readGrant(file: string): ReturnType<typeof grantOf> {
   }
 }
 
-/** How often to look for an archiver with a higher epoch, ms. */
+/** How often to check for an archiver with a higher epoch. */
 const LOOK_MS = 5_000;
 
 /**
  * The lock in a store that is not a folder. The highest epoch is stored beside the lock. An
  * archiver with a lower epoch releases the lock when it reads this value. An archiver that was
- * killed, or can't reach the store, loses the lock by the rules of the store.
+ * killed, or can't reach the store, loses the lock when it expires (s3/claim.ts).
  */
 async function holdInStore(store: Store, key: string, what: string, grant: Grant): Promise<Held> {
   const own = Buffer.from(JSON.stringify(grant));
@@ -106,7 +107,7 @@ async function holdInStore(store: Store, key: string, what: string, grant: Grant
   const lock: StoreLock = await store.lock(key, what);
   const lost = new AbortController();
   const life = new Lifecycle((error) => {
-    // If the store does not answer, the lock itself decides when it is lost.
+    // Errors of the store are ignored here: `lock.lost` aborts if the lock can't be renewed.
     if (error instanceof Superseded) lost.abort(error);
   });
   life.every(LOOK_MS, 'looking for a later archiver', announce);

@@ -1,8 +1,8 @@
 /**
  * The archiver's process: `node main.js FOLDER/archiver.json`. The archiver is a separate process
- * so that its waits never delay a heartbeat of the agent, and so that it continues when the agent
- * ends. It ends on SIGTERM, when an archiver of the group with a higher epoch is running, and when
- * its configuration is deleted, because then the host no longer belongs to the cluster.
+ * so that its blocking I/O never delays a heartbeat of the agent, and so that it continues when the
+ * agent exits. It exits on SIGTERM, when an archiver of the group with a higher epoch is running,
+ * and when its configuration is deleted, because then the host no longer belongs to the cluster.
  */
 import { dirname } from 'node:path';
 import { claimFolder } from '../../system/companion.ts';
@@ -13,7 +13,7 @@ import { openNamed } from '../open-store.ts';
 import { type ArchiveOrders, archiveContinuously, BEGINNING } from './continuous.ts';
 import { type ArchiverFile, readConfig, writeStatus } from './files.ts';
 
-/** How often the configuration is read and the status is written, ms. */
+/** How often the configuration is read and the status is written. */
 const TICK_MS = 500;
 
 const ordersIn = ({ sources, flushMs, account, remoteTls }: ArchiverFile): ArchiveOrders => ({
@@ -29,8 +29,8 @@ const ordersIn = ({ sources, flushMs, account, remoteTls }: ArchiverFile): Archi
 });
 
 /**
- * If the repository is missing, its disk may not be mounted. No other repository is created in its
- * place.
+ * Explains the error for a repository that has disappeared. The archiver does not create it again,
+ * because the cause may be an unmounted disk.
  */
 function explainMissing(error: unknown, to: string): unknown {
   if (!(error instanceof PgorbitError) || error.code !== 'no-such-backup') return error;

@@ -6,7 +6,7 @@ describe('the next WAL to archive', () => {
   let now = 0;
   const due = { timeline: 1, lsn: 100n };
 
-  it('is skipped if all sources lack it for a while: up to a newer backup, or else to now', () => {
+  it('is skipped if all sources lack it for a while: first to a backup, then to the end', () => {
     now = 0;
     const missing = new Missing(() => now);
     expect(missing.start(['n1'])).toBe('archive');

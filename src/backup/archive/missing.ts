@@ -5,7 +5,7 @@
 import type { SessionOptions } from './session.ts';
 import type { WalPoint } from '../../wal/history.ts';
 
-/** When every member has reported for this long, ms, that it lacks the WAL, it is lost. */
+/** If all members lack the WAL, it counts as lost this long after it was first found missing. */
 export const GONE_MS = 5_000;
 /** The longer limit that applies while a member that may have the WAL does not answer. */
 export const UNHEARD_MS = 600_000;
@@ -16,7 +16,7 @@ export class Missing {
   #first: { due: WalPoint; at: number } | null = null;
   #triedBackup = false;
 
-  /** @param now ms */
+  /** @param now returns the time in milliseconds */
   constructor(now: () => number) {
     this.#now = now;
   }
@@ -26,27 +26,27 @@ export class Missing {
     return this.#first !== null;
   }
 
-  /** `member` answered, and lacks the WAL from `due` on. */
+  /** Records that `member` has reported that it lacks the WAL that begins at `due`. */
   lacks(member: string, due: WalPoint): void {
     this.#first ??= { due, at: this.#now() };
     this.#lacking.add(member);
   }
 
   /**
-   * Where the next session begins. It skips missing WAL only if none of `members`, the possible
-   * sources, can provide it.
+   * Decides where the next session begins. Missing WAL is skipped only if none of `members`, the
+   * possible sources, can provide it.
    */
   start(members: readonly string[]): NonNullable<SessionOptions['start']> {
     if (this.#first === null) return 'archive';
     const patience = members.every((member) => this.#lacking.has(member)) ? GONE_MS : UNHEARD_MS;
     if (this.#now() - this.#first.at < patience) return 'archive';
-    // A newer backup doesn't need the missing WAL, only what follows that backup.
+    // First try the end of the newest backup, whose restore needs no earlier archived WAL.
     const start = this.#triedBackup ? 'now' : 'backup';
     this.#triedBackup = true;
     return start;
   }
 
-  /** WAL is received again, from `from` on. Returns the range that is permanently missing, or null. */
+  /** Records that streaming has resumed at `from`. Returns the skipped range of WAL, or null. */
   found(from: WalPoint): { from: WalPoint; to: WalPoint } | null {
     const first = this.#first;
     this.#first = null;

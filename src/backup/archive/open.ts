@@ -1,4 +1,4 @@
-/** The open archive of one database system, in any kind of store. */
+/** Locks the WAL archive of one database system, and creates the writer that suits its store. */
 import { mkdir } from 'node:fs/promises';
 import { SystemFolder } from '../repository.ts';
 import { watchComplete } from './complete.ts';
@@ -11,7 +11,7 @@ import type { Lifecycle } from '../../system/lifecycle.ts';
 export interface OpenArchiveOptions<Lock> {
   cluster: string;
   group: string;
-  /** Takes the lock `key` of the store. `what` describes this process to others. */
+  /** Takes the lock `key` of the store. `what` describes the holder in error messages. */
   lock: (store: Store, key: string, what: string) => Promise<Lock>;
 }
 
@@ -27,7 +27,7 @@ export class OpenArchive<Lock extends Held> {
     this.#options = options;
   }
 
-  /** Ends the previous writer and locks the archive. Returns false if it had the lock already. */
+  /** Closes the previous writer and locks the archive. Returns false if the lock was still held. */
   async lock(store: Store, systemIdentifier: string): Promise<boolean> {
     const { cluster, group, lock } = this.#options;
     const system = SystemFolder.of(store, cluster, group, systemIdentifier);

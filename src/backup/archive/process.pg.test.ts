@@ -36,7 +36,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     dir = await started();
   });
 
-  /** An archiver with the present configuration. */
+  /** Starts an archiver with the current value of `config`. */
   const started = (): Promise<string> => startedIn(config, cleanup);
   const archived = (
     folder = dir,

@@ -1,6 +1,6 @@
 /**
  * Starts, adopts and stops the archiver of a group on this host. The archiver continues when the
- * agent that started it ends.
+ * agent that started it exits.
  */
 import {
   adoptCompanion,

@@ -33,7 +33,7 @@ export interface ArchiveSource {
 
 export interface SessionOptions {
   source: ArchiveSource;
-  /** With `make` the slot is created here. Otherwise the members' agents create and drop it. */
+  /** If `make` is true, the session creates the slot. Otherwise the members' agents manage it. */
   slot: { name: string; make: boolean } | null;
   /** Opens the archive of this database system. */
   open: (identity: Identity) => Promise<ArchiveWriter>;
@@ -42,22 +42,22 @@ export interface SessionOptions {
   /**
    * Where to begin. `archive`: where the archive ends, even if a newer backup ends later; an empty
    * archive begins as with `backup`. `backup` (the default): where the archive or the newest backup
-   * ends, whichever is later. `now`: at the server's present position.
+   * ends, whichever is later. `now`: at the server's current position.
    */
   start?: 'archive' | 'backup' | 'now';
-  /** Called when WAL from `from` on begins to arrive, or at once if the archive is up to date. */
+  /** Called with the start position when WAL first arrives, or at once if none is outstanding. */
   onStreaming: (from: WalPoint) => void;
   /** `sourceEnd` is the last known end of the server's flushed WAL. */
   onFlushed: (writer: ArchiveWriter, sourceEnd: Lsn) => void;
   /** Throws if this archiver has lost the right to write. */
   check?: () => void;
-  /** How often received WAL is flushed, ms. The default is FLUSH_MS. */
+  /** How often received WAL is flushed. The default is FLUSH_MS. */
   flushMs?: number;
   signal: AbortSignal;
 }
 
 const CONNECT_MS = 5_000;
-/** The connection is given up when the server has been silent for this long. */
+/** The connection is closed when the server has been silent for this long. */
 const SILENCE_MS = 60_000;
 /** How often the current segment is flushed, which also advances the slot. */
 const FLUSH_MS = 1_000;
@@ -119,7 +119,7 @@ async function followTimelines(options: SessionOptions, client: ReplicationClien
     for (; at !== null; at = successorOf(history, at.timeline)) {
       writer.begin(at);
       const left = switchpointOf(history, at.timeline);
-      // The archive already has this timeline up to where the server left it.
+      // The archive already contains this timeline up to its switch point.
       if (left !== null && writer.written >= left) continue;
       await streamTimeline(options, client, writer, identity.position);
     }
@@ -132,7 +132,7 @@ async function followTimelines(options: SessionOptions, client: ReplicationClien
   }
 }
 
-/** Drops a slot from which nobody streams any more: it would keep WAL on that server for ever. */
+/** Drops an unused slot, which would retain WAL forever. Returns false if it does not exist. */
 export async function dropSlot(
   source: ArchiveSource,
   slot: string,
@@ -183,7 +183,7 @@ async function startOf(
   return { timeline: at.timeline, lsn: segmentStart(at.lsn, size) };
 }
 
-/** The end of the archive or of the newest backup; null: the server's present position. */
+/** The end of the archive or of the newest backup. Null means the server's current position. */
 async function wantedStart(
   { start = 'backup', wanted }: SessionOptions,
   end: WalPoint | null,
@@ -205,8 +205,8 @@ async function streamTimeline(
   position: Lsn,
 ): Promise<void> {
   const from = { timeline: writer.timeline, lsn: writer.written };
-  // A server reports a missing segment only after the stream has started, so success is reported
-  // with the first WAL.
+  // A server reports a missing segment only after the stream has started, so `onStreaming` is not
+  // called until the first WAL arrives.
   let told = false;
   const streams = (): void => {
     if (!told) options.onStreaming(from);

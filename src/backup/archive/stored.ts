@@ -1,6 +1,6 @@
 /**
- * Archived WAL in a store that is not a folder. Segments are collected in memory and uploaded when
- * they are complete, one after another: an archive continues after its newest segment, so a segment
+ * Writes archived WAL to an object store (S3). Segments are collected in memory and uploaded when
+ * they are complete, one after another: archiving resumes after the newest segment, so a segment
  * that is uploaded before an earlier one could leave a gap. The incomplete segment is uploaded from
  * time to time as `.partial`. WAL counts as flushed only when the store has it; until then, the
  * replication slot retains it on the server. A complete segment is never replaced with different
@@ -17,7 +17,7 @@ import { requireNext } from '../../wal/receive.ts';
 
 /** No more WAL is received while this many bytes wait to be uploaded. */
 const MOST_WAITING = 64 * 1024 * 1024;
-/** How often the incomplete segment is uploaded by default, unless the server waits for it. */
+/** The default of `partialMs`. The upload happens sooner if the server requests a reply. */
 const PARTIAL_MS = 10_000;
 const IDLE_MS = 500;
 
@@ -28,7 +28,7 @@ export interface StoredArchiveOptions {
   names: readonly string[];
   /** Aborts when another process may be writing to the archive. */
   lost: AbortSignal;
-  /** How often the incomplete segment is uploaded, ms. */
+  /** How often the incomplete segment is uploaded. */
   partialMs?: number | undefined;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Archived WAL: segment files as a server would archive them. The incomplete one has the suffix
- * `.partial`. A complete one is durable, and its checksum is stored, before it gets its final name.
- * With a folder all calls are synchronous, because the archiver is a process of its own.
+ * Writes archived WAL as standard segment files. The incomplete segment has the suffix `.partial`.
+ * A complete segment gets its final name only after it is durable and its checksum is stored.
+ * FolderArchive can use synchronous I/O, because the archiver is a separate process.
  */
 import {
   closeSync,
@@ -27,9 +27,9 @@ import { requireNext } from '../../wal/receive.ts';
 export const PARTIAL = '.partial';
 
 /**
- * Where an archive continues, by the names in it: after the last complete segment of its newest
- * timeline, or at its incomplete one. With `history` only timelines of that history count, because
- * another may be that of a promotion that was abandoned. Pure.
+ * Determines from the file names where archiving resumes: after the last complete segment of the
+ * newest timeline, or at the start of its incomplete segment. If `history` is given, timelines
+ * outside that history are ignored, because they may come from an abandoned promotion. Pure.
  */
 export function archiveEnd(
   names: readonly string[],
@@ -59,28 +59,28 @@ export function archiveEnd(
 }
 
 export interface ArchiveWriter {
-  /** For messages. */
+  /** The location of the archive, for messages. */
   readonly dir: string;
   readonly segmentSize: number;
   readonly timeline: number;
   readonly written: Lsn;
-  /** Everything before this is durable. */
+  /** All WAL before this position is durable. */
   readonly flushed: Lsn;
   /** Whether the backlog is so large that no more WAL should be received now. */
   readonly full: boolean;
 
-  /** Where the archive continues, on `history` if given. Null for an empty archive. */
+  /** Where archiving resumes, within `history` if it is given. Null for an empty archive. */
   end(history?: TimelineHistory): WalPoint | null;
   /** Begins at the start of the segment that holds `at`: an incomplete segment is written again. */
   begin(at: WalPoint): void;
   /**
-   * Appends WAL at `lsn`, which must be the end of the last write. Throws `wal-invalid`, and the
-   * errors of writing.
+   * Appends WAL at `lsn`, which must be the end of the last write. Throws `wal-invalid` if it is
+   * not, and passes on I/O errors.
    */
   write(lsn: Lsn, data: Uint8Array): void;
-  /** Makes what was written durable, at once or soon. */
+  /** Makes the written WAL durable. An object store does so later, in the background. */
   flush(): void;
-  /** Makes what was written durable as soon as possible: the server waits for it. */
+  /** Makes the written WAL durable as soon as possible, because the server is waiting for that. */
   hurry(): void;
   saveHistory(timeline: number, text: string): void;
   close(): void;
@@ -169,7 +169,8 @@ export class FolderArchive implements ArchiveWriter {
     this.#sum = 0;
     const file = join(this.dir, `${this.#name}${PARTIAL}`);
     try {
-      // WAL that an earlier server wrote after a fork stays until it is overwritten.
+      // An existing file is not truncated: its WAL, even from after a fork, stays until
+      // overwritten.
       this.#fd = openSync(file, 'r+');
     } catch (error) {
       if (errnoOf(error) !== 'ENOENT') throw error;

@@ -23,7 +23,7 @@ import { tableOf } from './visibility.ts';
 import { damaged } from '../info.ts';
 
 export interface CombineOptions extends Destination {
-  /** The full backup first. The caller has already verified the files against their manifests. */
+  /** The backups, oldest first. The caller has verified their files against their manifests. */
   lineage: readonly Generation[];
 }
 
@@ -34,8 +34,8 @@ const CHECKSUMS: ChecksumAlgorithm = 'CRC32C';
 
 /**
  * Resolves when the data directory is durable. Its own backup_manifest is written last. Throws
- * PgorbitError `backup-damaged` with the name of a file that does not fit, `volume-full`, or the
- * reason with which the signal was aborted.
+ * PgorbitError `backup-damaged` with the name of an inconsistent file, `volume-full`, or the reason
+ * with which the signal was aborted.
  */
 export async function combineBackups(options: CombineOptions): Promise<void> {
   const { to, signal } = options;

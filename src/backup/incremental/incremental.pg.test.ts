@@ -136,7 +136,7 @@ function filesOf(dir: string, folder = ''): Map<string, Buffer> {
   return found;
 }
 
-/** The bytes of a map's pages, headers left out. */
+/** The pages of a visibility map, without their headers. */
 const mapOf = (file: Buffer): Buffer[] =>
   Array.from({ length: file.length / BLOCK_BYTES }, (_, page) =>
     file.subarray(page * BLOCK_BYTES + 24, (page + 1) * BLOCK_BYTES),
@@ -145,7 +145,7 @@ const bitsOf = (file: Buffer): number =>
   mapOf(file)
     .flatMap((page) => [...page])
     .filter((byte) => byte !== 0).length;
-/** Where a map has bits that the other does not have. */
+/** The places where the visibility map `file` has bits set that are clear in `other`. */
 const setBeyond = (file: Buffer, other: Buffer): number[] =>
   mapOf(file).flatMap((page, number) => {
     const allowed = mapOf(other)[number];
@@ -491,7 +491,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
     const { port } = await startCopy(18, to, cleanup);
     expect(await query(port, 'select count(*)::int, max(n) from t')).toEqual([[6, 6]]);
 
-    // From a replica too.
+    // An incremental backup can also be taken from a replica.
     const replica = await startCopy(18, to, cleanup, standby.port);
     await query(standby.port, 'insert into t values (7); checkpoint');
     while (((await query(replica.port, 'select count(*)::int from t')) as [[number]])[0][0] < 7)

@@ -1,6 +1,6 @@
 /**
- * The file backup_label says where a backup begins, and where the backup begins on which an
- * incremental one builds (backend/access/transam/xlogbackup.c). Pure.
+ * Parses backup_label, which contains the start position of a backup and, for an incremental
+ * backup, the start position of its parent (backend/access/transam/xlogbackup.c). Pure.
  */
 import type { WalPoint } from '../../wal/history.ts';
 import { parseLsn } from '../../system/lsn.ts';

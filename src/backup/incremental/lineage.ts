@@ -42,9 +42,9 @@ export interface Descent extends Generation {
 const CONTROL_FILE = 'global/pg_control';
 
 /**
- * The full backup first, the backup `info` last. The lineage of a full backup is the backup alone.
- * Reads only backup.json of each backup. Throws PgorbitError `backup-damaged` with the name of a
- * file that is missing, damaged, or not the one on which the next backup was built.
+ * Returns the backups from the full backup to `info`, which may be that full backup itself. Reads
+ * only backup.json of each backup. Throws PgorbitError `backup-damaged` with the name of a file
+ * that is missing, damaged, or not the one on which the next backup was built.
  */
 export async function lineageOf(system: SystemFolder, info: BackupInfo): Promise<Generation[]> {
   const at = (one: BackupInfo): Generation =>
@@ -68,9 +68,9 @@ export async function lineageOf(system: SystemFolder, info: BackupInfo): Promise
 }
 
 /**
- * Checks that the backups can be combined into one data directory. Makes the checks of
+ * Checks that the backups can be combined into one data directory. Performs the checks of
  * pg_combinebackup, and also compares the timeline histories, which pg_combinebackup does not.
- * Throws PgorbitError `backup-damaged` with the name of the file that does not fit.
+ * Throws PgorbitError `backup-damaged` with the name of the inconsistent file.
  */
 export async function checkLineage(lineage: readonly Generation[]): Promise<Descent[]> {
   const all: Descent[] = [];
@@ -134,8 +134,8 @@ function checkSystem({ dir, info, manifest, control }: Descent, first: Descent):
     throw damaged(
       `${file} has blocks of ${control.blockSize} bytes, and pgorbit knows ${BLOCK_BYTES} only`,
     );
-  // Blocks from before the change would lack valid checksums, or have checksums that are no longer
-  // maintained.
+  // If data checksums were turned on or off between the backups, older blocks would lack valid
+  // checksums, or have checksums that are no longer maintained.
   if (control.dataChecksumVersion !== first.control.dataChecksumVersion)
     throw damaged(
       `${file} says that data checksums were turned on or off since ${first.info.label}: no incremental backup can build on that one`,

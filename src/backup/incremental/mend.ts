@@ -9,14 +9,14 @@ import { partsOf, type Mend, planOf } from './rebuild.ts';
 import type { FilePlan } from './plan.ts';
 import { TABLE_BLOCKS, clearStale } from './visibility.ts';
 
-/** Clears the bits of a visibility map that may be out of date (see visibility.ts). */
+/** Returns a function that clears the bits of table blocks that are newer than their map page. */
 export function mendMap(
   all: readonly Pick<Descent, 'dir' | 'manifest' | 'control'>[],
   table: string,
 ): Mend {
   const checksums = all.at(-1)!.control.dataChecksumVersion !== 0;
-  // A page of the map covers about a quarter of a segment, so at most two segments are needed at a
-  // time.
+  // A page of the map covers about a quarter of a 1 GB segment of the table, so the plans of at
+  // most two segments are needed at a time.
   const plans = new Map<number, FilePlan>();
   const load = async (segment: number): Promise<void> => {
     if (plans.has(segment)) return;

@@ -31,7 +31,7 @@ describe('backup_label', () => {
     });
   });
 
-  it('becomes the label of a full backup without its last two lines', () => {
+  it('becomes the label of a full backup when its last two lines are removed', () => {
     expect(wholeLabel(begin + from)).toBe(begin);
     expect(wholeLabel(begin)).toBe(begin);
   });

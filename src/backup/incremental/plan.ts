@@ -1,6 +1,6 @@
 /**
- * Determines where each block of a file comes from when a lineage of backups has the file in parts.
- * Pure.
+ * Determines which backup provides each block of a relation file, when a full backup is combined
+ * with incremental backups. Pure.
  */
 import { BLOCK_BYTES, type Header } from './header.ts';
 

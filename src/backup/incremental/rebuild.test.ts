@@ -45,7 +45,7 @@ const encode = ({ truncation, blocks }: Incremental): Buffer =>
     ...blocks.map(([, content]) => blockOf(content)),
   ]);
 
-/** @param parts the whole file first. */
+/** @param parts the whole file, followed by the incremental files from oldest to newest */
 async function rebuilt(parts: readonly Buffer[]): Promise<{ result: Rebuilt; bytes: Buffer }> {
   const files = parts.map((bytes, index) => {
     const file = join(dir, `${made++}`);
@@ -137,7 +137,7 @@ describe('rebuildFile', () => {
           const parts = [bytesOf(full)];
           let changed = new Map<number, number>();
           let limit = Infinity;
-          // GetFileBackupMethod() of basebackup_incremental.c.
+          // This imitates GetFileBackupMethod() of basebackup_incremental.c.
           const backup = (): void => {
             parts.push(
               encode({

@@ -1,4 +1,4 @@
-/** Rebuilds one file from the parts that a lineage of backups has of it, with bounded memory. */
+/** Rebuilds one file from its full copy and later incremental files, with bounded memory. */
 import { type FileHandle, open } from 'node:fs/promises';
 import { type ChecksumAlgorithm, makeChecksum } from '../../engine/basebackup/checksum.ts';
 import { BLOCK_BYTES, readExactly, readHeader, incrementalOf } from './header.ts';
@@ -91,7 +91,7 @@ async function withPlan<T>(
 
 /**
  * The parts of a file in a lineage of backups, from the newest back to the one that has the whole
- * file. Empty where no backup has the file.
+ * file. Empty if no backup has the file.
  */
 export function partsOf(all: readonly Pick<Descent, 'dir' | 'manifest'>[], path: string): Part[] {
   const parts: Part[] = [];

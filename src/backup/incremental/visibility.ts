@@ -4,8 +4,8 @@
  * When a change to a table clears bits in the visibility map, the WAL record does not reference the
  * block of the map (heap_insert(), heap_update(), heap_delete() and heap_lock_tuple() up to
  * PostgreSQL 18; replay clears the bits anyway). So WAL summaries do not list this block, and an
- * incremental backup keeps an old version of it. With the old map, the restored server would take
- * pages for all-visible that are not, and index-only scans would return deleted rows.
+ * incremental backup keeps an old version of it. With the old map, the restored server would
+ * wrongly treat pages as all-visible, and index-only scans would return deleted rows.
  *
  * The WAL record does reference the block of the table, though. So a bit is kept only if the block
  * of the map comes from the same backup as the block of the table, or from a newer one. Clearing a

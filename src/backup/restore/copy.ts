@@ -1,7 +1,6 @@
 /**
- * Copies the data of a backup, file by file, to the place where a server will run on them. The copy
- * belongs to the user of this process. The caller gives it to the server's user when it is
- * complete.
+ * Copies the files of a backup to a new data directory. The copy belongs to the user of this
+ * process. When the copy is complete, the caller changes its owner to PostgreSQL's account.
  */
 import { chmod, constants, copyFile, mkdir, readdir, stat } from 'node:fs/promises';
 import { eachOf } from '../../system/each-of.ts';
@@ -13,7 +12,7 @@ const FILES_AT_ONCE = 3;
 
 /** Where the data of a restore are written. */
 export interface Destination {
-  /** This folder is created here. Its parent folder must exist. */
+  /** The folder to create. Its parent folder must exist. */
   to: string;
   /** Called with the number of bytes written so far. */
   onProgress: (done: number) => void;

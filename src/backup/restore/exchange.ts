@@ -19,8 +19,9 @@ import { LONG_HEADER, decodePageHeader, versionOfMagic } from '../../wal/page.ts
 import { isSegmentSize } from '../../system/lsn.ts';
 
 /**
- * Exit status 1 says that the file does not exist. A status above 125 ends recovery
- * ("restore_command" in the documentation): this process has ended, or has found damage.
+ * The script for restore_command. Exit status 1 means that the file does not exist. A status above
+ * 125 aborts recovery ("restore_command" in the documentation); the script uses such a status if
+ * this process has exited or has found damage.
  */
 const scriptOf = (pid: number): string => `#!/bin/sh
 # Called by PostgreSQL as restore_command: $1 is the file it looks for, $2 where it wants it.
@@ -39,8 +40,8 @@ const FILE = /^[0-9A-F]{8}(\.history|[0-9A-F]{16}(\.[0-9A-F]{8}\.backup)?)$/;
 
 export interface ExchangeOptions {
   /**
-   * This folder is created here. It must be on the file system of the data directory, because files
-   * are handed over by a rename.
+   * The folder to create for requests and answers. It must be on the file system of the data
+   * directory, because files are handed over by a rename.
    */
   dir: string;
   system: SystemFolder;
@@ -92,7 +93,7 @@ export class WalExchange {
     return this.#failure;
   }
 
-  /** Makes these changes in all segments from now on. */
+  /** Applies these edits to the segments that are handed over from now on. */
   change(edits: readonly SegmentEdit[]): void {
     this.#edits.push(...edits);
   }
@@ -120,7 +121,8 @@ export class WalExchange {
     const content = FILE.test(name) ? await this.#find(name) : null;
     for (const { segment, offset, value } of this.#edits)
       if (segment === name && content !== null) content[offset] = value;
-    // PostgreSQL's user could put symbolic links into those folders. A rename does not follow them.
+    // PostgreSQL's account could put symbolic links into `give` and `none`. The file is therefore
+    // written outside these folders and then renamed, which does not follow a link.
     const aside = join(dir, 'answer.new');
     await writeFile(aside, content ?? '', { mode: 0o600 });
     if (owner !== null) await chown(aside, owner.uid, owner.gid);
@@ -148,8 +150,8 @@ export class WalExchange {
 }
 
 /**
- * Pads an incomplete segment with zeros to its full size, which its first page tells, as PostgreSQL
- * expects it. Pure.
+ * Pads an incomplete segment with zeros, because PostgreSQL accepts only segments of full size. The
+ * size is read from the header of the first page. Pure.
  */
 export function filledUp(written: Buffer): Buffer {
   if (written.length < LONG_HEADER) return written;

@@ -1,7 +1,4 @@
-/**
- * Fetches the data of a backup from a store that is not a folder, to the place where a server will
- * run on them.
- */
+/** Downloads the files of a backup from an object store (S3) to a local data directory. */
 import { mkdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { eachOf } from '../../system/each-of.ts';
@@ -36,7 +33,7 @@ export async function fetchData(options: FetchOptions): Promise<void> {
       key,
       path: pathOf(key.slice(from.length + 1)),
     }));
-    // Whoever can write to the store chooses these names, and this process may run as root.
+    // Anyone with write access to the store can choose these names, and this process may be root.
     for (const path of [...options.folders, ...files.map((file) => file.path)])
       if (path.split('/').includes('..'))
         throw new PgorbitError(

@@ -49,7 +49,7 @@ export interface Recovery {
 export interface RecoverOptions extends Recovery {
   /** A copy of the backup's data. It still belongs to the user of this process. */
   dataDir: string;
-  /** A folder for the time of the recovery, on the same file system. It is created here. */
+  /** A temporary folder that recover() creates. It must be on the file system of `dataDir`. */
   exchangeDir: string;
   chain: Chain;
   /** Called with the number of replayed segments, and the approximate total. */
@@ -57,9 +57,9 @@ export interface RecoverOptions extends Recovery {
 }
 
 const POLL_MS = 50;
-/** Time limit for the shutdown, ms. After a long recovery its checkpoint takes long. */
+/** The time limit for the shutdown, whose checkpoint can be slow after a long recovery. */
 const STOP_MS = 600_000;
-/** Only a part of the socket's name, because the server does not listen on TCP. */
+/** The port appears only in the name of the Unix socket: the server does not listen on TCP. */
 const PORT = 5432;
 /** The longest path of a socket: the size of sun_path (unix(7)) without the final zero byte. */
 const LONGEST_SOCKET = 107;
@@ -152,8 +152,8 @@ async function end(postmaster: Postmaster): Promise<void> {
 
 /**
  * Creates the folder for the socket in the exchange folder, which is removed together with the
- * cluster in any case. If the path of the socket would be too long there, the folder is made in the
- * system's folder for temporary files.
+ * cluster in any case. If the path of the socket would be too long there, the folder is created in
+ * the system's folder for temporary files.
  */
 async function makeSocketDir({ exchangeDir, account: { user } }: RecoverOptions): Promise<string> {
   const short = `${exchangeDir}/socket/.s.PGSQL.${PORT}`.length <= LONGEST_SOCKET;
@@ -212,9 +212,9 @@ function connect({ superuser }: RecoverOptions, socketDir: string, database: str
 }
 
 /**
- * If the archive had all commits at the target time or later, and none is after the target, then the
- * whole archive is the state at the target. Returns where the archive ended then, or null if that is
- * not known.
+ * Called when replay has found no commit after the target time. If complete.json shows that the
+ * archive has all commits up to that time, replaying the whole archive gives the requested state.
+ * Returns the position that this replay must reach, or null if commits may be missing.
  */
 async function endAtTarget({ target, system, chain }: RecoverOptions): Promise<Lsn | null> {
   const complete = target.kind === 'time' ? await readComplete(system) : null;
@@ -255,7 +255,7 @@ async function awaitEnd(
   }
 }
 
-/** There is nothing after the target in the archived WAL. */
+/** The archived WAL ended before recovery reached the target. */
 class BeyondEnd extends PgorbitError {
   constructor({ target, chain }: RecoverOptions) {
     const [missing] = chain.missing;

@@ -21,7 +21,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   const cleanup = cleanUpIn(afterAll);
   let system: SystemFolder;
   let info: BackupInfo;
-  /** What to restore to, and the rows that have to be there then. */
+  /** Recovery targets, each with the number of rows that the restored table must have. */
   const moments: { target: string; rows: number }[] = [];
   let liveWal: string[] = [];
   let primaryPort = 0;
@@ -62,7 +62,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     let rows = 0;
     let port = server.port;
     const commit = async (): Promise<void> => {
-      // Several transactions, so that a target lies between neighbours, and more than one segment.
+      // Commit several times, across a segment switch, so that each target has commits close by.
       for (let i = 0; i < 5; i++)
         await query(
           port,
@@ -94,7 +94,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     await server.kill();
     await query(second.port, 'select pg_promote(true)');
     port = second.port;
-    // The restored servers must not use this location, where these rows are.
+    // Move the rows to a tablespace. The restored servers must not use its original location.
     const location = scratch(cleanup);
     await query(port, `create tablespace fast location '${location}'`);
     await query(port, 'alter table t set tablespace fast');

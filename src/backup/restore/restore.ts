@@ -59,7 +59,8 @@ export async function checkRestorable(
 
 /**
  * Problems with segments that certainly have to be replayed. If the target is a time or a restore
- * point, only replay can tell which segments it needs, and it stops at a damaged one.
+ * point, the required segments are not known in advance; replay then fails if it reaches a damaged
+ * segment.
  */
 function damagedBefore({ problems, chain }: Verdict, target: Target): StoredProblem[] {
   if (target.kind === 'time' || target.kind === 'name') return [];

@@ -6,8 +6,8 @@ import type { SecretsDocument } from '../../model/spec.ts';
 
 /**
  * Sets the passwords of pgorbit's accounts to those of the new cluster. Disables subscriptions,
- * because the publisher would take the copy for the original subscriber. Returns the names of the
- * disabled subscriptions.
+ * because the publisher would mistake the copy for the original subscriber. Returns the names of
+ * the disabled subscriptions.
  */
 export async function settleCopy(
   connect: (database: string) => SqlSession,

@@ -2,7 +2,7 @@
  * Corrects the history file of the timeline that a restore begins. PostgreSQL writes that the new
  * timeline branches off from the timeline that recovery was told to follow (writeTimeLineHistory()
  * with recoveryTargetTLI), even if recovery stopped before that timeline began. Then the switch
- * points are not in ascending order, and can't tell which timeline a position belongs to.
+ * points are not in ascending order, so they do not show which timeline a position belongs to.
  */
 import { readFile } from 'node:fs/promises';
 import { task } from '../../system/account.ts';

@@ -35,7 +35,7 @@ describe('parseTarget', () => {
     });
   });
 
-  it('tells positions, names and the end apart', () => {
+  it('distinguishes WAL positions, names of restore points, and "latest"', () => {
     expect(parseTarget('0/16b3748')).toEqual({ kind: 'lsn', lsn: '0/16B3748' });
     expect(parseTarget('before the mistake')).toEqual({ kind: 'name', name: 'before the mistake' });
     expect(parseTarget('latest')).toEqual({ kind: 'latest' });
@@ -47,7 +47,7 @@ describe('parseTarget', () => {
 });
 
 describe('chooseBackup', () => {
-  it('takes the newest that ended before the target', () => {
+  it('chooses the newest backup that ended before the target', () => {
     expect(chooseBackup(infos, parseTarget('2026-11-21 11:59:59Z')).label).toBe('a');
     expect(chooseBackup(infos, parseTarget('2026-11-21 12:00:00Z')).label).toBe('b');
     expect(chooseBackup(infos, parseTarget('0/40000FF')).label).toBe('a');
@@ -55,7 +55,7 @@ describe('chooseBackup', () => {
     expect(chooseBackup(infos, parseTarget('latest')).label).toBe('b');
   });
 
-  it('refuses a target before all of them', () => {
+  it('refuses a target before the end of the oldest backup', () => {
     expect(codeOf(() => chooseBackup(infos, parseTarget('2026-11-21 10:00:00.499999Z')))).toBe(
       'target-unreachable',
     );
@@ -77,7 +77,7 @@ describe('refuseTarget', () => {
 });
 
 describe('targetSettings', () => {
-  it('stops before a position, and after a time', () => {
+  it('makes an LSN target exclusive, and a time target inclusive', () => {
     expect(targetSettings(parseTarget('0/10'))).toEqual({
       recovery_target_lsn: '0/10',
       recovery_target_inclusive: 'off',

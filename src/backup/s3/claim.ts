@@ -1,7 +1,7 @@
 /**
- * A lock in an S3 store, which only one process holds at a time. The lock does not need conditional
- * writes, because not every store supports them. All stores use the same scheme, because two
- * schemes would not notice each other.
+ * A lock in an S3 store, which only one process holds at a time. Not every store supports
+ * conditional writes. The lock does not use them even where they exist, because processes with
+ * different locking schemes would not exclude each other.
  *
  * A process that wants the lock puts a claim, which is an object of its own below the lock's key,
  * and then lists all claims. If it finds no other claim, it holds the lock. Otherwise it deletes
@@ -27,8 +27,8 @@ import type { S3Client } from './client.ts';
 
 export interface ClaimTimes {
   /**
-   * All times are in ms. A renewal takes at most `renew`. `held` plus twice `renew` must not exceed
-   * `expiry`.
+   * All times are in milliseconds. `renew` is both the interval and the time limit of renewals.
+   * `held` plus twice `renew` must not exceed `expiry`.
    */
   expiry: number;
   held: number;
@@ -46,8 +46,8 @@ const TRIES = 5;
 const SAME_TIME_MS = 3_000;
 
 /**
- * Claims with which this process holds a lock or tries to get one. Any other claim of this process
- * is left over, because it could not be deleted.
+ * The keys of the claims with which this process holds or requests a lock. Any other claim of this
+ * process in the store is a leftover whose deletion failed.
  */
 const OURS = new Set<string>();
 
@@ -150,8 +150,8 @@ async function claim({ client, once, key, shown, what, times }: ClaimOptions): P
 }
 
 /**
- * ms since the machine was booted, including the time in which it was suspended, which Node's
- * monotonic clocks leave out (proc_uptime(5)).
+ * Milliseconds since the machine was booted, including the time in which it was suspended, which
+ * Node's monotonic clocks leave out (proc_uptime(5)).
  */
 function clock(): number {
   return Number.parseFloat(readFileSync('/proc/uptime', 'latin1')) * 1000;
@@ -206,7 +206,7 @@ async function readClaim(client: S3Client, key: string): Promise<Claim | null> {
 }
 
 /**
- * Whether the process of a claim has certainly ended. This is known only of processes on this
+ * Whether the process of a claim has certainly exited. This is known only of processes on this
  * machine since it was last booted.
  */
 function hasEnded({ host, machine }: Claim, key: string): boolean {

@@ -16,14 +16,14 @@ export interface S3Limits {
   /** How many times a request is sent at most. */
   tries: number;
   /**
-   * Wait before the second try, ms. Each further wait is twice as long, up to `mostWait`. Each wait
-   * is shortened by a random part.
+   * The delay before the second attempt, in milliseconds. The delay doubles with each further
+   * attempt, up to `mostWait`, and is shortened by a random amount.
    */
   firstWait: number;
   mostWait: number;
   /**
-   * Longest time without an answer, or without another byte of an answer, ms. A request with a body
-   * has additional time, calculated with 64 kB per second.
+   * The time limit for an answer, or for its next byte, in milliseconds. For a request with a body,
+   * the time needed to send the body at 64 kB per second is added.
    */
   silence: number;
   /**
@@ -90,8 +90,8 @@ export class S3Client {
   }
 
   /**
-   * The current time by the server's clock, ms since 1970, with the precision of the Date header.
-   * Null before the first answer.
+   * The current time by the server's clock, in milliseconds since 1970, with the precision of the
+   * Date header. Null before the first answer.
    */
   get now(): number | null {
     return this.#clock === null ? null : this.#clock.server + performance.now() - this.#clock.own;
@@ -165,8 +165,8 @@ export class S3Client {
   }
 
   /**
-   * Continues after a broken connection if the object has not changed. Throws a system error ENOENT
-   * if the object does not exist.
+   * Downloads an object, and resumes after a broken connection if the object has not changed.
+   * Throws a system error ENOENT if the object does not exist.
    */
   async *read(key: string, signal?: AbortSignal): AsyncIterable<Buffer> {
     let done = 0;

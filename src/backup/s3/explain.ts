@@ -35,7 +35,7 @@ const PASSING = new Set([
   'XMinioServerNotInitialized',
 ]);
 
-/** Network errors that another try does not solve. */
+/** Network errors for which a retry is pointless. */
 const LASTING_NETWORK = /CERT|SELF_SIGNED|UNABLE_TO|ERR_TLS|ERR_SSL|EPROTO|ERR_INVALID/;
 
 /** The server does not answer, or stops in the middle of an answer. */
@@ -133,7 +133,7 @@ const KNOWN: Record<string, (place: Place, error: S3ServiceError) => ErrorReport
   }),
 };
 
-/** The codes that are assumed for answers without one. */
+/** The error code that is assumed for each HTTP status if the answer contains no code. */
 const BY_STATUS: Record<number, string> = {
   301: 'PermanentRedirect',
   403: 'AccessDenied',

@@ -43,7 +43,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
   let options: TakeOptions;
   let system: SystemFolder;
   const rounds: { info: BackupInfo; contents: string }[] = [];
-  /** The contents after the last backup, which only archived WAL has. */
+  /** The final contents, which include changes that are only in the archived WAL. */
   let end = '';
 
   /** Restores to `target`, and returns the contents of the server. */

@@ -52,7 +52,7 @@ describe('transient failures', () => {
     ['a lost answer', { kind: 'drop', done: true }],
     ['silence', { kind: 'silence' }],
   ])('%s is tried again', async (_name, fault) => {
-    // A busy machine may need longer for an answer that does come.
+    // Only the test of silence gets a short timeout, because a busy machine may answer slowly.
     const store = s3.store({ limits: { silence: fault.kind === 'silence' ? 200 : 10_000 } });
     await store.put('other', Buffer.from('x'));
     for (const work of [
@@ -192,7 +192,7 @@ describe('large objects', () => {
     expect(s3.uploads()).toEqual([]);
   });
 
-  it('whose upload was killed are cleared only together with their folder', async () => {
+  it('leave parts after an interrupted upload, until their folder is cleared', async () => {
     const store = s3.store({ limits });
     await store.begin('f/one');
     s3.fault = ({ method, query }) =>

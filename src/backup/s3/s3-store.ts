@@ -1,8 +1,8 @@
 /**
  * A store in an S3 bucket: each value is an object. S3 can't rename a folder. So a folder that is
- * being made or removed has a mark beside it, the object `.NAME.new` or `.NAME.gone`, and is
+ * being created or removed has a mark beside it, the object `.NAME.new` or `.NAME.gone`, and is
  * invisible as long as the mark exists. When an incomplete folder is removed, the mark `.NAME.gone`
- * stays for a day. The process that was making the folder may only have been suspended, and the
+ * stays for a day. The process that was creating the folder may only have been suspended, and the
  * mark prevents it from publishing the folder.
  */
 import { randomBytes } from 'node:crypto';
@@ -39,7 +39,7 @@ export class S3Store implements Store {
   constructor(settings: S3Settings, options: S3StoreOptions) {
     this.where = `s3://${settings.bucket}${settings.prefix === '' ? '' : `/${settings.prefix}`}`;
     this.#prefix = settings.prefix === '' ? '' : `${settings.prefix}/`;
-    // Every request under way adds a listener.
+    // Every running request adds a listener to the signal, so Node's limit is turned off.
     setMaxListeners(0, options.signal);
     const limits = { ...LIMITS, ...options.limits };
     this.#client = new S3Client(settings, options.signal, limits);
@@ -133,7 +133,7 @@ export class S3Store implements Store {
   async remove(key: string): Promise<void> {
     await this.put(beside(key, 'gone'), Buffer.from(`${new Date().toISOString()}\n`));
     await this.#empty(key);
-    // The process that was making an incomplete folder may still be running, so the mark `.gone`
+    // The process that was creating an incomplete folder may still be running, so the mark `.gone`
     // stays.
     if ((await this.stat(beside(key, 'new'))) === null) await this.delete(beside(key, 'gone'));
     else await this.delete(beside(key, 'new'));

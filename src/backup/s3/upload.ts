@@ -133,8 +133,8 @@ class Uploader implements Tree {
   }
 
   /**
-   * Copies the received data, because their memory is used again, and passes them on in parts. An
-   * empty file has one part.
+   * Copies the received data, because the connection reuses its buffer, and passes them on in
+   * parts. An empty file has one part.
    */
   #collect(
     size: number,
@@ -167,7 +167,7 @@ class Uploader implements Tree {
     };
   }
 
-  /** Never rejects: the first failure ends the upload of all files. */
+  /** Queues an upload. Never rejects: the first error stops all uploads and goes to `onFailure`. */
   #run(bytes: Buffer, work: () => Promise<void>): Promise<void> {
     const cost = bytes.length + FILE_COST;
     this.#backlog += cost;

@@ -49,7 +49,7 @@ export async function startedIn(
   return folder;
 }
 
-/** Waits until the archive has what the server has flushed by now, or until `found`. */
+/** Waits until the WAL that the server has flushed so far is archived, or `found` returns true. */
 export async function archivedBy(
   folder: string,
   server: TestPostgres,

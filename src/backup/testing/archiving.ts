@@ -1,4 +1,4 @@
-/** For tests: an archiver in this process, until it is stopped. */
+/** For tests: runs an archiver inside the test's process. */
 import { sleep } from '../../system/lifecycle.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import type { TestPostgres } from '../../wal/testing/postgres.ts';
@@ -12,7 +12,7 @@ export class TestArchiving {
   readonly #ended: Promise<unknown>;
   #error: unknown = null;
 
-  /** @param source asked whenever it connects */
+  /** @param source is called before each connection, so that a test can change the source */
   constructor(store: Store, source: () => ArchiveSource, others: ArchiveSource[] = []) {
     this.#ended = runArchiver({
       store,

@@ -19,7 +19,7 @@ const engineHome = temporaryFolder(afterAll);
 export const COUNT = 'select count(*)::int from public.t';
 
 /**
- * Restores `info` to `target` in a new folder, and checks what is left there.
+ * Restores `info` to the target `text` in a new folder, and checks that no temporary files remain.
  * @returns the results of `statements` on the restored server, and its timeline history
  */
 export async function restoreTo(

@@ -25,7 +25,7 @@ import type { S3Settings } from '../s3/settings.ts';
 
 export interface Asked {
   method: string;
-  /** Without the bucket. */
+  /** The key of the object, without the bucket. */
   key: string;
   query: Record<string, string>;
   headers: Record<string, string | string[] | undefined>;
@@ -35,7 +35,7 @@ export type Fault =
   | { kind: 'status'; status: number; code: string; body?: string }
   /** The connection breaks before the request is executed, or after it (`done`). */
   | { kind: 'drop'; done: boolean }
-  /** The answer breaks off after so many bytes. */
+  /** The connection is closed after `bytes` bytes of the answer's body. */
   | { kind: 'cut'; bytes: number }
   /** One byte of the body is corrupted in transit. */
   | { kind: 'flip' }
@@ -43,7 +43,7 @@ export type Fault =
   | { kind: 'silence' };
 
 export interface TestS3Options {
-  /** Does the server know If-None-Match? Default true. */
+  /** Whether the server supports If-None-Match. The default is true. */
   conditional?: boolean;
   /** The number of objects in one page of a list. */
   page?: number;
@@ -327,7 +327,7 @@ function hangUp(context: Context): void {
   context.res.destroy();
 }
 
-/** Only for answers with a body. */
+/** Sends the first `bytes` bytes of the answer's body, and then closes the connection. */
 async function cutShort(context: Context, bytes: number): Promise<void> {
   const whole =
     context.body instanceof Readable

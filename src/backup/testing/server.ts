@@ -14,7 +14,7 @@ import {
 import { openRepository } from '../repository.ts';
 import type { TakeOptions } from '../take.ts';
 
-/** Options for work that is neither watched nor aborted. */
+/** Options that ignore progress and never abort. */
 export const QUIET = { signal: new AbortController().signal, onProgress: (): void => {} };
 
 /** A folder that `cleanup` deletes. */

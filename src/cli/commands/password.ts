@@ -25,7 +25,7 @@ export const define: Define = (command) => {
   });
 };
 
-/** Throws `usage` for an empty password, and for one that no client could send. */
+/** Throws `usage` if the password is empty or contains a control character. */
 function checkPassword(password: string): string {
   if (password !== '' && !/\p{Cc}/u.test(password)) return password;
   throw new PgorbitError(
@@ -56,7 +56,7 @@ async function ask({ stdin, stderr, signal }: Context, question: string): Promis
   try {
     return await lines.question('', { signal });
   } catch {
-    // Ctrl-C or Ctrl-D, which a terminal without echo does not turn into a signal.
+    // The user pressed Ctrl-C or Ctrl-D. In raw mode, the terminal sends no signal for Ctrl-C.
     throw new Interrupted();
   } finally {
     lines.close();

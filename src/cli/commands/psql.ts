@@ -48,7 +48,7 @@ export const define: Define = (command) => {
       const coordinator = chosen === null ? coordinatorOf(group, options.endpoint) : null;
       if (coordinator !== null) return libpqEnvironment([coordinator], superuser, context.env);
       const members = chosen === null ? group.members : [answering(chosen.member)];
-      // An older psql sends the password in clear text to any program that asks for it.
+      // Before version 16, psql would reveal the password to an impostor on the port: use sockets.
       const places = hasRequireAuth((await psqlMajor(context.env)) ?? 0)
         ? members
         : await Promise.all(members.map((one) => bySocket(context, cluster.name, group.name, one)));

@@ -8,7 +8,7 @@ import { renderStatus } from '../print/status.ts';
 import { measureDatanodes } from '../../control/shards/load.ts';
 import { renderDatanodes } from '../print/datanodes.ts';
 
-/** The interval at which `--watch` refreshes the status, ms. */
+/** How often `--watch` refreshes the status. */
 const REDRAW_MS = 1000;
 
 export const define: Define = (command) => {

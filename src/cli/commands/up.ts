@@ -21,7 +21,7 @@ interface Options {
 }
 
 const DEFAULT_FILE = 'pgorbit.yaml';
-/** The maximum size of a manifest file, bytes. */
+/** The maximum size of a manifest file in bytes. */
 const LARGEST = 1024 * 1024;
 
 export const define: Define = (command) => {

@@ -47,7 +47,7 @@ describe('renderTable', () => {
 });
 
 describe('renderRows', () => {
-  // The expected texts are psql 15's own.
+  // The expected output was produced by psql 15.
   it('prints as psql does', () => {
     const text = renderRows({
       tag: 'SELECT 2',
@@ -211,7 +211,7 @@ describe('renderStatus', () => {
     expect(text).toContain('! grow it');
   });
 
-  it('shows who votes where commits need a quorum', () => {
+  it('shows which members vote in a group with quorum commit', () => {
     const members = [
       memberStatus('n1', { role: 'primary', state: 'running', voter: true }),
       memberStatus('n2', { voter: true, synchronous: true }),
@@ -294,7 +294,7 @@ describe('renderStatus', () => {
     ).toContain('  WAL archive: nobody archives yet, unknown, nothing yet\n');
   });
 
-  it('names agents only while one does not answer', () => {
+  it('mentions an agent only if it does not answer', () => {
     const healthy = groupStatus('main', [
       memberStatus('n1', { role: 'primary', state: 'running' }),
     ]);

@@ -1,6 +1,6 @@
 import { displayWidth, padEnd, padStart } from '../../system/width.ts';
 
-/** The cells of a row by the titles of their columns. `{ right }` is aligned to the right. */
+/** The cells of a row, keyed by column title. A cell `{ right: text }` is right-aligned. */
 export type Cells = Record<string, string | { right: string }>;
 
 /**

@@ -1,4 +1,4 @@
-/** Elections: pre-vote, vote, and the promise to the present leader. */
+/** Elections: pre-vote, vote, and a follower's promise not to vote while it hears a leader. */
 import { startLeading } from './replication.ts';
 import {
   becomeCandidate,
@@ -14,8 +14,8 @@ import type { Message } from './types.ts';
 type Of<T extends Message['type']> = Extract<Message, { type: T }>;
 
 /**
- * Whether a committed membership change is not applied yet. Such a node would count votes by an
- * outdated majority.
+ * Whether a committed membership change is not applied yet. Until it is, this node would count
+ * votes by an outdated list of voters.
  */
 function confChangeWaits(state: RaftState): boolean {
   return state.log
@@ -57,7 +57,7 @@ function requestVotes(state: RaftState, force: boolean): void {
   }
 }
 
-/** Continues once the votes are decided. Returns false while they are not. */
+/** Acts on the result of the pre-vote or vote. Returns false while there is no result yet. */
 function proceed(state: RaftState): boolean {
   const result = voteResult(state);
   if (result === 'pending') return false;
@@ -74,8 +74,9 @@ function proceed(state: RaftState): boolean {
  * Whether `id` is the only voter. It then has every committed entry that this node has, because each
  * majority of this membership, of the previous one and of the next one includes it.
  *
- * It asks for votes if it has not learned that the removal of the second voter is committed. The
- * removed node can't become the leader any more, so it must grant its vote even with a longer log.
+ * The only voter still asks for votes if it has not learned that the removal of the second voter is
+ * committed. The removed node can't become the leader any more, so it must grant its vote even with
+ * a longer log.
  */
 const isOnlyVoter = (state: RaftState, id: string): boolean =>
   state.conf.voters.length === 1 && state.conf.voters[0] === id && !confChangeWaits(state);

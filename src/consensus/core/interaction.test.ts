@@ -1,6 +1,6 @@
 /**
- * Golden tests: testdata/*.txt. Run with UPDATE_GOLDEN=1 to write the present behaviour, and review
- * the diff.
+ * Golden tests: testdata/*.txt. Run with UPDATE_GOLDEN=1 to record the current behaviour, and
+ * review the diff.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';

@@ -1,7 +1,7 @@
 /**
  * The log in memory, without the compacted part. Entries up to `stable` are durable, those up to
- * `committed` may be applied, those up to `applied` are; applied <= committed <= lastIndex. A
- * violated invariant throws, so that the node stops.
+ * `committed` may be applied, those up to `applied` have been applied; applied <= committed <=
+ * lastIndex. A violated invariant throws, so that the node stops.
  */
 import { EMPTY_SNAPSHOT, type Entry, type Snapshot } from './types.ts';
 
@@ -110,7 +110,8 @@ export class RaftLog {
 
   /**
    * The last entry up to `index` whose term is at most `term`, or unknown. Two logs that conflict
-   * at `index` can't agree after this entry, so that a whole term is skipped in each step.
+   * at `index` can't agree after this entry, so the search for a match can skip a whole term at
+   * once.
    */
   lastAtOrBelowTerm(index: number, term: number): number {
     let at = index;
@@ -140,7 +141,7 @@ export class RaftLog {
   }
 
   /**
-   * Stores a snapshot that this node has made, and removes the entries before it except for the
+   * Stores a snapshot that this node has created, and removes the entries before it except for the
    * last `keep`.
    */
   compact(snapshot: Snapshot, keep: number): void {

@@ -1,7 +1,7 @@
 /** Membership and majorities, as functions of plain data. */
 import type { Conf, ConfChange } from './types.ts';
 
-/** The membership after `change`, or null if the change is not possible. All nodes then skip it. */
+/** The membership after `change`, or null for an impossible change, which all nodes skip. */
 export function changeConf(conf: Conf, change: ConfChange): Conf | null {
   const voter = conf.voters.includes(change.id);
   const learner = conf.learners.includes(change.id);

@@ -26,7 +26,7 @@ export interface Progress {
    * there is none.
    */
   ackedAt: number | null;
-  /** The newest round of read confirmation that the follower has answered. */
+  /** The newest heartbeat round that the follower has answered. Rounds confirm reads (reads.ts). */
   ackedRound: number;
 }
 

@@ -50,7 +50,7 @@ describe('Raft under random schedules', () => {
     expect(terms).toBeGreaterThan(5);
   }, 60_000);
 
-  it('has at most one mandate at a time, and none beside a newer leader', () => {
+  it('has at most one mandate at a time, and none while a newer leader exists', () => {
     let terms = 0;
     assert(
       property(shape, schedule, (options, choices) => {

@@ -1,8 +1,8 @@
 /**
  * The Raft core: no I/O, no clock, and randomness only from the caller. The interface is that of
  * etcd-io/raft. A driver (../driver.ts) passes in ticks, messages and proposals. It then takes a
- * Ready, makes it durable, sends the messages, applies the entries, and calls advance(). Between
- * ready() and advance() it must not call anything else.
+ * Ready (a batch of pending work), makes it durable, sends the messages, applies the entries, and
+ * calls advance(). Between ready() and advance() it must not call anything else.
  *
  * - types.ts: entries, messages, Ready
  * - log.ts: the log in memory
@@ -62,13 +62,13 @@ export interface RaftStatus {
   applied: number;
   lastIndex: number;
   /**
-   * Whether the leader has committed an entry of its own term. From then on it has applied the
-   * latest state.
+   * Whether the leader has committed an entry of its own term. Only then does it know which entries
+   * of earlier terms are committed.
    */
   committedInTerm: boolean;
-  /** Ticks since the start; `mandateStart` is one of them. */
+  /** Ticks since this node started. `mandateStart` is a value of this counter. */
   ticks: number;
-  /** The tick from which the leader's mandate of mandateTicks() counts; null if it has none. */
+  /** The tick at which the leader's mandate starts; null if it has none. */
   mandateStart: number | null;
   /** The leader's view of the members; empty on other nodes. `ackedAt` is a tick. */
   progress: {
@@ -121,7 +121,7 @@ export class Raft {
     else {
       state.electionElapsed += 1;
       // A single voter has nobody to wait for. But if it has heard a leader before the others were
-      // removed, it keeps its promise.
+      // removed, it keeps its promise not to vote for an election timeout.
       const alone = state.conf.voters.length === 1 && !isPromised(state);
       if (state.electionElapsed >= state.electionDeadline || alone) {
         state.electionElapsed = 0;
@@ -132,9 +132,9 @@ export class Raft {
 
   /**
    * The number of ticks until something can happen without a message, at least 1. The caller may
-   * sleep until then, and count the ticks in between together, but it must do so before anything
-   * else happens. When a heartbeat is overdue, a follower counts every tick separately, so that the
-   * caller can distinguish its own pauses from the leader's silence.
+   * sleep until then, and count the ticks in between together, but it must count them before it
+   * passes in any other input. When a heartbeat is overdue, a follower counts every tick
+   * separately, so that the caller can distinguish its own pauses from the leader's silence.
    */
   ticksToNext(): number {
     const {
@@ -224,7 +224,7 @@ export class Raft {
     if (state.transfer !== null) return { ok: false, why: 'transferring' };
     if (state.pendingConfIndex > state.log.applied || !committedInTerm(state))
       return { ok: false, why: 'conf-pending' };
-    // A blank node does not vote, so it would be missing in the next election.
+    // A node that has received nothing refuses to vote, but would count towards the quorum size.
     if (change.op === 'promote' && state.progress.get(change.id)?.match === 0)
       return { ok: false, why: 'nothing-received' };
     const entry = appendEntry(state, 'conf', JSON.stringify(change));
@@ -311,8 +311,9 @@ export class Raft {
   }
 
   /**
-   * Makes a snapshot of `data`, the application's state after all applied entries, and removes the
-   * entries before it except for the last `keep`. The caller has to store the returned snapshot.
+   * Creates a snapshot of `data`, the application's state after all applied entries, and removes
+   * the entries before it except for the last `keep`. The caller has to store the returned
+   * snapshot.
    */
   compact(data: string, keep: number): Snapshot {
     this.#mayChange();
@@ -398,7 +399,7 @@ function checkTerm(state: RaftState, message: Message): boolean {
     return true;
   }
   if (term === state.term) return true;
-  // Tell an outdated leader or candidate the present term, so that it steps down.
+  // Tell an outdated leader or candidate the current term, so that it steps down.
   if (FROM_LEADER.has(type)) {
     send(state, message.from, {
       type: 'append-reply',

@@ -40,7 +40,7 @@ function broadcastAppend(state: RaftState): void {
   for (const id of others(state)) sendAppend(state, id, true);
 }
 
-/** Sends the entries that `to` lacks, unless it is paused. Returns whether a message was sent. */
+/** Sends `to` the entries that it lacks, if flow control allows. Returns whether it did. */
 function sendAppend(state: RaftState, to: string, evenEmpty: boolean): boolean {
   const progress = state.progress.get(to);
   if (progress === undefined || isPaused(progress, state.options.maxInflight)) return false;
@@ -68,7 +68,7 @@ function sendAppend(state: RaftState, to: string, evenEmpty: boolean): boolean {
 
 /**
  * Commits the entries that a majority has, and informs the other nodes. Returns whether there were
- * any. Only entries of the present term are counted; earlier ones are committed together with them
+ * any. Only entries of the current term are counted; earlier ones are committed together with them
  * (Raft paper, 5.4.2).
  */
 function maybeCommit(state: RaftState): boolean {
@@ -81,7 +81,7 @@ function maybeCommit(state: RaftState): boolean {
   return true;
 }
 
-/** Counts the leader's own entries, which is allowed once they are durable. */
+/** Counts the leader's own entries towards the majority, which is allowed once they are durable. */
 export function noteStable(state: RaftState): void {
   const own = state.progress.get(state.id);
   if (state.role !== 'leader' || own === undefined) return;
@@ -102,8 +102,8 @@ export function onAppendReply(state: RaftState, message: Of<'append-reply'>): vo
   const paused = isPaused(progress, state.options.maxInflight);
   if (noteAccepted(progress, message.index)) {
     const told = maybeCommit(state);
-    // Send what has accumulated during the pause. If there is nothing, send the commit index that
-    // the follower has missed.
+    // Send the entries that flow control has held back. If there are none, send the commit index
+    // that the follower has missed.
     if (paused && !told) sendAppend(state, message.from, true);
     while (sendAppend(state, message.from, false));
   }

@@ -180,7 +180,8 @@ export function majorityHeardAt(state: RaftState): number {
 }
 
 /**
- * The tick from which the leader's mandate counts; null if it has none.
+ * The tick at which the leader's mandate starts; null if it has none. The mandate is the time
+ * during which no other node can be elected.
  *
  * After a majority has received the message of that tick, it refuses to vote for others for
  * electionTicks. The nodes' ticks differ from ours in two ways: their first tick may follow

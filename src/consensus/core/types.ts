@@ -18,7 +18,7 @@ export interface Entry {
 /** The membership. Both lists are sorted, and no node is in both. */
 export interface Conf {
   voters: string[];
-  /** Learners receive the log, but do not vote and are not counted. */
+  /** Learners receive the log, but do not vote and do not count towards a majority. */
   learners: string[];
 }
 
@@ -58,9 +58,7 @@ interface Header {
 export type MessageBody =
   | { type: 'pre-vote'; lastIndex: number; lastTerm: number }
   | { type: 'pre-vote-reply'; granted: boolean }
-  /**
-   * `force`: the leader itself has requested this election, so the promise to it does not apply.
-   */
+  /** `force`: the leader has requested this election, so nodes vote even if they still hear it. */
   | { type: 'vote'; lastIndex: number; lastTerm: number; force: boolean }
   | { type: 'vote-reply'; granted: boolean }
   /**
@@ -87,7 +85,7 @@ export type MessageBody =
       hintTerm: number;
       at: number;
     }
-  /** `round`: the newest round of read confirmation. */
+  /** `round` increases with each read. A majority's replies confirm the reads up to that round. */
   | { type: 'heartbeat'; commit: number; at: number; round: number }
   | { type: 'heartbeat-reply'; at: number; round: number }
   | { type: 'snapshot'; snapshot: Snapshot; at: number }
@@ -155,7 +153,7 @@ export interface RaftOptions {
 export interface RaftStart {
   hardState: HardState;
   snapshot: Snapshot;
-  /** Without gaps. Entries that the snapshot covers are ignored. */
+  /** Consecutive entries. Those that the snapshot covers are ignored. */
   entries: Entry[];
 }
 

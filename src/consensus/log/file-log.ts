@@ -32,7 +32,7 @@ import {
 import type { RaftStorage } from './storage.ts';
 
 export interface FileLogOptions {
-  /** Size after which a new segment is started, bytes. */
+  /** Size after which a new segment is started, in bytes. */
   segmentBytes?: number;
 }
 
@@ -54,7 +54,7 @@ const numbered = (names: string[], prefix: string): number[] =>
 export class FileLog implements RaftStorage {
   readonly dir: string;
   start: RaftStart = { hardState: EMPTY_HARD_STATE, snapshot: EMPTY_SNAPSHOT, entries: [] };
-  /** What open() has repaired, in words: an incomplete last write that was cut off. */
+  /** Messages about the repairs that open() has made: truncating an incomplete last write. */
   readonly notes: string[] = [];
   readonly #segmentBytes: number;
   #segments: Segment[] = [];
@@ -109,8 +109,8 @@ export class FileLog implements RaftStorage {
     await this.#guard(async () => {
       if (hardState !== null) {
         this.#commit = hardState.commit;
-        // Before the entries, because the log must never contain an entry of a term that the
-        // control file does not know yet.
+        // Write the control file before the entries, because the log must never contain an entry of
+        // a term that the control file does not know yet.
         if (this.#control?.term !== hardState.term || this.#control.vote !== hardState.vote) {
           await this.#writeControl(hardState.term, hardState.vote);
         }
@@ -119,7 +119,7 @@ export class FileLog implements RaftStorage {
         await this.#writeSnapshot(snapshot);
         await this.#reset(snapshot.index);
       }
-      // A commit index alone is written with the next frame, since it may be lost in a crash.
+      // A change of only the commit index waits for the next frame: losing it is harmless.
       if (entries.length > 0 || (mustSync && hardState !== null && snapshot === null)) {
         await this.#append({ kind: 'save', entries, commit: this.#commit });
       }
@@ -221,7 +221,7 @@ export class FileLog implements RaftStorage {
     const recovered = await this.#loadSegments(numbered(names, 'log'));
     if (!names.includes('control')) {
       if (recovered.entries.length > 0) throw this.#corrupt('control', 'it is missing');
-      // A crash during bootstrap(). The state was never used.
+      // The log is new, or bootstrap() crashed before it wrote the control file.
       return;
     }
     const control = await this.#readWhole<{ v: number; term: number; vote: string | null }>(

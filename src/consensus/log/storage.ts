@@ -13,7 +13,7 @@ export interface RaftStorage {
   bootstrap(snapshot: Snapshot): Promise<void>;
   /** Stores the durable parts of a Ready, in order. Calls must not overlap. */
   save(ready: Pick<Ready, 'hardState' | 'entries' | 'snapshot' | 'mustSync'>): Promise<void>;
-  /** Stores `snapshot`, which this node has made, and removes what it replaces. */
+  /** Stores a snapshot that this node has created, and removes the entries that it covers. */
   compact(snapshot: Snapshot): Promise<void>;
   close(): Promise<void>;
 }

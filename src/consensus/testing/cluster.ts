@@ -30,7 +30,7 @@ export class TestCluster {
   readonly story: (Leadership & { host: string; at: number })[] = [];
   readonly fatal: { host: string; error: unknown }[] = [];
   readonly errors: unknown[] = [];
-  /** Hosts that the transport knows as ones that never had a vote. */
+  /** The hosts whose messages are delivered with `mayVote` false. */
   readonly memberHosts = new Set<string>();
   readonly #options: ClusterOptions;
   readonly #handlers = new Map<string, Parameters<RaftTransport['onMessage']>[0]>();
@@ -144,7 +144,7 @@ export class TestCluster {
   }
 
   /**
-   * Checks that no two hosts take themselves for the leader. This includes frozen ones, since a
+   * Checks that no two hosts consider themselves the leader. This includes frozen ones, since a
    * query must give the right answer at any time.
    */
   checkLeaders(): void {
@@ -193,7 +193,7 @@ export class TestCluster {
     this.clock.for('network').after(1 + this.#draw(5), () => this.#arrive(from, to, message));
   }
 
-  /** Has `from` send a message that its store would not send. */
+  /** Delivers a forged message that appears to come from the store of `from`. */
   forge(from: string, to: string, message: object): void {
     this.#arrive(from, to, JSON.stringify({ v: WIRE_VERSION, ...message }));
   }

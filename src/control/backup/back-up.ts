@@ -1,4 +1,4 @@
-/** The operation behind `pgorbit backup` and `POST /v1/backup`. */
+/** Implements `pgorbit backup` and `POST /v1/backup`. */
 import { chooseClientGroup } from '../../decide/cluster/names.ts';
 import { chooseGtm } from '../../decide/cluster/shards.ts';
 import type { ClusterState } from '../cluster.ts';

@@ -34,7 +34,7 @@ describe('chooseSource', () => {
     ['l1', 'no-such-member'],
     ['n9', 'no-such-member'],
     ['s1', 'unsafe'],
-  ])('%s is %s', (wanted, chosen) => {
+  ])('for the source %s, gives %s', (wanted, chosen) => {
     expect(codeOf(() => chooseSource(all, wanted))).toBe(chosen);
   });
 
@@ -47,7 +47,7 @@ describe('chooseSource', () => {
 });
 
 describe('chooseWalSource', () => {
-  it('is the primary, or a logger that runs', () => {
+  it('chooses the primary, or a running logger', () => {
     const both = group([
       member('n1', 'primary'),
       member('l1', 'logger', { pid: null }),

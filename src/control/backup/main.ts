@@ -1,6 +1,6 @@
 /**
- * The process in which an agent takes or lists backups (agent/backups.ts). It answers one message.
- * If the caller disconnects or the agent ends, it removes the incomplete backup and exits.
+ * The child process in which an agent takes or lists backups (agent/backups.ts). It runs one job.
+ * If the API client disconnects or the agent exits, it removes the incomplete backup and exits.
  */
 import type { BackupJob } from '../../agent/backups.ts';
 import { toReport } from '../../system/errors.ts';

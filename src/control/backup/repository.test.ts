@@ -80,7 +80,7 @@ describe('repositoryOf', () => {
   });
 });
 
-describe.skipIf(process.getuid?.() !== 0)('the repository a/r (needs root)', () => {
+describe.skipIf(process.getuid?.() !== 0)('a repository in the folder a/r (needs root)', () => {
   async function openAfter(script: string): Promise<unknown> {
     const { uid, gid } = (await postgresOsUser())!;
     execSync(`U=${uid} G=${gid}; mkdir a target; ${script}`, { cwd });
@@ -98,7 +98,7 @@ describe.skipIf(process.getuid?.() !== 0)('the repository a/r (needs root)', () 
     expect(readdirSync(cwd, { recursive: true }).join()).not.toContain('pgorbit-backups');
   });
 
-  it("may be root's link in a folder like /tmp", async () => {
+  it('may be a symbolic link owned by root in a folder with the sticky bit', async () => {
     await openAfter('chmod 1777 a; ln -s ../target a/r');
     expect(readdirSync(join(cwd, 'target'))).toEqual(['pgorbit-backups.json']);
   });

@@ -33,7 +33,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { findSharded } from '../shards/stored.ts';
 
 export interface RestoreRequest {
-  /** The backup of one group, or those of a gtm and of its datanodes. */
+  /** The backup of one group; for a sharded cluster, the gtm's backup and then the datanodes'. */
   parts: StoredBackup[];
   target: Target;
   cluster: string;

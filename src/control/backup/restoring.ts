@@ -19,7 +19,7 @@ const fileOf = (home: string, cluster: string): string =>
 export const markRestoring = (home: string, cluster: string, backup: string): Promise<void> =>
   writeJson(fileOf(home, cluster), { backup, since: new Date().toISOString() });
 
-/** Removes the mark after the restore has completed. */
+/** Deletes restoring.json. */
 export const forgetRestoring = (home: string, cluster: string): Promise<void> =>
   rm(fileOf(home, cluster), { force: true });
 

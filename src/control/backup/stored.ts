@@ -11,7 +11,7 @@ import type { Store } from '../../backup/store.ts';
 import { formatLsn } from '../../system/lsn.ts';
 
 export interface StoredOptions extends RepositoryOptions {
-  /** The repository; default: the result of placeOfBackups(). */
+  /** The repository. Default: PGORBIT_BACKUPS, or else the manifest's `archive`. */
   from?: string;
   group?: string;
 }
@@ -21,7 +21,7 @@ export interface StoredBackup {
   info: BackupInfo;
 }
 
-/** Opens the repository, and says whose backups are meant. Throws `usage`, `no-such-backup`. */
+/** Opens the repository and selects a cluster and group. Throws `usage`, `no-such-backup`. */
 export async function openSelected(
   control: Control,
   options: StoredOptions,

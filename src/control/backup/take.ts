@@ -19,9 +19,9 @@ export interface TakeRequest extends Pick<TakeOptions, 'extend'> {
   /** `primary`, `replica` or a member's name. */
   source: string;
   checkpoint: 'fast' | 'spread';
-  /** See TakeOptions. */
+  /** Null for a full backup. `from` is the parent's label; null selects the newest suitable one. */
   incremental: { from: string | null } | null;
-  /** The maximum transfer rate, bytes per second. */
+  /** The maximum transfer rate in bytes per second. */
   rate: number | null;
 }
 
@@ -76,8 +76,8 @@ export async function takeOf(
 }
 
 /**
- * Returns the server's time, rounded up to the next ms, so that it is never earlier than an event
- * that has already happened.
+ * Returns the server's time, rounded up to the next millisecond, so that the result is never
+ * earlier than an event that has already happened.
  */
 async function serverNow(sql: SqlSession): Promise<Date> {
   const [row] = await sql.query<{ ms: string }>(

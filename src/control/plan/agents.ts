@@ -39,8 +39,8 @@ export function planAgents(
   if (wanted.length === 0 && remote.length === 0)
     throw new PgorbitError('manifest-invalid', `cluster ${after.cluster} has no host`);
   if (wanted.length === 0 && file === null) throw noneHere(after);
-  // Until a first manifest has been applied there is no consensus state, so the founders can still
-  // change with the manifest.
+  // The founders are the first voters of the agents' consensus. Until a manifest has been applied,
+  // there is no state to lose, so the founders can still change.
   const founders =
     file === null || before === null
       ? wanted.map((agent) => agent.host).slice(0, CONTROL_HOSTS)

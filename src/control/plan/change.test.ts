@@ -14,7 +14,7 @@ import { planChange, primaryFirst } from './change.ts';
 const inForce = twoMembers();
 const agents = ['h1', 'h2'].map((host, i) => ({ host, address: '127.0.0.1', port: 7400 + i }));
 
-/** A cluster that runs, with `primary` as its present primary. */
+/** Returns the state of a running cluster whose current primary is `primary`. */
 const running = (primary: string): Present => ({
   file: { format: 1, cluster: 'shop', clusterId: 'id', agents, remote: [], founders: ['h1', 'h2'] },
   applied: null,
@@ -58,7 +58,7 @@ describe('planChange', () => {
     expect(plan(inForce, { ...running('n1'), running: ['h1'] }).idle).toBe(false);
   });
 
-  it('refuses to remove the present primary, whatever the manifest calls it', () => {
+  it('refuses to remove the current primary, whatever role the manifest gives it', () => {
     const without = clusterSpec(['h1', 'h2'], [groupSpec('main', { n1: ['h1', 'primary'] })]);
     expect(() => plan(without, running('n2'))).toThrow("n2 is the primary of group main: it can't");
     expect(plan(without).changes).toMatchObject([{ op: '-', name: 'n2' }]);
@@ -70,7 +70,7 @@ const withSettings = (settings: Record<string, string>) =>
 const order = (before: Record<string, string>, after: Record<string, string>): boolean =>
   primaryFirst(diffSpecs(withSettings(before), withSettings(after)), 'main');
 
-it('restarts the primary first where a limit goes down, and replicas first otherwise', () => {
+it('restarts the primary first if a limit is lowered, and replicas first otherwise', () => {
   expect(order({ max_connections: '200' }, { max_connections: '50' })).toBe(true);
   expect(order({}, { max_connections: '50' })).toBe(true);
   expect(order({ max_connections: '50' }, {})).toBe(false);

@@ -1,4 +1,4 @@
-/** Generates the manifest of a new cluster whose only member already has data. Pure. */
+/** Generates the manifest of a new cluster for a detached member or a restored backup. Pure. */
 import { stringify } from 'yaml';
 import type { BackupInfo } from '../../backup/info.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
@@ -12,7 +12,7 @@ export interface Detached {
   member: MemberSpec;
   /** The PostgreSQL major version of the data directory. */
   major: number;
-  /** The folder with the member's data; null if the data are in the home of its agent. */
+  /** The folder with the member's data; null if the data are in PGORBIT_HOME. */
   path: string | null;
 }
 

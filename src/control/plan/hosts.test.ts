@@ -59,7 +59,7 @@ describe('pgorbit host', () => {
     ]),
   ]);
 
-  it('ls tells who has joined, and who has a token', () => {
+  it('ls shows which hosts have joined, and which have a token', () => {
     const tokens = [
       { host: 'h2', expires: '2026-01-01T00:00:00.000Z', used: false },
       { host: 'h3', expires: '2026-01-03T00:00:00.000Z', used: false },
@@ -74,7 +74,7 @@ describe('pgorbit host', () => {
     expect(rows[2]?.members).toEqual(['n9']);
   });
 
-  it('remove names the members that prevent it', () => {
+  it('remove refuses a host with members, and names them', () => {
     expect(() => refuseHostWithMembers(spec, status, 'h2')).toThrow(
       expect.objectContaining({
         code: 'unsafe',
@@ -90,7 +90,7 @@ describe('pgorbit host', () => {
     );
   });
 
-  it('add warns where the agents can only be reached from this machine', () => {
+  it('add warns if the agents can only be reached from this machine', () => {
     expect(unreachableFrom(['127.0.0.1', '::1'], '10.0.0.2')).toContain("can't reach");
     expect(unreachableFrom(['127.0.0.1', '10.0.0.1'], '10.0.0.2')).toBeNull();
     expect(unreachableFrom(['127.0.0.1'], '127.0.0.2')).toBeNull();

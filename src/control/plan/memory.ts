@@ -3,12 +3,9 @@ import type { ErrorReport } from '../../system/errors.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 
 export interface MemoryFacts {
-  /**
-   * The memory that processes can use, bytes: that of the machine, or the container's limit if it
-   * is lower.
-   */
+  /** The usable memory in bytes: that of the machine, or the container's limit if it is lower. */
   memory: number;
-  /** The free space in /dev/shm, bytes; null if /dev/shm does not exist. */
+  /** The free space in /dev/shm in bytes; null if /dev/shm does not exist. */
   devShm: number | null;
 }
 

@@ -41,7 +41,7 @@ describe('planAgents', () => {
     ],
   };
 
-  it('keeps ports, and a leaving host until its members are gone', () => {
+  it('keeps ports, and keeps the agent of a removed host until its members are gone', () => {
     const after = clusterSpec(['h1', 'h3'], []);
     expect(planAgents(file, base, after)).toEqual({
       founders: ['h1', 'h2'],
@@ -54,7 +54,7 @@ describe('planAgents', () => {
     expect(planAgents(file, null, after).agents).toHaveLength(2);
   });
 
-  it('keeps the founders once a manifest was applied, and takes them from it before', () => {
+  it('takes the founders from the manifest only until a manifest has been applied', () => {
     expect(planAgents(file, base, clusterSpec(['h2'], [])).founders).toEqual(['h1', 'h2']);
     expect(planAgents(file, null, clusterSpec(['h2'], [])).founders).toEqual(['h2']);
   });
@@ -115,7 +115,7 @@ describe('image volumes', () => {
     expect(imageObstacle('btrfs', { ...all, kernelBtrfs: false })?.message).toContain('kernel');
   });
 
-  it('are smaller where the disk has little room', () => {
+  it('are smaller if the disk has little free space', () => {
     expect([100 * GB, 5 * GB, 3.2 * GB, GB].map(demoSize)).toEqual([2 * GB, GB, 768 * MB, null]);
   });
 });

@@ -6,7 +6,7 @@ import { volumeMemberDir } from '../../system/home.ts';
 
 /**
  * The path of the group's volume (`volume`), or of the member's own folder (`own`), as in the
- * manifest. If both are null, the data are in the home of the member's agent.
+ * manifest. If both are null, the data are in PGORBIT_HOME.
  */
 export interface Storage {
   volume: string | null;

@@ -1,7 +1,8 @@
 /**
- * Takes a backup of a whole sharded cluster. The gtm and all datanodes are copied side by side. Then
- * one restore point is created on all of them while no transaction commits, and each copy gets the
- * WAL up to that point, so that the backup needs no archive.
+ * Takes a backup of a whole sharded cluster. The gtm (the group that stores the table definitions
+ * and commit decisions) and all datanodes are copied in parallel. Then one restore point is created
+ * on all of them while commits are blocked. Each copy includes the WAL up to that point, so the
+ * backup needs no archive.
  */
 import { randomBytes } from 'node:crypto';
 import type { BackupEnd } from '../../backup/take.ts';
@@ -48,7 +49,7 @@ export async function takeSharded(
   const meet = meeting(groups.length, signal, () => markMoment(servers, gtm));
   control.progress.step(`back up ${groups.join(', ')} to ${request.store.where}`);
   const take = async (group: string, primary: Sql): Promise<StoredBackup> => {
-    // The slot keeps the WAL until the session ends.
+    // This temporary slot retains the WAL that walSince() reads after the copy.
     await primary.query('select pg_create_physical_replication_slot($1, true, true)', [
       `copy_${unique()}`,
     ]);
@@ -79,7 +80,7 @@ export async function takeSharded(
   for (const { system, info } of parts) await system.remove(info.label);
   if (control.signal.aborted) throw new Interrupted();
   const cause = failure.signal.reason as Error;
-  // PostgreSQL gives up if Citus removes one of its temporary folders at the wrong moment.
+  // A base backup fails if Citus deletes one of its temporary folders while it is being copied.
   if (cause.message.includes('pgsql_job_cache') && attempt < BACKUP_ATTEMPTS) {
     control.progress.warn(`the backup begins again: ${cause.message}`);
     return takeSharded(control, cluster, gtm, request, attempt + 1);
@@ -93,7 +94,7 @@ export async function takeSharded(
 
 const unique = (): string => randomBytes(6).toString('hex');
 
-/** The steps of the groups overlap, so only their details are shown. */
+/** Reports progress for one group. Steps are omitted, because the groups are copied in parallel. */
 const partOf = (progress: Progress, group: string): Progress => ({
   step: () => undefined,
   done: () => undefined,
@@ -104,7 +105,7 @@ const partOf = (progress: Progress, group: string): Progress => ({
   background: undefined,
 });
 
-/** Returns a function that waits for its `count`th call. All calls get the result of one `work`. */
+/** Returns a barrier: callers wait until `count` have arrived, then share one result of `work`. */
 function meeting<T>(count: number, signal: AbortSignal, work: () => Promise<T>): () => Promise<T> {
   const waiting: ((result: Promise<T>) => void)[] = [];
   return () =>
@@ -118,10 +119,11 @@ function meeting<T>(count: number, signal: AbortSignal, work: () => Promise<T>):
 }
 
 /**
- * Creates a restore point on all nodes, and returns its name. Meanwhile the gtm cannot record the
- * commit of a distributed transaction. One that it has recorded before is at least prepared on all
- * its datanodes, and is committed there after a restore; any other is committed nowhere. With the
- * default engine, the barrier also holds back the commits on single datanodes.
+ * Creates a restore point on all nodes, and returns its name. Meanwhile a table lock prevents new
+ * commit decisions for distributed transactions. A transaction that was decided earlier is at least
+ * prepared on all its datanodes, and is committed there after a restore. An undecided transaction
+ * is committed nowhere. With the default engine, CREATE BARRIER also blocks single-datanode
+ * commits.
  */
 async function markMoment(servers: ShardServers, gtm: Gtm): Promise<string> {
   for (let attempt = 1; ; attempt += 1) {
@@ -131,7 +133,7 @@ async function markMoment(servers: ShardServers, gtm: Gtm): Promise<string> {
     try {
       if (!areListed(gtm.sharding.datanodes, await holdDefinitions(definitions)))
         throw new Error('a datanode has been added or removed meanwhile');
-      // All connections are opened before commits have to wait.
+      // Open all connections before taking the locks, so that commits are blocked only briefly.
       const { decisions, table, mark } = await (gtm.usesCitus ? withCitus : byDefault)(
         servers,
         gtm,
@@ -183,7 +185,7 @@ async function byDefault(
   };
 }
 
-/** citus_create_restore_point() would hold back only the commits of one database on one node. */
+/** Avoids citus_create_restore_point(), which blocks commits only in one database on one node. */
 async function withCitus(
   servers: ShardServers,
   { name, sharding }: Gtm,
@@ -203,12 +205,12 @@ async function withCitus(
   };
 }
 
-/** Completes the primary's current WAL segment, and reads all segments from the backup's end on. */
+/** Switches the primary to a new WAL segment, and reads all segments since the backup's end. */
 async function* walSince(
   primary: Sql,
   { timeline, stopLsn, segmentSize }: BackupEnd,
 ): AsyncGenerator<[string, Buffer]> {
-  // A server that has crashed may have lost the restore point. It has then lost the slot, too.
+  // A crash could have lost the restore point. If the temporary slot still exists, there was none.
   const [now] = await primary.query<{ lsn: string }>(
     'select pg_switch_wal()::text as lsn from pg_catalog.pg_replication_slots where active_pid = pg_backend_pid()',
     [],
@@ -223,7 +225,7 @@ async function* walSince(
     const name = segmentName(timeline, start, segmentSize);
     const wal = Buffer.alloc(segmentSize);
     for (let at = 0; at < segmentSize; at += PIECE_BYTES) {
-      // The rest of a segment that was completed early consists of zeros.
+      // After a WAL switch the rest of the segment is zeros, which need not be transferred.
       const [piece] = await primary.query<{ bytes: Buffer }>(
         "select rtrim(pg_read_binary_file($1, $2, $3), decode('00', 'hex')) as bytes",
         [`pg_wal/${name}`, at, PIECE_BYTES],

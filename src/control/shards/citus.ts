@@ -42,7 +42,7 @@ export async function awaitCitus(
   }
 }
 
-/** Citus plans for one table of each group of co-located tables, and lists the shards of all. */
+/** Citus's plan lists every co-located shard. They move together, so only one of them is kept. */
 const PLAN = `
 select distinct on (colocationid, shardminvalue) current_database()::text as database, table_name::text as table,
   shardid::text as shard, array[source.noderack] as from, array[target.noderack] as to
@@ -54,9 +54,9 @@ where $1::regclass[] = '{}' or colocationid in (select colocationid from pg_dist
 order by colocationid, shardminvalue, shardid, ordinality desc`;
 
 /**
- * Has Citus choose the shards to move, by their sizes.
- * @param tables qualified names; none for all tables
- * @param drained datanodes that are to lose all shards. If there are any, no other shard moves.
+ * Asks Citus which shards to move, based on their sizes.
+ * @param tables qualified names; empty for all tables
+ * @param drained datanodes to be emptied. If there are any, only their shards move.
  */
 export function planShards(
   gtm: Connect,
@@ -66,7 +66,7 @@ export function planShards(
 ): Promise<Move[]> {
   return asOwner(gtm(database), async (sql) => {
     if (!(await hasCitus(sql))) return [];
-    // This transaction is never committed, so an interrupted command leaves the datanodes as they were.
+    // The update below only steers the plan and is never committed, so it never has to be undone.
     await sql.query('begin');
     await sql.query(
       'update pg_dist_node set shouldhaveshards = false where noderack = any ($1)',
@@ -78,7 +78,7 @@ export function planShards(
   });
 }
 
-/** Logical replication would let writes continue, but its slots would not survive a failover. */
+/** A move blocks writes. Logical replication would not, but its slots are lost in a failover. */
 const MOVE = `
 select citus_move_shard_placement($1, source.nodeid, target.nodeid, 'block_writes'), pg_notify('${CHANNEL}', '')
 from pg_dist_node source, pg_dist_node target where source.noderack = $2 and target.noderack = $3`;
@@ -102,7 +102,7 @@ export async function moveShards(
       try {
         signal.throwIfAborted();
         await asOwner(session, async (sql) => {
-          // With this, the server gives up the move when the command is interrupted.
+          // Makes the server abort the move when an interrupted command closes the connection.
           await sql.query("set client_connection_check_interval = '1s'");
           // The foreign keys of a shard may need replicated tables that a new datanode lacks.
           await sql.query("select replicate_reference_tables('block_writes')", [], { timeoutMs });

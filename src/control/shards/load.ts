@@ -11,10 +11,10 @@ interface Load {
   rows: number;
   /** The size of all databases. */
   bytes: number;
-  /** The connections of clients, and those of them that are in a statement or a transaction. */
+  /** The number of client sessions. `active` counts those that are in a transaction. */
   sessions: number;
   active: number;
-  /** Transactions that have written something. */
+  /** The rate of transactions that write, measured by the transaction IDs assigned. */
   writesPerSecond: number;
 }
 
@@ -60,7 +60,7 @@ function measure(datanode: Connect): Promise<Load> {
     const total = { rows: 0, bytes: 0 };
     for (const database of await databasesOf(datanode)) {
       const [found] = await within(datanode(database), async (one) => {
-        // By default, Citus hides the tables that have the rows.
+        // By default, Citus hides its shard tables, which contain the rows, from catalog queries.
         await one.query("set citus.show_shards_for_app_name_prefixes = '*'");
         return one.query<typeof total>(CONTENTS);
       });

@@ -20,7 +20,7 @@ export interface RebalanceRequest {
   group: string | undefined;
   /** Default: all databases, or `postgres` if tables are named. */
   database: string | undefined;
-  /** Names as in SQL; none for all tables. */
+  /** Table names in SQL syntax; empty for all tables. */
   tables: string[];
   dryRun: boolean;
 }
@@ -90,7 +90,7 @@ export async function drainDatanodes(
       await moveShards(control, servers, gtm.name, moves);
       continue;
     }
-    // Moving a table can add datanodes to the replicated tables that it references.
+    // Replicated tables go last: moving a table can add datanodes to those that it references.
     for (const replicated of [false, true]) {
       const tables: PlacedTable[] = [];
       for (const database of databases) tables.push(...(await tablesOf(primary, database)));
@@ -146,7 +146,7 @@ async function moveTables(
   moves: readonly Move[],
 ): Promise<void> {
   const { progress, signal } = control;
-  // Nothing is moved if one of the datanodes is down.
+  // primary() throws if a datanode is down, so this fails before anything has been moved.
   for (const node of new Set(moves.flatMap(({ from, to }) => [...from, ...to])))
     servers.primary(node);
   for (const [i, move] of moves.entries()) {

@@ -14,7 +14,7 @@ const CONNECT_MS = 15_000;
 export interface Move {
   database: string;
   table: string;
-  /** With Citus, the number of the shard that moves. Those of co-located tables move with it. */
+  /** With Citus, the id of the shard to move. Co-located shards move with it. */
   shard?: string;
   from: string[];
   to: string[];

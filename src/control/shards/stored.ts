@@ -1,6 +1,6 @@
 /**
- * The backups of a sharded cluster in a repository. Each consists of a backup of the gtm, whose label
- * it has, and one of each datanode.
+ * Finds and removes backups of a sharded cluster. Such a backup consists of parts: one backup of
+ * the gtm and one of each datanode. The label of the gtm's part identifies the whole backup.
  */
 import { removeBackup, type Removed } from '../../backup/remove.ts';
 import { chooseSystem, SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
@@ -12,8 +12,8 @@ import type { Control } from '../control.ts';
 type Parts = [gtm: StoredBackup, ...datanodes: StoredBackup[]];
 
 /**
- * Returns the backups from old to new, each with the parts that exist. There are none if a single
- * group is selected, or if the selected backups are not those of one sharded cluster.
+ * Returns the sharded backups, oldest first, each with its existing parts. The list is empty if a
+ * single group is selected, or if the selected backups are not those of one sharded cluster.
  */
 async function listSharded({ progress }: Control, store: Store, whose: Whose): Promise<Parts[]> {
   if (whose.group !== undefined) return [];
@@ -73,7 +73,7 @@ export async function findSharded(
   return [gtm, ...gtm.info.sharded!.datanodes.map(partOf)];
 }
 
-/** Finds a backup of any cluster. `datanodes` are its other parts, if the cluster is sharded. */
+/** Finds a backup. For a sharded cluster, returns the gtm's part and the datanodes' parts. */
 export async function findBackup(
   control: Control,
   options: StoredOptions,
@@ -85,7 +85,7 @@ export async function findBackup(
   return { system, label: gtm?.info.label ?? (await labelOf(system, wanted)), datanodes };
 }
 
-/** Removes backups of any cluster. The parts of datanodes are removed with that of their gtm. */
+/** Removes backups. For a sharded cluster, the datanodes' parts are removed with the gtm's part. */
 export async function removeWithParts(
   control: Control,
   options: StoredOptions,
@@ -96,7 +96,7 @@ export async function removeWithParts(
   const first = all[0]?.[0].system ?? (await chooseSystem(store, whose));
   control.progress.step('remove');
   const removed = await remove(first);
-  // An incremental backup has to go before the one that it builds on.
+  // Newest first: an incremental backup must be removed before the backup that it depends on.
   for (const [gtm, ...parts] of all.toReversed())
     if (removed.backups.includes(gtm.info.label))
       for (const { system, info } of parts)

@@ -34,7 +34,10 @@ export function runningMajor({ groups }: StatusDocument): number | null {
   return Number.isNaN(major) ? null : major;
 }
 
-/** A single coordinator shares its barrier only when its agent has told it of another one. */
+/**
+ * Refuses to add a second coordinator unless the only one is known to be running. A single
+ * coordinator shares its commit barrier only after its agent has notified it of another one.
+ */
 function refuseUnheardCoordinator(
   { name, routers = [] }: GroupStatus,
   changes: readonly Change[],
@@ -64,8 +67,8 @@ function refuse(changes: readonly Change[]): void {
 }
 
 /**
- * `before` with the roles that members have since a failover, in each group whose present primary
- * is the one that `after` names: that is no change then.
+ * Returns `before` with the roles updated in each group where `after` names the current primary. A
+ * manifest that merely reflects a failover then does not count as a change.
  */
 export function alignRoles(
   before: ClusterSpec,
@@ -86,7 +89,7 @@ export function alignRoles(
   return aligned;
 }
 
-/** Throws `remove-primary` where `after` leaves out the present primary of a group. */
+/** Throws `remove-primary` if `after` omits the current primary of a group. */
 export function refuseRemovedPrimary(
   after: ClusterSpec,
   primaries: Readonly<Record<string, string | null>>,

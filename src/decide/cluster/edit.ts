@@ -35,7 +35,7 @@ export function editCluster(edit: ClusterEdit, current: Current): Edited & { tex
   const nothing = { added: [], removed: [], restarts: [] };
   const { text, spec, status } = current;
   if (edit.kind === 'remove') {
-    // A repeated command finds that the agents are deleting the datanode already.
+    // If the command is repeated, skip the datanodes that the agents are already deleting.
     const names = edit.members.filter((name) => !status.leaving?.includes(name));
     const { text: rest, others } = withoutNodes(text, spec, names);
     return { ...nothing, text: without(others, { ...current, text: rest }), removed: edit.members };
@@ -119,7 +119,7 @@ export function settledSpec({ manifest, spec }: ClusterDocument, text: string): 
   return keep(spec, read(manifest), read(text)) as ClusterSpec;
 }
 
-/** `after`, with the values of `settled` wherever it is the same as `before`. */
+/** Returns `after`, in which each value unchanged from `before` is taken from `settled`. */
 function keep(settled: unknown, before: unknown, after: unknown): unknown {
   if (isDeepStrictEqual(before, after)) return structuredClone(settled);
   if (!isRecord(settled) || !isRecord(before) || !isRecord(after)) return after;
@@ -162,8 +162,8 @@ function without(wanted: readonly string[], { text, status }: Current): string {
 }
 
 /**
- * The manifest without these members of the group. Where one of them is still named as the primary,
- * though a failover made `primary` that since, the role moves to `primary`. Pure.
+ * Removes these members from the manifest. If it still names one of them as the primary although a
+ * failover has promoted `primary`, the role is first moved to `primary`.
  */
 export function withoutMembers(
   text: string,

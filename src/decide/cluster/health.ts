@@ -1,4 +1,4 @@
-/** When a cluster is what its manifest asks for. Pure. */
+/** Checks whether a cluster is healthy and matches its manifest. Pure. */
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, Role } from '../../model/spec.ts';
 
@@ -11,8 +11,8 @@ export const warnings = (members: readonly MemberStatus[]): string[] =>
   );
 
 /**
- * What is missing until the cluster is healthy and as `spec` describes it: one phrase for each
- * member or group, none when nothing is missing.
+ * Lists why the cluster is not yet healthy or does not match `spec`: one phrase for each member or
+ * group, none when nothing is missing.
  * @param despiteProblems whether members may have problems that only a person can solve
  */
 export function missing(
@@ -43,7 +43,6 @@ export function missing(
   });
 }
 
-/** Does the member do its work? */
 export function isUp(member: MemberStatus): boolean {
   return member.role === ('primary' satisfies Role)
     ? member.state === 'running'

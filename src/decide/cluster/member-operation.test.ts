@@ -29,7 +29,7 @@ it('finds a member by its address and by its name', () => {
   });
 });
 
-it('refuses addresses that nobody has', () => {
+it('refuses addresses that belong to no member or host', () => {
   const refused = (operation: Parameters<typeof callFor>[0], code: string): void =>
     expect(() => callFor(operation, group, spec)).toThrow(expect.objectContaining({ code }));
   refused({ kind: 'switchover', to: '127.0.0.1:9' }, 'no-such-member');

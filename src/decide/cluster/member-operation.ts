@@ -29,7 +29,7 @@ export function callFor(
   return { edit: { kind: 'add', group: group.name, role, host, port: Number(port) } };
 }
 
-/** @param wanted `ADDRESS:PORT`, as polar_dma_cluster_status shows it, or a name */
+/** Finds a member by its name, or by `ADDRESS:PORT` as polar_dma_cluster_status shows it. */
 function memberAt(wanted: string, { name: group, members }: GroupStatus): string {
   const found = members.find(
     ({ name, address, port }) => name === wanted || `${address}:${port}` === wanted,
@@ -40,7 +40,7 @@ function memberAt(wanted: string, { name: group, members }: GroupStatus): string
   });
 }
 
-/** Of several hosts with the same address, the first one without a member of the group. */
+/** Finds a host by name or address. If several match, prefers one without a member of the group. */
 function hostAt(wanted: string, { members }: GroupStatus, { hosts }: ClusterSpec): string {
   const found = Object.values(hosts).filter(
     ({ name, address }) => name === wanted || address === wanted,

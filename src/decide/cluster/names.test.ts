@@ -19,7 +19,7 @@ describe('names', () => {
     );
   });
 
-  it('takes the host with the fewest members, of the group first', () => {
+  it('takes the host with the fewest members of the group, then overall', () => {
     // Each host has one member of main; h1 also has one of the other group.
     expect(nextHost(spec, main)).toBe('h2');
     expect(nextHost(spec, main, ['h2'])).toBe('h3');
@@ -78,7 +78,7 @@ describe('choosing a member or group', () => {
     expect(codeOf(() => chooseMember(groups, 'b/n2'))).toBe('no-such-member');
   });
 
-  it('takes the only group, and asks where there are several', () => {
+  it('takes the only group, and requires a name if there are several', () => {
     expect(chooseGroup(['main'], undefined)).toBe('main');
     expect(codeOf(() => chooseGroup(['a', 'b'], undefined))).toBe('usage');
     expect(codeOf(() => chooseGroup(['a'], 'b'))).toBe('no-such-group');

@@ -17,7 +17,7 @@ export function nextName(spec: ClusterSpec, taken: readonly string[] = []): stri
 }
 
 /**
- * The host with the fewest members of the group, then the fewest members at all, then the first in
+ * The host with the fewest members of the group, then the fewest members overall, then the first in
  * the manifest.
  */
 export function nextHost(
@@ -48,7 +48,6 @@ export function nextHost(
   return best.name;
 }
 
-/** A replica to be made. */
 export interface NewReplica {
   name: string;
   host: string;
@@ -58,9 +57,9 @@ export interface NewReplica {
 export type ScalePlan = { add: NewReplica[]; remove: [] } | { add: []; remove: string[] };
 
 /**
- * Plans a group with `wanted` replicas. New ones are spread over the hosts. Removed are first the
- * unhealthy ones, then those on the host with the most, then the last ones in the manifest.
- * @param now the present primary, which is never removed and may differ from the manifest's
+ * Plans a group with `wanted` replicas. New ones are spread over the hosts. Unhealthy replicas are
+ * removed first, then those on the host with the most replicas, then the last ones in the manifest.
+ * @param now the current primary, which is never removed and may differ from the manifest's
  */
 export function planScale(
   spec: ClusterSpec,
@@ -110,12 +109,12 @@ function dataMembers(group: GroupSpec): string[] {
     .map((member) => member.name);
 }
 
-/** The primary by the manifest, or null. */
+/** The member that the manifest names as the primary, or null. */
 export function primaryOf(group: GroupSpec): string | null {
   return Object.values(group.members).find((member) => member.role === 'primary')?.name ?? null;
 }
 
-/** The group that is meant: the one named, or the only one. Throws `usage` or `no-such-group`. */
+/** Returns the named group, or by default the only group. Throws `usage` or `no-such-group`. */
 export function chooseGroup(names: readonly string[], wanted: string | undefined): string {
   if (wanted !== undefined) {
     if (names.includes(wanted)) return wanted;
@@ -156,10 +155,7 @@ export function chooseClientGroup<G extends Pick<GroupStatus, 'name' | 'sharding
   return groupAmong(among, wanted);
 }
 
-/**
- * The member that is meant, `name` or `group/name`. Throws `no-such-member`, or `usage` when two
- * groups have one.
- */
+/** Finds a member by `name` or `group/name`. Throws `no-such-member`, or `usage` if ambiguous. */
 export function chooseMember<G extends { name: string; members: readonly { name: string }[] }>(
   groups: readonly G[],
   wanted: string,

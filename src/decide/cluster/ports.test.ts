@@ -29,7 +29,7 @@ describe('ports', () => {
     expect(wish.hosts['h1']!.port).toBeNull();
   });
 
-  it('are checked for members that are new, or in a new place', () => {
+  it('are checked for members that are new or have moved', () => {
     expect(newMembers(base, keepPorts(base, wish)).map((member) => member.member)).toEqual([
       'n2',
       'n3',

@@ -9,9 +9,7 @@ export const FIRST_MEMBER_PORT = 5433;
 export const FIRST_ROUTER_PORT = 6432;
 export const FIRST_AGENT_PORT = 7400;
 
-/**
- * `after` with the ports of the same hosts and members in `before`, where it names none itself.
- */
+/** Returns `after` with its unspecified ports filled in from `before` and from `agents`. */
 export function keepPorts(
   before: ClusterSpec | null,
   after: ClusterSpec,
@@ -25,7 +23,7 @@ export function keepPorts(
   for (const group of Object.values(spec.groups)) {
     for (const member of Object.values(group.members)) {
       const old = before?.groups[group.name]?.members[member.name];
-      // On another host it is another address: the old port says nothing there.
+      // A member that moves to another host does not keep its port, which may be in use there.
       if (old !== undefined && old.host === member.host) member.port ??= old.port;
     }
     for (const coordinator of coordinatorsOf(group)) {

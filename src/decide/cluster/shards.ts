@@ -19,7 +19,7 @@ export interface NewNode {
 export const gtmsOf = (spec: ClusterSpec): Gtm[] =>
   Object.values(spec.groups).filter((group): group is Gtm => group.sharding !== undefined);
 
-/** Returns the gtm that is meant. Throws `usage` or `no-such-group`. */
+/** Returns the named gtm, or by default the only one. Throws `usage` or `no-such-group`. */
 export function chooseGtm(spec: ClusterSpec, wanted: string | undefined): Gtm {
   const names = gtmsOf(spec).map(({ name }) => name);
   if (names.length === 0)
@@ -51,7 +51,7 @@ export function withDatanode(
 ): { text: string; name: string } {
   const gtm = chooseGtm(spec, wanted.group);
   const { datanodes } = gtm.sharding;
-  // An interrupted command can be repeated.
+  // An existing datanode is not an error, so that an interrupted command can be repeated.
   if (wanted.name !== undefined && datanodes.includes(wanted.name))
     return { text, name: wanted.name };
   const name = freeName(spec, 'dn', wanted.name);
@@ -98,7 +98,8 @@ export function withCoordinator(
 }
 
 /**
- * Removes the datanodes and coordinators among `names`. Throws `unsafe` for the last of either.
+ * Removes the datanodes and coordinators among `names`. Throws `unsafe` if no datanode or no
+ * coordinator would remain.
  * @returns the new text, and the other names
  */
 export function withoutNodes(
@@ -141,7 +142,7 @@ const shardingPath = (gtm: Gtm): string[] => ['groups', gtm.name, 'sharding'];
 const portOf = ({ port }: { port?: number | null | undefined }): { port?: number } =>
   port == null ? {} : { port };
 
-/** If the manifest names no coordinators, the present ones are written into it first. */
+/** Sets or removes a coordinator. If the manifest lists none, the current ones are added first. */
 function setCoordinator(text: string, gtm: Gtm, name: string, value: object | undefined): string {
   const path = [...shardingPath(gtm), 'coordinators'];
   const present = coordinatorsOf(gtm).map((one) => [one.name, { host: one.host, ...portOf(one) }]);

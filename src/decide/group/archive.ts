@@ -7,8 +7,8 @@ import { FRESH_MS, isMember, lsnNumber, streams, type Context } from './context.
 import { endpoint } from './goals.ts';
 
 /**
- * After this much silence of the host's agent another host archives. A restarted agent is back by
- * then.
+ * How long the archiving host's agent may be silent before another host takes over. This is long
+ * enough for an agent to restart.
  */
 export const HOST_LOST_MS = 10_000;
 /**
@@ -35,7 +35,7 @@ const HERE_ALONE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 
 export function archive(context: Context): boolean {
   const before = context.record.archive ?? null;
-  // A manifest from before this setting was introduced has none.
+  // A spec stored by an earlier version has no `archive` field.
   const wanted = context.spec.archive ?? null;
   const after = wanted === null ? off(before) : assigned(context, wanted, before);
   if (after === null || JSON.stringify(after) === JSON.stringify(before)) return false;
@@ -80,7 +80,7 @@ function assigned(
   };
 }
 
-/** The report about the present assignment; null if the last one is about another. */
+/** The archiver's last report; null unless it matches the currently assigned host and epoch. */
 function reported(context: Context, before: ArchiveRecord | null): ArchiveReport | null {
   const report = context.input.archive ?? null;
   return before !== null && report?.host === before.host && report.epoch === before.epoch
@@ -89,8 +89,8 @@ function reported(context: Context, before: ArchiveRecord | null): ArchiveReport
 }
 
 /**
- * The present host keeps the task unless it is lost, may not archive any more, or can't use the
- * repository. Null while no host can be assigned.
+ * The current host continues to archive unless it is lost, may not archive any more, or can't use
+ * the repository. Null while no host can be assigned.
  */
 function chooseHost(
   context: Context,
@@ -114,7 +114,7 @@ function chooseHost(
     const next = after(hosts, present).find((host) => alive.includes(host));
     return next === undefined ? { host: present, unusable: false } : { host: next, unusable };
   }
-  // A new group consists of the primary only. Wait a moment for the others, which are preferred.
+  // A new group has only its primary. Wait briefly for other members, whose hosts are preferred.
   const first = alive[0];
   const early =
     first !== undefined &&
@@ -145,7 +145,7 @@ function inOrder(context: Context, wanted: ArchiveSettings): string[] {
   return [...hosts.filter((host) => host !== primary), ...hosts.filter((host) => host === primary)];
 }
 
-/** How long the host's agent has been silent, ms. */
+/** How long the host's agent has been silent, in milliseconds. */
 function silence(context: Context, host: string): number {
   const members = Object.values(context.record.members).filter((member) => member.host === host);
   return Math.min(...members.map((member) => context.silence(member.name)));

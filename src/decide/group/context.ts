@@ -9,13 +9,13 @@ import type { SiteView } from './site-view.ts';
 /** A member's report and the time at which it arrived. */
 export interface Seen {
   report: MemberReport;
-  /** ms, on the decider's monotonic clock */
+  /** In milliseconds, on the decider's monotonic clock. */
   at: number;
 }
 
 /**
- * For each named condition, the time since which it has held, ms. Passed from one decision to the
- * next, and lost when another agent becomes the leader.
+ * For each named condition, the time in milliseconds at which it became true. Passed from one
+ * decision to the next, and lost when another agent becomes the leader.
  */
 export type Timers = Readonly<Record<string, number>>;
 
@@ -23,14 +23,14 @@ export interface DecisionInput {
   spec: GroupSpec;
   record: GroupRecord | null;
   seen: Readonly<Record<string, Seen>>;
-  /** ms, monotonic */
+  /** In milliseconds, on the decider's monotonic clock. */
   now: number;
   timers: Timers;
   /** The address of each host in the spec. */
   addresses: Readonly<Record<string, string>>;
   /**
-   * How long this agent has been the leader, ms. What a previous leader granted, such as a
-   * primary's lease, may still be valid until this exceeds its duration.
+   * How long this agent has been the leader, in milliseconds. A lease that a previous leader
+   * granted may still be valid until this time exceeds the lease's duration.
    */
   leaderFor: number;
   /**
@@ -51,15 +51,15 @@ export interface Decision {
 }
 
 /**
- * The duration of the primary's lease, ms. For this long after it sent a report that the leader
- * accepted, the primary's agent may assume that no other member has been promoted. Then it stops
- * its postgres (local storage).
+ * The duration of the primary's lease, in milliseconds. For this long after it sent a report that
+ * the leader accepted, the primary's agent may assume that no other member has been promoted. Then
+ * it stops its postgres (local storage).
  */
 export const leaseMs = (spec: GroupSpec): number => 0.8 * spec.electionTimeoutMs;
-/** After this much silence the primary's lease has expired and its agent has stopped it, ms. */
+/** After this many milliseconds of silence, the lease has expired and the primary is stopped. */
 export const leaseOverMs = (spec: GroupSpec): number => 0.95 * spec.electionTimeoutMs;
 
-/** An older report is ignored: it no longer describes the present state. */
+/** A report older than this is ignored, because it may no longer describe the current state. */
 export const FRESH_MS = 3_000;
 
 export class Context {
@@ -84,8 +84,8 @@ export class Context {
   }
 
   /**
-   * How long the member's agent has been silent, ms. A new leader that has not heard from it counts
-   * from the moment at which it became the leader.
+   * How long the member's agent has been silent, in milliseconds. A new leader that has not heard
+   * from that agent counts from the moment at which it became the leader.
    */
   silence(member: string): number {
     const seen = this.input.seen[member];
@@ -100,8 +100,8 @@ export class Context {
   }
 
   /**
-   * How long `condition` has held without interruption, ms, counted from the first decision that
-   * found it true.
+   * How long `condition` has held without interruption, in milliseconds, counted from the first
+   * decision that found it true.
    */
   heldFor(name: string, condition: boolean): number {
     if (!condition) return 0;

@@ -1,7 +1,8 @@
 /**
  * Elections on local storage, where no shared volume holds the old primary's WAL. The voters
  * promise the new term and report their WAL positions. The member with the most WAL is promoted; if
- * it can't be the primary, the chosen candidate first streams from it what it lacks.
+ * that member can't be the primary (a logger, for example), another candidate first streams the
+ * missing WAL from it.
  */
 import { same } from '../../system/same.ts';
 import {
@@ -32,7 +33,7 @@ import type {
 const ASYNC_WAIT_MS = 1_000;
 /**
  * How long to wait for running members that have not promised yet, before the election relies on a
- * predecessor.
+ * predecessor (a member that may have accepted writes).
  */
 const WRITERS_WAIT_MS = 2_000;
 /** The pause before the next election. It doubles with each failed promotion, up to the limit. */
@@ -50,8 +51,8 @@ interface PromisedMember {
 }
 
 /**
- * The promises of the members whose data are complete, belong to the present incarnation and are not
- * being deleted.
+ * The promises of the members whose data are complete, belong to the current incarnation and are
+ * not being deleted.
  */
 function promises(context: Context): { member: MemberRecord; position: PromisedPosition }[] {
   const { record } = context;
@@ -85,8 +86,8 @@ function promisedMembers(context: Context): PromisedMember[] {
 
 /**
  * The members that somebody has promoted by hand: they are on a timeline that the record lacks,
- * while others are not. A failed candidate may have begun such a timeline, too, so they are only
- * determined in the first election.
+ * while others are not. A failed candidate may have begun such a timeline, too, so the list is
+ * computed only in the first election.
  */
 function straysAmong(
   { record: { promotion, timelines } }: Context,
@@ -94,8 +95,9 @@ function straysAmong(
 ): string[] {
   if (promotion === null || promotion.attempts > 0) return promotion?.strays ?? [];
   const unknown = promised.filter(({ position }) => isStray(timelines, position.timeline));
-  // The record can't be complete if the other site had the primary, if a logger is on that
-  // timeline, or if everybody is.
+  // A timeline that the record lacks does not prove a promotion by hand if the primary was on the
+  // other site, or if a logger or every member is on such a timeline: the record is then
+  // incomplete.
   return promotion.primary === null ||
     unknown.length === promised.length ||
     unknown.some(({ position }) => position.forks === undefined)
@@ -104,10 +106,11 @@ function straysAmong(
 }
 
 /**
- * The electors if the election can't do without a member that has accepted writes on its own, or
- * null. If somebody promoted that member, it has the group's WAL up to its last fork. But if somebody
- * removed standby.signal, that fork may be one of a failed candidate, with acknowledged commits after
- * it. Another voter has those too, so all voters must have promised.
+ * The fallback if too few regular members have promised: returns the electors including one that
+ * has accepted writes without being promoted by pgorbit, or null. If it was promoted by hand, it
+ * has the group's WAL up to its last fork. But if somebody removed standby.signal, a failed
+ * candidate may have created that fork, and acknowledged commits may follow it. Some other voter
+ * also has those commits, so all voters must have promised.
  */
 function electorsWithAstray(
   context: Context,
@@ -150,7 +153,8 @@ function cannotAcknowledge(context: Context, writer: Predecessor): boolean {
   if (report?.promised?.term === context.record.term) return true;
   if (report !== null && report.goalTerm === context.record.term && report.incarnation > 0)
     return report.pid === null;
-  // With `without_majority: run` it keeps running, but a commit needs voters that have promised.
+  // With `without_majority: run` the predecessor keeps running, but can't commit: it would need
+  // acknowledgements from voters that have promised the new term.
   if (context.record.voters.length > 0 && context.spec.withoutMajority === 'run') return true;
   const over = leaseOverMs(context.spec);
   return context.silence(writer.member) >= over && context.input.leaderFor >= over;
@@ -175,10 +179,10 @@ export function elect(context: Context): boolean {
   // After a hand-over between sites, wait for a member that has all WAL of the other site.
   const end = context.input.site?.end ?? null;
   if (best === undefined || (end !== null && comparePositions(best.has, end) < 0)) return false;
-  // A member that is down can't serve its WAL to another candidate. So it becomes the primary
-  // itself, even if the manifest no longer names it, or the election waits until it runs.
+  // If the member with the most WAL is down, no other candidate can stream from it. A replica is
+  // then promoted itself, even if the manifest no longer names it; a logger is waited for.
   const serves = context.report(best.member.name)?.ready === true;
-  // After its own writes, a member can't stream what it lacks.
+  // A member that has written its own WAL can't stream, so it must have all of the group's WAL.
   const able = set.filter(({ position, has }) => !position.astray || covers(has, best.has));
   const candidate =
     serves || best.member.role !== 'replica' ? choose(context, promotion, able) : best;
@@ -186,7 +190,7 @@ export function elect(context: Context): boolean {
   const behind = comparePositions(candidate.has, best.has) < 0;
   if (behind && !serves) return false;
   proveByPromise(context, promised, best.position);
-  // All WAL of the candidate, and of the member that it streams from, is the group's from now on.
+  // The WAL of `source` now becomes the group's history, so `source` no longer counts as a stray.
   const source = (behind ? best : candidate).member.name;
   const { strays: known, acceptAstray: _earlier, ...lasting } = promotion;
   const strays = (known ?? promised.filter(isStrayed).map(({ member }) => member.name)).filter(
@@ -312,9 +316,9 @@ function isCandidate(context: Context, member: MemberRecord): boolean {
  * Chooses the candidate: the requested one in a switchover, else the one with the most WAL, then by
  * name. Candidates that failed before come last, the latest failure at the very end.
  *
- * A member with WAL from beyond a fork can't stream the rest from the best one. If that is true of
- * every regular candidate, or if they have failed, the replica with the most WAL becomes the
- * primary itself, even if the manifest no longer names it.
+ * A member with WAL from beyond a fork can't stream the rest from the most advanced member. If that
+ * is true of every regular candidate, or if they have failed, the replica with the most WAL becomes
+ * the primary itself, even if the manifest no longer names it.
  */
 function choose(
   context: Context,

@@ -35,8 +35,8 @@ export function settleGoals(context: Context): void {
       context.change({ removals: removal });
       context.changeMember(member.name, { removal });
     }
-    // The manifest names the member again before its removal was finished. Its data may be half
-    // deleted, so they are replaced, and reports about the old data no longer count.
+    // The member was added to the manifest again before its removal was finished. Its data may be
+    // half deleted, so they are replaced, and reports about the old data no longer count.
     if (member.goal.kind === 'remove') startNewIncarnation(context, member.name);
   }
 }
@@ -85,8 +85,8 @@ function goalOf(context: Context, member: MemberRecord): Goal {
     }
     if (local && predecessors.some((one) => one.member === member.name)) return { kind: 'promise' };
     // On local storage the members follow the candidate as soon as it is being promoted, since its
-    // first commit needs their acknowledgements. If they followed while it lacks WAL and somebody
-    // promoted it by hand, a logger would discard that WAL.
+    // first commit needs their acknowledgements. If they followed earlier, and somebody promoted
+    // the candidate by hand while it still lacked WAL, a logger would discard that WAL.
     if (local && member.role !== 'standby') {
       if (isBeingPromoted(context, candidate)) return followOf(context, member, candidate);
       if (member.goal.kind === 'promise') return { kind: 'promise' };
@@ -175,8 +175,8 @@ function namesFor({ record }: Context, primary: string, term = record.term): str
 /**
  * Whether the group still depends on a member that is no longer in the manifest: the primary, a
  * voter, the candidate of a promotion, and a predecessor whose WAL the candidate has yet to read.
- * Before the group exists this includes its first member, since clients may use that before the
- * leader learns that it is ready.
+ * Before the group exists this includes its first member, since clients may use that member before
+ * the leader learns that it is ready.
  */
 function isNeeded({ record }: Context, name: string): boolean {
   const { primary, promotion, systemIdentifier, voters, voterChange } = record;
@@ -255,6 +255,6 @@ function standbySiteGoal(context: Context, member: MemberRecord): Goal {
   };
 }
 
-/** The slot of the other site, which the leader of this group keeps. */
+/** The slot from which the other site streams. It is kept on the member `record.primary`. */
 const siteSlots = ({ input }: Context): string[] =>
   input.site?.peerSlot == null ? [] : [input.site.peerSlot];

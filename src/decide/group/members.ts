@@ -23,8 +23,8 @@ const REJOIN_MS = 10_000;
 const FAILURES_BEFORE_REINITIALIZING = 3;
 
 /**
- * The leader of a standby site gets this many times longer, since a connection between sites takes
- * longer to recover.
+ * The factor for REJOIN_MS if the member follows the other site, since a connection between sites
+ * takes longer to recover.
  */
 const LEADS_FACTOR = 3;
 
@@ -191,7 +191,7 @@ export function joined(context: Context): boolean {
 export function diverged(context: Context): boolean {
   const { record } = context;
   if (record.primary === null || record.promotion !== null) return false;
-  // Unless the primary has reported its timelines, the record may lack them.
+  // The record's timelines are known to be complete only once the primary has reported its history.
   const known = context.report(record.primary)?.history != null;
   let changed = false;
   for (const member of Object.values(record.members)) {
@@ -248,7 +248,8 @@ export function reinitialize(context: Context): boolean {
     // reinitialized only while the other site has a primary.
     const leads = member.goal.upstream.site !== undefined;
     if (leads && context.input.site?.upstream?.writable !== true) continue;
-    // The upstream may lack a free WAL sender, or a free slot for the member.
+    // New data would not help if the upstream is at fault, as when it has no free WAL sender or
+    // slot.
     const upstream = followedBy(member.goal);
     const refused =
       upstream !== null &&

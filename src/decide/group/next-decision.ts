@@ -6,12 +6,12 @@ import { leaseOverMs, type DecisionInput } from './context.ts';
 
 /** The longest time between two decisions. */
 export const ROUND_MS = 1_000;
-/** During a promotion several time limits end within a second. */
+/** The interval during a promotion, when several timeouts expire within one second. */
 const PROMOTION_ROUND_MS = 100;
 
 /**
- * ms until the next decision is due. That is after ROUND_MS, or earlier if a member has then been
- * silent for long enough to be considered lost.
+ * The milliseconds until the next decision is due. That is after ROUND_MS, or earlier if a member
+ * has then been silent for long enough to be considered lost.
  */
 export function nextDecisionIn({
   spec,

@@ -19,8 +19,8 @@ export const operationRules: Rule[] = [
   { name: 'switchover', apply: (context) => forward(context, 'switchover', switchover) },
   // A promotion that a user requested.
   { name: 'promote', apply: (context) => forward(context, 'promote', promote) },
-  // The same with accepted loss of WAL. It replaces a promotion that can't succeed without that
-  // WAL.
+  // A requested promotion that accepts the loss of unreadable WAL. It replaces a promotion that
+  // can't succeed without that WAL.
   { name: 'promote-accept-loss', apply: promoteAcceptingLoss },
   // The preferred primary keeps up again, so it becomes the primary.
   { name: 'prefer', apply: prefer },
@@ -155,7 +155,7 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
   return false;
 }
 
-/** The logical slots that are to be copied to standbys, and that `to` can't continue with yet. */
+/** The failover slots of the member `from` of which the member `to` has no complete copy yet. */
 function missingSlots(context: Context, from: string, to: string): string[] {
   const slotsOf = (member: string): string[] =>
     (context.report(member)?.logicalSlots ?? []).flatMap(({ name, lasts }) => (lasts ? name : []));
@@ -275,7 +275,7 @@ function restart(context: Context, operation: Of<'restart'>): boolean {
   return false;
 }
 
-/** A standby site has no primary that could hand over. */
+/** Whether there is a replica to switch over to. False on a standby site, which has no primary. */
 const hasReplica = ({ record }: Context): boolean =>
   record.standbySite !== true &&
   Object.values(record.members).some(

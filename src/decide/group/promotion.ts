@@ -10,9 +10,7 @@ import type { Promotion, WalPosition } from '../../model/record.ts';
 
 /** A promotion that takes longer than this is abandoned, and the next candidate is tried. */
 const PROMOTION_MS = 15_000;
-/**
- * Steps of a candidate that may take longer. Their own checks notice when they make no progress.
- */
+/** Steps of a candidate that are exempt from PROMOTION_MS. They detect a stall themselves. */
 const LONG_STEPS: ReadonlySet<string> = new Set(['replaying', 'catching up']);
 /**
  * The pause before the next candidate is tried. It doubles with each failed candidate, up to the
@@ -68,7 +66,7 @@ export function primarySilent(context: Context): boolean {
 }
 
 /**
- * Starts a new term in which `candidate` takes over from the present primary. On local storage this
+ * Starts a new term in which `candidate` takes over from the current primary. On local storage this
  * begins with an election, unless the primary was stopped cleanly and `atLeast` says where its WAL
  * ends.
  */
@@ -224,10 +222,10 @@ export function promoted(context: Context): boolean {
   if (promotion === null) return false;
   const report = context.report(promotion.candidate);
   if (!report?.ready || report.inRecovery !== false || report.term !== term) return false;
-  // An election has to know the timelines of the commits that this primary acknowledges.
+  // Wait for the timeline history: a later election must know the timelines of all commits.
   if (report.timeline !== 1 && report.history === null) return false;
   const { timelines } = context.record;
-  // The history may include timelines of abandoned promotions, which were begun nevertheless.
+  // The history may include timelines that failed candidates began before they were abandoned.
   context.change({
     primary: promotion.candidate,
     promotion: null,

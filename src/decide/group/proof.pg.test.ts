@@ -42,7 +42,7 @@ async function forked(
   };
   const [primary, c, d] = [await standby(), await standby(), await standby()];
   await former.start();
-  // A WAL receiver starts streaming at the beginning of a segment, which lies on both timelines.
+  // A WAL receiver starts streaming at the beginning of a segment, which belongs to both timelines.
   await former.value('select pg_switch_wal()');
   await former.value('insert into kept values (1)');
   await caughtUp(former, primary);
@@ -64,7 +64,7 @@ async function forked(
 const follow = (standby: TestPostgres, primary: TestPostgres, name: string): Promise<void> =>
   set(standby, 'primary_conninfo', `${conninfo(primary)} application_name=${name}`);
 
-/** How often the standby has reached the end of timeline 1, which lies before its own position. */
+/** How often the standby has reached the end of timeline 1, which is before its own position. */
 const rounds = (standby: TestPostgres): number =>
   standby.log.split('End of WAL reached on timeline 1').length - 1;
 

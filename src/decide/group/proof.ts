@@ -24,8 +24,8 @@ export const followerName = (context: Context, member: MemberRecord): string =>
   `${member.name}@${isProven(context, member) ? context.record.term : NO_TERM}`;
 
 /**
- * Has the member's data made again as a new incarnation. They are then taken from a member whose
- * WAL is a prefix of the primary's, so the member is proven.
+ * Has the member reinitialized by increasing its incarnation. The new data come from a member whose
+ * WAL is a prefix of the primary's, so the reinitialized member is proven.
  */
 export function startNewIncarnation(
   context: Context,
@@ -41,8 +41,8 @@ export function startNewIncarnation(
 }
 
 /**
- * After an election: a member is proven if it promised a position on the same timeline as the best
- * one, and no later than that. A member on an older timeline may have WAL from after the fork.
+ * After an election: a member is proven if it promised a position on the same timeline as `best`,
+ * and not beyond `best`. A member on an older timeline may have WAL from after the fork.
  */
 export function proveByPromise(
   context: Context,
@@ -64,9 +64,9 @@ export function carryProofOver(context: Context, term: number): void {
 }
 
 /**
- * Proves the members that are on the same timeline as the member `leading`: PostgreSQL switches to
- * a timeline only where it forks.
- * @returns whether a further member is proven
+ * Proves the members that are on the same timeline as the member `leading`. This is safe because a
+ * standby switches to a timeline only at its fork point.
+ * @returns whether any member was newly proven
  */
 export function proveByTimeline(context: Context, leading: string): boolean {
   const timeline = context.report(leading)?.timeline ?? null;
@@ -84,8 +84,8 @@ export function proveByTimeline(context: Context, leading: string): boolean {
 }
 
 /**
- * A rule. It finds, for example, a member that was down during the election and has reached the
- * primary's timeline since.
+ * The rule that proves members which reach the primary's timeline after the election, for example
+ * because they were down.
  */
 export function proven(context: Context): boolean {
   const { primary, promotion } = context.record;

@@ -36,9 +36,9 @@ export function synchronousNames(voters: readonly string[], primary: string, ter
  * acknowledgements. Then an acknowledged commit is on the primary of its term and on k other
  * voters.
  *
- * Either V - k voters have promised. At least one of them has every acknowledged commit, and the
- * fewer than k others can't acknowledge new ones. Or every member that may have accepted writes has
- * promised. No commit can exist that none of them has.
+ * There are two sufficient conditions. Either V - k voters have promised. At least one of them has
+ * every acknowledged commit, and the fewer than k others can't acknowledge new ones. Or every
+ * member that may have accepted writes has promised. No commit can exist that none of them has.
  */
 export function mayElect(
   voters: readonly string[],

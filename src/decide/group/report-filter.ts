@@ -1,20 +1,17 @@
-/**
- * Which reports matter: whether one differs from the previous one, and whether it is about a
- * current member.
- */
+/** Filters reports: detects those that change nothing, and those about a former member. */
 import { HEARD_MS } from './promotion.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { same } from '../../system/same.ts';
 
-/** How long the upstream has been silent matters only once it may be lost. */
+/** The upstream's silence, which affects decisions only once it has reached HEARD_MS. */
 const silence = ({ heardMs }: MemberReport): number | null =>
   heardMs !== null && heardMs >= HEARD_MS ? heardMs : null;
 
 /** Whether a decision can depend on the difference between the two reports about a member. */
 export const isNews = (before: MemberReport | null | undefined, report: MemberReport): boolean =>
   before == null ||
-  // The position is what changes most often.
+  // Compare the LSN first, because it changes most often.
   before.lsn !== report.lsn ||
   silence(before) !== silence(report) ||
   !same(before, report, 'heardMs');

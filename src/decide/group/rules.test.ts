@@ -617,7 +617,7 @@ describe('the rules of a group', () => {
   });
 });
 
-it('a switchover does not lose logical slots that are to be copied, unless a user wants it', () => {
+it('a switchover does not lose failover slots unless it is forced', () => {
   const requested = (request: OperateRequest): Scene => {
     const scene = new Scene();
     const slots = [
@@ -748,7 +748,7 @@ describe('an election on local storage', () => {
     return scene.report('n1', { goalTerm: 2 });
   }
 
-  it('does not take WAL of a promotion by hand for the most recent', () => {
+  it('does not count WAL written after a promotion by hand as the most recent', () => {
     const scene = new Quorum().add('n3', 'replica').lose();
     const byHand = (begin: string): PromisedPosition => ({
       timeline: 2,
@@ -797,7 +797,7 @@ describe('an election on local storage', () => {
       expect(record.promotion?.acceptAstray).toBeUndefined();
     });
 
-    it('elects it if no other member has that WAL', () => {
+    it('elects the old primary if no other member has the WAL up to the fork', () => {
       const { members } = astray().promise('n2', '0/150').promise('n3', '0/0').wait(2_000);
       expect(members['n1']?.goal).toMatchObject({
         kind: 'promote',
@@ -813,7 +813,7 @@ describe('an election on local storage', () => {
       expect(scene.wait(2_000).promotion?.phase).toBe('promise');
     });
 
-    it('waits if it has not begun a timeline', () => {
+    it('waits if the old primary has not begun a timeline', () => {
       const scene = astray().promise('n2', '0/200').promise('n3', '0/0');
       scene.record!.timelines = forks;
       expect(scene.wait(2_000).promotion?.phase).toBe('promise');
@@ -850,7 +850,7 @@ describe('an election on local storage', () => {
     });
   });
 
-  it('does so even if a logger has the same WAL', () => {
+  it('chooses a member that is to be removed even if a logger has the same WAL', () => {
     const scene = withLeaver();
     const { n1, n2 } = scene.record!.members;
     scene.spec.members['l1'] = memberSpec('l1', { role: 'logger' });
@@ -972,7 +972,7 @@ describe('a request', () => {
   });
 });
 
-it('begins an election while processes of the crashed primary are left, and ends it after them', () => {
+it('begins an election while processes of the crashed primary remain, and completes it after they exit', () => {
   const dying = { ...down(false), pid: 100 };
   const scene = new Quorum().report('n1', dying);
   expect(scene.decide().promotion?.phase).toBe('promise');

@@ -57,7 +57,7 @@ export const RULES: Rule[] = [
   { name: 'primary-down', apply: primaryDown },
   // Neither the primary nor its agent can be reached: fail over.
   { name: 'primary-silent', apply: primarySilent },
-  // A member is healthy for the first time in its present incarnation.
+  // A member is healthy for the first time in its current incarnation.
   { name: 'joined', apply: joined },
   // A member has reached the primary's timeline, so its acknowledgements may count for commits.
   { name: 'proven', apply: proven },
@@ -67,10 +67,10 @@ export const RULES: Rule[] = [
   { name: 'diverged', apply: diverged },
   // Add or remove one voter, or confirm the last such change.
   { name: 'voters', apply: settleVoters },
-  // A member can't follow the primary: its data are made again.
+  // A member can't follow its upstream, so its data are rewound or copied again.
   { name: 'reinitialize', apply: reinitialize },
   ...operationRules,
-  // A replica shares too little with the volume: reclone it when nothing else is in progress.
+  // A replica has too many unshared blocks: reclone it when nothing else is in progress.
   { name: 'reclone-needed', apply: recloneNeeded },
   // Choose the host that archives WAL and the members that it may take the WAL from.
   { name: 'archive', apply: archive },

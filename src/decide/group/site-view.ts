@@ -1,6 +1,7 @@
 /**
- * What the decision about a group knows about the two sites: the role of its own, and the state of
- * the same group on the other one.
+ * The input about the two sites for a group's decision: this site's role, and the state of the same
+ * group on the other site. A group's leader is its primary or, on the standby site, the member that
+ * follows the other site.
  */
 import type { Endpoint, GroupRecord, WalPosition } from '../../model/record.ts';
 
@@ -31,12 +32,12 @@ export interface SiteView {
 }
 
 export interface SiteUpstream {
-  /** The leader of the group there; null while it has none. */
+  /** The group's leader on the other site; null while there is none. */
   endpoint: Endpoint | null;
-  /** Whether it has answered recently and accepts writes. */
+  /** Whether the other site has answered recently, and its leader accepts writes. */
   writable: boolean;
   systemIdentifier: string;
   timelines: GroupRecord['timelines'];
-  /** The highest timeline that was assigned there, whether or not it was begun. */
+  /** The highest timeline that was assigned on the other site, whether or not it was begun. */
   newest: number;
 }

@@ -15,7 +15,7 @@ const upstreamOf = (scene: Scene): string | null => {
 };
 
 describe("a standby's source", () => {
-  it('is the primary if the manifest names none, and the primary has a slot for it', () => {
+  it('is the primary if the manifest names none, and the primary has a slot for the standby', () => {
     const scene = withStandby(null);
     scene.decide();
     expect(upstreamOf(scene)).toBe('n1');
@@ -23,7 +23,7 @@ describe("a standby's source", () => {
   });
 
   it.each(['n2', 'replica'])(
-    'is %s from the start if it has no data yet, and only that member has a slot for it',
+    'is %s from the start for a standby without data, and only the source has a slot for it',
     (source) => {
       const scene = withStandby(source, false);
       scene.decide();
@@ -52,7 +52,7 @@ describe("a standby's source", () => {
     expect(upstreamOf(scene)).toBe('n2');
   });
 
-  it('is the primary if the named member has become that', () => {
+  it('is the primary if the named member has been promoted', () => {
     const scene = withStandby('n1');
     scene.decide();
     expect(upstreamOf(scene)).toBe('n1');
@@ -109,7 +109,7 @@ describe("a standby's source", () => {
     expect(upstreamOf(scene)).toBe('n1');
   });
 
-  it('is never a member that follows it', () => {
+  it('is never a member that follows the standby', () => {
     const scene = withStandby('s2', false).add('s2', 'standby', 's1');
     scene.report('s2', { inRecovery: true, streamingFrom: 'x:1' });
     scene.decide();
@@ -123,7 +123,7 @@ describe("a standby's source", () => {
     const scene = withStandby(null);
     scene.report('s1', { ...down(false), state: 'failed' });
     scene.ask({ kind: 'reclone', group: 'main', members: ['s1'], drainMs: 0 });
-    // Data that may be damaged are copied: a rewind would keep the files that it finds the same.
+    // Data that may be damaged are copied: a rewind would keep the files that seem unchanged.
     expect(scene.decide().members['s1']).toMatchObject({
       incarnation: 2,
       joined: false,

@@ -75,7 +75,7 @@ function follows(context: Context, name: string, source: string): boolean {
   return false;
 }
 
-/** Whether the member runs with its present data and receives WAL. */
+/** Whether the member runs with data of its current incarnation and receives WAL. */
 function isWell(context: Context, name: string): boolean {
   const member = context.member(name);
   const report = context.report(name);

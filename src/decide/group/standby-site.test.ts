@@ -173,7 +173,7 @@ describe('a group whose site becomes the standby site', () => {
     });
   });
 
-  test('otherwise stops members that may have accepted writes, and rewinds them once the other site has a primary', () => {
+  test('without a hand-over, stops members that may have accepted writes, and rewinds them once the other site has a primary', () => {
     const scene = new Scene();
     scene.site = view({ upstream: upstream({ writable: false }) });
     scene.decide();

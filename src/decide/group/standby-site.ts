@@ -24,8 +24,8 @@ import type { MemberRecord } from '../../model/record.ts';
 const LEADER_MS = 3_000;
 
 /**
- * Begins the record of a group as a copy of the same group on the other site. Returns false while
- * that group is not known.
+ * Initializes the record of a group as a copy of the same group on the other site. Returns false
+ * while that group is not known.
  */
 export function beginStandby(context: Context): boolean {
   const upstream = context.input.site?.upstream ?? null;
@@ -140,8 +140,8 @@ export function takeOverSite(context: Context): boolean {
 /**
  * The voters when this site becomes the primary one after a hand-over. They have not acknowledged
  * anything yet, so all members that keep up may vote from the first commit on. After the loss of
- * the other site there are none: commits should not wait for members that may be missing, and
- * voters are added one by one.
+ * the other site there are no initial voters: commits should not wait for members that may be
+ * missing, and voters are added one by one.
  */
 function firstVoters(context: Context, candidate: string): string[] {
   const { record, spec } = context;
@@ -159,8 +159,8 @@ function firstVoters(context: Context, candidate: string): string[] {
 }
 
 /**
- * Replaces a leader that has been down for a while, or that neither its agent nor any member
- * reports about. A leader whose data are being rewound or copied is not considered lost.
+ * Replaces a leader that has been down for a while, or whose agent is silent while no member
+ * streams from the leader. A leader whose data are being rewound or copied is not considered lost.
  */
 export function leaderLost(context: Context): boolean {
   const { record, spec } = context;

@@ -6,8 +6,8 @@ import type { GroupRecord, TimelineFork, WalPosition } from '../../model/record.
 type Timelines = GroupRecord['timelines'];
 
 /**
- * `known` with the forks of `begun`, which come from a primary and replace different ones, oldest
- * first. Returns the same object if nothing changes.
+ * Merges the forks that a primary reports (`begun`) into `known`, oldest first. If both contain a
+ * timeline, `begun` wins. Returns `known` itself if nothing changes.
  */
 export function withTimelines(known: Timelines, begun: Timelines): Timelines {
   const others = known.filter((one) => !begun.some(({ timeline }) => timeline === one.timeline));
@@ -16,8 +16,8 @@ export function withTimelines(known: Timelines, begun: Timelines): Timelines {
 }
 
 /**
- * A rule. Records the timelines of the present primary, which may have begun before this cluster
- * existed, or those of the other site. Members with WAL of other timelines can't follow.
+ * The rule that records the timelines of the current primary, which may have begun before this
+ * cluster existed, or those of the other site. Members with WAL of other timelines can't follow.
  */
 export function learnTimelines(context: Context): boolean {
   const { record, input } = context;
@@ -47,7 +47,8 @@ export function beforeStraying(timelines: Timelines, forks: readonly TimelineFor
 /**
  * The timeline that forked before `position`, if there is one. WAL beyond that fork on an older
  * timeline was abandoned. All newer timelines are checked, because a timeline need not be the child
- * of the one before it: without a quorum, its first primary may never have received that.
+ * of the one before it: without a quorum, the promoted member may never have received the preceding
+ * timeline.
  */
 export const forkBefore = (
   timelines: Timelines,
@@ -76,10 +77,9 @@ export function newestTimeline(record: GroupRecord, seen: Readonly<Record<string
  */
 export function nextTimeline({ record, input }: Context): number {
   const newest = Math.max(newestTimeline(record, input.seen), input.site?.upstream?.newest ?? 1);
-  // A promotion by hand takes the next number, and may go unnoticed. The promoted member is
-  // recognized later, but a standby that has streamed from it is recognized only by that number.
-  // Any standby can be affected: one that streams from the primary stays connected to that server
-  // when it becomes a replica.
+  // Skip the number that a replica would use if somebody promoted it by hand. The replica is detected
+  // later in any case, but a standby that has streamed from it can be detected only by that number.
+  // This includes standbys of the old primary, which stay connected when it becomes a replica.
   const hasStandby = Object.values(record.members).some(({ role }) => role === 'standby');
   const next = newest + (hasStandby ? 2 : 1);
   return input.site === null || next % 2 === input.site.side ? next : next + 1;

@@ -37,8 +37,8 @@ function begin(context: Context, primary: string): boolean {
 }
 
 /**
- * Starts a change of the voters from `voters` to `to`. It has its own number, so that what the
- * primary reports about an earlier change does not count for it.
+ * Starts a change of the voters from `voters` to `to`. Each change is numbered, so that the
+ * primary's report about an earlier change can't confirm this one.
  */
 function change(context: Context, voters: string[], to: string[]): void {
   const number = context.record.voterChanges + 1;
@@ -60,7 +60,7 @@ function nextVoters(context: Context, primary: string): string[] | null {
   const added = Object.keys(record.members)
     .sort()
     .find((name) => !voters.includes(name) && wanted(name) && keepsUp(context, name, primary));
-  // Not in the decision that has just taken this addition back.
+  // Wait for the next decision, so that an addition that was just reverted is not repeated at once.
   if (added !== undefined && context.heldFor(`add-voter:${added}`, true) > 0)
     return [...voters, added].sort();
   const gone =
@@ -88,9 +88,9 @@ function keepsUp(context: Context, name: string, primary: string): boolean {
 }
 
 /**
- * Confirms a change of the voters. For this the primary has to wait for the new set (its
- * synchronous_standby_names say so), and an LSN from after that moment must be on as many of the
- * new set as a commit needs. Then all WAL that the old set acknowledged is there as well.
+ * Confirms a change of the voters. The primary's synchronous_standby_names must name the new set,
+ * and an LSN from after they took effect must be on as many new voters as a commit needs. Those
+ * voters then also have all WAL that the old set acknowledged.
  */
 function confirm(context: Context, primary: string): boolean {
   const { record, spec } = context;
@@ -128,7 +128,7 @@ function confirm(context: Context, primary: string): boolean {
       return true;
     }
   }
-  // Only an addition is taken back. A removal has no time limit, since the member that is to go may
+  // Only an addition is reverted. A removal has no time limit, since the member being removed may
   // never answer again.
   const adds = under.to.some((name) => !record.voters.includes(name));
   if (!adds || context.heldFor(`voters:${under.to.join()}`, true) < spec.membershipTimeoutMs)

@@ -1,4 +1,4 @@
-/** What a site tells the other one, computed from its documents, records and reports. */
+/** The state that a site reports to the other site, computed from its records and reports. */
 import { FRESH_MS, type Seen } from '../group/context.ts';
 import { newestTimeline } from '../group/timelines.ts';
 import type { GroupRecord, WalPosition } from '../../model/record.ts';

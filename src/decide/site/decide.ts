@@ -41,13 +41,13 @@ export interface SiteInput {
   /** The id of this cluster. */
   self: string;
   /**
-   * The other site's newest answer. It may be old, since a site never goes back on what it has said
-   * in an epoch.
+   * The other site's newest answer. An old answer is safe to use, since a site never retracts what
+   * it has stated in an epoch.
    */
   answer: SiteAnswer | null;
   /** The groups in the manifest. */
   groups: Readonly<Record<string, GroupFacts>>;
-  /** ms, monotonic */
+  /** In milliseconds, on a monotonic clock. */
   now: number;
   timers: Timers;
 }
@@ -85,8 +85,8 @@ type Transition = (
 
 /** The transitions. The first one that applies is carried out. */
 const TRANSITIONS: Transition[] = [
-  // The other site does not know this one any more. If this site is the primary one, it continues
-  // without a second site. A standby site does not, since it would begin to accept writes.
+  // The other site has detached from this one. A primary site then detaches as well. A standby site
+  // does not, since it would begin to accept writes.
   ({ own, answer }) => {
     if (answer === null || answer.site !== null || own.role !== 'primary') return null;
     return {

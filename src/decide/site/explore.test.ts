@@ -131,7 +131,7 @@ test('switchovers, cancellations, crashes and failed shutdowns lose no acknowled
   expect([...outcomes].sort()).toEqual(['primary/standby', 'standby/primary', 'standby/standby']);
 }, 120_000);
 
-test('the same holds when one site has taken over and the other does not know it yet', () => {
+test('safety holds when one site has taken over and the other does not know it yet', () => {
   let world = founded({
     writes: 1,
     requests: 2,

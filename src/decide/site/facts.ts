@@ -21,8 +21,7 @@ export function factsOf(
   )
     return unknown;
   if (report.pid === null) {
-    // The agent reads how the server went down, and where its WAL ends, a moment after it has
-    // noticed.
+    // `cleanStop` and `stoppedAt` may still be null: the agent reads them shortly after the exit.
     if (report.cleanStop === false) return { ...unknown, state: 'failed' };
     const stopped =
       leader.goal.kind === 'stop' &&

@@ -10,8 +10,8 @@ import { offer, type GroupFacts } from './decide.ts';
 import { nextEpoch } from './document.ts';
 
 /**
- * How much WAL the other site may lack when a switchover begins, bytes. It receives the rest before
- * it takes over.
+ * How many bytes of WAL the other site may lack when a switchover begins. That site receives the
+ * rest before it takes over.
  */
 const LAG = 16 * 1024 * 1024;
 
@@ -79,7 +79,7 @@ export function switchover(ask: Ask, to: string): SwitchoverAct {
   };
 }
 
-/** The default target of a switchover: the present standby site. */
+/** The default target of a switchover: the current standby site. */
 export const otherSite = ({ own, self }: Ask): string =>
   own.role === 'primary' || own.handOver !== null ? own.peer.cluster : self.cluster;
 
@@ -91,7 +91,7 @@ function refuseUnready({ own, answer, groups }: Ask): void {
     throw new PgorbitError('unsafe', why, { hint });
   };
   if (answer === null) refuse(`${cluster} cannot take over: it does not answer`);
-  // A site that does not know the present epoch may still be waiting for the result of its own
+  // A site that does not know the current epoch may still be waiting for the result of its own
   // hand-over.
   if (answer?.site?.role !== 'standby' || answer.site.epoch !== own.epoch)
     refuse(`${cluster} cannot take over: it is not a standby site of this cluster at the moment`);
@@ -112,9 +112,7 @@ function refuseUnready({ own, answer, groups }: Ask): void {
   }
 }
 
-/**
- * How much WAL `there` lacks compared with `here`, bytes; Infinity if one of the two is unknown.
- */
+/** How many bytes of WAL `there` is behind `here`; Infinity if either position is unknown. */
 export const lag = (here: WalPosition | null, there: WalPosition | null): number =>
   here === null || there === null
     ? Infinity

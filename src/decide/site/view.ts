@@ -3,13 +3,13 @@ import type { SiteView } from '../group/site-view.ts';
 import type { SiteAnswer, SiteDocument } from '../../model/site.ts';
 import { siteFollowerName, siteSlotName } from './document.ts';
 
-/** An older answer no longer describes the present state. */
+/** An answer older than this may no longer describe the other site's current state. */
 const ANSWER_FRESH_MS = 3_000;
 
 /** The other site's last answer and the time at which it arrived. */
 export interface Heard {
   answer: SiteAnswer;
-  /** ms, on this agent's monotonic clock */
+  /** In milliseconds, on this agent's monotonic clock. */
   at: number;
 }
 

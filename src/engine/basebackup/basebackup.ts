@@ -19,9 +19,9 @@ export interface BaseBackupOptions {
   source: Pick<ConnectOptions, 'host' | 'port' | 'user' | 'applicationName' | 'remoteTls'> & {
     password: string;
   };
-  /** The target folder. It is missing or empty, and its parent exists. */
+  /** The target folder. It must be missing or empty, and its parent must exist. */
   dir: string;
-  /** If given, receives the files instead of `dir`. */
+  /** If given, the files are written to this target, and `dir` is ignored. */
   target?: BackupTarget;
   /** With `spread`, the backup waits for a checkpoint that takes up to checkpoint_timeout. */
   checkpoint: 'fast' | 'spread';
@@ -29,8 +29,8 @@ export interface BaseBackupOptions {
   rate: number | null;
   /**
    * If true, the backup includes the WAL that makes it consistent, and a temporary slot keeps this
-   * WAL on the source until then. If false, the caller keeps the WAL with a slot, and the copy
-   * streams it when it starts.
+   * WAL on the source until it is sent. If false, the caller keeps the WAL with a slot, and the
+   * copy streams it when it starts.
    */
   wal: boolean;
   label: string;
@@ -171,7 +171,7 @@ async function beginBackup(options: BaseBackupOptions, client: ReplicationClient
       checksums: CHECKSUMS,
       incremental: parentManifest !== undefined,
       major,
-      // Before 17, PostgreSQL takes Citus's temporary files in base/ for damaged tables, and fails.
+      // Before 17, PostgreSQL mistakes Citus's temporary files in base/ for damaged tables.
       skipsPageChecksums: major < 17 && (await hasLoadedCitus(client)),
     }),
   );
@@ -184,7 +184,7 @@ async function beginBackup(options: BaseBackupOptions, client: ReplicationClient
   return parseBegin(answer.rows);
 }
 
-/** Asking for the setting by name would leave an error in the log of a server without Citus. */
+/** Uses SHOW ALL, because SHOW citus.version would log an error on a server without Citus. */
 async function hasLoadedCitus(client: ReplicationClient): Promise<boolean> {
   const answer = await client.command('SHOW ALL');
   return 'rows' in answer && answer.rows.flat().includes('citus.version');

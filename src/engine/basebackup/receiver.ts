@@ -36,7 +36,7 @@ export class Receiver {
   readonly #received = new Map<string, Received>();
   #bytes = 0;
   #tar: TarReader | null = null;
-  /** The path of the present archive's contents: empty, or a tablespace's folder with a final `/`. */
+  /** The prefix for paths in the current archive: empty, or `pg_tblspc/OID/` for a tablespace. */
   #prefix = '';
   readonly #folders = new Set<string>();
   #manifest: Buffer[] | null = null;
@@ -151,7 +151,7 @@ export class Receiver {
     this.#tar = null;
   }
 
-  /** Each tablespace has an archive of its own. The last archive may contain its folder again. */
+  /** Creates a folder only once: base.tar may list the folder of a tablespace a second time. */
   #folder(path: string): void {
     if (this.#folders.has(path)) return;
     this.#folders.add(path);

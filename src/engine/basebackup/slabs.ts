@@ -1,7 +1,7 @@
 /**
- * Reuses the memory for data that wait to be written, because new memory costs page faults and
- * garbage collection. The data of one file are contiguous within a slab and aligned to pages in the
- * same way as in the file, so that the kernel can copy whole pages.
+ * Buffers data that wait to be written in large reusable blocks of memory (slabs), because new
+ * memory costs page faults and garbage collection. Within a slab, the data of one file are
+ * contiguous and have the same page alignment as in the file, so the kernel can copy whole pages.
  */
 
 const SLAB_BYTES = 512 * 1024;
@@ -32,8 +32,8 @@ export class Slabs {
 
   /**
    * Copies `bytes`, or as many of them as fit, and returns the memory that holds them until it is
-   * released. If `behind` was the last copy and its slab has space left, the result is `behind`
-   * extended by the new bytes.
+   * released. If `behind` is the result of the previous call and its slab has space left, the
+   * result is `behind` extended by the new bytes.
    */
   copy(bytes: Uint8Array, behind: Buffer | undefined): Buffer {
     const goesOn =
@@ -46,7 +46,6 @@ export class Slabs {
     return memory.subarray(goesOn ? behind.byteOffset - memory.byteOffset : used, used + length);
   }
 
-  /** Releases the memory of `piece`. */
   release(piece: Buffer): void {
     const slab = this.#byMemory.get(piece.buffer)!;
     slab.held -= piece.length;

@@ -10,7 +10,7 @@ export interface BackupTarget {
   readonly folders?: string[];
   /** Prepares the destination. Throws if it is not empty. */
   prepare(): Promise<void>;
-  /** See TreeWriter for the parameters. */
+  /** Starts writing. Calls `onWritten` when the backlog shrinks, `onFailure` on the first error. */
   open(onWritten: () => void, onFailure: (error: unknown) => void): Tree;
   /** Resolves when everything written is durable. */
   sync(): Promise<void>;
@@ -18,7 +18,7 @@ export interface BackupTarget {
   seal(manifest: Buffer): Promise<void>;
 }
 
-/** Paths are relative. Each character stands for one byte (Latin-1). */
+/** Writes files and folders. Paths are relative, with one character for each byte (Latin-1). */
 export interface Tree {
   /**
    * The source is paused when the backlog reaches `most`, and resumed when it has fallen to

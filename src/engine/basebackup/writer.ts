@@ -21,8 +21,8 @@ const FILES_AT_ONCE = 2;
  */
 const WRITE_BACK_BYTES = 32 * 1024 * 1024;
 /**
- * Roughly the memory that an open file needs besides its data. It limits the number of waiting
- * empty files.
+ * Roughly the memory that an open file needs besides its data. Adding this to the backlog limits
+ * the number of empty files that can wait to be written.
  */
 const FILE_COST = 4096;
 /**
@@ -145,7 +145,7 @@ export class TreeWriter implements Tree {
     }
   }
 
-  /** Never rejects. */
+  /** Flushes the file. Never rejects: an error is passed to `onFailure`. */
   async #writeBack(handle: FileHandle): Promise<void> {
     this.#writesBack = true;
     try {

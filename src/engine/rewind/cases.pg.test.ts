@@ -116,7 +116,7 @@ describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
       await next.start();
       await caughtUp(old, next);
       await caughtUp(old, ahead);
-      // This makes a restartpoint. Later checkpoints are only replayed.
+      // This creates a restartpoint. Later checkpoints are only replayed.
       await ahead.value('checkpoint');
       await work(old, 41, 6, { checkpoints: true });
       await old.value('checkpoint');
@@ -178,8 +178,8 @@ describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
     expect(await rewindTo(next, old)).toMatchObject({ how: 'rewound', from: 2, to: 1 });
     await follow(next, old);
     await expectSame(next, old);
-    // The new timeline 2 forks at a different position than the first one, of which nothing is
-    // left.
+    // This promotion creates timeline 2 again, at another position. The rewind has removed all
+    // traces of the earlier timeline 2.
     await promote(next);
     await work(next, 53, 8, { checkpoints: true });
     await work(old, 54, 8, { checkpoints: true });

@@ -81,7 +81,7 @@ export class ChangedBlocks implements Changes {
   #last: { path: string; blocks: Set<number> } = { path: '', blocks: new Set() };
   readonly #version: string;
 
-  /** @param version see blockFile() */
+  /** @param version the name of PostgreSQL's version folder in each tablespace */
   constructor(version: string) {
     this.#version = version;
   }

@@ -21,7 +21,7 @@ export function backupLabel(start: StartPoint, segmentSize: number, now: Date): 
   ].join('\n');
 }
 
-/** The source's control file for the target (like perform_rewind and update_controlfile). */
+/** Builds the target's pg_control from the source's (like perform_rewind, update_controlfile). */
 export function rewoundControl(
   source: Buffer,
   end: { timeline: number; lsn: Lsn },

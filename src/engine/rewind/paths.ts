@@ -81,8 +81,8 @@ export function isExcluded(path: string): boolean {
 }
 
 /**
- * Whether the target keeps its own version of this file: pgorbit's own files, the rules for
- * authentication, and standby.signal. The control file and pg_wal are handled separately.
+ * Whether the target keeps its own version of this file: pgorbit's own files, pg_hba.conf, and
+ * standby.signal. The control file and pg_wal are handled separately.
  */
 export function isTargetsOwn(path: string): boolean {
   return (

@@ -145,7 +145,7 @@ describe('paths', () => {
     expect(blockFile({ tablespace, database, relation, block }, 'PG_15_1')).toEqual(expected);
   });
 
-  it('of main forks are distinguished from all others', () => {
+  it('are recognized as relation files only for the main fork', () => {
     for (const path of [
       'base/5/16384',
       'base/5/16384.12',

@@ -1,6 +1,7 @@
 /**
  * Makes a diverged member follow its new primary again without copying all data. This is the
- * algorithm of pg_rewind, which the embedded PostgreSQL lacks.
+ * algorithm of pg_rewind, which the embedded PostgreSQL lacks. As in pg_rewind, the member is
+ * called the target, and the new primary the source.
  *
  * Unlike pg_rewind, this does not need to start and stop a crashed server first. A page is never
  * written before its WAL is flushed, so the WAL up to its last valid record contains every block
@@ -86,8 +87,8 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
   const source = new RewindSource(options.source, options.sourceName);
   const control = await readControlFile(dataDir);
   const timeline = await source.timeline();
-  // This must be read before any other file of the source, whose files are then at least as new as
-  // this checkpoint.
+  // The source's control file must be read first, so that all files read later are at least as new
+  // as the checkpoint in it.
   const sourceControl = (await source.control()).data;
   await checkTarget(dataDir, control, sourceControl, options.sourceName);
 
@@ -195,13 +196,13 @@ async function perform(
   const { dataDir, signal } = options;
   const mode = ((await stat(dataDir)).mode & 0o040) !== 0 ? 0o640 : 0o600;
   const onProgress = (done: number): void => options.onProgress({ done, total: plan.bytes });
-  // Standbys may not create tablespaces (tablespaces.ts).
+  // pg_tblspc is read-only on a standby (tablespaces.ts), but the copy may have to write there.
   await chmod(join(dataDir, 'pg_tblspc'), 0o700);
   const bytes = await copyFiles({ dataDir, source, plan, mode, onProgress, signal });
   const { timeline } = cut.history;
   const finished = await stillThere(source, sourceControl, timeline, cut.segmentSize);
   await syncTree(dataDir);
-  // The label is written first. It tells a later attempt that this one was not completed.
+  // The label precedes the changes to WAL and pg_control, so a later rewind detects a crash here.
   await writeDurably(
     join(dataDir, 'backup_label'),
     backupLabel(start, cut.segmentSize, new Date()),
@@ -219,9 +220,9 @@ async function perform(
 
 /**
  * Determines where replay has to start, given that the data directory now contains files from both
- * sides. This is `own`, or the source's restartpoint if that is older, because the source may not
- * have flushed its later changes. If the member no longer has the WAL from there, the source makes
- * a checkpoint.
+ * sides. This is the member's checkpoint `own`, or the source's restartpoint if that is older,
+ * because the source may not have flushed its later changes. If the member no longer has the WAL
+ * from there, the source performs a checkpoint.
  */
 async function startForBoth(
   reader: SegmentReader,

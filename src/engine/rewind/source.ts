@@ -53,8 +53,8 @@ export type AskSource = (
 ) => Promise<Record<string, unknown>[]>;
 
 /**
- * Whether the path is below the data directory. Since the agent is a superuser, PostgreSQL would
- * read other files too.
+ * Whether the path is inside the data directory. This must be checked, because PostgreSQL lets a
+ * superuser such as the agent read files outside it too.
  */
 const isBelow = (path: unknown): boolean =>
   typeof path === 'string' && !path.startsWith('/') && !path.split('/').includes('..');
@@ -111,7 +111,7 @@ export class RewindSource {
     return bytes?.toString('utf8') ?? null;
   }
 
-  /** The control file. It is read again if the server was writing it. */
+  /** Reads the control file, and retries if a concurrent write made its checksum wrong. */
   async control(): Promise<{ data: ControlData; bytes: Buffer }> {
     for (let left = 10; ; left--) {
       const [bytes] = await this.read([{ path: 'global/pg_control', offset: 0, length: 8192 }]);
@@ -127,9 +127,7 @@ export class RewindSource {
     }
   }
 
-  /**
-   * Makes a checkpoint: everything that the source has replayed or written so far is then on disk.
-   */
+  /** Runs a checkpoint, which flushes everything that the source has replayed or written so far. */
   async checkpoint(): Promise<void> {
     await this.#query('checkpoint');
   }
@@ -138,7 +136,7 @@ export class RewindSource {
   async insertEnd(segmentSize: number): Promise<Lsn> {
     const [row] = await this.#query<{ lsn: string }>('insert');
     const lsn = parseLsn(row!.lsn);
-    // If the last record fills a page, the function returns the position after the next page's
+    // If the last record fills a page, PostgreSQL returns the position after the next page's
     // header. A replica never reports that position as replayed before there is another record, and
     // would therefore never become consistent.
     const header = segmentOffset(lsn, segmentSize) === LONG_HEADER ? LONG_HEADER : SHORT_HEADER;
@@ -159,7 +157,7 @@ export class RewindSource {
 
   /**
    * The files and folders of the source, without the contents of pg_wal.
-   * @param version the folder of this PostgreSQL in each tablespace
+   * @param version the name of PostgreSQL's version folder in each tablespace
    */
   async list(version: string): Promise<Listing> {
     const rows = await this.#query<{ path: string; size: number; isdir: boolean }>('list', [

@@ -49,8 +49,8 @@ export async function checkTarget(
 /**
  * Lists all files and folders, without the contents of pg_wal. Throws `unsafe` for symbolic links,
  * except pg_wal and the links to this member's tablespaces, which count as folders.
- * @param version the folder of this PostgreSQL in each tablespace. Other files there may belong to
- * the user.
+ * @param version the name of PostgreSQL's version folder in each tablespace. Only this folder is
+ * listed, because other files in the location may belong to the user.
  */
 export async function listTarget(dataDir: string, version: string): Promise<Listing> {
   const listing = new Map<string, number | null>();

@@ -1,6 +1,6 @@
 /**
- * Evaluates the target's own WAL: the checkpoint from which to replay, the end of the WAL, and the
- * blocks that it changed.
+ * Reads the WAL of the member that is being rewound (the target) to find the checkpoint from which
+ * to replay, the end of the WAL, and the changed blocks.
  */
 import { join } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';

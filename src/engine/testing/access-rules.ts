@@ -9,7 +9,7 @@ export const VALID = [
   'host all "a#b" .example.org trust',
   'host all all 0.0.0.0/0 radius radiusservers="10.0.0.1" radiussecrets=secret',
 ];
-/** With the messages of checkHbaRule(). */
+/** Invalid rules, each with the message that checkHbaRule() returns for it. */
 export const INVALID: [rule: string, message: string][] = [
   ['', 'the rule is empty'],
   ['hots all all all trust', '`hots` is not a connection type'],

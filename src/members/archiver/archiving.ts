@@ -91,21 +91,18 @@ export function s3Environment(
 export interface ReportInput {
   group: string;
   host: string;
-  /** The number of the assignment that this host has. */
+  /** The epoch in which this host was assigned to archive. */
   epoch: number;
   pid: number | null;
   /** The last status that the archiver has written, perhaps under an earlier assignment. */
   status: ArchiverStatus | null;
   /** Why the archiver does not run. */
   error: ErrorReport | null;
-  /** ms since 1970 */
+  /** Milliseconds since 1970. */
   now: number;
 }
 
-/**
- * If the last status is older than this, the process hangs, for example because its disk does not
- * answer. ms
- */
+/** If the last status is older than this, the process is considered hung, for example on I/O. */
 const SILENT_MS = 15_000;
 
 export function reportOf({
@@ -145,15 +142,15 @@ export function progressOf(of: ArchiveProgress | null): ArchiveProgress {
 }
 
 /**
- * How far the archive is behind, ms. While the archiver streams, its own status says so; otherwise
- * the value grows with time.
+ * How far the archive is behind, in milliseconds. While the archiver streams, its own status gives
+ * the value; otherwise the value grows with time.
  */
 function behind(status: ArchiverStatus | null, lives: boolean, now: number): number | null {
   if (status?.currentAt == null) return null;
   return Math.max(0, (lives && status.state === 'streaming' ? status.at : now) - status.currentAt);
 }
 
-/** An interruption that ends within this time, such as a failover, is not reported as an event. ms */
+/** An interruption shorter than this, such as a failover, is not reported as an event. */
 const PATIENCE_MS = 5_000;
 
 /** Remembers which events of an archiver were reported, so that none is reported twice. */
@@ -163,7 +160,7 @@ export class ArchiveEvents {
   #troubledSince: number | null = null;
   #gap = '';
 
-  /** @param now ms, monotonic */
+  /** @param now the time of a monotonic clock, in milliseconds */
   next(report: ArchiveReport, to: string, now: number): EventDraft[] {
     return [
       ...this.#troubles(report, to, now),

@@ -1,5 +1,5 @@
 /**
- * Runs the archiver of one group on this host. Its process keeps running when the agent ends, and
+ * Runs the archiver of one group on this host. Its process keeps running when the agent exits, and
  * the next agent finds it by its folder.
  */
 import { mkdir, rm } from 'node:fs/promises';
@@ -45,7 +45,7 @@ export const archivesDir = (home: string, cluster: string, host: string): string
   join(agentDir(home, cluster, host), 'archive');
 
 const LOOK_MS = 500;
-/** If a process ends sooner than this after its start, the next start is delayed. ms */
+/** If a process exits sooner than this after its start, the next start is delayed. */
 const LONG_MS = 10_000;
 
 export class ArchiverRunner {

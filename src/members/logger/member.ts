@@ -1,6 +1,7 @@
 /**
- * A logger on its host: its folder, its process, and the control connection to the process. The
- * next step is decided in next-step.ts, and the loop is in runner.ts.
+ * A logger (a member that stores only WAL) on its host: its folder, its process, and the control
+ * connection to the process. The next step is decided in next-step.ts, and the loop is in
+ * runner.ts.
  */
 import { join } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
@@ -22,12 +23,12 @@ export type LoggerEnvironment = Pick<
 >;
 
 /**
- * Timeout of a request for the logger's status, ms. A logger that does not answer may be waiting
- * for its disk, and is asked again in the next round.
+ * Timeout of a request for the logger's status. A logger that does not answer may be waiting for
+ * its disk, and is asked again in the next round.
  */
 const STATUS_MS = 2_000;
 
-/** What the agent asks of the process. */
+/** The requests that the agent sends to the logger's process. */
 export type LoggerRequests = Pick<
   LoggerClient,
   'status' | 'holds' | 'configure' | 'follow' | 'promise'
@@ -47,7 +48,7 @@ export class LoggerMember {
   holds: string[] | null = null;
   /** When the process was started or adopted, according to the machine's clock. */
   since = 0;
-  /** True if the process is being stopped, or was stopped: its end is then expected. */
+  /** True if the process is being stopped, or was stopped: its exit is then expected. */
   stopping = false;
   readonly #client: LoggerRequests;
   readonly #quick: LoggerRequests;
@@ -80,7 +81,7 @@ export class LoggerMember {
     return join(this.place.homeDir, 'logger.json');
   }
 
-  // ------------------------------------------------------------------ looking
+  // ------------------------------------------------------------------ observing
 
   /** Takes over a logger that an earlier agent left running. */
   async adopt(): Promise<void> {
@@ -164,7 +165,7 @@ export class LoggerMember {
     this.#told = text;
   }
 
-  /** @param paths as the logger's operating-system user reaches them */
+  /** @param paths the paths as seen by the logger's operating-system user */
   #wanted(paths: { dir: string; control: string }): LoggerFile {
     const { cluster, group, member } = this.place;
     return loggerFile(
@@ -329,8 +330,8 @@ export class LoggerMember {
     process.release();
     this.process = null;
     this.status = null;
-    // The next start does not find the flushed part of an incomplete WAL record again, so the
-    // position may be lower then: ask for it again.
+    // A restart discards an incomplete WAL record even if part of it was flushed, so the position
+    // may decrease. The promised position must therefore be read again.
     this.promised = null;
     this.#running = null;
     this.#told = null;

@@ -48,10 +48,7 @@ export interface Facts {
    */
   answeredTerm: number;
   following: Following | null;
-  /**
-   * True if, since the agent's start, the orders were once known to be the newest that a majority
-   * of the agents has.
-   */
+  /** Whether the agent has received up-to-date orders at least once since it started. */
   current: boolean;
 }
 
@@ -85,7 +82,7 @@ const refused = (message: string, hint?: string): Step => ({
 export function nextStep(input: StepInput): Step {
   const { goal, facts, member } = input;
   // An agent that has just started may have outdated orders, for example from before the folder was
-  // made.
+  // created.
   if (!facts.current || (facts.data !== null && facts.data.incarnation > member.incarnation))
     return waiting;
   switch (goal.kind) {
@@ -114,7 +111,7 @@ export function nextStep(input: StepInput): Step {
 }
 
 /**
- * Following requires a folder of the present incarnation, a running process in it, and the right
+ * Following requires a folder of the current incarnation, a running process in it, and the right
  * upstream, in this order.
  */
 function follow({ facts, member, term }: StepInput, goal: Extract<Goal, { kind: 'follow' }>): Step {
@@ -174,7 +171,7 @@ function promise({ facts, member, term }: StepInput): Step {
   return facts.answeredTerm === term ? reached : { do: 'promise' };
 }
 
-/** The step that is needed until the process answers; null if it answers. */
+/** The next step towards a process that answers requests; null if it already does. */
 function running(facts: Facts): Step | null {
   if (facts.process === 'none') return { do: 'start' };
   // Complete a stop that was begun for an earlier goal.

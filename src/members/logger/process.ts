@@ -23,12 +23,9 @@ import type { LoggerFile } from '../../wal/logger/main.ts';
 export type LoggerProcess = Companion;
 
 export interface StartOptions {
-  /**
-   * The configuration file that the logger's main.ts reads, as the logger's operating-system user
-   * reaches it.
-   */
+  /** The path of the configuration file, as seen by the logger's operating-system user. */
   configFile: string;
-  /** The control socket, as the agent reaches it. */
+  /** The path of the control socket, as seen by the agent. */
   control: string;
   /** The agent opens this file for the logger, so it may be where the logger's user can't write. */
   logFile: string;
@@ -103,6 +100,6 @@ export async function adoptLogger(dir: string, account: Account): Promise<Logger
 /**
  * Stops the logger with SIGTERM, and with SIGKILL after ten seconds. The WAL that it has
  * acknowledged is durable in both cases.
- * @throws `operation-failed` if the process does not end even after SIGKILL
+ * @throws `operation-failed` if the process does not exit even after SIGKILL
  */
 export const stopLogger = (logger: LoggerProcess): Promise<void> => stopCompanion(logger, WHAT);

@@ -8,11 +8,11 @@ import { LoggerMember, type LoggerEnvironment } from './member.ts';
 import { nextStep, type Facts, type Step } from './next-step.ts';
 import { reportOf } from './report.ts';
 
-/** Pause between rounds when the goal is reached, ms. */
+/** The pause between rounds when the goal is reached. */
 const IDLE_MS = 1_000;
-/** Pause between rounds while the process connects to its upstream, which it does by itself. ms */
+/** Pause between rounds while the process connects to its upstream, which it does by itself. */
 const CONNECTING_MS = 200;
-/** A process that ends after this time has not failed at its start. ms */
+/** A process that exits sooner than this after its start counts as a failed start. */
 const LONG_MS = 10_000;
 
 type Doing = Exclude<Step, { do: 'nothing' }>;
@@ -20,7 +20,7 @@ type Doing = Exclude<Step, { do: 'nothing' }>;
 export class LoggerRunner extends MemberLoop<Facts, Doing> {
   readonly member: LoggerMember;
   /**
-   * How many times in a row the process ended soon after its start. The next start is delayed
+   * How many times in a row the process exited soon after its start. The next start is delayed
    * accordingly.
    */
   #deaths = 0;
@@ -102,7 +102,7 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
       return inStep(IDLE_MS, this.clock.now());
     }
     // A full disk needs an administrator and is reported as an event. Other errors, such as an
-    // upstream that is still starting, usually pass and are only shown in the status.
+    // upstream that is still starting, are usually transient and are only shown in the status.
     if (upstream?.state === 'disk-full' && upstream.error !== null) this.complain(upstream.error);
     else
       this.error =
@@ -112,7 +112,7 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
     return Math.max(CONNECTING_MS, this.pause());
   }
 
-  /** The process has ended. */
+  /** Called when the process has exited. */
   #died(): void {
     const { member } = this;
     if (!member.stopping) {

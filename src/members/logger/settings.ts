@@ -10,7 +10,7 @@ import type { MemberRecord } from '../../model/record.ts';
 import type { Account, LoggerSettings } from '../../model/spec.ts';
 import type { MemberTls } from '../postgres/credentials.ts';
 
-/** Maximum interval between keepalive messages to a follower, ms. */
+/** Maximum interval between keepalive messages to a follower. */
 const KEEPALIVE_MS = 2_000;
 
 /** The settings that a running logger adopts without a restart. */
@@ -19,14 +19,14 @@ export function tunablesOf(settings: LoggerSettings): LoggerTunables {
   return {
     purge: { enabled: purge, everyMs: purgeEveryMs, keepBytes, keepMs, maxBytes },
     // When half of the timeout has passed, keepalive messages ask the follower to reply. Several of
-    // them have to fit into the rest.
+    // them have to fit into the second half.
     keepaliveMs: Math.min(KEEPALIVE_MS, Math.ceil(sendTimeoutMs / 4)),
     timeoutMs: sendTimeoutMs,
     packetBytes,
   };
 }
 
-/** @param paths as the logger's operating-system user reaches them */
+/** @param paths the paths as seen by the logger's operating-system user */
 export function loggerFile(
   paths: { dir: string; control: string },
   record: Pick<MemberRecord, 'address' | 'port'>,
@@ -46,10 +46,10 @@ export function loggerFile(
 }
 
 /**
- * The SCRAM verifier of the account's password. Its salt is not drawn but derived, so that the file
- * does not change while the settings stay the same. If it did not depend on the password, a client
- * could compute it and find out whether the user exists. The password is random and long enough, so
- * the salt does not reveal it.
+ * The SCRAM verifier of the account's password. Its salt is derived rather than random, so that the
+ * configuration file does not change while the settings stay the same. If the salt did not depend
+ * on the password, a client could compute it and find out whether the user exists. The password is
+ * random and long enough, so the salt does not reveal it.
  */
 export function verifierOf(account: Account, owner: string): Record<string, string> {
   const known = verifiers.get(account) ?? {};
@@ -62,7 +62,7 @@ function makeOwnVerifier({ user, password }: Account, owner: string): Record<str
   return { [user]: formatVerifier(makeVerifier(password, salt.subarray(0, 16))) };
 }
 
-/** By account and owner, because a verifier takes milliseconds to compute. */
+/** A cache by account and owner, because a verifier takes milliseconds to compute. */
 const verifiers = new WeakMap<Account, Record<string, Record<string, string>>>();
 
 /**

@@ -49,7 +49,7 @@ export interface PostgresClient extends Sql {
   progress(): Promise<Progress>;
   /** The position up to which a standby has replayed its WAL, or null. */
   replayed(): Promise<string | null>;
-  /** Ends a pause of the replay. */
+  /** Resumes replay if it is paused. */
   resumeReplay(): Promise<void>;
   isInRecovery(): Promise<boolean>;
   /** Whether the server keeps files of tablespaces outside its data directory. */
@@ -107,7 +107,7 @@ export class SqlClient extends SqlSession implements PostgresClient {
   }
 
   async upstream(): Promise<UpstreamLook> {
-    // The view pg_stat_activity adds joins to this function, which take milliseconds to plan.
+    // Call the function directly: the joins of the view pg_stat_activity take milliseconds to plan.
     const row = await this.#row<UpstreamLook>(
       `select current_setting('primary_conninfo') as conninfo,
          array(select pid from pg_stat_get_activity(null) where backend_type = 'walreceiver') as receivers,

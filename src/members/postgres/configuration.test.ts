@@ -125,7 +125,7 @@ describe('configurationOf', () => {
     expect(setting('max_standby_streaming_delay', { settings })).toBe('-1');
   });
 
-  it('keeps a standby at no less than the limits that its WAL asks for', () => {
+  it("never sets a standby's limits below those in its pg_control", () => {
     const limits = {
       maxConnections: 300,
       maxWorkerProcesses: 8,

@@ -17,7 +17,7 @@ export interface CredentialFiles {
   authorities: string;
   certificate: string;
   key: string;
-  /** What the nodes of Citus show to each other. */
+  /** The certificate with which Citus nodes authenticate to each other. */
   nodeCertificate: string;
   nodeKey: string;
 }
@@ -30,7 +30,7 @@ export interface ConfigurationInput {
   settings: Record<string, string>;
   goal: Goal;
   replication: Account;
-  /** The paths as PostgreSQL's user reaches them. */
+  /** The paths as seen by PostgreSQL's operating-system user. */
   files: CredentialFiles;
   /** Null if connections are not encrypted. `serves` says whether this server has a certificate. */
   tls: { serves: boolean } | null;
@@ -41,10 +41,7 @@ export interface ConfigurationInput {
    * The names of the slots of all members that may be promoted, whichever server has these slots.
    */
   electable: readonly string[];
-  /**
-   * The settings of the primary that a standby must not undercut, from its pg_control. Null for a
-   * primary.
-   */
+  /** A standby's minimum values for LIMITS, from its pg_control. Null for a primary. */
   limits: ControlData['limits'] | null;
   /** Set for a node of Citus, which also connects to its own address. */
   citus?: { address: string } | undefined;
@@ -65,8 +62,8 @@ export const LIMITS: readonly [name: string, key: keyof ControlData['limits'], s
   ];
 
 /**
- * The synchronous standbys of a member that must not accept writes. If a promotion that was given
- * up completes nevertheless, no commit is acknowledged.
+ * The synchronous_standby_names of a member that must not accept writes. No standby has this name,
+ * so if an abandoned promotion completes nevertheless, no commit is acknowledged.
  */
 const NOBODY = 'ANY 1 ("nobody@0")';
 
@@ -122,7 +119,8 @@ export function configurationOf(input: ConfigurationInput): string {
     for (const name of ['max_standby_archive_delay', 'max_standby_streaming_delay'])
       user[name] = '0';
     // If the last segment is three quarters full, a promotion creates the next one before it lets
-    // clients write (PreallocXlogFiles() in xlog.c). They should not wait for 16 MB of zeros.
+    // clients write (PreallocXlogFiles() in xlog.c). Clients should not have to wait while 16 MB of
+    // zeros are written.
     own['wal_init_zero'] = 'off';
   }
   for (const [name, key, standard] of LIMITS) {
@@ -177,7 +175,10 @@ function conninfo(input: ConfigurationInput, upstream: Endpoint, name: string): 
   });
 }
 
-/** These notice within seconds that a server has disappeared without closing the connection. */
+/**
+ * TCP keepalives detect within seconds that a server has disappeared without closing the
+ * connection.
+ */
 const KEEPALIVES = { keepalives_idle: '2', keepalives_interval: '1', keepalives_count: '3' };
 
 function connectionString(parts: Record<string, string>): string {

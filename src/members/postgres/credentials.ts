@@ -24,7 +24,7 @@ export interface MemberTls {
   required: boolean;
 }
 
-/** @param home the member's home folder, as the process that reads the files reaches it */
+/** @param home the path of the member's home folder, as seen by the process that reads the files */
 export const credentialFiles = (home: string): CredentialFiles => ({
   passfile: join(home, 'replication.pass'),
   authorities: join(home, 'root.crt'),
@@ -34,7 +34,7 @@ export const credentialFiles = (home: string): CredentialFiles => ({
   nodeKey: join(home, 'node.key'),
 });
 
-/** The contents of those files. Files that are not needed are omitted. */
+/** The contents of the credential files. Files that are not needed are omitted. */
 export function ownCredentials({ environment, orders }: Member): Partial<CredentialFiles> {
   const { user, password } = environment.secrets.replication;
   const escape = (text: string): string => text.replaceAll(/[\\:]/g, '\\$&');

@@ -1,7 +1,7 @@
 /**
- * The record of a member's detachment: a small durable file outside the data directory, which says
- * how far the detachment has come. It remains when the agent is restarted, so that this group never
- * runs the member again.
+ * The record of a member's detachment: a small durable file outside the data directory, which
+ * tracks the member's progress in becoming a separate cluster. It remains when the agent is
+ * restarted, so that this group never runs the member again.
  */
 import { join } from 'node:path';
 import { writeDurably, readText } from '../../system/durable.ts';

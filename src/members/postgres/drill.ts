@@ -95,7 +95,7 @@ export async function drill(
     const data = seconds();
     const dataDir = join(folderOf(member), 'data');
     await writeRestoreScript(top);
-    // To become consistent, a clone needs the WAL that the standby received while it was made.
+    // To become consistent, a clone needs the WAL that the standby received during cloning.
     if (how === 'clone')
       await openRestore(top, join(await reach(place.dataDir, environment.account.user), 'pg_wal'));
     const target = { host: await reach(socketDir, null), port: orders.record.port };

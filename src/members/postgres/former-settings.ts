@@ -22,8 +22,8 @@ const OTHER_CAUSES: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 
 /**
  * Returns the values to start with, or null if settings are not the cause.
- * @param former the settings that waited for this start, with the values that they had until then
- * @param limits the settings of the primary that a standby must not undercut; null for a primary
+ * @param former the settings that were pending a restart, with their previous values
+ * @param limits a standby's minimum values, such as for max_connections; null for a primary
  */
 export function formerSettings(
   { code }: ErrorReport,

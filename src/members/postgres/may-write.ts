@@ -14,12 +14,15 @@ export function mayWrite(member: Member): boolean {
   return !environment.superseded() && (!needsLease || environment.leased());
 }
 
-/** See Facts.mayGoOn. */
+/**
+ * Whether a running server may continue to accept writes. Unlike mayWrite(), this allows an agent
+ * that has just started the duration of one lease to reach the leading agent.
+ */
 export function mayGoOn(member: Member): boolean {
   return mayWrite(member) || (member.environment.justBegun() && !member.environment.superseded());
 }
 
-/** Whether the server accepts writes without the lease. Its stop must not wait for a query. */
+/** Whether the server accepts writes without the lease. If so, no query may delay its shutdown. */
 export function mustStop(member: Member): boolean {
   const { goal, leaves } = member.orders;
   return (

@@ -59,8 +59,8 @@ export interface MemberEnvironment {
    */
   leased: () => boolean;
   /**
-   * Whether the agent started less than a lease ago and no leading agent has accepted a report from
-   * it yet.
+   * Whether the agent started less than one lease duration ago and no leading agent has accepted a
+   * report from it yet.
    */
   justBegun: () => boolean;
   /** Whether the agent knows that the other site has become the primary site. */
@@ -70,9 +70,9 @@ export interface MemberEnvironment {
    * before it was restarted.
    */
   current: () => boolean;
-  /** Makes the member's loop look at the member again at once. */
+  /** Makes the member's loop start its next round at once. */
   wake: () => void;
-  /** Publishes a changed report, without another look at the member. */
+  /** Publishes the report if it has changed, without gathering the facts again. */
   progressed: () => void;
 }
 
@@ -111,7 +111,7 @@ export class Member {
   readonly place: Place;
   readonly environment: MemberEnvironment;
   readonly data: DataDirectory;
-  /** Whether the last server ended by itself during recovery. */
+  /** Whether the last server exited unexpectedly during recovery. */
   endedInRecovery = false;
   /** True while the remaining processes of a primary are killed after its postmaster has crashed. */
   crashed = false;
@@ -150,8 +150,8 @@ export class Member {
    */
   #written: string | null = null;
   /**
-   * The path of the home folder as PostgreSQL's user reaches it. It is determined again each time
-   * the configuration is written.
+   * The path of the home folder as seen by PostgreSQL's user. It is determined again each time the
+   * configuration is written.
    */
   #reached: string | null = null;
   /** The credentials that this agent has written last. */
@@ -162,8 +162,8 @@ export class Member {
    */
   #reloadedFor = -1;
   /**
-   * Which password the server accepts from the agent. 0 is the present one, n is entry n - 1 of
-   * `secrets.former`.
+   * Which password the server accepts from the agent. 0 is the current one, n is entry n
+   * - 1 of `secrets.former`.
    */
   #passwordsBack = 0;
   /** Whether the agent connects to the server's address, because its Unix socket is missing. */
@@ -173,7 +173,7 @@ export class Member {
   readonly #rendered = new LastResult<{ files: Configuration; text: string }>();
   /** The process ID of the postmaster that was watched last. */
   #lastPid: number | null = null;
-  /** Whether guardTablespaces() was called since the running server accepts writes. */
+  /** Whether guardTablespaces() has been called since the server began to accept writes. */
   #mayCreateTablespaces = false;
   readonly accounts: OwnAccounts;
   /** Whether no process of the last postmaster is left. */
@@ -216,7 +216,7 @@ export class Member {
     return sleep(ms, signal, this.#machine.clock);
   }
 
-  // ------------------------------------------------------------------ looking
+  // ------------------------------------------------------------------ observing
 
   /** The contents of the member's folder. */
   holding(): Promise<Holding> {
@@ -241,7 +241,7 @@ export class Member {
     const holding: Holding = this.removed ? { kind: 'nothing' } : await this.holding();
     const there = holding.kind !== 'nothing';
     if (there && this.postmaster === null) await this.adopt();
-    // The look that adopt() has taken is still valid unless processes of the server were left.
+    // Reuse what adopt() read from the data directory, unless server processes may still be left.
     const looked = there && this.postmaster === null && this.#swept ? this.#lastLook : null;
     if (!this.removed && this.postmaster === null) await this.#sweep();
     const whole = holding.kind === 'data' && holding.marker.incarnation > 0 ? holding.marker : null;
@@ -255,12 +255,12 @@ export class Member {
       postmaster === null ? null : machine.readPromotionAsked(place.homeDir),
       postmaster === null ? null : machine.readSpace(place.dir).catch(ifMissing(null)),
     ]);
-    // The server has ended meanwhile, and some of these facts may be from before.
+    // The server exited while the facts were being gathered, so some of them may be outdated.
     if (this.postmaster !== postmaster) return this.facts();
     const { goal } = this.orders;
     const observation = this.observation;
     const primary = observation?.inRecovery === false;
-    // Another promotion may begin a timeline with the same number later.
+    // Cache the history only on a primary: a later promotion may reuse the timeline number.
     if (!primary) this.history = null;
     else if (this.history?.timeline !== observation.timeline)
       this.history = {
@@ -273,7 +273,7 @@ export class Member {
         : null;
     const configured = process === 'ready' && data !== null && (await this.isConfiguredFor(goal));
     const { secrets } = this.environment;
-    // Neither the report of a promotion nor a stop waits for the comparison of passwords.
+    // Skip the check of the accounts if it would delay a shutdown or the report of a promotion.
     if (!primary || goal.kind === 'promote' || mustStop(this)) this.accounts.forget();
     else if (await this.accounts.look(this.sql(), secrets))
       this.tell({
@@ -332,15 +332,15 @@ export class Member {
     };
   }
 
-  /** Identifies the requested checkpoint, so that a second switchover makes another one. */
+  /** Identifies the requested checkpoint, so that a second switchover runs another one. */
   checkpointKey(): string {
     return `${this.orders.term}:${this.orders.record.restarts}`;
   }
 
   /**
    * Kills the processes that a postmaster has left behind. A backend that is executing a statement
-   * notices the end of its postmaster only when it waits for something, and writes until then. The
-   * member counts as running until all of these processes have ended.
+   * notices the exit of its postmaster only when it waits for something, and writes until then. The
+   * member counts as running until all of these processes have exited.
    */
   async #sweep(): Promise<void> {
     if (this.#swept) return;
@@ -360,7 +360,7 @@ export class Member {
   }
 
   /**
-   * The process ID of the postmaster. After the postmaster has ended, its ID is returned until no
+   * The process ID of the postmaster. After the postmaster has exited, its ID is returned until no
    * other process of the server is left.
    */
   get pid(): number | null {
@@ -439,7 +439,7 @@ export class Member {
     return this.#lastLook;
   }
 
-  /** Whether the running server has the configuration for the goal, according to the last look. */
+  /** Whether the running server has the goal's configuration, as of the last lookAtData(). */
   async isConfiguredFor(goal: Goal): Promise<boolean> {
     const data = this.#lastLook;
     return (
@@ -516,7 +516,7 @@ export class Member {
   /**
    * Opens a connection to any member. The caller closes it.
    * @param account the agent's account if it is omitted
-   * @param plain see SqlTarget
+   * @param plain whether to omit the agent's session settings, like an ordinary client
    */
   connect(
     endpoint: Endpoint,
@@ -575,7 +575,7 @@ export class Member {
 
   /**
    * Writes pgorbit.conf, pg_hba.conf and the credentials as the goal and the manifest require.
-   * @param signal see DataDirectory.configure()
+   * @param signal true creates standby.signal, false removes it, null leaves it unchanged
    */
   async writeConfiguration(
     standby: boolean,
@@ -584,7 +584,7 @@ export class Member {
   ): Promise<string> {
     const { homeDir } = this.place;
     const { user } = this.environment.account;
-    // An election waits for this configuration, and the running server was looked at a moment ago.
+    // An election waits for this configuration, so reuse what was recently read and written.
     const { kind } = this.orders.goal;
     const hurried = (kind === 'promise' || kind === 'promote') && this.postmaster !== null;
     const credentials = ownCredentials(this);
@@ -613,9 +613,9 @@ export class Member {
 
   /**
    * Writes the configuration and reloads the server.
-   * @param goal the goal that determines the settings. A step may need those of another goal than
-   * the orders have.
-   * @param first has to end before the server loads the configuration
+   * @param goal the goal that determines the settings. A step may need a goal other than the one in
+   * the orders.
+   * @param first work that must finish before the server loads the configuration
    */
   async reload(goal: Goal = this.orders.goal, first?: Promise<void>): Promise<void> {
     const written = this.writeConfiguration(this.observation?.inRecovery ?? false, goal);
@@ -627,8 +627,8 @@ export class Member {
   }
 
   /**
-   * @returns the configuration files, and a text that also contains all other files which the
-   * server reads
+   * @returns the configuration files, and a text for detecting changes, which also includes the
+   * credential files
    */
   async #configuration(
     standby: boolean,
@@ -670,7 +670,7 @@ export class Member {
    * Starts the server. The order of the steps matters, because a new primary may be fencing this
    * folder at the same time: open the cgroup, take the lock, check that the folder is not fenced,
    * start the server, and check again.
-   * @param refused the former settings to start with, and why the present ones were refused
+   * @param refused the former settings to start with, and why the new ones were refused
    * @throws `fenced`, `locked`, `unsafe`, and the errors of startPostgres()
    */
   async start(as: 'primary' | 'standby', refused?: RefusedSettings): Promise<void> {

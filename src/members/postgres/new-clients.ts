@@ -1,6 +1,6 @@
 /**
  * Checks whether new clients can connect to a running member. The agent's own connection does not
- * show this: it is open already, and a superuser gets in where others do not.
+ * show this: it is open already, and a superuser can connect when other users can't.
  */
 import { DatabaseError } from 'pg';
 import { isAway, TOO_MANY_CONNECTIONS } from '../../engine/sql.ts';
@@ -9,7 +9,7 @@ import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { PostgresClient } from './client.ts';
 
-/** Each attempt starts a process in the server, so there are few. */
+/** Attempts are infrequent, because each one starts a backend process. */
 const EVERY_MS = 10_000;
 const CROWDED_EVERY_MS = 1_000;
 /** A refusal counts if it is repeated after this time. */
@@ -41,7 +41,7 @@ export class NewClients {
     this.#changed = changed;
   }
 
-  /** Another server runs from now on. */
+  /** Called when a new server process has been started or adopted. */
   started(): void {
     this.#servers += 1;
     this.#refusal = null;
@@ -93,8 +93,8 @@ async function attempt(session: ReturnType<Connect>): Promise<Refusal | null> {
 const ACCOUNT = /^28/;
 
 /**
- * Null if the reason passes by itself. The server is not down, since the agent's own session has
- * just had an answer.
+ * Explains a failed connection; null if the cause is transient. The server is not down, since the
+ * agent's own session has just had an answer.
  */
 function refusalIn(error: unknown): Refusal | null {
   if (errnoOf(error) === 'ENOENT')
@@ -117,7 +117,7 @@ function refusalIn(error: unknown): Refusal | null {
     : { message: error.message, hint: "the server's log has the details" };
 }
 
-/** pg's error has no code if a connection takes too long. */
+/** The pg driver's connection timeout has no error code, so its message is compared. */
 const isTimeout = (error: unknown): boolean =>
   error instanceof PgorbitError
     ? error.code === 'timed-out'

@@ -132,7 +132,7 @@ const REFUSALS: Partial<Record<Goal['kind'], (facts: Facts, error: string) => bo
     (error === 'fenced' && fencedTerm === TERM) ||
     (error === 'unsafe' &&
       (data === null || data.incarnation !== 2 || (data.standbySignal && data.term !== TERM))),
-  // Nothing to promote, or superseded.
+  // A promotion is refused if the data are missing, outdated or fenced.
   promote: ({ data, fencedTerm }, error) =>
     (error === 'fenced' && fencedTerm === TERM) ||
     (error === 'unsafe' && (data === null || data.incarnation !== 2)),
@@ -317,7 +317,7 @@ describe('the next step', () => {
     );
   });
 
-  it('never follows with data to which it has written on its own', () => {
+  it('never lets a member follow after it has accepted writes on its own', () => {
     expect(next('follow')).toEqual({ do: 'stop', mode: 'fast', astray: true });
     const stopped = { ...DOWN, astray: true };
     expect(next('follow', stopped)).toEqual(WAIT);

@@ -1,6 +1,6 @@
 /**
  * Decides the next step of a member from its goal and the facts on its host. Pure. After a crash
- * the agent looks at the facts again, and takes one step after another until the goal is reached.
+ * the agent gathers the facts again, and takes one step after another until the goal is reached.
  * Every step can be repeated safely.
  */
 import type { ErrorReport } from '../../system/errors.ts';
@@ -44,14 +44,14 @@ export interface Facts {
   /** Whether the server runs with the configuration that the goal and the manifest require. */
   configured: boolean;
   /**
-   * Whether pgorbit's accounts exist with their present passwords. Determined on a primary only.
+   * Whether pgorbit's accounts exist with their current passwords. Determined on a primary only.
    */
   accounts: boolean;
   /** Whether the server has exactly those slots of pgorbit's that the goal requires. */
   slots: boolean;
   /** The number of client sessions, or null if it is not known. */
   sessions: number | null;
-  /** Whether a checkpoint was made for the present goal. */
+  /** Whether a checkpoint was run for the current goal. */
   checkpointed: boolean;
   /**
    * The highest term that the member has promised, or 0; and its WAL position at that time, or null
@@ -70,7 +70,7 @@ export interface Facts {
    */
   leased: boolean;
   /**
-   * Whether a running server may go on accepting writes. Like `leased`, but also true for the
+   * Whether a running server may continue accepting writes. Like `leased`, but also true for the
    * duration of one lease after the agent's start, because the leading agent may not have answered
    * yet.
    */
@@ -80,7 +80,7 @@ export interface Facts {
    * if it still reports that it is in recovery.
    */
   promotionAsked: boolean;
-  /** Whether a rewind was tried for the present incarnation and was not possible. */
+  /** Whether a rewind was tried for the current incarnation and was not possible. */
   rewindFailed: boolean;
   /**
    * Whether a server with these data has accepted writes although it should follow, for example
@@ -223,8 +223,8 @@ function primary({ facts, member, term }: StepInput): Step {
       `${member.name} was fenced in term ${facts.fencedTerm}: it may not accept writes in term ${term}`,
     );
   }
-  // In the term of these data, the member has already accepted writes: only a person can have made
-  // them a standby's since.
+  // Data marked with the current term have already been promoted. If they contain standby.signal,
+  // somebody created it by hand, and the server may still be started as the primary.
   if (facts.process === 'none') {
     if (data.standbySignal && data.term !== term)
       return refused(
@@ -252,7 +252,7 @@ function primary({ facts, member, term }: StepInput): Step {
 }
 
 /**
- * Gives the member data of its present incarnation if it has none, and then runs it as a standby of
+ * Gives the member data of its current incarnation if it has none, and then runs it as a standby of
  * its upstream.
  */
 function follow({ facts, member, term }: StepInput): Step {
@@ -263,8 +263,9 @@ function follow({ facts, member, term }: StepInput): Step {
       return { do: 'rewind' };
     return data !== null || facts.debris ? { do: 'set-aside' } : { do: 'attach' };
   }
-  // Without a new timeline, PostgreSQL would let it follow, and it would acknowledge WAL that it does
-  // not have. The leading agent has it reinitialized.
+  // A member that has accepted writes on its own stays down until the leading agent has it
+  // reinitialized. If it began no new timeline, PostgreSQL would let it follow, and it would
+  // acknowledge WAL that it does not have.
   if (facts.process === 'none') return facts.astray ? waiting : { do: 'start', as: 'standby' };
   if (facts.process === 'stopping') return finishStop;
   if (facts.process !== 'ready') return waiting;
@@ -285,7 +286,7 @@ function promise({ facts, term }: StepInput): Step {
   if (facts.process === 'stopping') return finishStop;
   if (facts.process === 'ready' && (facts.inRecovery === false || facts.promotionAsked))
     return { do: 'stop', mode: 'immediate' };
-  // Only the promise of a stopped server says that the end of its WAL is not the group's.
+  // Stop first: only a stopped server's promise has the flag `astray`, which marks diverged WAL.
   if (facts.astray && facts.process !== 'none') return { do: 'stop', mode: 'immediate' };
   // A standby that is still starting may yet connect to its old upstream.
   if (facts.process === 'starting')
@@ -295,8 +296,8 @@ function promise({ facts, term }: StepInput): Step {
 
 /**
  * The term in the marker file is written just before the promotion. Data of this term without
- * standby.signal have therefore been promoted already. Any other data that accept or have accepted
- * writes first become a standby's, to take over from the later primaries.
+ * standby.signal have therefore been promoted already. A primary of an earlier term is first
+ * restarted as a standby, so that it can replay the WAL of later primaries.
  */
 function promote({ facts, member, term }: StepInput, acceptAstray: boolean): Step {
   const { data } = facts;
@@ -308,7 +309,7 @@ function promote({ facts, member, term }: StepInput, acceptAstray: boolean): Ste
       `${member.name} was fenced in term ${facts.fencedTerm}: it may not be promoted in term ${term}`,
     );
   }
-  // A start as a standby would hide that its WAL is not the group's.
+  // Starting the server as a standby would hide that its WAL has diverged from the group's.
   if (facts.astray && !acceptAstray)
     return refused(
       'unsafe',

@@ -19,12 +19,9 @@ export interface Observation {
   sessions: number;
   /** Whether clients that are not superusers find no free connection. */
   crowded: boolean;
-  /**
-   * If a process of a primary waits for the disk to write WAL: the end of what is written, else
-   * null.
-   */
+  /** A primary's flush position while a process waits for a WAL write or sync; otherwise null. */
   awaitedAfter: string | null;
-  /** Whether replicas find no free connection. */
+  /** Whether max_wal_senders is reached, so that no further replica can connect. */
   sendersUsedUp: boolean;
   systemIdentifier: string;
   /** The value of synchronous_standby_names in the running server. */
@@ -114,9 +111,9 @@ export async function observe(sql: Sql): Promise<Observation> {
 export interface InForce {
   /** Settings whose new value takes effect after a restart only. */
   pendingRestart: string[];
-  /** The present values of those settings. */
+  /** The values that the settings in `pendingRestart` currently have. */
   former: Record<string, string>;
-  /** Settings whose value comes from another file than pgorbit.conf. */
+  /** Settings whose value comes from a file other than pgorbit.conf. */
   foreign: ForeignSetting[];
   /**
    * Lines in the configuration files that PostgreSQL can't read. Until they are corrected, the
@@ -153,7 +150,7 @@ export interface ForeignSetting {
  * The query for InForce. `readOnly` comes from the configuration files, because the agent's own
  * session sets default_transaction_read_only (see SqlSession). pg_file_settings reports the same
  * error for a new value that needs a restart and for one that can't be read. Only the former makes
- * the setting pending, and `files` has to be read first for that. A row without a file is about a
+ * the setting pending, and `files` has to be read first for that. A row without a file describes a
  * setting that was removed from the files and keeps its value until the restart.
  */
 const IN_FORCE = `

@@ -1,6 +1,6 @@
 /**
  * Checks pgorbit's accounts on a running primary. The agent is a superuser and can restore them. If
- * it does not get in itself, the account of the group's superuser restores them.
+ * its own login is refused, it restores them through the administrator's superuser account.
  */
 import { DatabaseError } from 'pg';
 import type { Account, SecretsDocument } from '../../model/spec.ts';
@@ -20,7 +20,7 @@ export class OwnAccounts {
   readonly #clock: Clock;
   /** The secrets that the accounts were last found to match. */
   #setFor: SecretsDocument | null = null;
-  /** Why the agent does not get in, although the server runs. */
+  /** Why the running server refuses the agent's login. */
   refusal: ErrorReport | null = null;
   #lookedAt = -Infinity;
   #triedAt = -Infinity;
@@ -33,12 +33,15 @@ export class OwnAccounts {
     return this.#setFor === secrets;
   }
 
-  /** The server is not a primary, or no longer. */
+  /** Discards the result of the last check, for example because the server is not a primary. */
   forget(): void {
     this.#setFor = null;
   }
 
-  /** Checks the accounts if it is due. @returns whether somebody has changed them */
+  /**
+   * Checks the accounts if a check is due.
+   * @returns whether somebody has changed them
+   */
   async look(sql: PostgresClient, secrets: SecretsDocument): Promise<boolean> {
     const now = this.#clock.now();
     const wereSet = this.#setFor === secrets;
@@ -69,7 +72,7 @@ export class OwnAccounts {
         if (!(await sql.isInRecovery())) await sql.setUpAccounts(secrets);
         return;
       } catch {
-        // This way is closed as well. If all of them are, `refusal` says so.
+        // Try the next account and database. If all of them fail, `refusal` reports the error.
       } finally {
         await sql.close();
       }

@@ -10,7 +10,7 @@ import type { Member } from './member.ts';
 import { restoreCommand } from './restore.ts';
 
 /**
- * @param home the member's home folder as PostgreSQL's user reaches it
+ * @param home the member's home folder as seen by PostgreSQL's operating-system user
  * @param limits the limits in a standby's pg_control; null for a primary
  */
 export function ownSettings(

@@ -1,6 +1,6 @@
 /**
- * Carries out one step. Every step can be repeated: if it is interrupted, the next look at the
- * member recognizes what it has left behind.
+ * Carries out one step. Every step can be repeated: if it is interrupted, the next round of the
+ * member's loop recognizes what the step has left behind.
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { withSettings } from '../../engine/accounts.ts';
@@ -50,10 +50,10 @@ export async function perform(
           message: `ALTER ROLE had given ${role}, which is pgorbit's own, ${settings.join(', ')}; that is taken back`,
         });
       await member.sql().setUpAccounts(environment.secrets);
-      // Coordinators need their objects from the start. The upkeep repeats and reports what fails.
+      // Coordinators need their SQL objects at once. agent/upkeep.ts retries and reports failures.
       if (orders.goal.kind === 'create' && (orders.spec.sharding || orders.spec.isDatanode))
         await installViews((database) => member.connectToSelf(database), new Set(), orders.spec);
-      // The next look reads the settings again.
+      // Make the next round read the settings again.
       member.settings.value = null;
       return null;
     case 'attach': {
@@ -90,9 +90,9 @@ export async function perform(
       member.nowDoing(step.mode === 'smart' ? 'waiting for its sessions to end' : 'stopping');
       if (step.astray) await noteAstray(member);
       const why = step.mode === 'immediate' && mustStop(member) ? whyNoWrites(member) : null;
-      // The end of an adopted server is noticed a little later. Until then, the step would repeat.
+      // An adopted server's exit is noticed with a delay. Wait for it, or the step would repeat.
       if (await member.stop(step.mode, signal)) await member.postmaster?.exited;
-      // The event comes last, because the stop must not wait for the disk.
+      // Write the event last, so that a slow disk can't delay the shutdown.
       if (why !== null)
         member.tell({
           level: 'warning',
@@ -161,7 +161,7 @@ async function holdAtLogger({ orders: { goal, tls }, environment }: Member): Pro
     await environment.machine.makeLoggerSlot(goal.upstream, goal.slot, replication, tls?.remote);
 }
 
-/** Records that the data must not be used any more (see Facts.astray). */
+/** Records that the data are unusable, because the server accepted writes instead of following. */
 async function noteAstray({ environment: { machine }, place, orders }: Member): Promise<void> {
   const runtime = await machine.readRuntime(place.homeDir);
   await machine.writeRuntime(place.homeDir, { ...runtime, astray: orders.record.incarnation });

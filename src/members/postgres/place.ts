@@ -32,12 +32,9 @@ export interface Place {
 }
 
 export interface PlaceInput {
-  /** PGORBIT_HOME as PostgreSQL's user reaches it. */
+  /** The path of PGORBIT_HOME, as seen by PostgreSQL's operating-system user. */
   home: string;
-  /**
-   * The group's shared volume as PostgreSQL's user reaches it. Null if the member has local
-   * storage.
-   */
+  /** The path of the shared volume, as seen by PostgreSQL's user; null on local storage. */
   volume: string | null;
   /** The member's folder on local storage. Null for the default, a folder in homeDir. */
   own?: string | null;

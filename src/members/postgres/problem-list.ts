@@ -17,7 +17,7 @@ export class ProblemList {
   /** The last value of Observation.awaitedAfter, and when it was first seen. */
   #awaited: { after: string | null; since: number } = { after: null, since: 0 };
 
-  /** @param changed see NewClients */
+  /** @param changed is called when the server begins or ceases to refuse new clients */
   constructor(connect: Connect, clock: Clock, changed: () => void) {
     this.#clock = clock;
     this.#newClients = new NewClients(connect, clock, changed);
@@ -27,12 +27,12 @@ export class ProblemList {
     return this.#present;
   }
 
-  /** Another server runs from now on. */
+  /** Called when a new server process has been started or adopted. */
   started(): void {
     this.#newClients.started();
   }
 
-  /** No server runs. */
+  /** Clears the list. Called when no server is running. */
   forget(): void {
     this.#present = [];
   }
@@ -56,7 +56,7 @@ export class ProblemList {
       limits,
       refusal: this.#newClients.look(observation.crowded),
       stalled: this.#isStalled(observation),
-      // Parsing takes longer than everything else here, and few servers have such settings.
+      // Parsing pgorbit.conf is slow, and needed only if settings come from other files.
       wanted: inForce.foreign.length > 0 ? settingsIn(written ?? '') : NO_SETTINGS,
     });
     if (found.length === 0 && this.#present.length === 0) return [];

@@ -236,7 +236,7 @@ function ofSessions({ role, database, settings }: SessionSettings, { quorum }: L
 const isOn = (value: string): boolean => /^(on|t|tr|tru|true|y|ye|yes|1)$/i.test(value);
 
 /**
- * Adds to each present problem the time at which it was first found, and returns an event for each
+ * Adds to each current problem the time at which it was first found, and returns an event for each
  * problem that has begun or ended.
  */
 export function compareProblems(

@@ -1,6 +1,6 @@
 /**
- * The promise of a member: a small durable file outside its data directory, which is kept when the
- * member is reinitialized.
+ * A member's promise in an election to ignore all earlier terms. It is stored in a small durable
+ * file outside its data directory, which is kept when the member is reinitialized.
  */
 import { join } from 'node:path';
 import { readText, writeDurably } from '../../system/durable.ts';
@@ -30,8 +30,7 @@ export async function readPromise(homeDir: string): Promise<PromiseFile> {
     const { term, position } = JSON.parse(text) as PromiseFile;
     if (Number.isSafeInteger(term)) return { term, position: position ?? null };
   } catch {
-    // The error below is thrown. The file is always written completely, so its contents are
-    // damaged.
+    // Fall through to the error below. The file is replaced atomically, so invalid JSON is damage.
   }
   throw new PgorbitError(
     'state-corrupt',

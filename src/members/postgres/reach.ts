@@ -12,7 +12,7 @@ const ANSWER_MS = 1_000;
 
 export class Reach {
   #of = '';
-  /** Aborts the present attempt. */
+  /** Aborts the current attempt. */
   #end: (() => void) | null = null;
   #failure: string | null = null;
   #nextAt = 0;
@@ -48,7 +48,7 @@ export class Reach {
     };
   }
 
-  /** Aborts the present attempt, and forgets the last result. */
+  /** Aborts the current attempt, and forgets the last result. */
   stop(): void {
     this.#end?.();
     this.#end = null;

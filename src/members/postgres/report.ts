@@ -13,7 +13,7 @@ export interface ReportInput {
   facts: Facts | null;
   observation: Observation | null;
   pid: number | null;
-  /** See Member.crashed. */
+  /** True while the remaining processes of a crashed primary are being killed. */
   crashed?: boolean;
   step: Step | null;
   doing: string | null;
@@ -87,7 +87,7 @@ function stateOf({
   failures,
 }: ReportInput): MemberState {
   const { goal } = orders;
-  // The agent has not looked at the member yet.
+  // The agent has not gathered any facts yet.
   if (facts === null) return 'starting';
   if (goal.kind === 'remove')
     return facts.data === null && !facts.debris && !facts.aside && pid === null

@@ -1,7 +1,4 @@
-/**
- * How long a member's agent waits between two looks at the member while there is nothing to do.
- * Pure.
- */
+/** How often an agent polls a member that has reached its goal. Pure. */
 import { ARCHIVE_SLOT } from '../../decide/group/goals.ts';
 import { HEARD_MS } from '../../decide/group/promotion.ts';
 import { countsForCommits } from '../../decide/group/quorum.ts';
@@ -9,21 +6,21 @@ import type { Goal } from '../../model/record.ts';
 import { WAITING_MS } from '../loop.ts';
 
 /**
- * The time between two looks: normally, and while the leading agent waits for a change on this
- * member. If somebody changes a setting in the running server, the change remains in force for up
- * to IDLE_MS before it is reverted.
+ * The polling interval: normally, and while the leading agent waits for a change on this member. If
+ * somebody changes a setting in the running server, the change remains in force for up to IDLE_MS
+ * before it is reverted.
  */
 export const IDLE_MS = 1_000;
 const EXPECTING_MS = 200;
 /**
- * For this long after a change of the voters, the primary is looked at more often. The change is
+ * For this long after a change of the voters, the primary is polled more often. The change is
  * confirmed by the WAL positions that the new voters have flushed.
  */
 const CONFIRMING_MS = 3_000;
 
 /**
  * @param followers the number of members that stream from the primary
- * @param changedFor how long the goal has asked for the present voters, in ms
+ * @param changedFor how long the goal has asked for the current voters, in ms
  */
 export function restAsPrimary(
   goal: Extract<Goal, { kind: 'primary' }>,
@@ -36,8 +33,8 @@ export function restAsPrimary(
 
 /**
  * The leading agent has to know when this member has heard nothing from its upstream for HEARD_MS,
- * so the next look is due at that time. A member that has no vote yet is looked at more often,
- * because it gets its vote as soon as it is seen on the primary's timeline.
+ * so the next poll is due at that time. A member that has no vote yet is polled more often, because
+ * it gets its vote as soon as it is seen on the primary's timeline.
  * @param heardMs the time since the last message from the upstream, in ms
  */
 export function restAsFollower(

@@ -44,7 +44,7 @@ describe('the restore script', () => {
     expect(restore('000000010000000000000001')).toBe(1);
   });
 
-  it('changes single bytes of the segments that have to differ', async () => {
+  it('applies the recorded byte edits to restored segments', async () => {
     await openRestore(home, wal);
     await changeRestored(home, [
       { segment: '000000010000000000000001', offset: 0, value: 0 },

@@ -2,8 +2,8 @@
  * The restore_command of a standby on a shared volume. During a promotion it provides WAL of the
  * failed primary that the standby has not received. The command reads the location of that
  * primary's pg_wal from a file, and does nothing if the file does not exist. It is configured when
- * the member is created: when it was changed only at the time of a promotion, acknowledged commits
- * were lost, because recovery had already looked for the WAL.
+ * the member is created. Setting it only during a promotion can lose acknowledged commits, because
+ * recovery may have already looked for the WAL.
  */
 import { appendFile, chmod, mkdir, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -49,7 +49,7 @@ export async function openRestore(homeDir: string, walDir: string): Promise<void
   await rename(aside, markerFile(homeDir));
 }
 
-/** Has restore_command make the same changes as placeTablespaces(). */
+/** Makes restore_command apply the WAL edits of placeTablespaces() to the segments it copies. */
 export async function changeRestored(
   homeDir: string,
   edits: readonly SegmentEdit[],
@@ -61,7 +61,7 @@ export async function changeRestored(
   await chmod(changesFile(homeDir), 0o644);
 }
 
-/** Ends openRestore(). The member's WAL is complete now, or the member gets other data. */
+/** Undoes openRestore(), once the member's WAL is complete or its data are replaced. */
 export async function closeRestore(homeDir: string): Promise<void> {
   await rm(markerFile(homeDir), { force: true });
   await rm(changesFile(homeDir), { force: true });

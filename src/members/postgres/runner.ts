@@ -82,10 +82,10 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
   }
 
   /**
-   * Clients wait during an election. A running standby therefore goes from following to its promise,
-   * and from there to its promotion, without a look in between; in a switchover it goes from
-   * following to its promotion. Both steps ask the server whether it is still a standby, and the
-   * promotion checks the lease.
+   * Reuses the last facts to save time, because clients wait during an election. This applies when
+   * a running standby goes from following to its promise, from its promise to its promotion, or, in
+   * a switchover, from following to its promotion. It is safe because both steps ask the server
+   * whether it is still a standby, and the promotion checks the lease.
    */
   protected override knownFacts({ goal, term }: Orders): Looked | null {
     const { facts, member } = this;
@@ -111,7 +111,7 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
     }
   }
 
-  /** Takes the promise into the facts, so that it is reported before the next look at the member. */
+  /** Promises the term and updates the facts directly, so that the promise is reported at once. */
   async #promise(signal: AbortSignal): Promise<void> {
     const { term } = this.member.orders;
     this.member.step = 'promising';
@@ -153,7 +153,7 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
   /**
    * Handles a standby that has reached its goal. When it streams for the first time, its attach is
    * complete and is reported.
-   * @returns the time until the next look, in ms
+   * @returns the time until the next round, in ms
    */
   #following(goal: Extract<Goal, { kind: 'follow' }>): number {
     const { member } = this;

@@ -32,7 +32,8 @@ export interface RefusedSettings {
 }
 
 /**
- * See Facts.astray. A standby that somebody promoted by hand may have stopped before its agent
+ * Whether the server has accepted writes although it should follow. A missing standby.signal also
+ * counts, because a standby that somebody promoted by hand may have stopped before its agent
  * noticed the promotion.
  * @param data the data of a server that does not run, or null
  */

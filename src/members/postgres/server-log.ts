@@ -19,17 +19,23 @@ export class ServerLog {
     this.#file = file;
   }
 
-  /** The agent has started a server. @param from the size of the log before */
+  /**
+   * Called when the agent has started a server.
+   * @param from the size of the log before the start
+   */
   started(from: number): void {
     this.#from = from;
   }
 
-  /** The agent watches another server from now on. */
+  /** Called when the agent begins to watch a new server process. */
   watched(): void {
     this.#lastCrash = undefined;
   }
 
-  /** The server has exited. @param asked whether it was asked to */
+  /**
+   * Called when the server has exited.
+   * @param asked whether the agent requested the shutdown
+   */
   exited(asked: boolean): void {
     this.#failed = this.#lastCrash === undefined && !asked;
   }
@@ -47,13 +53,13 @@ export class ServerLog {
 
   /**
    * Returns the message about a process that has crashed since the server last answered, or null.
-   * PostgreSQL then ends all sessions, including the agent's, and recovers.
+   * PostgreSQL then terminates all sessions, including the agent's, and recovers.
    * @param answers whether the server has just answered
    */
   async crash(answers: boolean): Promise<string | null> {
     const known = this.#lastCrash;
     if (known === undefined && !answers) return null;
-    // The server may have recovered before the agent noticed, but it has written to the log.
+    // Check the log even if the server answers: it may have crashed and recovered unnoticed.
     const size = await this.#machine.logSize(this.#file);
     if (known !== undefined && size === this.#size) return null;
     this.#size = size;

@@ -36,7 +36,7 @@ export class SettingsInForce {
     this.#homeDir = homeDir;
   }
 
-  /** Reads the settings if it is due. */
+  /** Reads the settings if they are unknown, were reloaded, or were last read EVERY_MS ago. */
   async look(sql: PostgresClient, superuser: Account, loadedAt: string): Promise<void> {
     const due = this.#environment.machine.clock.now() - this.#read.at >= EVERY_MS;
     if (this.value === null || loadedAt !== this.#read.loadedAt || due)
@@ -54,14 +54,14 @@ export class SettingsInForce {
       this.#read = { at: machine.clock.now(), loadedAt };
       await this.#rememberFormer(this.value);
     } catch (error) {
-      // This does not make the member count as down. The next look reads the settings again.
+      // This does not make the member count as down. The next round reads the settings again.
       log.warn({ err: error }, 'the settings in force could not be read');
     }
   }
 
   /**
-   * Stores the present values of the settings that wait for a restart. If the server does not start
-   * with the new ones, it is started with these.
+   * Stores the current values of the settings that wait for a restart. If the server does not start
+   * with the new ones, it is started with the stored ones.
    */
   async #rememberFormer(inForce: InForce): Promise<void> {
     const { machine } = this.#environment;
@@ -71,7 +71,7 @@ export class SettingsInForce {
       await machine.writeRuntime(this.#homeDir, { ...runtime, former });
   }
 
-  /** The agent has written the configuration and had the server reload it. */
+  /** Called after the agent has written the configuration and had the server reload it. */
   reloaded(): void {
     this.#replacing = this.#read.loadedAt;
   }

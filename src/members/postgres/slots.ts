@@ -13,7 +13,7 @@ import type { Account } from '../../model/spec.ts';
 
 /**
  * SQL condition for a logical slot that a standby still has from its time as a primary. It prevents
- * PostgreSQL's slot synchronization from copying the present primary's slot of that name ("Logical
+ * PostgreSQL's slot synchronization from copying the current primary's slot of that name ("Logical
  * Replication Failover"). The two columns exist only since PostgreSQL 17, so they are read through
  * to_jsonb().
  */

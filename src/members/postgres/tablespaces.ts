@@ -1,10 +1,10 @@
-/** Gives a member its own files of tablespaces before it starts (engine/tablespaces.ts). */
+/** Gives a member its own copy of each tablespace before it starts (engine/tablespaces.ts). */
 import type { Member } from './member.ts';
 
 /**
- * Prepares the data for the tablespaces in the WAL if the last server ended during recovery, which
- * stops at the first one whose folder is missing.
- * @returns whether this was the reason
+ * If the last server exited during recovery, prepares the data directory for the tablespaces that
+ * the WAL creates. Recovery fails at the first tablespace whose folder is missing.
+ * @returns whether a missing tablespace folder caused the exit
  */
 export async function placeTablespaces(member: Member): Promise<boolean> {
   if (!member.endedInRecovery) return false;
@@ -23,8 +23,8 @@ export async function placeTablespaces(member: Member): Promise<boolean> {
 }
 
 /**
- * Copies the files of tablespaces into the data directory that the member created elsewhere as a
- * primary. Another member may use these locations from now on.
+ * Copies the external tablespaces that the member created as a primary into its data directory.
+ * Another member may use the external locations from now on.
  */
 export async function ownTablespaces(member: Member): Promise<void> {
   const { dir, member: name } = member.place;

@@ -80,7 +80,8 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
     consistency,
     tls: usesTls ? certificate : null,
     requireTls: usesTls && group.requireTls,
-    // The servers take the router's clients for hosts of the cluster, which may replicate.
+    // To a server, the router's clients seem to come from a cluster host, which may replicate. The
+    // router must therefore reject replication itself.
     hba: [
       `host all,replication ${secrets.replication.user} all reject`,
       // The agent logs in to see whether the router works.
@@ -88,7 +89,7 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
       ...(group.hba ?? []),
       'host replication all all reject',
     ],
-    // A node of Citus demands the nodes' certificate of all hosts of the cluster.
+    // A Citus node requires the node certificate on connections from any host of the cluster.
     remoteTls: remoteTls && { ...remoteTls, ...(group.usesCitus && nodeCertificate(secrets)) },
     version,
   };

@@ -30,8 +30,8 @@ const RELOAD_MS = 60_000;
 const POLL_MS = 20;
 /**
  * A worker's heap grows with its clients and their prepared statements. Its other objects live for
- * one message, so more room for young objects would only take memory. So would the optimizing
- * compiler for the parser, which runs once for each kind of statement.
+ * one message, so a larger young generation would only waste memory. So would V8's optimizing
+ * compiler for the WebAssembly SQL parser, which runs once for each kind of statement.
  */
 const WORKER_FLAGS = ['--max-old-space-size=2048', '--max-semi-space-size=2', '--liftoff-only'];
 
@@ -65,7 +65,7 @@ export async function writeConfig(
 ): Promise<void> {
   const common = { ...config, feed: socketIn(await reach(feed, user)) };
   if (config.datanodes === undefined) {
-    // The folder tells in a list of processes to which router a worker belongs.
+    // `dir` is passed so that a process listing shows to which router a worker belongs.
     const worker = [process.execPath, ...WORKER_FLAGS, programFile('router-worker'), dir];
     const file: SupervisorFile = { ...common, worker, supervisor: SUPERVISOR_VERSION };
     return writeDurably(supervisorFile(dir), textOf(file), { mode: 0o600 });
@@ -110,13 +110,13 @@ export async function startRouter(place: RouterPlace, config: RouterConfig): Pro
   });
 }
 
-/** Whether the process is a router's supervisor, which can take over any configuration. */
+/** Whether the process is a router's supervisor, which can reload any configuration change. */
 export const isSupervisor = (dir: string, { id }: Companion): boolean =>
   companionOf(dir)?.pid === id.pid;
 
 /**
- * Has a supervisor take over a configuration, and waits until new clients get it.
- * @throws the error that the router reports; it then continues as before
+ * Makes a supervisor load a configuration, and waits until it applies to new clients.
+ * @throws the error that the router reports; the router then keeps its old configuration
  */
 export async function reloadRouter(
   place: RouterPlace,

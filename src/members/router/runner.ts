@@ -1,6 +1,6 @@
 /**
- * Runs the router of one group on this host. Its process keeps running when the agent ends, and the
- * next agent finds it by its folder.
+ * Runs the router of one group on this host. Its process keeps running when the agent exits, and
+ * the next agent finds it by its folder.
  */
 import { chmod, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -43,12 +43,12 @@ export interface RouterRunnerOptions extends RouterPlace {
 export const routersDir = (home: string, cluster: string, host: string): string =>
   join(agentDir(home, cluster, host), 'router');
 
-/** Pause between rounds, ms. Changes and the end of the process wake the loop at once. */
+/** The pause between rounds. A new configuration or the process's exit wakes the loop at once. */
 const LOOK_MS = 5_000;
-/** The same while clients can't connect. */
+/** The pause between rounds while clients can't connect. */
 const WAITING_MS = 200;
 const LOGIN_MS = 3_000;
-/** If a process ends sooner than this after its start, the next start is delayed. ms */
+/** If a process exits sooner than this after its start, the next start is delayed. */
 const LONG_MS = 10_000;
 
 export class RouterRunner {
@@ -119,7 +119,7 @@ export class RouterRunner {
         await removeTree(dir);
         this.#gone = true;
       } else if (this.#process === null && performance.now() >= this.#notBefore) {
-        // The router's account has to reach its own files in there.
+        // The router's operating-system user must be able to traverse this folder.
         await mkdir(dir, { recursive: true });
         await chmod(dir, 0o711);
         if (await exists(logFile(dir))) await rotateLog(logFile(dir));
@@ -131,7 +131,7 @@ export class RouterRunner {
     }
   }
 
-  /** Does what a client does: the router may run and lead nowhere. */
+  /** Logs in like a client, because a running router may still be unable to reach a server. */
   async #logIn({ endpoints, account, remoteTls }: RouterConfig): Promise<void> {
     this.#error = null;
     const [first] = endpoints;
@@ -152,7 +152,10 @@ export class RouterRunner {
     }
   }
 
-  /** A router keeps its ports open. A coordinator is stopped, unless only its certificate is new. */
+  /**
+   * Applies a new configuration. A router reloads it with its ports open. A coordinator is stopped,
+   * unless only `tls`, `datanodes` or `isShared` have changed.
+   */
   async #change(process: Companion, wanted: RouterConfig | null): Promise<void> {
     if (
       wanted !== null &&
@@ -197,7 +200,7 @@ export class RouterRunner {
     this.#error = toReport(error);
     this.#failures += 1;
     this.#notBefore = performance.now() + backOff(this.#failures);
-    // A process that was killed is started again at once, and nobody has to do anything.
+    // Report only the second failure: after a single one, the automatic restart is enough.
     if (this.#failures === 2)
       tell({
         level: 'error',

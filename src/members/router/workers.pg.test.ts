@@ -1,4 +1,4 @@
-/** The router's program with two workers: what concerns all of them, and their replacement. */
+/** Tests a router with two workers: behavior that spans workers, and replacing the workers. */
 import { readFileSync } from 'node:fs';
 import { Client } from 'pg';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
@@ -122,7 +122,7 @@ test('new clients wait while workers that were killed start again', async () => 
   await expect.poll(workers).toHaveLength(2);
 });
 
-test('a port that is in use changes nothing', async () => {
+test('a reload to a port that is in use changes nothing', async () => {
   const endpoints = [
     { endpoint: 'write' as const, host: '127.0.0.2', port: router.port },
     { endpoint: 'read' as const, host: '127.0.0.1', port: server.port },
@@ -131,14 +131,14 @@ test('a port that is in use changes nothing', async () => {
   expect(await value(await connect(), 'select 1')).toBe(1);
 });
 
-test('a port can move to an address that overlaps with its present one', async () => {
+test('a port can move to an address that overlaps with its current one', async () => {
   // This is 127.0.0.1, too. Unlike 0.0.0.0, it can't be reached from other machines.
   const host = '::ffff:127.0.0.1';
   await router.change({ endpoints: [{ endpoint: 'write', host, port: router.port }] });
   expect(await value(await connect(), 'select 1')).toBe(1);
 });
 
-test('the workers end with their supervisor', async () => {
+test('the workers exit with their supervisor', async () => {
   const ids = (await workers()).map((pid) => identify(pid)!);
   process.kill(router.pid, 'SIGKILL');
   await expect.poll(() => ids.filter(isAlive)).toEqual([]);

@@ -1,4 +1,4 @@
-/** A router before real servers, and its clients. */
+/** A router in front of real servers, and its clients. */
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo } from 'node:net';
 import { Client, type ClientConfig } from 'pg';

@@ -3,8 +3,8 @@ import { markAsBuiltIn } from '../catalog.sql.ts';
 import { READING_FUNCTIONS } from '../definitions.sql.ts';
 
 /**
- * Creates them in a database that has the extension. A superuser has to execute it. Citus does not
- * use the column `noderack` of pg_dist_node, so pgorbit keeps the name of the node's group there.
+ * Creates these objects in a database that has Citus installed. Requires a superuser. Citus does
+ * not use pg_dist_node.noderack, so pgorbit stores the name of the node's group there.
  */
 export const SET_UP_CITUS_CATALOG = `
 set local allow_system_table_mods = on;
@@ -78,9 +78,9 @@ end $$;
 ${READING_FUNCTIONS}`;
 
 /**
- * Citus commits in two phases after any write to a shard on the gtm itself, even if it has changed
- * no row (ExecuteLocalTaskListExtended() in its local_executor.c). This empty table is such a shard.
- * Citus cannot copy tables of pg_catalog to other nodes, and pg_dump leaves this schema out as well.
+ * An empty table whose shard is on the gtm. Any write to such a shard makes Citus commit in two
+ * phases, even if no row changes (ExecuteLocalTaskListExtended() in its local_executor.c). It is in
+ * information_schema, which pg_dump omits, as Citus cannot copy pg_catalog's tables to other nodes.
  */
 export const SET_UP_TWO_PHASES = `
 create unlogged table information_schema.pgxc_two_phases ();

@@ -25,7 +25,7 @@ const noChoiceOfNodes = (): Error =>
     'Citus uses all datanodes. "pgorbit rebalance" moves shards to new ones.',
   );
 
-/** Like runClusterCommand(). */
+/** Executes a Postgres-XC statement, such as CREATE TABLE with DISTRIBUTE BY, with Citus. */
 export async function runCitusCommand(request: Request, context: Context): Promise<Buffer> {
   const command = readClusterCommand(request.text)!;
   const { transaction } = context;
@@ -44,7 +44,7 @@ export async function runCitusCommand(request: Request, context: Context): Promi
   const changesNodes = 'add' in command && command.add.length + command.remove.length > 0;
   if (changesNodes || (clause.nodes ?? clause.group) !== null) throw noChoiceOfNodes();
   return transaction.within(async () => {
-    // After commands on several connections to a node, Citus refuses foreign keys to replicated tables.
+    // Citus refuses foreign keys to replicated tables once it has used parallel connections.
     await onGtm('set local citus.multi_shard_modify_mode = sequential', context);
     if (command.kind === 'create-table') return createTable(command.sql, clause, context);
     await distribute(command.table, clause, context);
@@ -66,7 +66,7 @@ async function createTable(
     wasSkipped ||= notice.includes('\0C42P07\0');
     return context.write(notice);
   };
-  // Otherwise Citus refuses a new table that references both a replicated and a distributed one.
+  // With this setting on, a new table cannot reference both a replicated and a distributed table.
   const setting = 'set local citus.enable_local_reference_table_foreign_keys';
   await onGtm(`${setting} = off`, context);
   const end = await runOn(GTM, sql, ALL_AS_TEXT, { ...context, write }, true);

@@ -1,4 +1,4 @@
-/** Translates the errors of Citus into those that clients get from the default engine. Pure. */
+/** Translates the errors of Citus into those that clients get from the default engine. */
 import { outcomeOf } from '../../router/lost-backend.ts';
 import type { ServerError } from '../../wire/backend.ts';
 import { rolledBack } from '../transaction.ts';
@@ -6,10 +6,10 @@ import { rolledBack } from '../transaction.ts';
 /** Citus reports many errors without an SQLSTATE of their own. */
 const INTERNAL = 'XX000';
 const NOT_SUPPORTED = /not supported|unsupported|requires repartitioning/;
-/** What a running server says when it refuses a login. Trying again would not help. */
+/** Matches the error of a running server that refuses a login. Retrying would not help. */
 const LOGIN_REFUSED = /FATAL: +(?!the database system|terminating connection)/;
 
-/** Citus's own hint for such joins is to switch on repartitioning, which is very slow. */
+/** These replace Citus's hints. For joins, Citus suggests repartitioning, which is very slow. */
 const HINTS: readonly [RegExp, string][] = [
   [
     /requires repartitioning/,
@@ -45,7 +45,7 @@ export function translate(
   // If the only datanode of a transaction fails to commit it, Citus gives the reason as a warning.
   if (message.startsWith('could not commit transaction for shard'))
     return failedCommit?.find((one) => /^(?:23|40)/.test(one.code)) ?? outcomeUnknown(error);
-  // A lost datanode fails the first phase of a commit, but the gtm's postmaster can die in any phase.
+  // The gtm's postmaster may have died in either phase of the commit, so the outcome is unknown.
   if (failedCommit !== null && code === INTERNAL && hasLostNode(error))
     return outcomeUnknown(error);
   if (hasLostNode(error))

@@ -41,7 +41,7 @@ const PLACES_ROWS =
   /distribute|^create_reference_table$|_shard_placement$|rebalance|drain_node|split_shard|isolate_tenant/;
 /** The SQLSTATE classes with which a datanode refuses a role or an object that only the gtm has. */
 const ONLY_ON_GTM = /^(?:0A|28|3D|3F|42|22023)/;
-/** CALL and DO are left out, because they could not commit within a transaction block. */
+/** The first words of statements that use rows. Omits CALL and DO, which may need to commit. */
 const USES_ROWS =
   /^(?:\(|select|with|table|values|insert|update|delete|merge|copy|explain|execute|declare)$/;
 /** Source code that may change settings. The SET of most UPDATE statements does not count. */
@@ -158,8 +158,8 @@ class CitusExecutor extends Executor {
   }
 
   /**
-   * Citus commits in one phase if a transaction writes on a second datanode that it has read before,
-   * or on one datanode and the gtm. A failure could then leave a half of the transaction.
+   * Forces a two-phase commit if the transaction may write on several nodes. Citus would commit in
+   * one phase, and so not atomically, if the second node is the gtm or a datanode read earlier.
    * @param node null if the statement may write on any node
    */
   #noteWrite(node: string | null): void {
@@ -168,7 +168,10 @@ class CitusExecutor extends Executor {
       this.context.transaction.beforeCommit = USE_TWO_PHASES;
   }
 
-  /** Two shards on one datanode may be committed at different moments, which consistent reads must not see. */
+  /**
+   * Whether the statement can bypass the gtm. With consistent reads it may use only one shard,
+   * because two shards on one datanode may commit at different moments.
+   */
   #mayGoDirectly(statement: Statement): boolean {
     return (
       statement.kind === 'routed' &&
@@ -190,7 +193,7 @@ class CitusExecutor extends Executor {
     }
   }
 
-  /** Executes a statement outside the client's transaction blocks, in a block of its own if necessary. */
+  /** Executes an autocommit statement on the gtm, in a transaction block if it needs one. */
   #aloneOnGtm(request: Request, statement: Statement, writesAnywhere: boolean): Promise<Buffer> {
     const { transaction } = this.context;
     const needsBlock =
@@ -211,11 +214,12 @@ class CitusExecutor extends Executor {
     const { functions, leavesState } = traitsIn(text);
     const code = view.analyst.tables.routines.codeOf(functions);
     if (kind !== 'gtm' && (leavesState || SETS.test(code))) this.noteSettings(request, code);
-    // The gtm has rows of its own, so a commit that it has not confirmed must never count as done.
+    // With Citus the gtm stores rows too. Assume a write, so that an unconfirmed commit is
+    // reported.
     const end = await (kind === 'gtm'
       ? this.onGtm(request, { ...statement, writes: true })
       : this.forward(GTM, request, true));
-    // The statement has succeeded, so the cached definitions lack a table. A function may have made it.
+    // The gtm found a table that the cached definitions lack, perhaps created by a function.
     if (kind === 'refused' && statement.error.report('ERROR').code === '42P01')
       view.announceAtEnd(false);
     return kind === 'define' && STAYS_ON_GTM.test(text)

@@ -15,12 +15,12 @@ export interface GateOptions {
   /** Connects to the primary of a node with pgorbit's own account, and waits while there is none. */
   connect: (node: string, database: string) => Promise<Backend>;
   datanodes: () => readonly string[];
-  /** How long a statement waits, ms. */
+  /** How long a statement waits for the gate to open. */
   waitMs: number;
 }
 
 const POLL_MS = 20;
-/** How long the login to a new database waits for its agent, ms. */
+/** How long a login to a new database waits for the agent to install Citus there. */
 const SET_UP_MS = 25_000;
 
 export class Gate {
@@ -57,7 +57,7 @@ export class Gate {
     }
   }
 
-  /** @param hasBegun whether the transaction has begun. It may go on while a switchover waits. */
+  /** @param hasBegun whether the transaction is open, and so may continue during a switchover */
   isOpen(nodes: readonly string[], hasBegun = false): boolean {
     return nodes.every((node) =>
       this.#checked.get(node)?.every(({ closed, retired }) => !closed && (hasBegun || !retired)),

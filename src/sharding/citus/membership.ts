@@ -16,7 +16,7 @@ const OWNER = 'pgorbit_citus';
 /** Adding a node copies all definitions to it. */
 const SLOW = { timeoutMs: 3_600_000 };
 
-/** These override ALTER DATABASE, by which its owner could make Citus's sessions call any function. */
+/** These override ALTER DATABASE SET, by which a database owner could hijack Citus's sessions. */
 const OWNER_SETTINGS = [...OWN_SETTINGS, 'synchronous_commit=on'];
 
 const INSTALL = `
@@ -29,7 +29,7 @@ end $$;
 set local role ${OWNER};
 create extension if not exists citus`;
 
-/** Runs `work` in a session in which Citus reaches the other nodes, and closes the session. */
+/** Runs `work` as OWNER, so that Citus can reach the other nodes, and closes the session. */
 export const asOwner = <T>(session: Sql, work: (sql: Sql) => Promise<T>): Promise<T> =>
   within(session, async (sql) => {
     await sql.query(`set role ${OWNER}; set citus.enable_ddl_propagation = on`);
@@ -76,7 +76,7 @@ export async function register(
   });
   for (const node of [gtm, ...datanodes].filter(({ name }) => !known.has(name)))
     await within(gtm.connect('postgres'), async (list) => {
-      // A datanode that is about to be deleted must not be added again (listDatanodes()).
+      // Skip if the list has changed, or a datanode that is being removed could be added again.
       if (!areListed(listed, await holdDefinitions(list))) return;
       await within(node.connect(database), (sql) => sql.query(INSTALL, [], SLOW));
       await asOwner(gtm.connect(database), async (sql) => {

@@ -1,6 +1,6 @@
 /**
- * Takes a snapshot on each datanode, so that a distributed transaction is visible in all or in none.
- * Citus has no such snapshots, so the coordinator holds its commits back while they are taken.
+ * Takes a snapshot on each datanode, so that a distributed transaction is visible in all or in
+ * none. Citus does not offer this, so the coordinator blocks two-phase commits meanwhile.
  */
 import type { Backend } from '../../router/backend.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -18,13 +18,13 @@ const BEGIN_EVERYWHERE = `
 set local citus.max_adaptive_executor_pool_size = 1; set local citus.multi_shard_modify_mode = sequential;
 select pg_catalog.broadcast_intermediate_result('pgorbit_snapshot', 'select')`;
 
-/** Neither a frozen coordinator nor a frozen datanode holds commits back for more than 2 s at a time. */
+/** The timeouts keep a frozen coordinator or datanode from blocking commits for more than 2 s. */
 const HOLD_COMMITS = `
 begin; set local lock_timeout = '2s'; set local idle_in_transaction_session_timeout = '2s';
 select pg_catalog.pgxc_hold_commits()`;
 const RETRY_MS = 50;
 
-/** Citus reports a datanode that fails during BEGIN_EVERYWHERE as an internal error or an I/O error. */
+/** Whether a retry is useless. Citus reports a failing datanode as an internal or I/O error. */
 const isLasting = (error: unknown): boolean =>
   error instanceof UpstreamError && !/^(?:XX|58)/.test(error.state) && !hasLostNode(error.error);
 
@@ -34,7 +34,7 @@ export class Snapshots {
   #gtm: Backend | null = null;
   /** The sessions that wait for the next round, in which they all take their snapshots together. */
   #waiting: Backend[] = [];
-  /** Resolves to the outcome for each of its sessions. */
+  /** The latest round. It resolves to the outcome for each of its sessions. */
   #round: Promise<PromiseSettledResult<unknown>[]> = Promise.resolve([]);
 
   constructor(options: GateOptions, gate: Gate) {

@@ -1,18 +1,18 @@
-/** What the agent of the gtm's primary does for Citus: it adds nodes, and follows their failovers. */
+/** Registers nodes with Citus and tracks their failovers, in the agent of the gtm's primary. */
 import type { Sql } from '../../engine/sql.ts';
 import { allEnded } from '../../system/all-ended.ts';
 import { preparedOn } from '../recovery.ts';
 import { within, type Primary, type Shards } from '../servers.ts';
 import { asOwner, citusDatabases, hasCitus, register, registeredIn } from './membership.ts';
 
-/** Citus's prepared transactions begin with this, and with the number of the node that began them. */
+/** The prefix of Citus's prepared transactions. The number of the originating node follows. */
 export const CITUS_GID = 'citus_';
 const OF_GTM = `${CITUS_GID}0_`;
 /** A normal commit rarely stays prepared for longer than this many seconds. */
 const PATIENCE_S = 0.1;
 
 export class CitusUpkeep {
-  /** By the OID of a database: the nodes that it is known to have, and their addresses. */
+  /** For each database OID, the nodes registered there; #followed has the addresses last set. */
   readonly #registered = new Map<number, string>();
   #followed = new Map<number, string>();
 
@@ -34,9 +34,9 @@ export class CitusUpkeep {
   }
 
   /**
-   * Tells all nodes where the primaries are, and finishes the transactions that are in doubt.
-   * @returns whether there was nothing to do. Otherwise it should soon be called again: Citus leaves
-   * a transaction alone until its session has noticed the failure.
+   * Updates the primaries' addresses on all nodes, and finishes the transactions that are in doubt.
+   * @returns true if there was nothing to do. Otherwise call again soon: Citus does not recover a
+   * transaction until the transaction's session has noticed the failure.
    */
   async followPrimaries(shards: Shards): Promise<boolean> {
     const nodes = [shards.gtm, ...shards.datanodes];
@@ -89,14 +89,14 @@ async function setAddresses(sql: Sql, nodes: readonly Primary[]): Promise<void> 
   const wanted = (['name', 'address', 'port'] as const).map((key) =>
     nodes.map((node) => node[key]),
   );
-  // Reading needs no lock that a schema change or a move of shards would hold back.
+  // Check with a read first: unlike UPDATE, it is not blocked by a schema change or a shard move.
   const moved = await sql.query(
     `select from pg_catalog.pg_dist_node where exists (select ${MOVED})`,
     wanted,
   );
   if (moved.length === 0) return;
   await sql.query("begin; set local lock_timeout = '2s'");
-  // Addresses are unique, and in a restored cluster one node may get the former address of another.
+  // Use temporary ports first: addresses must be unique, and a restore may have swapped them.
   await sql.query(`update pg_catalog.pg_dist_node set nodeport = -nodeid ${MOVED}`, wanted);
   await sql.query(
     `update pg_catalog.pg_dist_node set nodename = address, nodeport = port ${MOVED}`,
@@ -121,7 +121,7 @@ async function finishTransactions({ gtm, datanodes }: Shards): Promise<number> {
   return inDoubt.length;
 }
 
-/** In a quorum group, only the present primary can commit this. */
+/** In a quorum group, only the current primary can commit this. */
 const PROVE_PRIMARY = "select pg_catalog.pg_logical_emit_message(true, 'pgorbit', '')";
 const LIMIT = { timeoutMs: 30_000 };
 

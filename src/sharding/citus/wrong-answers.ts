@@ -6,7 +6,7 @@ import { SqlText } from '../sql-text.ts';
 import { refuseSeenChanges } from '../statement.ts';
 import { lastName, parseStatement, walk, type Uses } from '../tree.ts';
 
-/** Other statements need not be parsed. */
+/** A statement without these keywords is not affected, and need not be parsed. */
 const SUSPECT = /\b(?:with|left|right|full)\b/i;
 
 /** @param text a statement on several shards. @throws ClientError 0A000 */

@@ -1,12 +1,12 @@
 /**
- * `npm test` takes minutes because long tests that repeat on other ground what shorter ones show are
- * skipped. PGORBIT_TESTS=all runs them too, and all suites on every version of PostgreSQL.
+ * To finish within minutes, `npm test` skips long tests that only vary the conditions of shorter
+ * ones. PGORBIT_TESTS=all runs them too, and runs all suites on every version of PostgreSQL.
  */
 import { test } from 'vitest';
 
 export const EVERYTHING = process.env['PGORBIT_TESTS'] === 'all';
 
-/** The reason that the names of skipped tests and suites show. */
+/** This text is appended to the names of skipped tests and suites. */
 export const ONLY_WITH_ALL = 'skipped: runs only with PGORBIT_TESTS=all';
 
 /** Like `test`, for a test that only PGORBIT_TESTS=all runs. */

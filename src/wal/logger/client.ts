@@ -17,7 +17,7 @@ export class LoggerClient {
     return this.#call('status');
   }
 
-  /** See Logger.promise. After this returns, the logger acknowledges no WAL of a lower term. */
+  /** After this resolves, the logger acknowledges no WAL of a lower term (Logger.promise). */
   promise(term: number): Promise<Promised> {
     return this.#call('promise', { term });
   }
@@ -26,7 +26,7 @@ export class LoggerClient {
     await this.#call('follow', upstream);
   }
 
-  /** See Logger.setHolds. */
+  /** Sets the positions from which WAL is still needed. Null means unknown, and stops purging. */
   async holds(positions: string[] | null): Promise<void> {
     await this.#call('holds', { positions });
   }

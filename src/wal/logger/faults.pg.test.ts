@@ -33,7 +33,7 @@ const small = (n: number): string =>
   `insert into load values (${n}, pg_current_wal_insert_lsn()::text)`;
 
 describe.each(suiteVersions(15))('under PostgreSQL %i', (version) => {
-  it('no commit is acknowledged beyond what a promise reports', async () => {
+  it('no commit is acknowledged beyond the WAL position in a promise', async () => {
     const { server, one } = await pair(version);
     await server.value('create table load (number bigint, note text)');
     for (let term = 2; term < 7; term++) {
@@ -56,7 +56,7 @@ describe.each(suiteVersions(15))('under PostgreSQL %i', (version) => {
     }
   });
 
-  it('a standby crosses to the next timeline through the logger', async () => {
+  it('a standby that streams from the logger follows a timeline switch', async () => {
     const { server, one } = await pair(version);
     await server.value(`alter system reset synchronous_standby_names`);
     const late = await standbyOf(server, one.port, cleanups, 'late');
@@ -143,7 +143,7 @@ describe('with little disk space', () => {
     await server.value(
       'create table big as select g, repeat(md5(g::text), 5) from generate_series(1, 100000) g',
     );
-    expect((await one.client.status()).oldest).toBe(oldest); // nobody has said yet what is needed
+    expect((await one.client.status()).oldest).toBe(oldest); // nothing is purged before holds()
     await one.client.holds([formatLsn(await flushed(one))]);
     await until('old segments are purged', async () => (await one.client.status()).bytes <= 5 * MB);
     await server.value(

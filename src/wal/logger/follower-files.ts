@@ -1,4 +1,4 @@
-/** Reads stored WAL for one follower, on the timeline that the follower requested. */
+/** Reads a logger's WAL for one follower (a streaming client), on the requested timeline. */
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ifMissing } from '../../system/errors.ts';

@@ -21,8 +21,7 @@ import { WalStore } from './store.ts';
 import { temporaryFolder, listenOnLoopback } from '../../system/testing/fixtures.ts';
 
 /**
- * The number of the next calls of fdatasync that fail. Each error is reported only once, as the
- * kernel does.
+ * The next `left` calls of fdatasync fail. Each error is reported only once, as the kernel does.
  */
 const failing = { left: 0 };
 const { fdatasyncSync } = fs;

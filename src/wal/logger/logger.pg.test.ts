@@ -65,7 +65,7 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
       const end = await findWalEnd({ walDir: one.walDir, timeline: 1, from, segmentSize: MB });
       const before = load.acknowledged();
       await sleep(300);
-      expect(load.acknowledged()).toBe(before); // nobody is there to acknowledge
+      expect(load.acknowledged()).toBe(before); // commits wait while the logger is down
       await one.start();
       expect((await one.client.status()).flushed).toBe(formatLsn(end.end));
       expect(end.end <= position).toBe(true);
@@ -73,14 +73,14 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
       await until('commits go on', () => load.acknowledged() > before + 30);
       await load.finish();
     }
-    // Byte for byte what the primary wrote.
+    // The logger's segments must be identical to the primary's.
     const at = parseLsn(await server.value('select pg_switch_wal()'));
     await until('the logger has the switch', async () => (await flushed(one)) >= at);
     for (const name of segmentsIn(one.walDir))
       if (startOf(name) + BigInt(MB) <= at) expectCopy(one.walDir, server, name);
   });
 
-  it('gives a standby all that was acknowledged, and follows it to the next timeline', async () => {
+  it('sends a standby all acknowledged WAL, and follows it after its promotion', async () => {
     const server = await postgres(version, { wal_sender_timeout: '5s' });
     const one = await loggerOf(server, 'logger@1');
     const standby = await standbyOf(server, one.port, cleanups);
@@ -138,7 +138,7 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
     const one = await loggerOf(server);
     const standby = await standbyOf(server, server.port, cleanups);
     await one.follow(server, 1);
-    // The standby is left behind, so that the logger goes past where it will be promoted.
+    // Let the standby fall behind, so that the logger has WAL beyond the later switch point.
     await server.until(
       `select count(*) from pg_stat_replication where application_name = 'n2'`,
       '1',

@@ -15,7 +15,7 @@ beforeEach(() => {
 const start = (port = 0): Promise<Logger> =>
   Logger.start({ ...LOGGER_DEFAULTS, dir, host: '127.0.0.1', port, log: () => undefined });
 
-it('ends the oldest of too many connections that have not logged in', async () => {
+it('closes the oldest connection if too many have not logged in', async () => {
   const port = await freePort();
   const logger = await start(port);
   const sockets = Array.from({ length: 65 }, () => connect(port, '127.0.0.1'));

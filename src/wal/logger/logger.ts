@@ -1,6 +1,7 @@
 /**
- * A logger stores the WAL of one upstream and serves it to followers. It votes for a new primary by
- * promising its term, and purges WAL that is no longer needed.
+ * A logger is a member that stores only WAL. It receives WAL from one server (its upstream), sends
+ * it to streaming clients (its followers), and purges it when it is no longer needed. In an
+ * election, the logger promises to acknowledge no more WAL from the primaries of earlier terms.
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -98,7 +99,7 @@ export class Logger {
   #turn: Promise<void> = Promise.resolve();
   /**
    * The WAL positions that members and the archive still need, as last reported by the agent; null
-   * before that.
+   * until the first report.
    */
   #holds: Lsn[] | null = null;
 

@@ -22,8 +22,8 @@ export interface LoggerFile extends Partial<SendSettings> {
   /** The SCRAM verifiers by user name. If omitted, all clients are trusted. */
   users?: Record<string, string>;
   /**
-   * In PEM format. The configuration file is read again for every connection, so that a renewed
-   * certificate needs no restart.
+   * The private key and the certificate, in PEM format. The configuration file is read again for
+   * every connection, so that a renewed certificate needs no restart.
    */
   tls?: { key: string; cert: string };
   /** Whether connections without TLS are refused. */

@@ -1,4 +1,4 @@
-/** Decides which WAL segments are purged. This module performs no I/O. */
+/** Decides which WAL segments a logger removes. This module performs no I/O. */
 import type { Lsn } from '../../system/lsn.ts';
 import type { StoredSegment } from './store.ts';
 

@@ -57,7 +57,7 @@ export class Receiver {
   readonly #abort = new AbortController();
   /** The buffer for all reads. The WAL of one read is written to the file before the next read. */
   readonly #memory = Buffer.allocUnsafeSlow(READ_BYTES);
-  /** The same value as `aborted` of the signal, which is too slow to read for every message. */
+  /** A copy of `#abort.signal.aborted`, whose getter is too slow to call for every message. */
   #isCut = false;
   #client: ReplicationClient | null = null;
   #state: ReceiverState = 'connecting';
@@ -159,8 +159,8 @@ export class Receiver {
       (ancestor) => ancestor <= store.timeline || store.historyText(ancestor) !== null,
       (one, text) => store.saveHistory(one, text),
     );
-    // If this logger replaces a lost logger, that logger may have acknowledged WAL up to
-    // `position`.
+    // A new logger may replace a lost logger that acknowledged WAL up to `position`. This position
+    // is saved as `floor`: the new logger does not count in elections until it has reached it.
     if (store.flushed === null || store.state.value.floor !== null)
       store.state.save({ floor: formatLsn(position) });
     if (store.flushed === null) store.begin(history, segmentStart(position, store.segmentSize));

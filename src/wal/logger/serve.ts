@@ -67,9 +67,9 @@ export interface FollowerStatus {
  */
 const OWN_SLOT = /^pgorbit_/;
 
-/** See ServerAuth.strangers. Only a few members connect to a logger. */
+/** The limit on connections that have not logged in. Only a few members connect to a logger. */
 const MAX_STRANGERS = 64;
-/** These columns of answers have the type int8. All others are text. */
+/** These result columns have the type int8. All others are text. */
 const TIMELINE_COLUMNS = new Set(['timeline', 'restart_tli', 'next_tli']);
 
 export class WalServer {

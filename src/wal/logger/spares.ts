@@ -20,8 +20,8 @@ const PIECE = Buffer.alloc(128 << 10);
 /** The number of bytes that are flushed to disk at a time. */
 const BATCH = 1 << 20;
 /**
- * The pause between two batches in milliseconds, which leaves the disk to commits. Preparing 16 MB
- * takes about half a second. WAL that arrives faster is written to growing files.
+ * The pause between two batches in milliseconds, so that commits need not wait for the disk.
+ * Preparing 16 MB takes about half a second. WAL that arrives faster is written to growing files.
  */
 const REST_MS = 20;
 /** After an error, the next attempt follows after this time, or when the next spare is used. */

@@ -25,9 +25,9 @@ export interface LoggerState {
   /** The timeline of the newest WAL. */
   timeline: number;
   /**
-   * The end of the upstream's WAL (X/Y) when this logger stored its first WAL. Null once the logger
-   * has reached this position. Until then, a logger that replaced a lost logger may lack WAL that
-   * the lost logger acknowledged.
+   * The end of the upstream's WAL (X/Y) when a new logger last connected. Permanently null once the
+   * logger has reached this position. Until then it does not count in elections, because it may
+   * replace a lost logger and lack WAL that the lost logger acknowledged.
    */
   floor: string | null;
   /**

@@ -85,7 +85,7 @@ describe('the store', () => {
     );
   });
 
-  it('truncates diverged WAL, and switches to the new timeline with its first bytes', async () => {
+  it('truncates diverged WAL, and copies the partial segment to the new timeline', async () => {
     const { store, wal, bytes } = await begun(3);
     writeAll(store, bytes);
     store.flush();
@@ -124,7 +124,7 @@ describe('the store', () => {
   });
 });
 
-it('a logger whose WAL is gone does not start as if it had never had any', async () => {
+it('a logger that has lost its WAL refuses to start', async () => {
   const { store, bytes } = await begun(1);
   writeAll(store, bytes, 5000);
   store.flush();

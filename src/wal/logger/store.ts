@@ -44,7 +44,7 @@ export interface StoredSegment {
   name: string;
   timeline: number;
   start: Lsn;
-  /** The time of the last write in ms since 1970. Only purging uses it. */
+  /** The time of the last write in milliseconds since 1970. Only purging uses it. */
   modifiedMs: number;
 }
 
@@ -128,8 +128,8 @@ export class WalStore {
   }
   /**
    * The timeline of the last stored byte. After a switch to a new timeline, this is the old
-   * timeline until WAL of the new timeline arrives. Otherwise no standby could be found to have as
-   * much WAL as this logger.
+   * timeline until WAL of the new timeline arrives. Elections compare timelines first, so the
+   * logger would otherwise seem to be ahead of a standby that has exactly the same WAL.
    */
   get arrivedOn(): number {
     const flushed = this.flushed ?? 0n;

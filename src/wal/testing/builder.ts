@@ -79,7 +79,7 @@ export class WalBuilder {
     return this.at;
   }
 
-  /** Marks the next page's header, as recovery does after an incomplete record. */
+  /** Restarts the WAL at `page` with XLP_FIRST_IS_OVERWRITE_CONTRECORD, as crash recovery does. */
   overwriteFrom(page: Lsn, lastWhole: Lsn): void {
     for (const address of this.pages.keys()) if (address >= page) this.pages.delete(address);
     while (this.records.length > 0 && this.records.at(-1)!.start > lastWhole) this.records.pop();

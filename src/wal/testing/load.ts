@@ -3,9 +3,9 @@ import { sleep } from '../../system/lifecycle.ts';
 import type { TestPostgres } from './postgres.ts';
 
 export interface Load {
-  /** Commits that were acknowledged so far. */
+  /** The number of commits that were acknowledged so far. */
   acknowledged: () => number;
-  /** Their numbers. */
+  /** The values of `load.number` that the acknowledged commits inserted. */
   numbers: () => number[];
   /** Resolves when all writers have ended, with the acknowledged numbers. */
   ended: Promise<number[]>;
@@ -26,7 +26,7 @@ export const MIXED = [
 
 /**
  * MIXED writes tens of megabytes per second, which the test then has to replay or read. Its writers
- * therefore pause between commits after this number, or a slow test would get ever more work.
+ * therefore slow down after this many commits; otherwise a slow test would get ever more work.
  */
 const AT_FULL_SPEED = 600;
 const PAUSE_MS = 20;

@@ -36,7 +36,7 @@ export class TestLogger {
     try {
       await logger.start();
     } catch (error) {
-      await logger.destroy(); // nobody else knows of it yet
+      await logger.destroy(); // the caller can't clean up, because it never gets the logger
       throw error;
     }
     return logger;

@@ -47,7 +47,7 @@ export function suiteVersions(wish: 15 | 18): number[] {
   return EVERYTHING || !here.includes(wish) ? here : [wish];
 }
 
-/** PostgreSQL refuses to run as root. */
+/** The account under which servers run: `postgres` if this is root, which PostgreSQL refuses. */
 function osUser(): { uid?: number; gid?: number } {
   if (process.getuid?.() !== 0) return {};
   return { uid: idOf('-u'), gid: idOf('-g') };
@@ -67,8 +67,8 @@ export function makeDir(): string {
 }
 
 /**
- * Returns a port that stays free while its server is stopped. It is below the ports that the kernel
- * hands out, and an abstract Unix socket keeps other tests from it until this process exits.
+ * Returns a port that stays free while its server is stopped. The port is below the kernel's
+ * ephemeral range, and an abstract Unix socket reserves it among tests until this process exits.
  */
 export async function freePort(): Promise<number> {
   for (;;) {
@@ -90,7 +90,7 @@ const listening = (address: ListenOptions): Promise<Server | null> =>
   });
 
 export async function command(file: string, args: string[]): Promise<string> {
-  // libpq looks for certificates in $HOME, and fails if another user's folder is closed to it.
+  // libpq looks for certificates in $HOME, and fails if it has no permission for that folder.
   const env = { ...process.env, HOME: undefined };
   const { stdout } = await run(file, args, { ...osUser(), env, maxBuffer: 1 << 28, cwd: '/' });
   return stdout;
@@ -176,7 +176,7 @@ export class TestPostgres {
   }
 
   async start(): Promise<void> {
-    this.port ||= await freePort(); // the same after a restart: standbys know it
+    this.port ||= await freePort(); // a restart keeps the port, because standbys connect to it
     this.configure({ port: this.port });
     try {
       await this.#pgCtl('start', '-l', join(this.dir, 'log'), '-t', '60');
@@ -198,7 +198,7 @@ export class TestPostgres {
     }
   }
 
-  /** Removes two thirds of the server's files, on whose number the time of a backup depends. */
+  /** Speeds up backups by dropping the template databases, which have two thirds of the files. */
   async dropTemplates(): Promise<void> {
     for (const name of ['template0', 'template1']) {
       await this.value(`alter database ${name} is_template false`);
@@ -271,11 +271,11 @@ export class TestPostgres {
     return existsSync(file) ? Number(readFileSync(file, 'utf8').split('\n')[0]) : null;
   }
 
-  /** kill -9 of every process of the server at once; returns when none is left. */
+  /** Sends SIGKILL to all processes of the server, and waits until they are gone. */
   async kill(): Promise<void> {
     const pid = this.pid;
     if (pid === null) return;
-    sendSignal(pid, 'SIGSTOP'); // no new children
+    sendSignal(pid, 'SIGSTOP'); // keeps the postmaster from starting new children
     const all = [...childrenOf(pid), pid];
     for (const one of all) sendSignal(one, 'SIGKILL');
     while (all.some((one) => identify(one) !== null)) await sleep(2);
@@ -308,7 +308,7 @@ export class TestPostgres {
     return copy;
   }
 
-  /** Kills what still runs and deletes the files. */
+  /** Terminates the server's remaining processes and deletes its files. */
   async destroy(): Promise<void> {
     const { pid } = this;
     if (pid !== null) await quit(identify(pid));

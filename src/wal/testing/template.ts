@@ -15,7 +15,7 @@ const IDENTIFIER_AT = 24;
 const copy = (from: string, to: string): Promise<unknown> =>
   promisify(execFile)('cp', ['-a', from, to]);
 
-/** Creates `data`. Only the first one of each `kind` is created by `initdb`. */
+/** Creates the data directory `data`: with `initdb` once for each `kind`, and later as a copy. */
 export async function fromTemplate(
   kind: string,
   data: string,
@@ -37,7 +37,7 @@ export async function fromTemplate(
   });
 }
 
-/** Makes the copy a database system of its own. */
+/** Gives the copy a new system identifier. */
 async function changeIdentifier(data: string): Promise<void> {
   const file = join(data, 'global', 'pg_control');
   const control = await readFile(file);

@@ -1,7 +1,8 @@
 /**
- * Runs a golden script. Each block consists of a command, `----`, and its output. The commands are
- * defined in COMMANDS below. Nodes are numbered from 0; the election timeout of node n is 10 + 3n
- * ticks, and heartbeats are sent every 3 ticks.
+ * Runs a golden script: a file in testdata/ with commands and their expected output. Each block
+ * consists of a command, `----`, and its output. The commands are defined in COMMANDS below. Nodes
+ * are numbered from 0; the election timeout of node n is 10 + 3n ticks, and heartbeats are sent
+ * every 3 ticks.
  */
 import { copyOf, SimNode } from './node.ts';
 import type { ConfChange, Entry, Message, Ready } from '../types.ts';

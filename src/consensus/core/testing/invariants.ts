@@ -84,8 +84,8 @@ export class Invariants {
   }
 
   /**
-   * Checks that there is at most one mandate at a time, and none beside a newer leader. Only valid if
-   * all nodes tick together.
+   * Checks that there is at most one mandate at a time, and none while a leader of a later term
+   * exists. Only valid if all nodes tick together.
    */
   static oneMandate(nodes: SimNode[]): void {
     const statuses = nodes.flatMap((node) => (node.raft === null ? [] : [node.raft.status()]));

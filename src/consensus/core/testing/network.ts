@@ -1,8 +1,8 @@
 /**
- * A group under a random schedule. Messages are lost, delayed, duplicated and reordered, links fail
- * in one or both directions, and nodes crash at any point of a Ready and lose what was not synced.
- * Each action is determined by one integer, so that a failing schedule is a list of integers that
- * can be shrunk.
+ * Simulates a Raft group under a random schedule. Messages are lost, delayed, duplicated and
+ * reordered, links fail in one or both directions, and nodes crash at any point of a Ready and lose
+ * what was not synced. Each action is determined by one integer, so that a failing schedule is a
+ * list of integers that can be shrunk.
  */
 import { seeded } from '../../../system/testing/random.ts';
 import type { ConfChange, Message, Rule } from '../types.ts';

@@ -97,7 +97,7 @@ function facts(site: Site): GroupFacts & { busy: null } {
   };
 }
 
-/** The length of the common beginning of two histories. */
+/** The length of the common prefix of two histories. */
 function common(a: readonly string[], b: readonly string[]): number {
   let length = 0;
   while (length < a.length && a[length] === b[length]) length += 1;
@@ -106,7 +106,7 @@ function common(a: readonly string[], b: readonly string[]): number {
 
 export interface Event {
   name: string;
-  /** Set for requests and failures, unset for what happens without them. */
+  /** Set for user requests and failures, unset for the events of normal operation. */
   rare?: true;
   apply: (world: World) => void;
 }
@@ -269,7 +269,7 @@ function orRefused(work: () => void): void {
   }
 }
 
-/** The state that the group's own decisions lead to under the present document. */
+/** The state that the group's own decisions lead to under the current document. */
 function wantedOf({ document, server, wal, timeline }: Site): Server {
   if (document.role === 'standby') return 'following';
   if (document.handOver?.step === 'checkpoint')

@@ -1,6 +1,6 @@
 /**
  * Creates a new member's data by cloning its upstream's folder on the shared volume. First the slot
- * is created, so that no WAL after the clone is lost. Then a checkpoint is made, so that the clone
+ * is created, so that no WAL after the clone is lost. Then a checkpoint is run, so that the clone
  * starts quickly. After the clone, the marker file is completed, so that only a complete clone
  * counts.
  */
@@ -56,7 +56,7 @@ export async function attach(
     member.nowDoing(
       `waiting for a ${order.checkpoint} checkpoint of ${order.goal.upstream.member}`,
     );
-    // A snapshot does not contain these files, so they are copied later than the others.
+    // Tablespaces outside the data directory are copied after the snapshot, so not atomically.
     const atomic = volume.atomicClone && !(await upstream.hasTablespacesOutside());
     const clone = async (): Promise<number> => {
       const from = member.now();

@@ -33,7 +33,7 @@ export async function setAside(place: Place, { machine, volume }: Storage): Prom
 
 /**
  * Deletes data that were set aside. This must be called only when the member streams again or is
- * the primary. Then the present primary is known to have everything that the failed member could
+ * the primary. Then the current primary is known to have everything that the failed member could
  * have held: either the promotion replayed the WAL up to its last record, or the member was able to
  * stream from the primary.
  */

@@ -33,8 +33,9 @@ export async function createSystem(
 }
 
 /**
- * A new datanode needs all roles, databases and definitions, but no rows, which is what the gtm has.
- * Definitions do not change until the datanode runs (sharding/membership.ts).
+ * Creates a new datanode as a base backup of the gtm, which has all roles, databases and
+ * definitions, but no rows. Definitions do not change until the datanode runs
+ * (sharding/membership.ts).
  */
 async function copyGtm(member: Member, signal: AbortSignal): Promise<void> {
   const { origin, tls } = member.orders;

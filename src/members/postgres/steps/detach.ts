@@ -70,7 +70,7 @@ export async function detach(
     spec: { ...orders.spec, settings },
     leaves: true,
   };
-  // The data do not belong to a new cluster yet, so this attempt may name another one than an
+  // The data do not belong to a new cluster yet, so this attempt may name a different owner than an
   // earlier attempt that was interrupted.
   let detached = earlier === null ? null : { ...earlier, owner };
   if (detached === null) await stepDown(member, primary, signal);

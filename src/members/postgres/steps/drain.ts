@@ -7,10 +7,10 @@ import { sleep } from '../../../system/lifecycle.ts';
 import { mayGoOn } from '../may-write.ts';
 import type { Member } from '../member.ts';
 
-/** How long routers need to learn of a stop, and to close a connection that has become idle, ms. */
+/** How long routers need to learn of a stop, and to close a connection that has become idle. */
 const LEAVE_MS = 200;
 const POLL_MS = 5;
-/** The member must notice soon if it loses its lease. */
+/** A short query timeout, so that the member soon notices if it loses its lease. */
 const ANSWER_MS = 500;
 
 /** Waits for the statements that are running now. */

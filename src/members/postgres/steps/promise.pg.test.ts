@@ -55,7 +55,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     for (let round = 0; round < 12; round += 1) {
       standby.configure({ primary_conninfo: `host=127.0.0.1 port=${primary.port} user=postgres` });
       await client.reload();
-      // The WAL receiver is cut in another state in each round.
+      // Vary the delay, so that each round disconnects the WAL receiver in a different state.
       await sleep(round * 15);
       standby.configure({ primary_conninfo: '' });
       await cutUpstream(member, { kind: 'promise' }, signal);

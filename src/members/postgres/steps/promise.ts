@@ -1,9 +1,10 @@
 /**
- * Makes a member on local storage promise a term. It is not enough to clear primary_conninfo,
- * reload, and ask for the received position, because the member could still acknowledge WAL after
- * that position. Therefore the term is stored first. Then the upstream is removed from the
- * configuration, and the WAL receiver is checked to have ended for good. Only then is the end of
- * the WAL read from disk.
+ * Makes a member on local storage promise a term, that is, stop acknowledging WAL of earlier terms
+ * and report its WAL position. It is not enough to clear primary_conninfo, reload, and ask for the
+ * received position, because the member could still acknowledge WAL after that position. Therefore
+ * the term is stored first. Then the upstream is removed from the configuration, and the agent
+ * verifies that the WAL receiver has exited and will not restart. Only then is the end of the WAL
+ * read from disk.
  */
 import { allEnded } from '../../../system/all-ended.ts';
 import { PgorbitError } from '../../../system/errors.ts';
@@ -13,18 +14,18 @@ import { isAstray } from '../runtime.ts';
 import { positionOfStandby } from './replay.ts';
 
 const POLL_MS = 5;
-/** How long the server may take to apply its configuration and to end its WAL receiver. */
+/** How long the server may take to apply its configuration and to stop its WAL receiver. */
 const CUT_MS = 10_000;
 /**
- * While replay is paused or behind, the startup process does not say that it needs WAL. It applies
- * the configuration between two records. A WAL receiver that it had requested before that has
- * started, and is seen, within this time. ms
+ * How long no WAL receiver must be seen if the startup process is not waiting for WAL, because
+ * replay is paused or behind. That process applies the new configuration between two records. Any
+ * WAL receiver that it requested earlier starts, and becomes visible, within this time.
  */
 const QUIET_MS = 1_000;
 
 /**
- * A crashed server reads its WAL only after this time. Usually the others elect a primary without
- * it, and the reading would take processor time from them if they run on the same machine. ms
+ * The delay before a stopped server's WAL is read. The other members usually elect a primary
+ * without this one, and reading would take CPU time from those on the same machine.
  */
 const SPARE_MS = 500;
 
@@ -95,7 +96,7 @@ async function prepareSlots(member: Member, goal: Goal): Promise<void> {
  * Disconnects a standby from its upstream, so that it neither receives nor acknowledges WAL any
  * more.
  * @param goal a goal whose configuration has no upstream
- * @param first has to end before the server is told
+ * @param first work that must finish before the server reloads its configuration
  */
 export async function cutUpstream(
   member: Member,

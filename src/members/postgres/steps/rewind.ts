@@ -11,7 +11,7 @@ import { ownTablespaces } from '../tablespaces.ts';
 
 /**
  * A rewind usually follows a promotion. It begins after this time, so that the first commits on the
- * new primary do not compete with it for the processor and the disk. ms
+ * new primary do not compete with it for the processor and the disk.
  */
 const SPARE_MS = 100;
 

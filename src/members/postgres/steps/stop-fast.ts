@@ -1,7 +1,7 @@
-/** A fast shutdown that ends even if the server waits for something. */
+/** A fast shutdown with time limits, so that it completes even if the server is blocked. */
 import type { Member } from '../member.ts';
 
-/** How long a stop waits for logical consumers, ms. Their slots remember where they were. */
+/** How long a shutdown waits for logical consumers. Their slots preserve their positions. */
 const CONSUMERS_MS = 3_000;
 /**
  * If a fast shutdown takes longer than this, an immediate shutdown follows. The next start then

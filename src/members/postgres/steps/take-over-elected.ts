@@ -38,7 +38,7 @@ export async function takeOverElected(
     );
   }
   member.step = PREPARING;
-  // What the server said just before this step need not be asked again.
+  // The observation from just before this step is still valid, unless the member had to catch up.
   const seen = goal.catchUp === null ? member.observation : null;
   const [end] = await allEnded([
     disconnect(member, goal, term, signal),
@@ -50,12 +50,12 @@ export async function takeOverElected(
   // replay could not be distinguished from one that hangs.
   if (parseLsn(seen?.lsn ?? '0/0') < parseLsn(end.lsn)) {
     member.nowDoing('replaying');
-    // Somebody may have paused it since the last look.
+    // Somebody may have paused replay since the last observation.
     await member.sql().resumeReplay();
     await replayTo(member, parseLsn(end.lsn), signal);
     member.step = PREPARING;
   }
-  // Somebody may have promoted the server by hand before it had all WAL. The next look finds out.
+  // The server may have been promoted by hand before it had all WAL. The next round handles that.
   if (!(await member.sql().isInRecovery())) return;
   const promoting = member.now();
   signal.throwIfAborted();
@@ -146,8 +146,7 @@ async function catchUp(
     const now = [received, progress.replayed]
       .map((lsn) => (lsn === null ? 0n : parseLsn(lsn)))
       .reduce((a, b) => (a > b ? a : b));
-    // The received position counts to the byte, because the WAL on a logger may end within a
-    // record.
+    // Use the received position: a logger's WAL may end within a record, which can't be replayed.
     if (timeline !== null && received !== null && covers({ timeline, lsn: received }, target))
       return;
     if (now >= end && covers(await positionOfStandby(member, signal), target)) return;

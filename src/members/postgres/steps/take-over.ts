@@ -1,8 +1,9 @@
 /**
- * Promotes a member on a shared volume. Each predecessor is fenced and checked to be down, and its
- * WAL is read up to the last valid record. This member accepts writes only after it has replayed
- * the WAL up to that position. Therefore no acknowledged commit is lost, and two members never
- * accept writes at the same time. Each step can be repeated after a crash.
+ * Promotes a member on a shared volume. Each predecessor (a member that may have accepted writes)
+ * is fenced and checked to be down, and its WAL is read up to the last valid record. This member
+ * accepts writes only after it has replayed the WAL up to that position. Therefore no acknowledged
+ * commit is lost, and two members never accept writes at the same time. Each step can be repeated
+ * after a crash.
  */
 import { join } from 'node:path';
 import type { LeftWal, Successor } from '../../../engine/left-wal.ts';
@@ -49,7 +50,7 @@ export async function takeOver(
     const ifUnreadable = onlyFollowed ? 'ignore' : goal.acceptLoss ? 'report' : 'fail';
     story.push(await replayAll(member, name, join(dir, 'data'), ifUnreadable, signal));
   }
-  // Somebody may have promoted the server by hand before it had all WAL. The next look finds out.
+  // The server may have been promoted by hand before it had all WAL. The next round handles that.
   if (!(await member.sql().isInRecovery())) return;
   const promoting = member.now();
   member.nowDoing('promoting');

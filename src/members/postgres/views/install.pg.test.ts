@@ -204,7 +204,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
       },
       { server_id: '2', ip_port: '10.0.0.2:5432', match_index: position, role: 0, ...unknown },
     ]);
-    // The statement of the guide.
+    // The query that the user guide shows.
     expect(
       await ask(
         'shop',
@@ -328,7 +328,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
         "select to_regclass('public.stolen') as stolen, (select rolname from pg_roles r, pg_namespace n where n.nspname operator(pg_catalog.=) 'pgorbit'::name and r.oid = n.nspowner) as owner",
       ),
     ).toEqual([{ stolen: null, owner: 'postgres' }]);
-    // In the search_path of PostgreSQL itself no view of the owner comes before pg_catalog.
+    // With the default search_path, no view of the database's owner hides one in pg_catalog.
     await ask(
       'theirs',
       "create view public.polar_dma_cluster_status as select 'trap' as ip_port",

@@ -1,4 +1,4 @@
-/** Installs the views in every database of a group. This is run by the primary's agent. */
+/** Installs pgorbit's status views in every database of a group. The primary's agent runs this. */
 import type { Sql } from '../../../engine/sql.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { SET_UP_CATALOG, SET_UP_GTM, SET_UP_NODES } from '../../../sharding/catalog.sql.ts';

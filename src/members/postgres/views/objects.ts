@@ -38,12 +38,12 @@ begin atomic
   ) t;
 end`;
 
-/** The function by which routers check passwords that they do not know, and the role that may. */
+/** The function with which routers check clients' passwords, and the role that may call it. */
 export const PASSWORD_READER = 'password_verifier';
 const ROUTER = 'pgorbit_monitor';
 
 /**
- * The function returns what is stored of a user's password; null if the user may not log in, or has
+ * The function returns a user's stored password verifier; null if the user may not log in, or has
  * no valid password.
  */
 const PASSWORD_SQL = `create or replace function ${SCHEMA}.${PASSWORD_READER}(name) returns text
@@ -245,7 +245,7 @@ export function installSql(present: Present): string[] {
     // If a long query is reading a view, the installation gives up. While it waited, all other
     // readers of that view would wait behind it.
     "set local lock_timeout = '1s'",
-    // Nobody relies on these rows, so a primary that has lost its voters need not wait for them.
+    // The installation can be repeated if a failover loses it, so it need not wait for the voters.
     'set local synchronous_commit = local',
     ...(has(SCHEMA) ? [] : [`create schema ${SCHEMA}`]),
     `grant usage on schema ${SCHEMA} to ${GRANTEE}, ${ROUTER}`,
