@@ -10,10 +10,11 @@ import type { SimProcess } from '../kernel/process.ts';
 import type { Documents } from './store.ts';
 import type { World } from './world.ts';
 
+// These are the values of TIMING in src/agent/agent.ts.
 const HEARTBEAT_MS = 200;
-const ELECTION_MS = 1_000;
+const ELECTION_MS = 500;
 /** The mandate ends before another leader can be elected (src/consensus/README.md). */
-const MANDATE_MS = 800;
+const MANDATE_MS = 400;
 /** If no majority has confirmed a write within this time, its result is unknown. */
 const WRITE_MS = 2_000;
 
