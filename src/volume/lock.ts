@@ -115,7 +115,8 @@ async function current(dir: string): Promise<Held> {
 async function advance(dir: string, from: number, owner: LockOwner | null): Promise<boolean> {
   const next = from + 1;
   const aside = join(dir, `.lock.${process.pid}.${randomBytes(6).toString('hex')}.tmp`);
-  await writeFile(aside, `${JSON.stringify({ format: 1, owner })}\n`, { flag: 'wx' });
+  // Without the flush, a power failure could leave an empty lock file, which prevents every start.
+  await writeFile(aside, `${JSON.stringify({ format: 1, owner })}\n`, { flag: 'wx', flush: true });
   try {
     await link(aside, join(dir, `lock.${next}`));
   } catch (error) {
