@@ -189,8 +189,11 @@ async function openFile(file: string): Promise<FileHandle | null> {
   throw unreadable(file, 'it is not a regular file');
 }
 
+/** A WAL file could not be read, so nothing is known about its contents. */
+export class UnreadableWal extends PgorbitError {}
+
 function unreadable(file: string, cause: unknown): PgorbitError {
-  return new PgorbitError(
+  return new UnreadableWal(
     'wal-invalid',
     `cannot read ${file}: ${cause instanceof Error ? cause.message : String(cause)}`,
     {

@@ -48,6 +48,16 @@ function writeAll(store: WalStore, bytes: Buffer, upTo = bytes.length, step = 50
 }
 
 describe('the store', () => {
+  it('does not treat an unreadable last segment as empty', async () => {
+    const { store, bytes } = await begun(1);
+    writeAll(store, bytes, MB / 2);
+    store.flush();
+    store.close();
+    rmSync(file(START));
+    mkdirSync(file(START));
+    await expect(openStore()).rejects.toThrow(`cannot read ${file(START)}`);
+  });
+
   it('stores standard segments, and recovers to the last complete record', async () => {
     const { store, wal, bytes } = await begun(3);
     writeAll(store, bytes);

@@ -24,7 +24,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { PgorbitError, errnoOf } from '../../system/errors.ts';
-import { readHistory } from '../files.ts';
+import { readHistory, UnreadableWal } from '../files.ts';
 import { type TimelineHistory, historyFileName, parseHistory, timelineSpans } from '../history.ts';
 import {
   type Lsn,
@@ -405,6 +405,8 @@ async function endOf(store: WalStore, last: StoredSegment, systemIdentifier: big
     // The old timeline may end with an incomplete record before the switch point.
     return found.end < began ? began : found.end;
   } catch (error) {
+    // An unreadable segment may contain acknowledged WAL, which an election must not overlook.
+    if (error instanceof UnreadableWal) throw error;
     if (error instanceof PgorbitError && error.code === 'wal-invalid') return least;
     throw error;
   }
