@@ -44,6 +44,19 @@ async function flushedTo(one: StoredArchive, end: number): Promise<void> {
 const stored = (name: string): Promise<Buffer | null> => system.store.get(system.key('wal', name));
 
 describe('StoredArchive', () => {
+  it('does not shorten a partial segment that it receives again', async () => {
+    write(archive, 0, 1000);
+    await flushedTo(archive, 1000);
+    const again = open([`${FIRST}.partial`]);
+    write(again, 0, 400);
+    await flushedTo(again, 400);
+    expect(await stored(`${FIRST}.partial`)).toEqual(wal(0, 1000));
+    write(again, 400, 800);
+    again.hurry();
+    await flushedTo(again, 1200);
+    expect(await stored(`${FIRST}.partial`)).toEqual(wal(0, 1200));
+  });
+
   it('uploads complete segments with checksums, and then reports them as flushed', async () => {
     write(archive, 0, SIZE + 100);
     expect(archive.flushed).toBe(BigInt(SIZE));

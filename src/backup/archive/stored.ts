@@ -51,6 +51,8 @@ export class StoredArchive implements ArchiveWriter {
   flushed: Lsn = 0n;
   #hurried = false;
   #partAt = -Infinity;
+  /** The `.partial` file that the store had when its segment was begun; null if not read yet. */
+  #earlier: { key: string; bytes: Buffer | null } | null = null;
 
   constructor(options: StoredArchiveOptions) {
     this.#options = options;
@@ -81,6 +83,7 @@ export class StoredArchive implements ArchiveWriter {
     this.#segment = null;
     this.#start = this.written = this.flushed = segmentStart(at.lsn, this.segmentSize);
     this.#partAt = -Infinity;
+    this.#earlier = null;
   }
 
   write(lsn: Lsn, data: Uint8Array): void {
@@ -169,10 +172,13 @@ export class StoredArchive implements ArchiveWriter {
     const [timeline, end] = [this.timeline, this.written];
     const bytes = Buffer.from(this.#segment!.subarray(0, Number(end - this.#start)));
     this.#partAt = performance.now();
-    await system.store.put(
-      system.key('wal', `${segmentName(timeline, this.#start, this.segmentSize)}${PARTIAL}`),
-      bytes,
-    );
+    const name = segmentName(timeline, this.#start, this.segmentSize);
+    const key = system.key('wal', `${name}${PARTIAL}`);
+    // A new connection receives the segment from its start. Uploading only that start would remove
+    // WAL that is already archived.
+    if (this.#earlier?.key !== key) this.#earlier = { key, bytes: await system.store.get(key) };
+    const isStored = this.#earlier.bytes?.subarray(0, bytes.length).equals(bytes) ?? false;
+    if (!isStored) await system.store.put(key, bytes);
     if (timeline === this.timeline && end > this.flushed) this.flushed = end;
   }
 
