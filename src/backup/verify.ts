@@ -85,7 +85,7 @@ export async function outlineStored(
     if (lineage.length > 1 && problems.length === 0) await checkLineage(lineage).catch(noteDamage);
   }
   const chain = await chainOf(system, info).catch((error: unknown) => {
-    if (!(error instanceof PgorbitError) || error.code === 'permission') throw error;
+    if (!hasCode(error, 'backup-damaged', 'wal-invalid')) throw error;
     problems.push({ path: system.path('wal'), kind: 'backup', message: error.message });
     return null;
   });

@@ -41,9 +41,12 @@ describe('parseTarget', () => {
     expect(parseTarget('latest')).toEqual({ kind: 'latest' });
   });
 
-  it.each(['', '2026-13-45 11:30:00', '2026-11-21', 'x'.repeat(64)])('refuses %j', (text) => {
-    expect(codeOf(() => parseTarget(text))).toBe('usage');
-  });
+  it.each(['', '2026-13-45 11:30:00', '2026-02-31 10:00', '2026-11-21', 'x'.repeat(64)])(
+    'refuses %j',
+    (text) => {
+      expect(codeOf(() => parseTarget(text))).toBe('usage');
+    },
+  );
 });
 
 describe('chooseBackup', () => {

@@ -42,6 +42,9 @@ export function parseTarget(text: string): Target {
   return { kind: 'name', name: text };
 }
 
+/** Date accepts February 31, and takes it for a day in March. */
+const isCalendarDay = (day: string): boolean => new Date(day).toISOString().startsWith(day);
+
 function parseTime(text: string): Target {
   const match = TIME.exec(text);
   const zone =
@@ -56,8 +59,8 @@ function parseTime(text: string): Target {
               (_, hours: string, minutes?: string) => `${hours}:${minutes ?? '00'}`,
             );
   const at = match === null ? null : new Date(`${match[1]}T${match[2]}${zone}`);
-  if (match === null || at === null || Number.isNaN(at.getTime()))
-    throw new PgorbitError('usage', `${JSON.stringify(text)} is no time`, {
+  if (match === null || at === null || Number.isNaN(at.getTime()) || !isCalendarDay(match[1]!))
+    throw new PgorbitError('usage', `${JSON.stringify(text)} is not a valid timestamp`, {
       hint: 'write it as 2026-11-21 11:30:00, or with a zone: 2026-11-21 11:30:00.25+01:00',
     });
   const fraction = (match[3] ?? '').padEnd(6, '0');
