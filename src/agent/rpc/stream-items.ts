@@ -54,8 +54,8 @@ function checkItem(value: unknown, from: string): void {
     case 'report':
       if (!isCount(item['id']) || !isRequest(item['request']))
         throw new Error('a report of another shape');
-      if (item['request'].host !== from)
-        throw new Error(`a report of host ${item['request'].host}`);
+      for (const { host } of [item['request'], ...item['request'].reports])
+        if (host !== from) throw new Error(`a report of host ${host}`);
       return;
     case 'report-ack':
       if (!isCount(item['id']) || typeof item['known'] !== 'boolean')
