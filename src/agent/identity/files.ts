@@ -3,16 +3,18 @@
  * and `tls.key`. The folder of the machine where the cluster was created (<home>/<cluster>/admin)
  * also contains the authority's private key, `ca.key`.
  */
-import { mkdir, readFile } from 'node:fs/promises';
+import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errnoOf, PgorbitError, hasCode } from '../../system/errors.ts';
-import { writeDurably } from '../../system/durable.ts';
+import { readText, writeDurably } from '../../system/durable.ts';
 import { type Authority, authorityFrom, type Identity } from './ca.ts';
 
 const CA_CERT = 'ca.crt';
 const CA_KEY = 'ca.key';
 const CERT = 'tls.crt';
 const KEY = 'tls.key';
+/** Holds the new key and certificate while their files are replaced, which is not atomic. */
+const PENDING = 'tls.pending';
 
 /**
  * Writes the three files, and creates the folder if needed. Existing files are replaced one by one.
@@ -20,8 +22,11 @@ const KEY = 'tls.key';
 export async function writeIdentity(dir: string, identity: Identity): Promise<void> {
   await mkdir(dir, { recursive: true, mode: 0o700 });
   await writeDurably(join(dir, CA_CERT), identity.ca);
-  await writeDurably(join(dir, KEY), identity.key);
-  await writeDurably(join(dir, CERT), identity.cert);
+  const { key, cert } = identity;
+  await writeDurably(join(dir, PENDING), JSON.stringify({ key, cert }));
+  await writeDurably(join(dir, KEY), key);
+  await writeDurably(join(dir, CERT), cert);
+  await rm(join(dir, PENDING), { force: true });
 }
 
 /**
@@ -30,7 +35,8 @@ export async function writeIdentity(dir: string, identity: Identity): Promise<vo
  */
 export async function readIdentity(dir: string): Promise<Identity> {
   const [ca, cert, key] = await Promise.all([CA_CERT, CERT, KEY].map((name) => readPem(dir, name)));
-  return { ca: ca!, cert: cert!, key: key! };
+  const pending = JSON.parse((await readText(join(dir, PENDING))) ?? '{}') as Partial<Identity>;
+  return { ca: ca!, cert: cert!, key: key!, ...pending };
 }
 
 export async function writeAuthority(dir: string, authority: Authority): Promise<void> {

@@ -1,5 +1,5 @@
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
-import { stat } from 'node:fs/promises';
+import { mkdir, rmdir, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeAll, expect, it } from 'vitest';
 import {
@@ -118,4 +118,15 @@ it('encrypts a secret for some hosts, and detects changes', async () => {
   const bytes = Buffer.from(sealed[one.publicKey]!, 'base64');
   bytes[bytes.length - 1]! ^= 1;
   expect(() => one.read({ [one.publicKey]: bytes.toString('base64') })).toThrow('authenticate');
+});
+
+it('reads a matching key and certificate after an interrupted renewal', async () => {
+  const dir = temporaryFolder();
+  const [old, renewed] = [await issueAdmin(authority), await issueAdmin(authority)];
+  // A folder in place of the certificate interrupts the renewal after the key has been written.
+  await mkdir(join(dir, 'tls.crt'));
+  await expect(writeIdentity(dir, renewed)).rejects.toThrow('tls.crt');
+  await rmdir(join(dir, 'tls.crt'));
+  await writeFile(join(dir, 'tls.crt'), old.cert);
+  expect(await readIdentity(dir)).toEqual(renewed);
 });
