@@ -80,3 +80,16 @@ it('forwards a read-only call to the next leader after losing leadership', async
   const write = byLeader(agent([self, other], next), 'POST /v1/shutdown', lost);
   await expect(write({ stopMembers: false }, asked('admin'))).rejects.toThrow('another agent');
 });
+
+it('does not repeat an edit that the former leader may have received', async () => {
+  const editAfter = (code: string): Promise<unknown> => {
+    const cause = Object.assign(new Error(code), { code });
+    const lost = () => Promise.reject(new PgorbitError('agent-unreachable', 'gone', { cause }));
+    const edit = byLeader(agent([other, self], lost), 'POST /v1/edit', () =>
+      Promise.reject(new Error('repeated')),
+    );
+    return edit({ kind: 'remove', members: ['n2'] }, asked('admin'));
+  };
+  await expect(editAfter('ECONNREFUSED')).rejects.toThrow('repeated');
+  await expect(editAfter('ECONNRESET')).rejects.toThrow('may have been applied');
+});

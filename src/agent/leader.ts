@@ -6,7 +6,7 @@ import type { CallName, Calls } from '../model/api.ts';
 import type { RpcClient } from './rpc/client.ts';
 import { kindOf } from './rpc/rights.ts';
 import type { CallContext, Handlers } from './rpc/server.ts';
-import { PgorbitError, hasCode } from '../system/errors.ts';
+import { errnoOf, PgorbitError, hasCode } from '../system/errors.ts';
 import { sleep } from '../system/lifecycle.ts';
 import type { StateStore } from '../consensus/store.ts';
 
@@ -77,6 +77,13 @@ export function byLeader<K extends CallName>(
         } catch (error) {
           // The leading agent has just exited or lost its leadership: wait for the next one.
           if (!hasCode(error, 'agent-unreachable')) throw error;
+          // The edit may have been committed, and a second one would add a second member.
+          if (name === 'POST /v1/edit' && errnoOf(error.cause) === 'ECONNRESET')
+            throw new PgorbitError(
+              'operation-failed',
+              'the connection to the leading agent was lost, and the edit may have been applied',
+              { hint: 'check `pgorbit status` before you repeat the request', cause: error },
+            );
         }
       }
       if (final || performance.now() > deadline || context.signal.aborted) throw leaderless();
