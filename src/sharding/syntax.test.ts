@@ -43,6 +43,9 @@ it.each([
     { kind: 'execute-direct', nodes: ['dn1'], sql: "select 'x'" },
   ],
   ['alter table t frobnicate', null],
+  ['alter table t add column x int, distribute by hash (id)', null],
+  ['alter table t add node (dn3), drop column x', null],
+  ['alter table t /* a */ add node (dn3); -- b', expect.objectContaining({ add: ['dn3'] })],
   ['selec 1', null],
 ])('reads %s', (text, expected) => {
   expect(readClusterCommand(text)).toEqual(expected);

@@ -112,8 +112,11 @@ export function readClusterCommand(statement: string): ClusterCommand | null {
   if (alter === null) return null;
   const [, table = '', actions = ''] = alter;
   const changes = [...actions.matchAll(new RegExp(CHANGE_NODES, 'giu'))];
-  const taken = takeClause(actions.replace(new RegExp(CHANGE_NODES, 'giu'), ''));
+  const others = actions.replace(new RegExp(CHANGE_NODES, 'giu'), '');
+  const taken = takeClause(others);
   if (taken === null && changes.length === 0) return null;
+  // A redistribution cannot be combined with other actions.
+  if (new SqlText(taken?.rest ?? others).tokens.some(({ word }) => word !== ',')) return null;
   const named = (action: string): string[] =>
     changes
       .filter(([, one]) => one!.toLowerCase() === action)
