@@ -112,7 +112,6 @@ export class Listener {
   accept(socket: Socket): void {
     this.#sockets.add(socket);
     socket.on('close', () => this.#sockets.delete(socket));
-    socket.setKeepAlive(true, KEEPALIVE_MS);
     void this.#logIn(socket);
   }
 
@@ -244,5 +243,3 @@ const SHUTDOWN = {
 };
 const YOUNG_MS = 3_000;
 const CLOSING_MS = 50;
-/** Without TCP keepalives, a client whose machine has died would keep its locks and connection. */
-const KEEPALIVE_MS = 60_000;

@@ -28,6 +28,9 @@ import type { DetachedSocket } from './forward.ts';
 import { PROTOCOL_MINOR, parseSaslInitial, parseStartup, protocolVersion } from './frontend.ts';
 import { SCRAM_SHA_256, ScramServer, type ScramKeys, type Verifiers } from './scram.ts';
 
+/** Without probes, a client whose machine is gone would keep its session and its locks. */
+const KEEPALIVE_MS = 60_000;
+
 export interface ServerAuth {
   /** The password verifiers by user; null accepts all users without a password. */
   users: Verifiers | null;
@@ -109,6 +112,7 @@ export class ServerConnection {
   constructor(socket: Socket) {
     this.#socket = socket;
     socket.setNoDelay(true);
+    socket.setKeepAlive(true, KEEPALIVE_MS);
     this.#listen(socket);
   }
 
