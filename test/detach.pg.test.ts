@@ -120,6 +120,10 @@ describe('a standby of a healthy cluster', () => {
     await expect
       .poll(() => askMember(cluster, 'select count(*) from t', 's1').catch(String), WAIT)
       .toBe('2');
+    expect(await cluster.cli('promote', 's1', '--as', 'My_DR')).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('not a valid cluster name'),
+    });
     const promoted = await cluster.must<Promoted>('promote', 's1', '--as', 'dr');
     expect(promoted).toMatchObject({
       cluster: 'dr',

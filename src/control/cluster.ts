@@ -276,11 +276,3 @@ export function chooseCluster(
     );
   return only;
 }
-
-/**
- * Returns whether the name can be used as a folder name: letters, digits, `_` and `-`, starting
- * with a letter or digit.
- */
-export function isClusterName(name: string): boolean {
-  return /^[A-Za-z0-9][A-Za-z0-9_-]{0,62}$/.test(name);
-}

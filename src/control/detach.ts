@@ -23,7 +23,7 @@ import type { Control } from './control.ts';
 import { type Detachable, findDetachable } from './detachable.ts';
 import { parseManifest } from './manifest.ts';
 import { archiveSettings, detachedManifest } from './plan/first-manifest.ts';
-import { isClusterName } from './cluster.ts';
+import { requireName } from '../manifest/names.ts';
 import { refuseForeign } from './present.ts';
 import { formatBytes } from './units.ts';
 
@@ -124,10 +124,7 @@ async function check(
   name: string,
   force: boolean,
 ): Promise<void> {
-  if (!isClusterName(name))
-    throw new PgorbitError('usage', `${JSON.stringify(name)} is not a valid cluster name`, {
-      hint: 'letters, digits and hyphens: `--as NAME`',
-    });
+  requireName(name, 'cluster', '--as');
   if (name === spec.cluster)
     throw new PgorbitError('usage', `${name} is the cluster that it leaves`, {
       hint: 'another name: `--as NAME`',

@@ -25,6 +25,7 @@ import { COPY_TIMEOUT_MS } from './operate.ts';
 import { chooseGroup, nextHost, nextName } from '../decide/cluster/names.ts';
 import { placeIn } from './plan/storage.ts';
 import type { Outcome } from './apply.ts';
+import { requireName } from '../manifest/names.ts';
 
 export interface FollowRequest {
   /** The name of the old cluster, which must be in this machine's PGORBIT_HOME. */
@@ -60,6 +61,7 @@ export async function followWith(
   control: Control,
   request: FollowRequest,
 ): Promise<{ name: string; from: string; outcome: Outcome }> {
+  if (request.name !== undefined) requireName(request.name, 'member', '--name');
   const file = await readCluster(control.home, request.old);
   const spec = (await readApplied(control.home, request.old))?.spec ?? null;
   if (file === null || spec === null)
@@ -107,6 +109,10 @@ export async function followWith(
     const taken = Object.values(present.groups).some((one) =>
       Object.hasOwn(one.members, remains.member.name),
     );
+    if (request.name !== undefined && Object.hasOwn(group.members, request.name))
+      throw new PgorbitError('usage', `group ${group.name} already has a member ${request.name}`, {
+        hint: 'choose another name with --name',
+      });
     return {
       cluster: cluster.name,
       clusterId: id,

@@ -4,6 +4,7 @@
  */
 import type { ClusterSpec } from '../model/spec.ts';
 import { type Problem, valueAt, inKey } from './problem.ts';
+import { PgorbitError } from '../system/errors.ts';
 
 /**
  * A slot name consists of a prefix and such a name, with `_` instead of `-`. PostgreSQL allows up
@@ -12,6 +13,18 @@ import { type Problem, valueAt, inKey } from './problem.ts';
 export const NAME = /^[a-z][a-z0-9-]{0,30}$/;
 export const NAME_RULE =
   'a lower-case letter, followed by up to 30 lower-case letters, digits and hyphens';
+
+/**
+ * Checks a name that a command will write into a manifest, before the command changes any data.
+ * @param option the option with which the user chooses the name
+ * @throws PgorbitError `usage`
+ */
+export function requireName(name: string, of: 'cluster' | 'member', option: string): void {
+  if (!NAME.test(name))
+    throw new PgorbitError('usage', `${JSON.stringify(name)} is not a valid ${of} name`, {
+      hint: `${option} takes ${NAME_RULE}`,
+    });
+}
 
 /** The syntax of setting names in utils/misc/guc-file.l. */
 export const SETTING_NAME = /^[A-Za-z_][A-Za-z0-9_$]*(\.[A-Za-z_][A-Za-z0-9_$]*)*$/;

@@ -1,10 +1,9 @@
 import { describeTarget, parseTarget } from '../../backup/restore/target.ts';
-import { PgorbitError } from '../../system/errors.ts';
 import { storedOptions } from '../backup-options.ts';
 import type { StoredOptions } from '../../control/backup/stored.ts';
 import { chooseRestore, restoreAs } from '../../control/backup/restore.ts';
 import type { Define } from '../command.ts';
-import { isClusterName } from '../../control/cluster.ts';
+import { requireName } from '../../manifest/names.ts';
 import { primaryUri } from '../connect.ts';
 import { asPort } from '../quantities.ts';
 
@@ -33,10 +32,7 @@ export const define: Define = (command) => {
     "pgorbit restore --as rescue\npgorbit restore --from /srv/backups --as rescue --to '2026-11-21 11:30:00'",
   );
   command.run<Options>(async (context, [wanted = 'latest'], options) => {
-    if (!isClusterName(options.as))
-      throw new PgorbitError('usage', `${JSON.stringify(options.as)} is not a valid cluster name`, {
-        hint: 'letters, digits, _ and -, beginning with a letter or digit',
-      });
+    requireName(options.as, 'cluster', '--as');
     const { port = null } = options;
     const { parts, target } = await chooseRestore(
       context,
