@@ -19,6 +19,7 @@ import { type Control, Deadline } from './control.ts';
 import { withLock } from './lock.ts';
 import { dismiss } from './remote-hosts.ts';
 import { ownFolders } from './plan/storage.ts';
+import { CONTROL_HOSTS } from '../model/agents.ts';
 
 const POLL_MS = 50;
 /** The shutdown checkpoint writes all dirty pages, which takes minutes on a slow disk. */
@@ -78,7 +79,8 @@ async function markStopped(control: Control, cluster: Cluster): Promise<void> {
   const running = await runningHosts(control.home, cluster.file);
   // Without a majority of the agents no replica can be promoted anyway. Agents on other machines
   // are assumed to be running.
-  if ((running.length + remote.length) * 2 <= agents.length + remote.length) return;
+  const voters = Math.min(agents.length + remote.length, CONTROL_HOSTS);
+  if ((running.length + remote.length) * 2 <= voters) return;
   try {
     const { revision, document } = await cluster.call('GET /v1/cluster', {});
     if (document !== null && !document.stopped)
