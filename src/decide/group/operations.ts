@@ -362,7 +362,10 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
     return true;
   }
   // The time for copying depends on the amount of data, so it has no limit.
-  if (waited <= STEP_MS || report?.state === 'attaching') return false;
+  const copying = report?.state === 'attaching';
+  const sinceCopy = context.heldFor(`copied:${operation.id}:${current}`, !copying);
+  // A copy that fails is repeated, which must not restart the timer.
+  if (copying || (report?.error == null ? sinceCopy : waited) <= STEP_MS) return false;
   finish(
     context,
     false,

@@ -134,6 +134,10 @@ describe("a standby's source", () => {
       kind: 'reclone',
       current: 's1',
     });
+    scene.decide(600_000);
+    scene.report('s1', { state: 'starting' });
+    expect(scene.decide().operation, 'the limit counts from the end of the copy').not.toBeNull();
+    expect(scene.decide(61_000).results[0]).toMatchObject({ ok: false });
     const all = withStandby(null);
     all.ask({ kind: 'reclone', group: 'main', members: null, drainMs: 0 });
     expect(all.record!.operation).toMatchObject({ left: ['n2'] });
