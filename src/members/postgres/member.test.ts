@@ -103,6 +103,14 @@ it.each([
   expect(leftWal).toHaveBeenCalledTimes(does === 'replays' ? 1 : 0);
 });
 
+it('needs a new checkpoint after a switchover was cancelled', async () => {
+  const member = new Member(place, environment, ordersFor('n2', GOAL.checkpoint));
+  member.checkpointedFor = member.checkpointKey();
+  expect(await member.facts()).toMatchObject({ checkpointed: true });
+  member.orders = ordersFor('n2', GOAL.primary);
+  expect(await member.facts()).toMatchObject({ checkpointed: false });
+});
+
 describe('a member that is being removed', () => {
   it('ignores data that a new member of the same name creates after the removal', async () => {
     const member = new Member(place, environment, ordersFor('n2', { kind: 'remove' }));

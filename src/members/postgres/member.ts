@@ -237,6 +237,7 @@ export class Member {
   async facts(): Promise<Facts & { systemIdentifier: string | null }> {
     const { place } = this;
     const machine = this.#machine;
+    if (['primary', 'follow'].includes(this.orders.goal.kind)) this.checkpointedFor = null;
     this.removed &&= this.orders.goal.kind === 'remove';
     const holding: Holding = this.removed ? { kind: 'nothing' } : await this.holding();
     const there = holding.kind !== 'nothing';
