@@ -280,9 +280,9 @@ describe.skipIf(reason !== null)(
 
     test.skipIf(!root)(
       'a volume that is too small, and one that is too large for the disk',
-      async () => {
-        const small = await whyNotHere(SCENES.btrfs);
-        if (small !== null) return;
+      async ({ skip }) => {
+        const noBtrfs = await whyNotHere(SCENES.btrfs);
+        if (noBtrfs !== null) skip(noBtrfs);
         await refused(sceneManifest(cluster, SCENES.btrfs, { size: '64MB' }), {
           code: 2,
           says: ['size', '512MB'],

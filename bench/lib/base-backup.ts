@@ -130,7 +130,7 @@ async function streams(target: Target, dead: () => string): Promise<void> {
             "select 1 from pg_stat_wal_receiver where status = 'streaming'",
           );
           if (rows.length > 0) return;
-          if (performance.now() > end) break;
+          if (performance.now() > end) throw new Error('timed out');
           await sleep(20);
         }
       } finally {
