@@ -14,6 +14,7 @@ import {
   type ClusterFile,
   readApplied,
   sha256,
+  listClusters,
   writeApplied,
   writeCluster,
   writeManifest,
@@ -32,7 +33,7 @@ import { inForce, type Manifest, updateSource } from './manifest.ts';
 import { runOperation } from './operate.ts';
 import { type Plan, primaryFirst } from './plan/change.ts';
 import { pendingRestarts } from '../decide/cluster/health.ts';
-import { unaskedPort } from '../decide/cluster/ports.ts';
+import { unaskedPort, usedPorts } from '../decide/cluster/ports.ts';
 import { makeVolumes, noteVolumes } from './volumes.ts';
 import { waitHealthy } from './wait.ts';
 import { datanodeChanges } from '../decide/cluster/shards.ts';
@@ -156,7 +157,7 @@ export async function applyPlan(
         ? await cluster.call('GET /v1/cluster', {}, { signal })
         : { revision: present.revision, document: present.document };
     const latest = inForce(manifest, current.document);
-    const settled = await settlePorts(cluster, latest.spec, file);
+    const settled = await settlePorts(control.home, cluster, latest.spec, file);
     if (current.document !== null && datanodeChanges(current.document.spec, settled).length > 0) {
       await drainDatanodes(control, cluster, current.document.spec, settled);
       deadline = new Deadline(control, deadline.limitMs);
@@ -227,6 +228,7 @@ async function noteApplied(
  * agent of the host, or from the manifest alone if the host has not joined yet.
  */
 async function settlePorts(
+  home: string,
   cluster: Cluster,
   wanted: ClusterSpec,
   file: ClusterFile,
@@ -236,11 +238,21 @@ async function settlePorts(
     const host = spec.hosts[agent.host];
     if (host !== undefined) host.port = agent.port;
   }
-  await choosePorts(spec, async (host, wish) =>
-    cluster.hosts.includes(host)
-      ? (await cluster.callHost(host, 'POST /v1/port', wish)).port
-      : unaskedPort(spec, wish.address),
+  // A port of a stopped cluster seems to be free, but that cluster needs it to start again. Damaged
+  // files of another cluster must not prevent a change of this one.
+  const others = await Promise.all(
+    (await listClusters(home))
+      .filter((name) => name !== spec.cluster)
+      .map((name) => readApplied(home, name).catch(() => null)),
   );
+  await choosePorts(spec, async (host, wish) => {
+    if (!cluster.hosts.includes(host)) return unaskedPort(spec, wish.address);
+    const taken = others.flatMap((other) =>
+      other?.spec ? usedPorts(other.spec, wish.address) : [],
+    );
+    const except = [...wish.except, ...taken];
+    return (await cluster.callHost(host, 'POST /v1/port', { ...wish, except })).port;
+  });
   return spec;
 }
 
