@@ -37,7 +37,7 @@ type Wanted = Omit<RunOptions, 'seed'>;
 /** Runs seeds until one of the invariants in `rules` is violated. Returns its name, or null. */
 async function firstBroken(name: string, options: Wanted, rules: string[]): Promise<string | null> {
   for (const seed of new Set([known[name] ?? 1, ...SEEDS])) {
-    const { violation } = await runSeed({ peace: false, ...options, seed });
+    const { violation } = await runSeed({ checkRecovery: false, ...options, seed });
     if (violation === null || !rules.includes(violation.rule)) continue;
     known[name] = seed;
     return violation.rule;
@@ -174,7 +174,7 @@ describe('the simulation finds a violation: without', () => {
     ],
     [
       'new runners for new roles, a logger is run as a replica',
-      { ...quorum, rules: { runnerByRole: false }, faults: ['namesake'], peace: true },
+      { ...quorum, rules: { runnerByRole: false }, faults: ['namesake'], checkRecovery: true },
       ['liveness'],
     ],
     [
@@ -232,7 +232,7 @@ describe('the simulation finds a violation: without', () => {
         rules: { copyWithWal: false },
         wishes: 'loggers',
         faults: ['kill-any'],
-        peace: true,
+        checkRecovery: true,
       },
       ['liveness'],
     ],

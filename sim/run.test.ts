@@ -36,7 +36,7 @@ describe('simulated groups', () => {
       await runSeed({
         seed,
         topology: 'local-quorum',
-        peace: false,
+        checkRecovery: false,
         wishes: 'loggers',
         decide: (input) => {
           const goal = input.record?.members[STANDBY]?.goal;

@@ -17,7 +17,7 @@ export interface RunOptions extends WorldOptions {
   /** Injects only these faults, in quick succession. By default, the seed chooses. */
   faults?: readonly FaultName[];
   /** If false, the run ends when the faults end, without waiting for the group to recover. */
-  peace?: boolean;
+  checkRecovery?: boolean;
   /** The kind of user requests. The default is all of them. */
   wishes?: Wishes;
   /** The kind of group. By default, the seed chooses. */
@@ -76,7 +76,7 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
     );
     const users = new Users(world, new Prng(seed, 'users'), options.wishes ?? 'all');
     await world.clock.run(world.clock.now + random.int(20_000, 60_000));
-    if (options.peace === false) return outcome(null);
+    if (options.checkRecovery === false) return outcome(null);
     users.stop();
     faults.stop();
     world.trace(() => 'no more faults');

@@ -57,7 +57,7 @@ describe.skipIf(reason !== null)(
       // After Ctrl-C, the command says what continues, or that it was already completed.
       else if (ended.code === 130)
         expect(ended.stdout + ended.stderr).toMatch(
-          /Ended by a signal\. \S|is gone|healthy|part of the cluster|replicas?:|are? gone/,
+          /Interrupted by a signal\. \S|is gone|healthy|part of the cluster|replicas?:|are? gone/,
         );
       return ended;
     }

@@ -35,7 +35,7 @@ describe('two sites, a quorum group on three hosts and two copies on one', () =>
   let b: TestCluster;
 
   beforeAll(() =>
-    Sites.found(
+    Sites.create(
       {
         a: ({ firstPort }) =>
           quorumManifest({
@@ -187,7 +187,7 @@ describe.skipIf(!EVERYTHING)(`two sites, each on a shared volume (${ONLY_WITH_AL
     });
 
   beforeAll(() =>
-    Sites.found(
+    Sites.create(
       {
         a: (cluster) => shared(cluster, 'a'),
         b: (cluster) => shared(cluster, 'b').replace('cluster: b', 'cluster: b\nstandby_of: a'),

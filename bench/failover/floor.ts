@@ -24,7 +24,7 @@ const PATIENCE_MS = 30_000;
 async function until(what: string, look: () => Promise<boolean> | boolean): Promise<void> {
   const end = performance.now() + PATIENCE_MS;
   while (!(await look())) {
-    if (performance.now() > end) throw new Error(`bare commands: waited in vain for ${what}`);
+    if (performance.now() > end) throw new Error(`bare commands: timed out waiting for ${what}`);
     await sleep(POLL_MS);
   }
 }

@@ -47,7 +47,7 @@ export class Faults {
     const mean = random.pick([400, 1_500, 4_000]);
     const hazard = only === null ? random.pick([0, 0.01, 0.06]) : 0;
     if (only === null) this.#strikeAtRandom(mix, mean);
-    else this.#strikeTheWell(only);
+    else this.#injectWhenHealthy(only);
     // A classic fault: an agent is frozen between its last check and the action, and then continues
     // although its orders are outdated.
     const drawn = random.pick<FreezeIn | null>([null, null, 'start', 'take-over', 'promise']);
@@ -98,7 +98,7 @@ export class Faults {
    * Injects faults only while the group is healthy, because a group that is already down has
    * nothing to lose.
    */
-  #strikeTheWell(faults: readonly FaultName[]): void {
+  #injectWhenHealthy(faults: readonly FaultName[]): void {
     const world = this.#world;
     const random = this.#random;
     const state = { patience: 0 };

@@ -108,7 +108,7 @@ export class ModelAgent {
       host,
       view: this.view,
       clock,
-      takenMsAgo: () => this.#reporter.takenMsAgo(),
+      acknowledgedMsAgo: () => this.#reporter.acknowledgedMsAgo(),
     });
     this.#decider = new Decider({
       store: {
@@ -136,7 +136,7 @@ export class ModelAgent {
       log: this.#log,
       tell,
       leased: () => !rules.lease || this.#lease.isValid(world.group),
-      justBegun: () => this.#lease.justBegun(world.group),
+      justStarted: () => this.#lease.justStarted(world.group),
       superseded: () => false,
       current: () => !rules.current || this.raft.current,
     };

@@ -252,7 +252,7 @@ export class Agent {
       ...common,
       volumes: this.volumes,
       onReport: () => this.#reporter.soon(),
-      takenMsAgo: () => this.#reporter.takenMsAgo(),
+      acknowledgedMsAgo: () => this.#reporter.acknowledgedMsAgo(),
       superseded: () => this.#gate.superseded(),
     });
     this.services = servicesOf(common);
@@ -365,7 +365,7 @@ export class Agent {
     this.#everyAsLeader(BULLETIN_EVERY_MS, 'telling the status', async () =>
       this.#bulletin.publish(await currentStatus(this)),
     );
-    this.#life.every(UPKEEP_EVERY_MS, 'looking after the members', () => this.members.lookAfter());
+    this.#life.every(UPKEEP_EVERY_MS, 'looking after the members', () => this.members.runUpkeep());
     lookAfterShards(this.#life, this.#shardsBell, this.tell, () => ({
       view: this.view,
       host: this.config.host,
@@ -463,7 +463,7 @@ export class Agent {
   }
 
   /** Whether this agent may forward calls: its host votes, or the voters are not known yet. */
-  passesOn(): boolean {
+  mayForward(): boolean {
     const voters = this.voters();
     return voters.length === 0 || voters.includes(this.config.host);
   }

@@ -68,7 +68,7 @@ function ownHandlers(agent: Agent): Handlers {
       if (record === undefined)
         throw new PgorbitError('no-such-member', `group ${group} has no member ${member}`);
       if (record.host !== agent.config.host) {
-        if (!agent.passesOn()) throw withoutVote();
+        if (!agent.mayForward()) throw withoutVote();
         return agent
           .clientOf(record.host)
           .call('GET /v1/logs', { group, member, offset, lines }, { signal, onBehalfOf: caller });

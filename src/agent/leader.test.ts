@@ -8,7 +8,7 @@ import type { RpcClient } from './rpc/client.ts';
 function agent(leaderships: Leadership[], call: (host: string) => Promise<unknown>): LeaderCalls {
   return {
     store: { leadership: () => (leaderships.length > 1 ? leaderships.shift()! : leaderships[0]!) },
-    passesOn: () => true,
+    mayForward: () => true,
     clientOf: (host) => ({ call: () => call(host) }) as unknown as RpcClient,
   };
 }

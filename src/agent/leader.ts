@@ -29,7 +29,7 @@ export interface LeaderCalls {
    * Whether this agent may forward calls. Other agents trust the caller's name in a forwarded call
    * only if the forwarding host votes. Also true while this agent does not know the voters yet.
    */
-  passesOn: () => boolean;
+  mayForward: () => boolean;
   clientOf: (host: string) => RpcClient;
 }
 
@@ -66,7 +66,7 @@ export function byLeader<K extends CallName>(
       // Do not forward a call twice. Do not forward a host's call either, because hosts call the
       // leading agent directly.
       const final = context.via !== null || kindOf(context.caller, '') === 'host';
-      if (!final && !agent.passesOn()) throw withoutVote();
+      if (!final && !agent.mayForward()) throw withoutVote();
       if (leader !== null && !final) {
         try {
           return await agent.clientOf(leader).call(name, request, {
@@ -107,7 +107,7 @@ export const NO_LEADER =
 
 /** The error of an agent whose host does not vote: the caller has to ask another agent. */
 export const withoutVote = (): PgorbitError =>
-  new PgorbitError('agent-unreachable', 'this host does not vote, and passes no calls on', {
+  new PgorbitError('agent-unreachable', 'this host does not vote, and does not forward requests', {
     hint: '`pgorbit host ls` shows which hosts vote: ask one of them',
   });
 

@@ -11,7 +11,7 @@ export interface LeaseOptions {
   view: Pick<ClusterView, 'cluster' | 'groups'>;
   clock: Clock;
   /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
-  takenMsAgo: () => number;
+  acknowledgedMsAgo: () => number;
 }
 
 export class Lease {
@@ -41,7 +41,7 @@ export class Lease {
 
   /** The remaining time of the lease, in milliseconds; 0 or less if it has expired. */
   left(group: string): number {
-    return this.#length(group) - this.#options.takenMsAgo();
+    return this.#length(group) - this.#options.acknowledgedMsAgo();
   }
 
   /**
@@ -49,9 +49,9 @@ export class Lease {
    * primary keeps running when its agent is killed. The next agent must stop that primary if no
    * report is acknowledged during a whole lease, but not earlier.
    */
-  justBegun(group: string): boolean {
-    const { clock, takenMsAgo } = this.#options;
-    return takenMsAgo() === Infinity && clock.now() - this.#began < this.#length(group);
+  justStarted(group: string): boolean {
+    const { clock, acknowledgedMsAgo } = this.#options;
+    return acknowledgedMsAgo() === Infinity && clock.now() - this.#began < this.#length(group);
   }
 
   #length(group: string): number {

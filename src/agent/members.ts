@@ -23,7 +23,7 @@ import { placeOf, type Place } from '../members/postgres/place.ts';
 import { volumeOf } from '../decide/group/on-volume.ts';
 import type { LocalMember } from '../members/postgres/views/feed.ts';
 import { volumeMemberDir } from '../system/home.ts';
-import { ROLES, runDetached, type Charge } from './roles.ts';
+import { ROLES, runDetached, type HostedMember } from './roles.ts';
 import { reach } from '../system/reach.ts';
 import { Lifecycle, sleep } from '../system/lifecycle.ts';
 import { rotateLog } from '../system/rotate.ts';
@@ -40,7 +40,7 @@ export interface HostMembersOptions extends HostOptions {
   /** Called when a member's report has changed. */
   onReport: () => void;
   /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
-  takenMsAgo: () => number;
+  acknowledgedMsAgo: () => number;
   /** True if the other site has become the primary site, and the documents do not say so yet. */
   superseded: () => boolean;
 }
@@ -56,7 +56,7 @@ const isFor = ({ role, owner }: Running, member: MemberRecord): boolean =>
 const goalOf = ({ goal }: MemberRecord, stopped: boolean): Goal =>
   stopped && goal.kind !== 'remove' ? { kind: 'stop' } : goal;
 
-interface Running extends Charge {
+interface Running extends HostedMember {
   role: Role;
   place: Place;
   /** The Unix socket directory; null if there is none or PostgreSQL's account can't reach it. */
@@ -129,7 +129,7 @@ export class HostMembers {
   }
 
   /** Runs the periodic upkeep of all members. No step towards a member's goal waits for it. */
-  async lookAfter(): Promise<void> {
+  async runUpkeep(): Promise<void> {
     await Promise.all(
       [...this.#running].map(async ([key, { upkeep }]) => {
         try {
@@ -270,7 +270,7 @@ export class HostMembers {
       log: log.child({ member: member.name }),
       tell,
       leased: () => this.lease.isValid(record.group),
-      justBegun: () => this.lease.justBegun(record.group),
+      justStarted: () => this.lease.justStarted(record.group),
       superseded: this.#options.superseded,
       current: () => this.#current,
     };
@@ -459,7 +459,7 @@ export class HostMembers {
         `${name} of group ${group} does not run on ${this.#options.host}`,
       );
     if (postgres.orders.record.role !== 'standby')
-      throw new PgorbitError('usage', `${name} is no standby`);
+      throw new PgorbitError('usage', `${name} is not a standby`);
     if (postgres.observation?.inRecovery !== true)
       throw new PgorbitError('unsafe', `${name} does not run: there is nothing to copy`, {
         hint: '`pgorbit status` shows how far it is',

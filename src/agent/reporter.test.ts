@@ -66,25 +66,25 @@ it('measures the age of an acknowledged report from the time when it was sent', 
       },
     },
   ]);
-  expect(fixture.reporter.takenMsAgo()).toBe(Infinity);
+  expect(fixture.reporter.acknowledgedMsAgo()).toBe(Infinity);
   fixture.now = 100;
   const second = await next(fixture);
   fixture.now = 150;
   await next(fixture);
   fixture.now = 400;
   fixture.reporter.answered(second, true);
-  expect(fixture.reporter.takenMsAgo()).toBe(300);
+  expect(fixture.reporter.acknowledgedMsAgo()).toBe(300);
   // Unexpected and late answers are ignored.
   fixture.reporter.answered(99, true);
   fixture.reporter.answered(1, true);
-  expect(fixture.reporter.takenMsAgo()).toBe(300);
+  expect(fixture.reporter.acknowledgedMsAgo()).toBe(300);
 });
 
 it('retries soon if a report was not accepted', async () => {
   const fixture = reporting();
   fixture.reporter.answered(1, false);
   await until(() => expect(fixture.sent).toHaveLength(2));
-  expect(fixture.reporter.takenMsAgo()).toBe(Infinity);
+  expect(fixture.reporter.acknowledgedMsAgo()).toBe(Infinity);
 });
 
 it('logs once that reports are not accepted, and once that they are again', async () => {

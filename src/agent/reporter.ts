@@ -132,7 +132,7 @@ export class Reporter {
   }
 
   /** Milliseconds since the newest acknowledged report was sent; Infinity if there is none. */
-  takenMsAgo(): number {
+  acknowledgedMsAgo(): number {
     return this.#options.clock.now() - this.#takenAt;
   }
 

@@ -33,7 +33,7 @@ export interface RoleOptions {
 }
 
 /** A member that runs on this host. */
-export interface Charge {
+export interface HostedMember {
   runner: Runner;
   upkeep: Upkeep;
   /** The member's PostgreSQL server; null for other roles. */
@@ -44,7 +44,7 @@ export interface Charge {
   owner: ClusterRef | null;
 }
 
-type Run = (options: RoleOptions) => Charge;
+type Run = (options: RoleOptions) => HostedMember;
 
 const runPostgres: Run = ({ place, environment, orders, onReport, archived }) => {
   const runner = new MemberRunner(place, environment, orders, onReport);
@@ -80,7 +80,7 @@ export const ROLES: Readonly<Record<Role, Run>> = {
 export const runDetached = (
   { place, orders, onReport }: RoleOptions,
   owner: ClusterRef,
-): Charge => ({
+): HostedMember => ({
   runner: new DetachedRunner(place, owner, orders, onReport),
   upkeep: async () => undefined,
   postgres: null,

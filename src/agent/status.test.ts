@@ -228,7 +228,7 @@ describe('the status of a group', () => {
     const { n1: _, ...others } = scene.input().seen;
     expect(group(statusAt(scene, { seen: () => others }))).toMatchObject({
       state: 'degraded',
-      reason: expect.stringContaining('its primary n1 lives'),
+      reason: expect.stringContaining('its primary n1 is still running'),
     });
   });
 
@@ -369,7 +369,7 @@ describe('the status of a group', () => {
       expect(statusOfScene(scene)).toMatchObject({
         state: 'down',
         reason:
-          'a primary is elected in term 8: n2 of the voters n1, n2, n3 promised, 2 are needed',
+          'a primary is being elected in term 8: n2 of the voters n1, n2, n3 promised, 2 are needed',
       });
       delete scene.reports['n3'];
       expect(statusOfScene(scene).reason).toContain(

@@ -340,7 +340,7 @@ function health(look: Look): Health {
   if (primary?.state === 'unknown' && members.some((member) => member.state === 'streaming')) {
     return {
       state: 'degraded',
-      reason: `the agent of ${primary.host} does not report; its primary ${primary.name} lives: replicas stream from it`,
+      reason: `the agent of ${primary.host} does not report; its primary ${primary.name} is still running: replicas stream from it`,
     };
   }
   if (look.site?.handOver === 'checkpoint' || look.site?.handOver === 'stop')
@@ -400,7 +400,7 @@ function promotionReason(record: GroupRecord, reports: Look['reports']): string 
     .filter(([, report]) => report?.promised?.term === term)
     .map(([name]) => name);
   if (voters.length === 0)
-    return `a primary is elected in term ${term}: the members report their WAL positions`;
+    return `a primary is being elected in term ${term}: the members report their WAL positions`;
   const needed = voters.length - acknowledgementsOf(voters.length);
   const answers = voters.filter((name) => reports.get(name) != null);
   const missing = voters.filter((name) => !answers.includes(name));
@@ -408,7 +408,7 @@ function promotionReason(record: GroupRecord, reports: Look['reports']): string 
     answers.length >= needed
       ? ''
       : `; ${missing.join(' and ')} ${missing.length === 1 ? 'does' : 'do'} not answer, and without a majority nobody may be promoted`;
-  return `a primary is elected in term ${term}: ${promised.length === 0 ? 'nobody' : promised.join(', ')} of the voters ${voters.join(', ')} promised, ${needed} are needed${majority}`;
+  return `a primary is being elected in term ${term}: ${promised.length === 0 ? 'nobody' : promised.join(', ')} of the voters ${voters.join(', ')} promised, ${needed} are needed${majority}`;
 }
 
 /** Why no commit is acknowledged although the primary runs; null if commits are acknowledged. */

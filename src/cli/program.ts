@@ -108,7 +108,7 @@ function report(
   context?.progress.fail();
   if (surroundings.signal.aborted || error instanceof Interrupted) {
     stderr.write(
-      `\nEnded by a signal. ${context?.progress.background ?? 'Nothing was left under way.'}\n`,
+      `\nInterrupted by a signal. ${context?.progress.background ?? 'No operation is still running.'}\n`,
     );
     return INTERRUPTED;
   }

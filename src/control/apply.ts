@@ -25,7 +25,7 @@ import { isHalfRestored } from './backup/restoring.ts';
 import { Cluster } from './cluster.ts';
 import { type Control, Deadline, Interrupted } from './control.ts';
 import type { DemoVolume } from './demo.ts';
-import { forgetGoing } from './destroy.ts';
+import { clearDestroyMark } from './destroy.ts';
 import { foundSite } from './found-site.ts';
 import { awaitHosts, noteRemote } from './remote-hosts.ts';
 import { certifyAgents, drawSecrets, ownAuthority } from './identity.ts';
@@ -204,7 +204,7 @@ async function settle(
 ): Promise<ClusterFile> {
   const { spec } = manifest;
   const file = await chooseAgents(home, { known, before, spec, remote }, seed?.clusterId);
-  if (known === null) await forgetGoing(home, spec.cluster);
+  if (known === null) await clearDestroyMark(home, spec.cluster);
   await noteVolumes(home, spec, remote, demo);
   if (before === null) await noteApplied(home, manifest, null);
   if (!isDeepStrictEqual(file, known)) await writeCluster(home, file);

@@ -37,14 +37,14 @@ import { memberDirs, names, ownDirs, stopCluster } from './stop.ts';
 /** The checkpoint at shutdown can take minutes if there is much data to write. */
 const DEFAULT_TIMEOUT_MS = 300_000;
 
-const goingFile = (home: string, cluster: string): string =>
+const destroyMarkFile = (home: string, cluster: string): string =>
   join(adminDir(home, cluster), 'destroying.json');
 
 /**
  * Removes the mark of an interrupted `destroy` before a new cluster of the same name is created.
  */
-export const forgetGoing = (home: string, cluster: string): Promise<void> =>
-  rm(goingFile(home, cluster), { force: true });
+export const clearDestroyMark = (home: string, cluster: string): Promise<void> =>
+  rm(destroyMarkFile(home, cluster), { force: true });
 
 /**
  * Destroys the selected cluster while holding its lock. Returns a list of what was kept because
@@ -70,7 +70,7 @@ export async function destroy(
 export async function finishDestroys(control: Control): Promise<void> {
   const { home, progress } = control;
   for (const name of await listClusters(home)) {
-    if ((await readText(goingFile(home, name))) === null) continue;
+    if ((await readText(destroyMarkFile(home, name))) === null) continue;
     await withLock(home, name, 'up', async () => {
       progress.note(`the removal of cluster ${name} was interrupted, and is finished first`);
       for (const sentence of await destroyCluster(control, name))
@@ -88,7 +88,7 @@ export async function destroyCluster(control: Control, cluster: string): Promise
   const spec = (await readApplied(home, cluster))?.spec ?? null;
   const made = await readMade(home, cluster);
   const kept: string[] = [];
-  await writeJson(goingFile(home, cluster), { since: new Date().toISOString() });
+  await writeJson(destroyMarkFile(home, cluster), { since: new Date().toISOString() });
   progress.step('stop members and agents');
   await stopCluster(control, file, spec, new Deadline(control, DEFAULT_TIMEOUT_MS), true);
   for (const { host } of file.remote)
@@ -213,7 +213,7 @@ async function clearHome(home: string, file: ClusterFile, kept: string[]): Promi
     if (name !== 'cluster.json' && name !== 'destroying.json')
       await rm(join(admin, name), { recursive: true, force: true });
   await rm(join(admin, 'cluster.json'), { force: true });
-  await forgetGoing(home, file.cluster);
+  await clearDestroyMark(home, file.cluster);
   await rmdir(admin);
   await rm(join(top, 'up.lock'), { force: true });
   await removeEmpty(top, kept);

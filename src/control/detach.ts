@@ -61,7 +61,7 @@ export async function detachMember(
     if (member.role !== 'standby' && named === undefined)
       throw new PgorbitError(
         'unsafe',
-        `nobody leads cluster ${spec.cluster}: too few of its agents answer, so nobody can be promoted in it`,
+        `cluster ${spec.cluster} has no leading agent: too few of its agents answer, so no member can be promoted`,
         {
           hint: `\`pgorbit up\` starts the agents of this machine; if the other hosts are lost for good: pgorbit promote ${member.name} --as NAME --force makes ${member.name} a cluster of its own`,
         },
@@ -146,11 +146,11 @@ async function check(
     if (!force)
       throw new PgorbitError(
         'unsafe',
-        `nobody answers for cluster ${spec.cluster}: it may be running although it is unreachable, and ${missing} would be lost`,
+        `cluster ${spec.cluster} does not answer: it may be running although it is unreachable, and ${missing} would be lost`,
         { hint: `if ${spec.cluster} is lost: pgorbit promote ${member.name} --as ${name} --force` },
       );
     progress.warn(
-      `nobody answers for cluster ${spec.cluster}: ${missing} is lost; make sure that ${spec.cluster} accepts no more writes`,
+      `cluster ${spec.cluster} does not answer: ${missing} is lost; make sure that ${spec.cluster} accepts no more writes`,
     );
     return;
   }

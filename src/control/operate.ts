@@ -62,7 +62,7 @@ export function promote(
         'unsafe',
         `promoting ${member.name} by hand fences ${old} permanently: it will be reinitialized as a replica`,
         {
-          hint: `if ${old} is dead: pgorbit promote ${wanted} --force${acceptLoss ? ' --accept-loss' : ''}; if it lives: pgorbit switchover --to ${wanted}`,
+          hint: `if ${old} is dead: pgorbit promote ${wanted} --force${acceptLoss ? ' --accept-loss' : ''}; if it is still running: pgorbit switchover --to ${wanted}`,
         },
       );
     return {

@@ -89,7 +89,7 @@ function addressProblem(address: string[], mask: string[] | undefined): string |
   const bits = text.slice(slash + 1);
   return base !== 0 && /^\d{1,3}$/.test(bits) && Number(bits) <= (base === 4 ? 32 : 128)
     ? null
-    : `\`${text}\` is no address`;
+    : `\`${text}\` is not a valid address`;
 }
 
 function optionsProblem(kind: string, how: string, options: string[]): RuleError | null {

@@ -40,7 +40,7 @@ const EXPLANATIONS: readonly Explanation[] = [
     pattern: /pre-existing shared memory block .* is still in use/,
     code: 'locked',
     message: 'processes of an earlier server still run in this data directory',
-    hint: 'fence the member, which kills these processes',
+    hint: 'kill the postgres processes that use this data directory',
   },
   {
     pattern: /lock file "([^"]*\.s\.PGSQL[^"]*)" already exists/,
@@ -113,7 +113,7 @@ const EXPLANATIONS: readonly Explanation[] = [
     hint: 'correct "settings" in the manifest',
   },
   {
-    pattern: /(?:invalid value for parameter "([^"]+)"|parameter "[^"]+" requires)/,
+    pattern: /(?:invalid value for parameter "([^"]+)"|parameter "([^"]+)" requires)/,
     code: 'setting-refused',
     message: 'PostgreSQL refuses the value of the setting %',
     hint: 'correct "settings" in the manifest',

@@ -51,7 +51,7 @@ export function outcomeOf({ status, commits, begins, cause }: Interrupted): Outc
     error: {
       severity: 'ERROR',
       code: '08007',
-      message: 'the server has stopped before it answered: the statement may have been committed',
+      message: 'the server stopped before it answered: the statement may have been committed',
       ...detail,
       hint: 'Check whether the change is there before you repeat it.',
     },

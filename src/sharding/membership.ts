@@ -59,7 +59,7 @@ export async function holdDefinitions(gtm: Sql): Promise<string[]> {
       lock table pg_catalog.pgxc_datanode in exclusive mode`);
   } catch (cause) {
     if (errnoOf(cause) !== LOCK_NOT_AVAILABLE) throw cause;
-    throw new PgorbitError('locked', 'a transaction is changing definitions', {
+    throw new PgorbitError('locked', 'a transaction is executing DDL', {
       hint: 'try again when it has ended',
       cause,
     });

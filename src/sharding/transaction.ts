@@ -75,7 +75,7 @@ export async function onAll<T extends readonly unknown[] | []>(
 
 export function unknownIfLost(error: unknown): never {
   if (!isConnectionLost(error)) throw error;
-  throw new ClientError('08007', 'a server has stopped before it confirmed the commit', {
+  throw new ClientError('08007', 'a server stopped before it confirmed the commit', {
     detail: 'The transaction may have been committed.',
   });
 }

@@ -55,7 +55,7 @@ async function makePrivate(folder: string): Promise<void> {
   if (!found.isDirectory() || found.uid !== process.getuid?.() || (found.mode & 0o022) !== 0)
     throw new PgorbitError(
       'unsafe',
-      `${folder} is to hold the server's Unix socket, but another user made it or can write to it.`,
+      `${folder}, the folder for the server's Unix socket, is owned or writable by another user.`,
       { hint: `Remove it, or set PGORBIT_HOME to a folder with a shorter path.` },
     );
   await chmod(folder, 0o700);

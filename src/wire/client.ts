@@ -416,7 +416,12 @@ function opened(socket: Socket, where: string): Promise<void> {
       ),
     );
     socket.once('close', () =>
-      reject(new PgorbitError('timed-out', `cannot connect to ${where}: given up`)),
+      reject(
+        new PgorbitError(
+          'timed-out',
+          `cannot connect to ${where}: the attempt timed out or was canceled`,
+        ),
+      ),
     );
   });
 }

@@ -24,7 +24,7 @@ export class Sites {
    * @param opened is called before anything is started, so that the caller can always destroy the
    * clusters.
    */
-  static async found(
+  static async create(
     manifests: { a: (cluster: TestCluster) => string; b: (cluster: TestCluster) => string },
     opened: (sites: Sites) => void,
   ): Promise<void> {

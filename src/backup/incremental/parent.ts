@@ -59,7 +59,7 @@ export async function chooseParent(
     const info = await system.info(wanted);
     if (!isPast(history, info))
       throw needsFull(
-        `${info.label} ends at ${info.stopLsn} on timeline ${info.timeline}, which is not in the past of timeline ${history.timeline}: the group has left it behind in a failover`,
+        `${info.label} ends at ${info.stopLsn} on timeline ${info.timeline}, which is not in the history of timeline ${history.timeline}: the group has left it behind in a failover`,
         `name an earlier backup with --from, or ${FULL}`,
       );
     return open(system, info);
@@ -81,7 +81,7 @@ export async function chooseParent(
       broken,
     );
   throw needsFull(
-    `${system.path()} has no backup of the past of timeline ${history.timeline} that an incremental one can build on`,
+    `${system.path()} has no backup in the history of timeline ${history.timeline} that an incremental one can build on`,
   );
 }
 

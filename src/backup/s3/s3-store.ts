@@ -109,7 +109,7 @@ export class S3Store implements Store {
     ) {
       throw new PgorbitError(
         'operation-failed',
-        `${this.path(key)} was begun and given up a moment ago`,
+        `${this.path(key)} belongs to a backup that was aborted a moment ago`,
         { hint: 'run it again' },
       );
     }

@@ -188,7 +188,7 @@ async function readDocument(file: string): Promise<Document> {
   const issue = parsed.error.issues[0]!;
   throw new PgorbitError(
     'usage',
-    `${file}: ${issue.code === 'unrecognized_keys' ? `it has keys that are not known: ${issue.keys.join(', ')}` : `${issue.path.join('.')} is not as it should be`}`,
+    `${file}: ${issue.code === 'unrecognized_keys' ? `it has keys that are not known: ${issue.keys.join(', ')}` : `${issue.path.join('.')} has an invalid value`}`,
     { hint: `its keys are ${Object.keys(DOCUMENT.shape).join(', ')}` },
   );
 }

@@ -13,7 +13,7 @@ export const define: Define = (command) => {
     if (failed.length > 0)
       throw new PgorbitError(
         'operation-failed',
-        `${failed.map((finding) => finding.what).join(', ')}: not as pgorbit needs it`,
+        `these checks failed: ${failed.map((finding) => finding.what).join(', ')}`,
         { hint: 'follow the advice after each arrow, then run `pgorbit doctor` again' },
       );
   });

@@ -150,7 +150,7 @@ describe('renderStatus', () => {
         note: 'the hand-over was canceled',
         peer: { ...peer, answers: false, contactMs: 61_000 },
       }),
-    ).toMatch(/which does not answer since .*\n {2}the hand-over was canceled\n/);
+    ).toMatch(/which has not answered for .*\n {2}the hand-over was canceled\n/);
     expect(renderStatus(statusDocument([]), PLAIN)).not.toContain('Site');
   });
 

@@ -41,7 +41,7 @@ function siteLines({ site }: StatusDocument, style: Style): string {
     ? 'answers'
     : peer.contactMs === null
       ? style.red('has not answered yet')
-      : style.red(`does not answer since ${formatMs(peer.contactMs)}`);
+      : style.red(`has not answered for ${formatMs(peer.contactMs)}`);
   const there =
     peer.role === null
       ? ''

@@ -184,7 +184,7 @@ function chooseSources(
       : member.role === role && member.name !== record.primary,
   );
   const judged = meant.map((member) => {
-    const well = isWell(context, member, report);
+    const well = isHealthy(context, member, report);
     const lost = context.heldFor(`archive-lost:${member.name}`, !well);
     const back = context.heldFor(`archive-well:${member.name}`, well);
     return {
@@ -207,7 +207,7 @@ function chooseSources(
  * Whether the member runs, is on the group's timeline, and still has the WAL that has to be
  * archived next.
  */
-function isWell(context: Context, member: MemberRecord, report: ArchiveReport | null): boolean {
+function isHealthy(context: Context, member: MemberRecord, report: ArchiveReport | null): boolean {
   const own = context.report(member.name);
   if (own === null || !own.ready) return false;
   if (member.name === context.record.primary) return true;

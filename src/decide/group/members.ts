@@ -255,17 +255,18 @@ export function reinitialize(context: Context): boolean {
       upstream !== null &&
       (context.report(upstream)?.error != null ||
         problemOf(context, upstream, REPLICAS_REFUSED) !== undefined);
-    const mendable = !refused && (report.error === null || !NOT_THE_DATA.has(report.error.code));
+    const newDataMayHelp =
+      !refused && (report.error === null || !NOT_THE_DATA.has(report.error.code));
     const patience =
       (leads ? LEADS_FACTOR : 1) * REJOIN_MS * 2 ** Math.min(member.reinitAttempts, 5);
     const silent =
       context.heldFor(
         `silent:${member.name}:${member.incarnation}`,
-        mendable && report.ready && !streams(context, member.name),
+        newDataMayHelp && report.ready && !streams(context, member.name),
       ) > patience;
     const broken =
       report.pid === null &&
-      mendable &&
+      newDataMayHelp &&
       report.failures >= FAILURES_BEFORE_REINITIALIZING &&
       context.heldFor(`broken:${member.name}:${member.incarnation}`, true) >= patience - REJOIN_MS;
     if (!silent && !broken) continue;

@@ -35,7 +35,7 @@ export function upstreamOf(context: Context, member: MemberRecord, primary: stri
     .filter((name) => name !== primary)
     .map((name) => {
       const reaching = reaches(context, name, member);
-      const well = isWell(context, name) && reaching !== 'no';
+      const well = isHealthy(context, name) && reaching !== 'no';
       const lost = context.heldFor(`source-lost:${member.name}:${name}`, !well);
       const back = context.heldFor(`source-well:${member.name}:${name}`, well);
       const given = reaching === 'yes' && (!member.joined || back >= BACK_MS);
@@ -76,7 +76,7 @@ function follows(context: Context, name: string, source: string): boolean {
 }
 
 /** Whether the member runs with data of its current incarnation and receives WAL. */
-function isWell(context: Context, name: string): boolean {
+function isHealthy(context: Context, name: string): boolean {
   const member = context.member(name);
   const report = context.report(name);
   return (

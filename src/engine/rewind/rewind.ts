@@ -129,7 +129,7 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
       historyFiles: await histories(source, history, text),
     });
     if (isAncestor(history, { timeline: from, lsn: end })) {
-      if (end !== fork.lsn || !(await beganAnother(reader, end))) return nothing;
+      if (end !== fork.lsn || !(await hasPartialRecord(reader, end))) return nothing;
       const cut = await cutting();
       await options.beforeWriting();
       await cutWal(cut);
@@ -170,7 +170,7 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
  * never 0 (see access/xlogrecord.h). If the segment ends within that record, replay requests only
  * the next segment from the source, and never receives the source's record at this position.
  */
-async function beganAnother(reader: SegmentReader, end: Lsn): Promise<boolean> {
+async function hasPartialRecord(reader: SegmentReader, end: Lsn): Promise<boolean> {
   const header =
     segmentOffset(end, reader.segmentSize) === 0
       ? LONG_HEADER
@@ -200,7 +200,7 @@ async function perform(
   await chmod(join(dataDir, 'pg_tblspc'), 0o700);
   const bytes = await copyFiles({ dataDir, source, plan, mode, onProgress, signal });
   const { timeline } = cut.history;
-  const finished = await stillThere(source, sourceControl, timeline, cut.segmentSize);
+  const finished = await verifySourceStillPrimary(source, sourceControl, timeline, cut.segmentSize);
   await syncTree(dataDir);
   // The label precedes the changes to WAL and pg_control, so a later rewind detects a crash here.
   await writeDurably(
@@ -281,7 +281,7 @@ async function histories(
  * Verifies that the source has been the primary during the whole copy. Returns its control file and
  * the position up to which WAL must be replayed to make the files consistent.
  */
-async function stillThere(
+async function verifySourceStillPrimary(
   source: RewindSource,
   before: ControlData,
   timeline: number,

@@ -43,7 +43,9 @@ export async function checkTarget(
   if (target.walLevel === 'minimal')
     throw refuse('it ran with wal_level = minimal, so that its WAL is incomplete');
   if (await exists(join(dataDir, 'backup_label')))
-    throw refuse('it has a backup_label, so that an earlier copy or rewind was not completed');
+    throw refuse(
+      'it has a backup_label, which means that an earlier copy or rewind was not completed',
+    );
 }
 
 /**

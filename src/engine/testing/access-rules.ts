@@ -16,7 +16,7 @@ export const INVALID: [rule: string, message: string][] = [
   ['host all all', 'the rule has no address'],
   ['host all all all', 'the rule has no authentication method'],
   ['host all all 10.0.0.1 trust', '`trust` is not a valid mask for 10.0.0.1'],
-  ['host all all 10.0.0.0/33 trust', '`10.0.0.0/33` is no address'],
+  ['host all all 10.0.0.0/33 trust', '`10.0.0.0/33` is not a valid address'],
   ['host all all all scram', '`scram` is not an authentication method'],
   ['host all all all peer', '`peer` works only with `local`'],
   ['host all all all cert', '`cert` works only with `hostssl`'],

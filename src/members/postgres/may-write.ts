@@ -18,8 +18,8 @@ export function mayWrite(member: Member): boolean {
  * Whether a running server may continue to accept writes. Unlike mayWrite(), this allows an agent
  * that has just started the duration of one lease to reach the leading agent.
  */
-export function mayGoOn(member: Member): boolean {
-  return mayWrite(member) || (member.environment.justBegun() && !member.environment.superseded());
+export function mayKeepWriting(member: Member): boolean {
+  return mayWrite(member) || (member.environment.justStarted() && !member.environment.superseded());
 }
 
 /** Whether the server accepts writes without the lease. If so, no query may delay its shutdown. */
@@ -30,7 +30,7 @@ export function mustStop(member: Member): boolean {
     !member.stopping &&
     goal.kind !== 'create' &&
     leaves !== true &&
-    !mayGoOn(member)
+    !mayKeepWriting(member)
   );
 }
 

@@ -23,7 +23,7 @@ const environment = {
   log: silentLog(),
   current: () => true,
   leased: () => true,
-  justBegun: () => false,
+  justStarted: () => false,
   superseded: () => false,
   wake: () => undefined,
   progressed: () => undefined,

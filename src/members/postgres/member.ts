@@ -25,7 +25,7 @@ import { withSettings } from '../../engine/accounts.ts';
 import type { Machine } from '../machine.ts';
 import type { PostgresClient } from './client.ts';
 import { ownCredentials, type MemberTls } from './credentials.ts';
-import { mayGoOn, mayWrite, mustStop, refuseOutdated, refuseUnleased } from './may-write.ts';
+import { mayKeepWriting, mayWrite, mustStop, refuseOutdated, refuseUnleased } from './may-write.ts';
 import { awaitClients } from './steps/drain.ts';
 import { FAST_STOP_MS, stopFast } from './steps/stop-fast.ts';
 import type { Facts } from './next-step.ts';
@@ -62,7 +62,7 @@ export interface MemberEnvironment {
    * Whether the agent started less than one lease duration ago and no leading agent has accepted a
    * report from it yet.
    */
-  justBegun: () => boolean;
+  justStarted: () => boolean;
   /** Whether the agent knows that the other site has become the primary site. */
   superseded: () => boolean;
   /**
@@ -321,7 +321,7 @@ export class Member {
       promised: promise.position === null ? null : { term: promise.term, ...promise.position },
       current: this.environment.current(),
       leased: mayWrite(this),
-      mayGoOn: mayGoOn(this),
+      mayKeepWriting: mayKeepWriting(this),
       promotionAsked: this.postmaster !== null && asked === processKey(this.postmaster.id),
       rewindFailed: this.rewindFailedFor === this.orders.record.incarnation,
       astray: isAstray(

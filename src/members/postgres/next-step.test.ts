@@ -118,7 +118,7 @@ function* everything(): Generator<Facts> {
                           slots,
                           sessions,
                           leased,
-                          mayGoOn: leased,
+                          mayKeepWriting: leased,
                         });
           }
 }
@@ -232,7 +232,7 @@ const STOP_NOW: Step = { do: 'stop', mode: 'immediate' };
 const START: Step = { do: 'start', as: 'primary' };
 const DOWN = { process: 'none', inRecovery: null } as const;
 const RECOVERING = { data: standby, inRecovery: true };
-const EXPIRED = { leased: false, mayGoOn: false };
+const EXPIRED = { leased: false, mayKeepWriting: false };
 
 describe('the next step', () => {
   it('stops a primary as soon as its lease expires, and starts none without a lease', () => {

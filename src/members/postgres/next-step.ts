@@ -74,7 +74,7 @@ export interface Facts {
    * duration of one lease after the agent's start, because the leading agent may not have answered
    * yet.
    */
-  mayGoOn: boolean;
+  mayKeepWriting: boolean;
   /**
    * Whether the running server was asked to promote. It may then accept writes at any moment, even
    * if it still reports that it is in recovery.
@@ -145,7 +145,7 @@ export function nextStep(input: StepInput): Step {
     goal.kind !== 'create' &&
     goal.kind !== 'stop' &&
     facts.process !== 'none' &&
-    !facts.mayGoOn &&
+    !facts.mayKeepWriting &&
     facts.inRecovery !== true &&
     facts.data?.standbySignal === false
   )

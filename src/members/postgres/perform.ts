@@ -4,7 +4,7 @@
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { withSettings } from '../../engine/accounts.ts';
-import { mayGoOn, mustStop, whyNoWrites } from './may-write.ts';
+import { mayKeepWriting, mustStop, whyNoWrites } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Step } from './next-step.ts';
 import { attach, type AttachTimes } from './steps/attach.ts';
@@ -47,7 +47,7 @@ export async function perform(
         member.tell({
           level: 'warning',
           kind: 'setting-put-back',
-          message: `ALTER ROLE had given ${role}, which is pgorbit's own, ${settings.join(', ')}; that is taken back`,
+          message: `reset the settings that ALTER ROLE had given to pgorbit's role ${role}: ${settings.join(', ')}`,
         });
       await member.sql().setUpAccounts(environment.secrets);
       // Coordinators need their SQL objects at once. agent/upkeep.ts retries and reports failures.
@@ -115,7 +115,7 @@ export async function perform(
       if (orders.spec.router != null && member.observation?.inRecovery === false) {
         member.nowDoing('waiting for running statements');
         await awaitStatements(member, signal);
-        if (signal.aborted || !mayGoOn(member)) return null;
+        if (signal.aborted || !mayKeepWriting(member)) return null;
       }
       member.nowDoing('checkpoint');
       await member.sql().checkpoint();

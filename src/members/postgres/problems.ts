@@ -261,7 +261,7 @@ export function compareProblems(
       ...ended.map(({ message }) => ({
         level: 'info' as const,
         kind: 'problem-solved',
-        message: `no longer so: ${message}`,
+        message: `resolved: ${message}`,
       })),
     ],
   };

@@ -55,7 +55,7 @@ export const postgresFacts = (patch: Partial<Facts> = {}): Facts => ({
   promised: null,
   current: true,
   leased: true,
-  mayGoOn: true,
+  mayKeepWriting: true,
   promotionAsked: false,
   rewindFailed: false,
   astray: false,

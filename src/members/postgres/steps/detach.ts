@@ -122,7 +122,7 @@ async function stepDown(member: Member, primary: boolean, signal: AbortSignal): 
     throw new PgorbitError(
       'unsafe',
       `${member.place.member} has the data of an earlier primary: they may contain unacknowledged commits and lack acknowledged ones`,
-      { hint: 'another member that is left' },
+      { hint: 'promote another surviving member' },
     );
   }
   member.nowDoing('stopping');

@@ -4,7 +4,7 @@
  * the routers hold new statements back, and the primary waits for those that have begun meanwhile.
  */
 import { sleep } from '../../../system/lifecycle.ts';
-import { mayGoOn } from '../may-write.ts';
+import { mayKeepWriting } from '../may-write.ts';
 import type { Member } from '../member.ts';
 
 /** How long routers need to learn of a stop, and to close a connection that has become idle. */
@@ -70,7 +70,7 @@ async function watch(
   const began = member.now();
   for (let waited = 0; waited < drainMs + lateMs; waited = member.now() - began) {
     // A failover does not wait for clients.
-    if (signal?.aborted === true || member.orders.term !== term || !mayGoOn(member)) return;
+    if (signal?.aborted === true || member.orders.term !== term || !mayKeepWriting(member)) return;
     try {
       const [clients] = await member
         .sql()

@@ -105,7 +105,7 @@ async function fencePredecessor(
   // Without its cgroup, a start that was already under way fails. Otherwise it could succeed after
   // the fence.
   await machine.removeCgroup(cgroup);
-  if (!gone) await refuseLiving(machine, dir, name);
+  if (!gone) await refuseRunningElsewhere(machine, dir, name);
   return result.how === 'nothing-ran'
     ? 'it was down'
     : `${result.killed} ${result.killed === 1 ? 'process' : 'processes'} killed`;
@@ -136,7 +136,7 @@ const anyway = (member: Member): string =>
  * Checks the lock of a predecessor's folder. A server on another machine can't be fenced from here.
  * @throws `fence-failed`
  */
-async function refuseLiving(machine: Machine, dir: string, name: string): Promise<void> {
+async function refuseRunningElsewhere(machine: Machine, dir: string, name: string): Promise<void> {
   const owner = await machine.userOf(dir);
   if (owner === null) return;
   throw new PgorbitError(
@@ -183,7 +183,7 @@ async function replayAll(
     member.tell({
       level: 'error',
       kind: 'loss-accepted',
-      message: `commits that ${name} acknowledged are given up on request: ${left.doubt}`,
+      message: `commits that ${name} acknowledged are discarded because of --accept-loss: ${left.doubt}`,
     });
   const { end } = left;
   if (end === null)
@@ -192,7 +192,7 @@ async function replayAll(
     member.tell({
       level: 'error',
       kind: 'wal-gap',
-      message: `WAL ends at ${end.lsn}, but ${end.laterSegment} behind it is in use too: WAL before it was damaged or never flushed`,
+      message: `WAL ends at ${end.lsn}, but the later segment ${end.laterSegment} also contains WAL: the WAL in between was damaged or never flushed`,
     });
   }
   const target = parseLsn(end.lsn);
