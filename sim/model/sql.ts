@@ -11,7 +11,7 @@ import { lsnOf, timelineOf } from './wal.ts';
 /** How long a statement waits for a server that is frozen or out of reach, in ms. */
 const TIMEOUT_MS = 2_000;
 /** The interval at which a waiting statement tries to reach the server, in milliseconds. */
-const LATE_MS = 20;
+const RETRY_MS = 20;
 
 const IN_FORCE: InForce = {
   pendingRestart: [],
@@ -35,12 +35,12 @@ export class ModelSql implements PostgresClient {
   }
 
   /** Returns the server after a simulated delay. @throws if the server does not answer */
-  async #server(most = 4): Promise<ModelPostgres> {
-    await this.#agent.pause(most);
+  async #server(maxDelayMs = 4): Promise<ModelPostgres> {
+    await this.#agent.pause(maxDelayMs);
     let server = this.#find();
-    for (let waited = 0; this.#isSilent(server); waited += LATE_MS) {
+    for (let waited = 0; this.#isSilent(server); waited += RETRY_MS) {
       if (waited >= TIMEOUT_MS) throw new PgorbitError('timed-out', 'the server does not answer');
-      await this.#agent.pause(LATE_MS, LATE_MS);
+      await this.#agent.pause(RETRY_MS, RETRY_MS);
       server = this.#find();
     }
     if (server?.answers) return server;
@@ -83,7 +83,7 @@ export class ModelSql implements PostgresClient {
       timeline: timelineOf(data.wal),
       lsn: lsnOf(position),
       // A receiver that has just connected reports the start of its segment, which may be before
-      // the replay position. Without a receiver, the last reported position remains.
+      // the replay position. Without a receiver, the flushed position is reported.
       received: inRecovery ? lsnOf(Math.max(receiver?.received ?? data.flushed, position)) : null,
       streamingFrom: receiver === null || stream === null ? null : `127.0.0.1:${receiver.port}`,
       heardMs: stream === null ? null : stream.silentFor(),

@@ -86,7 +86,7 @@ describe('RaftStore', () => {
 
   it('informs listeners of the end of a leadership before the next one begins', async () => {
     cluster = await TestCluster.of(THREE);
-    // Nothing is queried here: only what the listeners were told counts.
+    // Do not call leadership() here: it notifies the listeners, and would hide a late notification.
     const told = (): string[] =>
       cluster.names().filter((name) => cluster.hosts.get(name)!.told.self);
     const both: string[][] = [];
@@ -114,8 +114,8 @@ describe('RaftStore', () => {
     const lost: boolean[] = [];
     cluster.store(frozen).onLeadership(({ self }) => lost.push(self));
     cluster.freeze(frozen);
-    // The frozen agent's listeners can't know yet, because the process does not run. But a query
-    // compares the mandate with the clock.
+    // The frozen agent's listeners can't know yet, because the process does not run. But
+    // leadership() checks at every call whether the mandate has expired.
     await cluster.clock.advance(5000);
     expect(cluster.hosts.get(frozen)!.told.self).toBe(true);
     expect(lost).toEqual([]);
@@ -130,7 +130,7 @@ describe('RaftStore', () => {
     expect(cluster.store(frozen).leadership()).toMatchObject({ leader: next, self: false });
   });
 
-  it('keeps its leadership through a short pause, and gets it back after a longer one if there was no other leader', async () => {
+  it('loses its leadership during a long pause, and regains it if no other agent was elected', async () => {
     await start(['solo']);
     const { term } = cluster.store('solo').leadership();
     cluster.freeze('solo');
@@ -166,7 +166,7 @@ describe('RaftStore', () => {
     });
   });
 
-  it('gives a host without a vote the documents, and no part in decisions', async () => {
+  it('lets a non-voting host read the documents, but ignores its proposals', async () => {
     const leader = await start(THREE);
     const { term } = cluster.store(leader).leadership();
     cluster.memberHosts.add('d');
@@ -191,7 +191,7 @@ describe('RaftStore', () => {
     expect([cluster.errors, cluster.fatal]).toEqual([[], []]);
   });
 
-  it('takes back a voter that was replaced while it was down, as a learner', async () => {
+  it('lets a voter catch up that was made a learner while it was down', async () => {
     const leader = await start([...THREE, 'd']);
     const { term } = cluster.store(leader).leadership();
     const [lost] = others(leader) as [string];

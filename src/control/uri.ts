@@ -66,7 +66,7 @@ export function coordinatorOf(
   throw new PgorbitError('usage', `there is no endpoint ${JSON.stringify(wanted)}`, {
     hint:
       all.length === 0
-        ? 'the group has no coordinators; `pgorbit uri` has the endpoints rw, ro, split'
+        ? 'the group has no coordinators; use `pgorbit uri --endpoint` with rw, ro or split'
         : `the coordinators are: ${all.map(({ name }) => name).join(', ')}`,
   });
 }
@@ -80,8 +80,8 @@ export interface Reachable {
 
 /**
  * Returns the URI of an endpoint: the address of the group's router if it has one. Without a router,
- * the URI for `rw` lists all members, and the client chooses the one that accepts writes; for `ro`
- * it lists the replicas first, then the primary.
+ * the URI for `rw` lists the primary and the replicas, and the client chooses the one that accepts
+ * writes; for `ro` it lists the replicas first, then the primary.
  * @throws `usage` for `split` without a router, and `operation-failed` if no member has data
  */
 export function endpointUri(

@@ -22,8 +22,8 @@ const hmac = (key: Buffer, text: string): Buffer => createHmac('sha256', key).up
 const sha256 = (bytes: Buffer): Buffer => createHash('sha256').update(bytes).digest();
 const xor = (a: Buffer, b: Buffer): Buffer => Buffer.from(a.map((byte, i) => byte ^ b[i]!));
 /**
- * Applies the normalization of SASLprep. Like PostgreSQL, it also accepts passwords that SASLprep
- * prohibits.
+ * Applies only the Unicode normalization of SASLprep. Unlike pg_saslprep(), this does not remove
+ * invisible characters such as the soft hyphen, so passwords that contain them do not work.
  */
 const prepare = (password: string): string => password.normalize('NFKC');
 

@@ -19,7 +19,8 @@ function play(options: NetworkOptions, choices: number[]): Network {
 
 /**
  * The leader of two voters commits its own removal and steps down with the longer log. The other
- * voter does not learn of the commit.
+ * voter does not learn of the commit, and still needs the vote of the former leader. A leader must
+ * be elected nevertheless.
  */
 const REMOVED_LEADER: [NetworkOptions, number[]] = [
   { voters: 2, spares: 0, seed: 308, storm: false },

@@ -16,7 +16,7 @@ import { REPLICAS_REFUSED } from '../../model/report.ts';
 
 /**
  * A replica that runs but has not streamed for this long is reinitialized. The time doubles with
- * each attempt.
+ * each of the first five attempts.
  */
 const REJOIN_MS = 10_000;
 /** How many times in a row a replica may fail to reach its goal before it is reinitialized. */
@@ -26,7 +26,7 @@ const FAILURES_BEFORE_REINITIALIZING = 3;
  * The factor for REJOIN_MS if the member follows the other site, since a connection between sites
  * takes longer to recover.
  */
-const LEADS_FACTOR = 3;
+const OTHER_SITE_FACTOR = 3;
 
 /** Errors that are not caused by the member's data, so new data would not help. */
 const NOT_THE_DATA: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
@@ -53,8 +53,8 @@ export function newMember(context: Context, name: string): MemberRecord {
     address: context.input.addresses[wanted.host] ?? '127.0.0.1',
     port: wanted.port ?? 5432,
     role: wanted.role === 'primary' ? 'replica' : wanted.role,
-    // A standby may begin with data that an administrator copied to its folder. They count as
-    // incarnation 1, so that they are rewound before the standby uses them.
+    // An administrator may have copied a data directory into a standby's folder. That copy counts as
+    // incarnation 1, so starting with 2 makes the agent rewind it before it is used.
     incarnation: wanted.role === 'standby' ? 2 : 1,
     restarts: 1,
     reloads: 0,
@@ -182,11 +182,10 @@ export function joined(context: Context): boolean {
 }
 
 /**
- * Reinitializes members whose WAL has diverged: it extends beyond the point where a newer timeline
- * forked, or is on a timeline that the primary does not have, because somebody promoted the member
- * by hand. PostgreSQL never lets such a standby follow. A member that has accepted writes on the
- * primary's own timeline gets a new copy, since a rewind needs a fork. A logger truncates its WAL
- * by itself.
+ * Reinitializes members whose WAL has diverged from the primary's. A member is rewound if its WAL
+ * extends beyond the fork of a newer timeline, or if the primary lacks its timeline, as after a
+ * promotion by hand. A member that has accepted writes without starting a new timeline is copied
+ * again, since a rewind needs a fork. Loggers are skipped, because they truncate their own WAL.
  */
 export function diverged(context: Context): boolean {
   const { record } = context;
@@ -213,7 +212,7 @@ export function diverged(context: Context): boolean {
     if (stray && position.timeline > (context.record.strayTimeline ?? 1))
       context.change({ strayTimeline: position.timeline });
     const why = stray
-      ? `it is on timeline ${position.timeline}, which the primary ${record.primary} does not have; either somebody promoted it by hand, for which there is \`pgorbit switchover\`, or a promotion was cancelled`
+      ? `it is on timeline ${position.timeline}, which the primary ${record.primary} does not have; either a promotion was cancelled, or somebody promoted it by hand (next time, use \`pgorbit switchover\`)`
       : forked
         ? `its WAL on timeline ${position.timeline} ends at ${position.lsn}, but timeline ${next?.timeline} forked at ${next?.begin}`
         : 'it accepted writes although it is a replica, for example because somebody removed standby.signal';
@@ -246,8 +245,8 @@ export function reinitialize(context: Context): boolean {
       continue;
     // The member that follows the other site may hold the only copy of the data. It is
     // reinitialized only while the other site has a primary.
-    const leads = member.goal.upstream.site !== undefined;
-    if (leads && context.input.site?.upstream?.writable !== true) continue;
+    const followsOtherSite = member.goal.upstream.site !== undefined;
+    if (followsOtherSite && context.input.site?.upstream?.writable !== true) continue;
     // New data would not help if the upstream is at fault, as when it has no free WAL sender or
     // slot.
     const upstream = followedBy(member.goal);
@@ -258,7 +257,9 @@ export function reinitialize(context: Context): boolean {
     const newDataMayHelp =
       !refused && (report.error === null || !NOT_THE_DATA.has(report.error.code));
     const patience =
-      (leads ? LEADS_FACTOR : 1) * REJOIN_MS * 2 ** Math.min(member.reinitAttempts, 5);
+      (followsOtherSite ? OTHER_SITE_FACTOR : 1) *
+      REJOIN_MS *
+      2 ** Math.min(member.reinitAttempts, 5);
     const silent =
       context.heldFor(
         `silent:${member.name}:${member.incarnation}`,
@@ -273,7 +274,7 @@ export function reinitialize(context: Context): boolean {
     const why = broken
       ? (report.error?.message ?? 'it does not start')
       : `it has not streamed for ${Math.round(patience / 1000)} s`;
-    const ownStorage = spec.storage === 'local' || member.role === 'standby' || leads;
+    const ownStorage = spec.storage === 'local' || member.role === 'standby' || followsOtherSite;
     const reinitMethod = ownStorage && member.reinitAttempts === 0 ? 'rewind' : 'copy';
     startNewIncarnation(context, member.name, {
       reinitAttempts: member.reinitAttempts + 1,
@@ -323,7 +324,7 @@ export function recloneNeeded(context: Context): boolean {
       kind: 'reclone',
       member: member.name,
       operation: id,
-      message: `recloning ${member.name} as soon as no client is connected: it no longer shares ${Math.round(share * 100)} % of the data`,
+      message: `recloning ${member.name} to free space once its clients have disconnected: ${Math.round(share * 100)} % of its data are no longer shared with other members`,
     });
     return true;
   }

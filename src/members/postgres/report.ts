@@ -29,7 +29,7 @@ export interface ReportInput {
 
 export function reportOf(input: ReportInput): MemberReport {
   const { place, orders, facts, observation } = input;
-  // Facts that were determined before the server went down do not say how it was shut down.
+  // `facts` may date from when the server still ran, and then says nothing about its shutdown.
   const stopped = input.pid === null && facts?.process === 'none' ? facts : null;
   return {
     group: place.group,

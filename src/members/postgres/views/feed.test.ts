@@ -20,7 +20,7 @@ const read = async (): Promise<{ cluster: string; as_of: string }> =>
 const write = (to: string, value: object): Promise<boolean> =>
   openAccount(null).run(writeStatusFile, { dataDir: to, value });
 
-test('writes nothing into a folder that is missing, or must be empty for initdb or a copy', async () => {
+test('writes nothing if the data directory is missing or still empty', async () => {
   expect(await write(dataDir, {})).toBe(false);
   expect(await readdir(dataDir)).toEqual([]);
   expect(await write(join(folder, 'nowhere'), {})).toBe(false);
@@ -66,7 +66,8 @@ test('reports an unwritable folder once, and continues with the other folders', 
   const broken = join(folder, 'broken');
   await mkdir(broken);
   await writeFile(join(broken, 'PG_VERSION'), '18\n');
-  await mkdir(join(broken, STATUS_FILE)); // nothing can be renamed to it
+  // A directory in place of the status file makes the write fail.
+  await mkdir(join(broken, STATUS_FILE));
   const told: string[] = [];
   const feed = new ViewsFeed({
     account: openAccount(null),
