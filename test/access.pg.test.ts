@@ -26,7 +26,7 @@ const PROBLEM_MS = 10_000;
 const connects = (): Promise<CliResult> => cluster.cli('sql', '-c', 'select 1');
 const setPassword = (input: string) => cluster.start(['password'], { input }).ended;
 
-test('`pgorbit password` records a password that was changed in PostgreSQL, or changes it', async () => {
+test('`pgorbit password` records a password that was changed by SQL, or generates a new one', async () => {
   await askMember(cluster, "alter role postgres password 'chosen'");
   expect((await connects()).stderr).toContain('`pgorbit password`');
   await expect
@@ -47,7 +47,7 @@ test('`pgorbit password` records a password that was changed in PostgreSQL, or c
     .toEqual([]);
 });
 
-test('pg_hba rules in the manifest apply on every member, and an edited pg_hba.conf is saved as a copy', async () => {
+test('pg_hba rules in the manifest apply on every member, and a manual edit of pg_hba.conf is saved and reverted', async () => {
   await askMember(cluster, 'create role app login');
   const connect = async (member: string): Promise<void> => {
     const { address: host, port } = await cluster.member(member);

@@ -79,8 +79,8 @@ describe('agents', () => {
       .toBe(true);
     expect(postmaster !== null && isAlive(postmaster)).toBe(true);
     sendSignal(primary.pid ?? 0, 'SIGKILL');
-    // With the agent gone too, nobody reports that the primary is dead. The failure is detected
-    // because the replicas receive nothing from the primary.
+    // If the killed agent was on the primary's host, nobody reports the primary's death. It is then
+    // detected because the replicas receive nothing from the primary.
     await expect
       .poll(async () => (await cluster.group()).primary, { timeout: 60_000 })
       .not.toBe(primary.name);

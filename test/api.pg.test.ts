@@ -19,7 +19,7 @@ beforeAll(async () => {
 afterAll(() => cluster?.destroy());
 
 test('adds and removes members and changes settings, and the next `up` keeps these changes', async () => {
-  // The leading agent has to ask the other host's agent for a free port.
+  // Use a follower's host, so that the leading agent has to ask another agent for a free port.
   const { agents } = await cluster.status();
   const { host } = agents.find(({ state }) => state === 'follower')!;
   expect(await cluster.call('POST /v1/edit', { kind: 'add', role: 'replica', host })).toMatchObject(
@@ -62,11 +62,11 @@ test('refuses changes while a command on another machine holds the lock', async 
   });
   await cluster.call('POST /v1/lock', { holder, command: null });
   await cluster.must('set', 'work_mem=9MB');
-  // The command has released its own lock.
+  // This succeeds only if `set` has released its lock.
   await cluster.call('POST /v1/edit', edit);
 });
 
-test('takes and lists backups, and removes a backup whose caller disconnects', async () => {
+test('takes and lists backups, and discards an unfinished backup when the caller disconnects', async () => {
   const { agents } = await cluster.status();
   const { host } = agents.find(({ state }) => state === 'follower')!;
   const repository = join(cluster.folder, 'backups');

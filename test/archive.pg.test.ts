@@ -49,8 +49,8 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
   const archive = async (): Promise<ArchiveStatus> => (await cluster.group()).archive!;
 
   /**
-   * Returns the state of the archive after it has received everything that the primary has
-   * flushed so far.
+   * Waits until the archive has all WAL that the primary has flushed so far, and its status
+   * satisfies `check`. Returns that status.
    */
   async function current(
     check: (status: ArchiveStatus) => boolean = () => true,
@@ -97,7 +97,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
       readdirSync(repository).find((name) => name.startsWith('quorum-main-'))!,
     );
 
-  test('starts automatically, receives WAL from the logger, and is also used for backups', async () => {
+  test('starts automatically, receives WAL from the logger, and is the default repository for backups', async () => {
     const status = await current(({ source }) => source === 'n3');
     expect(status).toMatchObject({ to: repository, error: null, gap: null });
     expect(['h2', 'h3']).toContain(status.host);
@@ -144,7 +144,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
     await current(({ timeline }) => timeline === 2);
     expect(readdirSync(join(systemDir(), 'wal'))).toContain('00000002.history');
     await cluster.waitHealthy({ members: 3 });
-    // The slot of every possible primary keeps exactly the WAL that has not been archived yet.
+    // The archive's slot must advance on every member that can become the primary.
     const end = (await askMember(cluster, 'select pg_current_wal_flush_lsn()'))!;
     for (const name of ['n1', 'n2']) {
       await expect
@@ -226,7 +226,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
           backups: [{ cluster: 'quorum' }],
         });
       await cluster.up(manifest(version, cluster.firstPort));
-      // All agents run again, including the killed one, which stores the first of these events.
+      // The agent that an earlier test killed runs again, so its events are available too.
       const kinds = (await cluster.events()).map(({ kind }) => kind);
       expect(kinds.filter((kind) => kind === 'archive-assigned')).toHaveLength(2);
       expect(kinds).toContain('archive-streaming');

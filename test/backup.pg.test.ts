@@ -116,7 +116,7 @@ describe.skipIf(!EVERYTHING).each([18, 15])(
       });
     });
 
-    test('continue after a failover', async () => {
+    test('WAL archiving continues after a failover', async () => {
       await write();
       await mark('before');
       await write();
@@ -174,7 +174,7 @@ describe.skipIf(!EVERYTHING).each([18, 15])(
       },
     );
 
-    test('a restore that is killed leaves no cluster, and the next one restores everything', async () => {
+    test('`up` refuses the half-restored cluster of a killed restore, and a second restore succeeds', async () => {
       const args = [
         'restore',
         '--cluster',
@@ -262,7 +262,7 @@ describe.skipIf(!EVERYTHING).each([18, 15])(
       });
     });
 
-    test('keeps the requested number of backups, and leaves no slot when archiving ends', async () => {
+    test('`backup rm --keep` removes older backups, and `backup archive --forget` drops the slot', async () => {
       const { backups } = await cluster.must<{ backups: { label: string }[] }>(
         'backup',
         'ls',

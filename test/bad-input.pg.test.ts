@@ -26,8 +26,8 @@ const SKIPPED = EVERYTHING ? '' : ` (${ONLY_WITH_ALL})`;
 const clones = (await chooseDriver(tmpdir(), 'auto')).driver !== 'copy';
 
 /**
- * Lists the files below `dir` with their types, sizes and contents. The files of agents are left
- * out, because they change all the time.
+ * Lists the files below `dir` with hashes of their contents. It skips the contents of folders for
+ * engines, agents, data, logs and sockets, most of which change all the time.
  */
 function picture(dir: string): string[] {
   const seen: string[] = [];
@@ -74,7 +74,7 @@ describe.skipIf(reason !== null)(
     beforeAll(async () => {
       cluster = await TestCluster.open();
       base = sceneManifest(cluster, scene, { replicas: 1 });
-      // The first command that looks for PostgreSQL copies the embedded one to the home.
+      // Let a command copy the embedded PostgreSQL now, so that no test sees the copy as a change.
       await cluster.cli('doctor');
     });
     afterAll(() => cluster?.destroy());
@@ -102,7 +102,7 @@ describe.skipIf(reason !== null)(
       });
     });
 
-    longTest('all mistakes at once', async () => {
+    longTest('several mistakes, which are reported together', async () => {
       const { json } = await refused(
         base.replace('commit: async', 'comit: async').replace('role: replica', 'role: replika'),
         { code: 2, says: ['comit', 'replika', '`replica`'] },
@@ -467,7 +467,7 @@ describe.skipIf(reason !== null)(
         code: 3,
         says: ['other-cluster', 'other', 'test'],
       });
-      // With its own name, this is a second cluster, whose ports are in use by the first.
+      // Without --cluster, the manifest describes a second cluster, whose ports are already in use.
       await refused(['up', file()], { code: 1, says: ['port-in-use', 'n1'] });
       await writeFile(file(), base.replace(/version: \d+/, 'version: 15'));
       await refused(['up', file()], { code: 3, says: ['version', '15'] });

@@ -44,7 +44,7 @@ async function configure(setting: string): Promise<void> {
   await askMember(cluster, 'select pg_reload_conf()');
 }
 
-/** Runs a statement on n1 in another database than `postgres`, or with another password. */
+/** Runs a statement on n1. `how` overrides the database or the password. */
 async function run(statement: string, how: Partial<Target>): Promise<void> {
   const client = await connectTo({ ...target, ...how });
   await client.query(statement).finally(() => drop(client));
@@ -171,7 +171,7 @@ const CHANGES: Record<string, () => Promise<unknown>> = {
     await expect
       .poll(() => messages('member-diverged'), SOON)
       .toEqual([expect.stringContaining('promoted it by hand')]);
-    // Later primaries have no record of the timeline that the manual promotion created.
+    // n2 must not count as diverged again, although later primaries never had its manual timeline.
     for (const to of ['n2', 'n1']) {
       await cluster.waitHealthy();
       await cluster.must('switchover', '--to', to);
@@ -187,7 +187,7 @@ test.each(Object.entries(CHANGES))('%s', async (_, change) => {
   await expect.poll(() => codes()).toEqual([]);
 });
 
-test('the list in the documentation is complete', () => {
+test('docs/settings.md lists exactly the changes that are tested here', () => {
   const page = readFileSync(new URL('../docs/settings.md', import.meta.url), 'utf8');
   const [, list = ''] = page.split('## What pgorbit depends on');
   const rows = [...list.split('\n## ')[0]!.matchAll(/^\| ([^|]+) \|/gm)].map(([, name]) => name);

@@ -96,7 +96,7 @@ describe
     await askMember(cluster, 'select pg_reload_conf()');
   });
 
-  test('reports roles whose commits do not wait for the quorum, and removes settings from its own accounts', async () => {
+  test("reports roles whose commits do not wait for the quorum, and resets role settings of pgorbit's accounts", async () => {
     await askMember(cluster, 'create role app');
     await askMember(cluster, 'alter role app set synchronous_commit = off');
     await askMember(cluster, 'alter role pgorbit_agent set default_transaction_read_only = on');

@@ -20,7 +20,7 @@ const rounds = EVERYTHING ? 9 : 3;
 const reason = (await whyNoNetwork()) ?? whyNoEngine(EMBEDDED_18);
 
 test.skipIf(reason !== null)(
-  `faults on a three-node group in a network of its own${reason === null ? '' : ` (skipped: ${reason})`}`,
+  `a three-node group survives random faults in an isolated network${reason === null ? '' : ` (skipped: ${reason})`}`,
   { timeout: 400_000 },
   async () => {
     const args = [

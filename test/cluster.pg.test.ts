@@ -48,7 +48,7 @@ function life(scene: Scene): void {
       "select coalesce(string_agg(slot_name, ',' order by slot_name), '') from pg_replication_slots",
     )) ?? '';
 
-  test('up creates the cluster, reports each step, and prints no password', async () => {
+  test('up creates the cluster, and a second up reports it as healthy without printing a password', async () => {
     await cluster.up(manifest);
     const again = await cluster.cli('up', join(cluster.folder, 'work', 'manifest.yaml'));
     expect(again).toMatchObject({ code: 0 });
@@ -280,7 +280,7 @@ function life(scene: Scene): void {
     expect(await ask('show work_mem')).toBe('4MB');
   });
 
-  longTest('reload and restart', async () => {
+  longTest('reload restarts no member, and restart restarts one or all of them', async () => {
     const pids = await cluster.pids();
     await cluster.must('reload');
     expect(await cluster.pids()).toEqual(pids);

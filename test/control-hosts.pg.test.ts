@@ -55,13 +55,13 @@ longTest('five hosts vote, and a primary on a sixth host can fail over', async (
   );
 });
 
-longTest('nobody finds the key of the authority in the state of a host', async () => {
+longTest('the Raft state of a non-voting host has no unencrypted private key', async () => {
   const state = join(agentDir(cluster.home, 'test', 'h6'), 'raft');
   execFileSync('sh', ['-c', 'grep -rq SCRAM "$1" || grep -rq superuser "$1"', 'sh', state]);
   execFileSync('sh', ['-c', '! grep -rq "PRIVATE KEY" "$1"', 'sh', state]);
 });
 
-longTest('another host gets the vote of a control host that is removed', async () => {
+longTest('when a control host is removed, the sixth host becomes a control host', async () => {
   await cluster.must('host', 'remove', 'h1');
   await expect.poll(voters, WAIT).toEqual(['h2', 'h3', 'h4', 'h5', 'h6']);
   // As a control host, h6 can now sign certificates.

@@ -33,7 +33,7 @@ groups:
       s1: { host: h3, role: standby, port: ${cluster.firstPort + 1} }
 `;
 
-describe('an agent that is killed while its standby is being detached', () => {
+describe('a standby whose agent is killed while the standby is being detached', () => {
   let cluster: TestCluster;
   let home: string;
   let rows = 2;
@@ -73,8 +73,8 @@ describe('an agent that is killed while its standby is being detached', () => {
   };
 
   /**
-   * Promotes s1 and kills the agent of h3 as soon as `moment` returns true. With `held`, the
-   * promotion cannot proceed beyond its checkpoint.
+   * Starts to detach s1 as cluster `name`, and kills its agent as soon as `moment` returns true.
+   * With `held`, the checkpointer is suspended, so that the promotion stalls at its checkpoint.
    */
   async function killedAt(name: string, moment: () => boolean, held: boolean): Promise<void> {
     await caughtUp();
@@ -118,8 +118,8 @@ describe('an agent that is killed while its standby is being detached', () => {
   }
 
   /**
-   * Verifies that the standby is now a cluster of its own that accepts writes, and that the old
-   * cluster continues without it.
+   * Detaches s1 as cluster `name`. Verifies that the new cluster accepts writes, and that the old
+   * cluster continues without s1.
    */
   async function promoted(name: string): Promise<void> {
     const made = await cluster.must<{ cluster: string; forgotten: boolean }>(
@@ -147,7 +147,7 @@ describe('an agent that is killed while its standby is being detached', () => {
     expect(await ask(name, 'select count(*) from t where a = -1')).toBe('1');
   }
 
-  /** Creates a standby of the same name for the next test. */
+  /** Destroys cluster `name`, and adds a new s1 to the old cluster for the next test. */
   async function again(name: string): Promise<void> {
     await cluster.must('destroy', '--cluster', name, '--yes');
     await cluster.must(
@@ -205,10 +205,10 @@ describe('an agent that is killed while its standby is being detached', () => {
   );
 
   longTest(
-    'after its data were marked and before this was recorded: the old cluster does not touch the data, and the next attempt succeeds',
+    'after the new marker is written, but before detached.json is updated: the old cluster does not touch the data, and the next attempt succeeds',
     async () => {
       await killedAt('dr4', () => owner(join(home, 'storage')) === 'dr4', false);
-      // Simulates a kill just before this file is written, which is too short a moment to hit.
+      // Simulate a kill just before detached.json is updated. That moment is too short to hit.
       writeFileSync(join(home, 'detached.json'), JSON.stringify({ ...detached(), done: false }));
       const up = await cluster.cli('up', '--cluster', 'old', '--timeout', '10s');
       expect(up).toMatchObject({

@@ -1,6 +1,6 @@
 /**
- * A standby is detached and becomes a cluster of its own, both planned and after the loss of its
- * old site. Then the old site becomes its standby.
+ * A standby is detached and becomes a cluster of its own: once while the old cluster is healthy,
+ * and once after it was lost. The lost cluster's data then become a standby of the new one.
  */
 import { readdir, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -154,7 +154,7 @@ describe('a standby of a healthy cluster', () => {
     expect(marker.cluster).toBe('dr');
   });
 
-  longTest('gets a replica, whose name the old cluster can use too', async () => {
+  longTest('can get a replica once detached, and the old cluster can reuse its name', async () => {
     await cluster.must('add', 'replica', '--cluster', 'dr', '--name', 'r1');
     await cluster.must('add', 'standby', '--cluster', 'old', '--name', 's1', '--host', 'h3');
     expect(await ask(cluster, 'old', 'select count(*) from pg_stat_replication')).toBe('2');
@@ -217,7 +217,7 @@ describe.skipIf(!EVERYTHING)(
       expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('3');
     });
 
-    test('gets the old site as its standby, whose diverged writes are rewound', async () => {
+    test("can take the old cluster's data as its own standby, after their diverged writes are rewound", async () => {
       await ask(cluster, 'old', 'insert into t values (100)');
       const running = await cluster.cli('standby', 'follow', 'old', '--cluster', 'dr', '--json');
       expect(running).toMatchObject({

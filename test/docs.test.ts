@@ -30,7 +30,7 @@ const rows = (path: string): string[][] =>
         .map((cell) => cell.trim()),
     );
 
-/** Reads the values of the property `word` of a union type from the text of its source file. */
+/** Finds the union `type` in a source file, and returns the values of its discriminant `word`. */
 function kinds(path: string, type: string, word: string): string[] {
   const body = new RegExp(`export type ${type} =([\\s\\S]*?);\\n\\n`).exec(text(path))?.[1] ?? '';
   return [...body.matchAll(new RegExp(`\\b${word}: '([a-z-]+)'`, 'g'))].map((match) => match[1]!);
@@ -134,7 +134,7 @@ describe('manifests', () => {
   );
 
   it.each(shown.filter(({ block }) => block.includes('cluster:')))(
-    'shown in $page can be loaded',
+    'in $page are valid',
     ({ page, block }) => {
       expect(loadManifest(block, { file: page, baseDir: '/' })).toMatchObject({ ok: true });
     },

@@ -63,7 +63,7 @@ describe.skipIf(!EVERYTHING)(`a drill${EVERYTHING ? '' : ` (${ONLY_WITH_ALL})`}`
     expect(await readdir(join(cluster.folder, 'far', 'drill', 'main'))).toEqual(['s1']);
   });
 
-  test('leaves no files after its agent was killed and restarted', async () => {
+  test('is cleaned up after its agent was killed and restarted, and the next drill passes', async () => {
     await begin(null);
     const home = join(cluster.home, 'drill', 'h2', 'members', 'main', 's1');
     const drill = cluster.start(['drill', 's1', '-c', 'select pg_sleep(60)']);

@@ -158,7 +158,7 @@ for (const scene of EVERYTHING ? [SCENES.btrfs, SCENES.xfs] : [SCENES.btrfs]) {
         // Depending on which report comes first, there is a failover or the primary is restarted.
         // In both cases nothing may be lost.
         longTest(
-          'after a primary was killed while no agent was running, it or another member becomes the primary',
+          'if the primary is killed while no agent runs, the group has exactly one primary after `up`',
           async () => {
             const before = await cluster().group();
             for (const host of ['h1', 'h2', 'h3']) await cluster().killAgent(host);

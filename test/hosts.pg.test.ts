@@ -96,7 +96,7 @@ describe('hosts of several machines', () => {
     );
   });
 
-  longTest('explain why a token is refused', async () => {
+  longTest('are told why their token is refused', async () => {
     const refused = async (token: string): Promise<string> => {
       const result = await third.cli('agent', '--join', token);
       expect(result.code).toBe(2);
@@ -155,7 +155,7 @@ describe('hosts of several machines', () => {
         await readFile(join(agentDir(there.home, 'test', 'h2'), 'ca.crt'), 'utf8'),
       ).not.toContain(before.trim());
       expect(await there.must('status')).toMatchObject({ groups: [{ state: 'healthy' }] });
-      // The certificate of this machine's CLI was not renewed, so it has to log in again.
+      // The other machine has replaced the authority, so this machine's CLI has to log in again.
       expect((await here.cli('up')).code).not.toBe(0);
       const again = await there.must<Invitation>('host', 'admin-token');
       await here.must('login', again.token);
@@ -165,7 +165,7 @@ describe('hosts of several machines', () => {
     },
   );
 
-  longTest('stop and start with the cluster, and keep the changes of another machine', async () => {
+  longTest('stop and start their members together, and keep settings made elsewhere', async () => {
     const setting = async (): Promise<unknown> =>
       (await here.must<{ results: unknown[] }>('sql', '-c', 'show work_mem')).results[0];
     await there.must('set', 'work_mem=7MB');

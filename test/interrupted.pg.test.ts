@@ -23,7 +23,7 @@ const random = seeded(SEED);
 /** Random moments within a command that takes about `ms`: one in each of `count` equal parts. */
 const moments = (count: number, ms: number): number[] =>
   Array.from({ length: count }, (_, i) => Math.round((i * ms + random(ms)) / count));
-/** Alternates between both signals, starting with a random one. */
+/** Pairs each moment with SIGKILL or SIGINT in turn, starting with a random one of the two. */
 const rounds = (count: number, ms: number): { signal: 'SIGKILL' | 'SIGINT'; at: number }[] => {
   const first = random(2);
   return moments(count, ms).map((at, i) => ({
@@ -52,7 +52,7 @@ describe.skipIf(reason !== null)(
         [0, signal === 'SIGINT' ? 130 : 137],
         `${args.join(' ')} after ${at} ms: ${ended.stderr}`,
       ).toContain(ended.code);
-      // The signal came while Node was starting, before pgorbit could handle it.
+      // SIGINT kills the process only while Node is starting, before pgorbit has a handler.
       if (ended.signal === 'SIGINT') expect(ended.stdout + ended.stderr).toBe('');
       // After Ctrl-C, the command says what continues, or that it was already completed.
       else if (ended.code === 130)
@@ -193,7 +193,7 @@ describe.skipIf(reason !== null)(
           : []),
       ] as const) {
         for (const { signal, at } of rounds(EVERYTHING ? 2 : 1, 1600)) {
-          test(`${what} with ${signal} after ${at} ms`, async () => {
+          test(`${what} with ${signal} after ${at} ms: the next up leaves a consistent cluster`, async () => {
             await cluster.must('scale', '--replicas', before);
             const victim =
               (await cluster.group()).members.find((one) => one.role === 'replica')?.name ?? '';

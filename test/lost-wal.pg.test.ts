@@ -116,7 +116,7 @@ describe.skipIf(reason !== null)(
     });
 
     longTest(
-      'if the folder of the old primary is missing and returns in time, the take-over continues automatically',
+      'if the folder of the old primary is missing and reappears, the promotion continues automatically',
       async () => {
         const aside = join(cluster.volume, 'elsewhere');
         const old = await killWithUnreplicatedRow(3, (dataDir) =>

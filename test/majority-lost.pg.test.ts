@@ -1,6 +1,6 @@
 /**
  * Only one copy of the data of a quorum group survives. With --force it becomes a cluster of its
- * own, and the other members, should they return, cannot be confused with it.
+ * own. If the other members return, they continue as the old cluster and never use that copy.
  */
 import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
@@ -105,7 +105,7 @@ describe('a quorum group whose majority is lost', () => {
         code: 2,
         stderr: expect.stringContaining('n2 is a replica, not a standby'),
       });
-      // Simulates a machine that cannot reach the other agents.
+      // Ask the agent directly, as a CLI would that cannot reach the other agents.
       await expect(detach()).rejects.toThrow('the agents of old have a majority');
       await cluster.waitHealthy({ members: 3 });
       await lose('h1', 'h3');
@@ -144,7 +144,7 @@ describe('a quorum group whose majority is lost', () => {
   });
 
   longTest(
-    'if the agent is killed meanwhile, the promoted member does not return to the old cluster, and the next attempt succeeds',
+    'if the agent is killed during the detach, the promoted member does not return to the old cluster, and the next attempt succeeds',
     async () => {
       const checkpointer = Number(
         await askMember(
@@ -179,8 +179,8 @@ describe('a quorum group whose majority is lost', () => {
         sendSignal(checkpointer, 'SIGCONT');
       }
       await promoting.stop('SIGKILL');
-      // The old cluster returns. n2 is on a newer timeline and would win an election, although it
-      // lacks acknowledged commits.
+      // The old cluster returns. It must not elect n2, which has the newest timeline but may lack
+      // acknowledged commits.
       expect((await cluster.cli('up', '--cluster', 'old', '--timeout', '4s')).code).toBe(4);
       await expect.poll(async () => (await cluster.group()).primary, WAIT).toBe('n1');
       // The record names the primary before its server accepts connections.

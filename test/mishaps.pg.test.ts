@@ -63,7 +63,7 @@ async function connectForReplication(): Promise<Client> {
 const problems = async (member: string): Promise<string[]> =>
   (await cluster.member(member)).problems.map(({ message }) => message);
 
-test('a replica that was restarted without standby.signal does not acknowledge commits with its own WAL', async () => {
+test('a replica that was restarted without standby.signal is detected and becomes a replica again', async () => {
   const { data, programs, user } = await dataOf('n2');
   await cluster.killAgent('h2', 'SIGSTOP');
   rmSync(join(data, 'standby.signal'));
@@ -105,7 +105,7 @@ test('a server whose Unix socket was removed remains under control', async () =>
   await cluster.waitHealthy({ members: 3 });
 });
 
-test('the status says that new clients get no answer', async () => {
+test('the status reports a frozen postmaster, which does not answer new clients', async () => {
   await cluster.kill('n1', 'SIGSTOP');
   await expect.poll(() => problems('n1')).toEqual([expect.stringContaining('does not answer')]);
   await cluster.kill('n1', 'SIGCONT');
@@ -165,7 +165,7 @@ test('a logical consumer that confirms nothing does not hold up a switchover', a
   await askMember(cluster, "select pg_drop_replication_slot('silent')");
 });
 
-test('the status says that replicas find no free WAL sender', async () => {
+test('the status reports that all WAL senders are in use', async () => {
   const sessions = await Promise.all(Array.from({ length: 3 }, connectForReplication));
   await expect.poll(() => problems('n1')).toEqual([expect.stringContaining('max_wal_senders')]);
   sessions.forEach(drop);
@@ -174,7 +174,7 @@ test('the status says that replicas find no free WAL sender', async () => {
 
 const noDisk = await whyNoImages();
 test.skipIf(noDisk !== null)(
-  'the status says that the disk does not write, or is full',
+  'the status reports a frozen file system and a full disk',
   async () => {
     const disk = await makeTestVolume({ fs: 'xfs', size: 512 * 1024 * 1024 });
     const alone = await TestCluster.open();

@@ -62,7 +62,7 @@ describe.skipIf(reason !== null)(
     });
     afterAll(() => cluster?.destroy());
 
-    test('up, and everything belongs to the user', async () => {
+    test('`up` creates a cluster whose processes all run as that user', async () => {
       const status = await cluster.up(sceneManifest(cluster, SCENES.folder, { replicas: 1 }));
       expect(status.groups[0]?.state).toBe('healthy');
       for (const pid of [
@@ -98,13 +98,13 @@ describe.skipIf(reason !== null)(
       }
     });
 
-    test('doctor lists what is missing without root, and that it is not required', async () => {
+    test('doctor succeeds, and mentions root', async () => {
       const { stdout, code } = await cluster.cli('doctor');
       expect(code, stdout).toBe(0);
       expect(stdout).toContain('root');
     });
 
-    test('refuses a volume in an image file, and suggests an alternative', async () => {
+    test('cannot create a volume in an image file, and is told that this needs root', async () => {
       const refused = await cluster.cli(
         'volume',
         'create',
@@ -116,7 +116,7 @@ describe.skipIf(reason !== null)(
       expect(refused.stderr).toContain('root');
     });
 
-    test('add replica, sql, switchover', async () => {
+    test('can add a replica, run SQL and switch over', async () => {
       await cluster.must('add', 'replica');
       await cluster.must('sql', '-c', 'create table t (id int); insert into t values (1)');
       await cluster.must('switchover', '--to', 'n2');
@@ -143,7 +143,7 @@ describe.skipIf(reason !== null)(
       expect(await writer.verify()).toMatchObject({ missing: [] });
     });
 
-    longTest('a standby with a tablespace, whose folder is read-only', async () => {
+    longTest('can add a standby with a tablespace, although pg_tblspc is read-only', async () => {
       const location = join(cluster.folder, 'work', 'fast');
       mkdirSync(location);
       chownSync(location, UID, UID);
@@ -153,7 +153,7 @@ describe.skipIf(reason !== null)(
       await cluster.waitHealthy({ members: 4 });
     });
 
-    test('down, up, destroy --yes', async () => {
+    test('can stop, start and destroy the cluster, which leaves nothing behind', async () => {
       await cluster.must('down');
       expect((await cluster.must<StatusDocument>('status')).groups[0]?.state).toBe('down');
       await cluster.must('up');

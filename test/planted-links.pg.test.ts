@@ -79,7 +79,7 @@ describe.skipIf(!isRoot)(
       expect(files.map((name) => readFileSync(join(treasure, name), 'utf8'))).toEqual(
         files.map(() => SECRET),
       );
-      // On a file system with noatime, reads would go unnoticed.
+      // Our own read must have changed the access time. With noatime, the check would be useless.
       expect(statSync(join(treasure, 'secret')).atime).not.toEqual(LONG_AGO);
       resetAccessTimes();
     };
@@ -107,8 +107,8 @@ describe.skipIf(!isRoot)(
     it('are harmless everywhere in a replica that is started, cloned again and removed', async () => {
       const data = dataOf('n2');
       await cluster.must('add', 'replica', '--name', 'n3');
-      // The agent notices immediately that the server has died, and works at the same time as this
-      // script.
+      // The agent notices the kill at once, so it works in the data directory while this script is
+      // replacing the files by links.
       asPostgres(
         `kill -9 $(head -n 1 "$1/postmaster.pid")
        cd "$1" && for name in *; do
@@ -175,7 +175,7 @@ describe.skipIf(!isRoot)(
         it('are harmless in an old primary that is rewound', async () => {
           await askMember(local, 'create table t as select generate_series(1, 1000) a; checkpoint');
           const table = await askMember(local, "select pg_relation_filepath('t')");
-          // A rewind writes the table's file, and empties and fills folders.
+          // Plant links where a rewind writes: the table's file, other files, and folders.
           asPostgres(
             `cd "$1" && pid=$(head -n 1 postmaster.pid) && ln -sf "$2/secret" "$3" &&
            ln -sf "$2/secret" backup_label && ln -sf "$2/secret" standby.signal &&

@@ -27,7 +27,7 @@ describe.skipIf(!EVERYTHING)(`PostgreSQL 19${EVERYTHING ? '' : ` (${ONLY_WITH_AL
   });
   afterAll(() => cluster?.destroy());
 
-  test('a quorum group loses no commit when its primary is killed, which returns as a replica', async () => {
+  test('a quorum group loses no commit when its primary is killed, and the old primary returns as a replica', async () => {
     await cluster.up(quorumManifest({ version: 19, firstPort: cluster.firstPort }));
     const targets = await targetsIn(cluster);
     const writer = await Writer.start({ targets: () => targets, sessions: 4 });

@@ -114,7 +114,7 @@ describe.skipIf(!EVERYTHING).each([18, 15])(
       await arrives(1);
     });
 
-    test('succeeds with a warning if it is cancelled, and is visible only on the primary', async () => {
+    test('succeeds with a warning if it is cancelled, and is visible before any voter has confirmed it', async () => {
       const { answer, warnings, pid } = await waiting(2);
       await askMember(cluster, `select pg_cancel_backend(${pid})`, 'n1');
       expect(await answer).toBe('success');
@@ -163,8 +163,8 @@ describe.skipIf(!EVERYTHING).each([18, 15])(
       sendSignal(pid, 'SIGKILL');
       expect(await answer).toMatch(/^error: /);
       await expect.poll(() => seen(6, 'n1').catch(String), { timeout: 30_000 }).toBe('1');
-      // A client can find out whether the rows it sees are safe by committing something itself,
-      // even without writing to a table.
+      // A client can make sure that the rows it sees are on a quorum: it commits a WAL record of
+      // its own, which need not change a table, and waits for that commit.
       const own = await waiting(7, 'select 1', "select pg_logical_emit_message(true, '', '')");
       signal(silent, 'SIGCONT');
       expect(await own.answer).toBe('success');

@@ -122,7 +122,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
       await expect.poll(() => askMember(cluster, 'select id from kept', 'n2')).toBe('1');
       const { pid } = await cluster.member('n1');
       const storage = join(readlinkSync(`/proc/${pid}/cwd`), '..');
-      // The election waits for the logger's promise.
+      // Freeze the logger. The election waits for its promise, which leaves time to promote n2.
       const logger = await cluster.member('n3');
       signal([logger.pid!], 'SIGSTOP');
       try {
@@ -229,17 +229,17 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
     'a switchover waits until the new primary has the logical slots',
     async () => {
       await fromN1();
-      // This common hardening measure keeps the slot synchronization worker from connecting.
+      // This common hardening measure must not lock out the slot synchronization worker.
       await askMember(cluster, 'revoke connect on database postgres from public');
       const former = await copier();
-      // On the primary, this process has the same application_name as the WAL receiver.
+      // Force a reconnect. Do it on n2: the primary sees the worker under the WAL receiver's name.
       await askMember(
         cluster,
         "select pg_terminate_backend(pid) from pg_stat_activity where backend_type = 'slotsync worker'",
         'n2',
       );
-      // n2 copies the slot after it has replayed later transactions. Such a copy is complete only
-      // when the consumer of the slot has consumed these transactions, too.
+      // Suspend the new worker, so that n2 copies the slot only after replaying later transactions.
+      // Such a copy stays incomplete until the slot's consumer has consumed these transactions too.
       await expect
         .poll(async () => [0, former].includes(await copier()), { timeout: 60_000 })
         .toBe(false);
@@ -294,7 +294,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
     expect((await cluster.group()).primary).not.toBe(primary);
   });
 
-  test('a frozen primary is replaced, and its diverged WAL is rewound when it resumes', async () => {
+  test('a frozen primary is replaced, and becomes a replica when it resumes', async () => {
     await fromN1();
     let frozen: number[] = [];
     await underWriter(async () => {

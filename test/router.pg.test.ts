@@ -123,7 +123,7 @@ test('a superuser can change the primary by SQL, and other users cannot', async 
   await cluster.waitHealthy({ members: 3 });
 });
 
-test('workers with new settings take the place of the old one between two transactions', async () => {
+test('new settings replace the worker: idle sessions are closed, and an open transaction can commit', async () => {
   const [before] = (await cluster.group()).routers;
   const [open, idle] = [await connect('rw'), await connect('rw')];
   await open.query('begin; create table kept (a int)');
@@ -207,7 +207,7 @@ for (const consistency of ['session', 'global'])
     },
   );
 
-test('reads come from the replica, and the router outlives its agent until the manifest drops it', async () => {
+test('the ro endpoint uses the replica; the router survives its agent, and stops when removed from the manifest', async () => {
   const reader = await connect('ro');
   const isReplica = async (client: Client): Promise<boolean> =>
     (await client.query('select pg_is_in_recovery() as replica')).rows[0].replica;

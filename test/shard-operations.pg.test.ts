@@ -15,7 +15,7 @@ import { logFile } from '../src/members/router/process.ts';
 import { routersDir } from '../src/members/router/runner.ts';
 
 const IS_ROOT = process.getuid?.() === 0;
-/** A small disk is a tmpfs, which only root can mount. */
+/** Like longTest, for tests that need a small disk: a tmpfs, which only root can mount. */
 const diskTest: typeof longTest = IS_ROOT
   ? longTest
   : (name, body) => test.skipIf(true)(`${name} (skipped: needs root)`, body);
@@ -97,14 +97,14 @@ groups:
     expect((await readFile(log, 'utf8')).match(/accepts clients/g)).toHaveLength(1);
   });
 
-  test('the last datanode is not removed', async () => {
+  test('removing the last datanode is refused', async () => {
     expect(await cluster.cli('remove', 'dn1')).toMatchObject({
       code: 3,
       stderr: expect.stringContaining('dn1 is the last datanode'),
     });
   });
 
-  test('a new datanode has all definitions, also those that are created meanwhile', async () => {
+  test('a new datanode gets all roles, including those created while it is being added', async () => {
     let [roles, going] = [0, true];
     const defining = async (): Promise<void> => {
       for (; going; await sleep(50)) await run(`create role r${(roles += 1)}`);
@@ -144,7 +144,7 @@ groups:
   });
 
   // Incremental backups need PostgreSQL 17.
-  longTest('backups are incremental, verified and removed as a whole', async () => {
+  longTest('backups of all nodes are taken, pruned, verified and restored together', async () => {
     const repository = join(cluster.folder, 'more-backups');
     const from = ['--from', repository];
     for (const group of version < 17 ? [] : ['gtm', 'dn1', 'dn2'])
@@ -184,7 +184,7 @@ groups:
     ]);
   });
 
-  longTest('an edited manifest adds nodes, also if `up` is killed and repeated', async () => {
+  longTest('an edited manifest adds nodes, even if `up` is killed and repeated', async () => {
     const small = join(cluster.folder, 'small');
     await mkdir(small);
     if (IS_ROOT)

@@ -56,7 +56,7 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await audit(uri, load.acknowledged);
   }
 
-  test('no transfer between datanodes is lost or seen in part while a primary is killed', async () => {
+  test('no transfer between datanodes is lost or partly visible when a primary is killed', async () => {
     await underLoad(() => cluster.kill('n1'));
     expect((await cluster.member('n2')).role).toBe('primary');
   });
@@ -73,7 +73,7 @@ describeEngines([EMBEDDED_18], (engine, version) => {
   });
 
   longTest(
-    'an ordinary user reaches all datanodes, also after the passwords of the cluster have changed',
+    'an ordinary user reaches all datanodes, even after the passwords of the cluster have changed',
     async () => {
       await runAt(uri, "create user ann password 'secret'", 'grant select on accounts to ann');
       const own = Object.assign(new URL(uri), { username: 'ann', password: 'secret' }).href;

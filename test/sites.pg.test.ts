@@ -13,8 +13,8 @@ import { EVERYTHING, ONLY_WITH_ALL, longTest } from './support/versions.ts';
 const WAIT = { timeout: 60_000, interval: 100 };
 
 /**
- * A site with two copies on one host. Its members intentionally have the same names as on the first
- * site. Its version of PostgreSQL is that of the first site, even if others are installed.
+ * The manifest of the second site: two members on one host, intentionally named like those of the
+ * first site. It names no PostgreSQL version, because it must inherit that of the first site.
  */
 const second = (port: number): string => `
 cluster: b
@@ -29,7 +29,7 @@ groups:
       n2: { host: h1, role: replica, port: ${port + 11} }
 `;
 
-describe('two sites, a quorum group on three hosts and two copies on one', () => {
+describe('two sites: a quorum group on three hosts, and two members on one host', () => {
   let sites: Sites;
   let a: TestCluster;
   let b: TestCluster;
@@ -200,7 +200,7 @@ describe.skipIf(!EVERYTHING)(`two sites, each on a shared volume (${ONLY_WITH_AL
   );
   afterAll(() => sites?.destroy());
 
-  test('the second site has a copy on its volume, and clones of this copy', async () => {
+  test('n1 of the second site streams from the first site, and n2 streams from n1', async () => {
     await sites.whole(a);
     expect([(await b.member('n1')).upstream, (await b.member('n2')).upstream]).toEqual([
       'a/n1',
@@ -219,7 +219,7 @@ describe.skipIf(!EVERYTHING)(`two sites, each on a shared volume (${ONLY_WITH_AL
     expect((await siteOf(a)).epoch).toBe(3);
   });
 
-  test('a switchover to a frozen site waits until that site answers, and then one of the two continues', async () => {
+  test('a switchover to a frozen site waits until that site answers, and ends with exactly one primary site', async () => {
     const frozen = (await Promise.all(['h1', 'h2'].map((host) => processesOf(b, host)))).flat();
     const begun = a.start(['site', 'switchover']);
     await expect
@@ -228,7 +228,7 @@ describe.skipIf(!EVERYTHING)(`two sites, each on a shared volume (${ONLY_WITH_AL
     signal(frozen, 'SIGSTOP');
     await expect.poll(async () => (await siteOf(a)).handOver, WAIT).toBe('done');
     expect(await siteOf(a)).toMatchObject({ role: 'standby', epoch: 3 });
-    // Only the other site can confirm that it will not take over.
+    // Site a cannot become primary again until the frozen site confirms that it will not take over.
     expect((await a.cli('site', 'switchover', '--to', 'a')).code).not.toBe(0);
     expect((await siteOf(a)).role).toBe('standby');
     await begun.stop('SIGKILL');

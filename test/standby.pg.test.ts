@@ -77,7 +77,7 @@ groups:
     ).toBe('pgorbit_l1 pgorbit_n2');
   });
 
-  test('continues after a failover, and after the death of the logger', async () => {
+  test('continues after a failover, and streams from the primary once the logger is removed', async () => {
     await cluster.kill('n1');
     await expect.poll(async () => (await cluster.group()).primary, WAIT).toBe('n2');
     await cluster.waitHealthy();
@@ -183,7 +183,7 @@ describe('a standby of a shared group', () => {
   });
 
   longTest(
-    'copies a replica and streams from it; another standby streams from the first',
+    'can stream from a replica or from another standby, and has its slot there',
     async () => {
       await cluster.must(
         'add',
@@ -252,7 +252,7 @@ describe('a standby of a shared group', () => {
     await cluster.must('remove', 's4');
   });
 
-  longTest('is copied from another member if its source dies during the copy', async () => {
+  longTest('is completed even if its source is killed during the copy', async () => {
     const command = await begin('s5', '--source', 'replica');
     const { upstream } = await cluster.member('s5');
     await cluster.kill(upstream ?? '');
@@ -318,7 +318,7 @@ describe('a standby of a shared group', () => {
         'insert into t select max(t1) + 1, 0 from t; select pg_switch_wal()',
       );
     await askMember(cluster, 'checkpoint');
-    // The slot is lost at the checkpoint. A new one is created for later WAL.
+    // The checkpoint invalidates the slot (max_slot_wal_keep_size), and the agent creates it anew.
     await expect.poll(slot, WAIT).not.toBe(held);
     await cluster.must('up');
     await follows('s8');

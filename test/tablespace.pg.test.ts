@@ -1,6 +1,6 @@
 /**
- * The members on one machine replay CREATE TABLESPACE with the same path. Each of them must have its
- * own files nevertheless, or they overwrite each other's and rows are lost.
+ * Members on the same machine replay CREATE TABLESPACE with the same path. Each must still get its
+ * own files; otherwise they would overwrite each other's data and lose rows.
  */
 import { chownSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';

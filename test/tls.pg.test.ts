@@ -43,7 +43,7 @@ describe.skipIf(address === undefined).each(onVersion(18))(
         "select string_agg(ssl::text, ' ') from pg_stat_replication join pg_stat_ssl using (pid)",
       );
 
-    test('replica and logger follow over TLS, also with certificates of a new authority', async () => {
+    test('the replica and the logger stream over TLS, even after the certificate authority is replaced', async () => {
       expect(await encrypted()).toBe('true true');
       await cluster.must('rotate', 'certificates', '--ca');
       await askMember(cluster, 'select pg_terminate_backend(pid) from pg_stat_replication');
@@ -74,7 +74,7 @@ describe.skipIf(address === undefined).each(onVersion(18))(
       const members = ['n1', 'n2', 'n3'];
       expect(await Promise.all(members.map(refusal))).toEqual(['28000', '28000', '28000']);
       await cluster.up(manifest.replace('commit: quorum', '$&\n    require_tls: false'));
-      // n3 is a logger, which knows no user of this name.
+      // n3 is a logger: it now accepts the connection too, but has no user `postgres`.
       await expect
         .poll(() => Promise.all(members.map(refusal)), { timeout: 20_000 })
         .toEqual([null, null, '28P01']);
@@ -88,7 +88,7 @@ describe.skipIf(address === undefined).each(onVersion(18))(
   },
 );
 
-longTest('a program that takes a loopback port gets no password from PostgreSQL 15', async () => {
+longTest('PostgreSQL 15 sends no password to an impostor on a loopback port', async () => {
   const cluster = await TestCluster.open();
   const passwords: string[] = [];
   let visits = 0;

@@ -48,7 +48,7 @@ test('status and doctor say that a later minor release is installed, and a resta
   expect(await cluster.pids()).toEqual(pids);
 });
 
-test('another major version and a release that is not installed are refused', async () => {
+test('upgrade refuses another major version, and a release that is not installed', async () => {
   const major = await cluster.cli('upgrade', '19');
   expect(major).toMatchObject({ code: 3 });
   expect(major.stderr).toContain('another major version');

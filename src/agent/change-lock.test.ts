@@ -5,7 +5,7 @@ const lockedSince = (ms: number) => ({
   lock: { holder: 'a', command: 'up', revision: 7, seenAt: performance.now() - ms },
 });
 
-it('gives the lock to another machine only after it has expired', async () => {
+it('lets another command take the lock only after the lock has expired', async () => {
   const compareAndSet = vi.fn<() => Promise<{ ok: true; revision: number }>>(async () => ({
     ok: true,
     revision: 8,

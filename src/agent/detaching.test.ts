@@ -23,7 +23,7 @@ function ledBetween(begin: number, end: number): () => boolean {
   return () => performance.now() >= now + 1000 * begin && performance.now() < now + 1000 * end;
 }
 
-test('detaching a primary or replica derives a new replication password, and keeps the others', () => {
+test('detaching a primary or replica changes only the replication password; detaching a standby changes none', () => {
   const secrets = drawSecrets();
   const after = secretsAfter(secrets, 'primary', { cluster: 'saved', clusterId: 'a' });
   expect(after).toEqual({

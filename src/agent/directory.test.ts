@@ -20,7 +20,7 @@ it('tracks agents that join, change their address, or leave', () => {
     { host: 'h2', address: '10.9.9.9', port: 7401 },
     h3,
   ]);
-  // A founder that has not announced itself yet keeps its configured address.
+  // h2 has not announced an address yet, so its configured address is used.
   expect(
     knownAgents([h1, h2, h3], { h1: { address: '10.0.0.1', port: 7400 } }, ['h1', 'h2']),
   ).toEqual([h1, h2]);

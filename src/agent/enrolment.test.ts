@@ -12,7 +12,7 @@ import type { CertificateRequest } from '../model/agents.ts';
 import type { CasResult, Versioned } from '../consensus/store.ts';
 import { errorWith } from '../system/testing/fixtures.ts';
 
-/** The documents of a state store in memory. */
+/** An in-memory substitute for the state store. */
 class Documents {
   readonly all = new Map<string, Versioned>();
   #revision = 0;
@@ -36,7 +36,7 @@ class Documents {
 
 let documents: Documents;
 let enrolment: Enrolment;
-/** The enrolment on another host, with the same documents. */
+/** The Enrolment of a second host, which shares the documents but has its own key. */
 let elsewhere: Enrolment;
 let now: number;
 const told: string[] = [];
@@ -106,7 +106,7 @@ it('admits a host with a token, certifies its key, and publishes its address', a
   expect(certificate.subjectAltName).toContain('DNS:h2, IP Address:127.0.0.1, IP Address:10.0.0.2');
   expect(certificate.verify(new X509Certificate(answer.ca).publicKey)).toBe(true);
   expect(fingerprintOf(answer.ca)).toBe(token.ca);
-  // h2 was a founder, and has lost its disk: it must not found the cluster again.
+  // h2 is configured as a founder, but joins with empty state, so it must not bootstrap Raft again.
   expect(answer.founders).toEqual(['h1']);
   expect(answer.agents).toEqual([
     { host: 'h1', address: '10.0.0.1', port: 7400 },
@@ -129,7 +129,7 @@ it('admits a host with a token, certifies its key, and publishes its address', a
   );
 });
 
-it("refuses an expired token, a key that is not the sender's, and an unknown host", async () => {
+it('refuses a forged certificate request, a token used for another host, and an expired token', async () => {
   const { secret } = await invite();
   const request = makeRequest('h2', makeKey());
   await expect(joinH2(secret, { ...request, publicKey: publicKeyOf(makeKey()) })).rejects.toEqual(
@@ -148,7 +148,7 @@ it("refuses an expired token, a key that is not the sender's, and an unknown hos
   expect(documents.value<AgentsDocument>('agents')).not.toHaveProperty('h2');
 });
 
-it("gives an administrator's CLI a certificate that no agent can use", async () => {
+it('issues the CLI an admin certificate that is not valid as a server certificate', async () => {
   const { token } = await enrolment.token({ kind: 'login', host: null, ttlMs: 60_000 });
   const { name, secret } = decodeToken(token, 'login');
   const { cert } = await enrolment.login({
@@ -160,7 +160,7 @@ it("gives an administrator's CLI a certificate that no agent can use", async () 
   expect(new X509Certificate(cert).keyUsage).not.toContain('1.3.6.1.5.5.7.3.1');
 });
 
-it('records the addresses of hosts in the manifest, and forgets removed hosts', async () => {
+it('records an address only if the manifest lists the host, and forgets removed hosts', async () => {
   expect(await enrolment.announce('h3', { address: '10.0.0.3', port: 1, seal }, null)).toBe(false);
   expect(await enrolment.announce('h1', { address: '10.0.0.1', port: 7500, seal }, null)).toBe(
     true,
@@ -182,7 +182,7 @@ it('replaces the authority in steps that can each be repeated', async () => {
   const after = documents.value<AuthorityDocument>('ca').cert;
   expect(certificatesIn(both)).toHaveLength(2);
   expect(new X509Certificate(cert).checkIssued(new X509Certificate(after))).toBe(true);
-  // The names must differ too, or OpenSSL would choose the wrong authority.
+  // The two authorities must have different subjects, or OpenSSL would choose the wrong one.
   expect(new X509Certificate(cert).checkIssued(new X509Certificate(before))).toBe(false);
   await enrolment.rotateAuthority('drop');
   expect(trusted(documents.value<AuthorityDocument>('ca'))).toBe(`${after.trimEnd()}\n`);
@@ -210,7 +210,7 @@ it('lets only control hosts read the key of the authority', async () => {
   );
 });
 
-it('gives the key of the authority to an agent that was elected before it had the key', async () => {
+it("shares the authority's key with a newly elected leader that cannot read it yet", async () => {
   const request = makeRequest('admin', makeKey());
   await elsewhere.announce('h2', { address: '10.0.0.2', port: 7400, seal: others.publicKey }, null);
   await elsewhere.choose('h2');
@@ -220,7 +220,7 @@ it('gives the key of the authority to an agent that was elected before it had th
   await elsewhere.certify(request, 'admin');
 });
 
-it('certifies a host for its own name and its servers only', async () => {
+it('lets a host request certificates only for itself and its PostgreSQL servers', async () => {
   const request = (name: string): CertificateRequest => makeRequest(name, makeKey());
   for (const name of ['admin', 'h2', 'server:h2'])
     await expect(enrolment.certify(request(name), 'h1')).rejects.toEqual(
@@ -233,7 +233,7 @@ it('certifies a host for its own name and its servers only', async () => {
   for (const name of ['admin', 'h2']) expect(await subject(name, 'admin')).toBe(`CN=${name}`);
 });
 
-it('revokes every certificate that a host had when it is removed', async () => {
+it('revokes all unexpired certificates of a removed host', async () => {
   const expires = now + 1_000_000;
   await enrolment.announce('h1', H1, { fingerprint: 'first', expires });
   await enrolment.announce('h1', H1, { fingerprint: 'expired', expires: now });

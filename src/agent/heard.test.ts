@@ -11,7 +11,10 @@ const RECORD = {
 /** An agent that has just been started reports this before it has checked its member. */
 const NOT_LOOKED: Partial<MemberReport> = { pid: null, incarnation: 0, state: 'starting' };
 
-/** h1 leads; `patch` is the last report on n2 of h2, which arrived `ago` ms ago. */
+/**
+ * What the leading agent h1 knows. h2 has been reporting since the time `since`. Its last report on
+ * n2 arrived `ago` milliseconds ago, and has the fields in `patch`.
+ */
 function hearing(
   other: Partial<Hearing> & { ago?: number; since?: number; patch?: Partial<MemberReport> } = {},
 ): Hearing {
@@ -37,37 +40,37 @@ const shown = (of: Hearing): string[] => Object.keys(reportsHeard(of, 'main'));
 const only = (host: string, at: number): Hearing['agents'] =>
   new Map([[host, { pid: 1, started: 1, number: 1, at, since: 50_000 }]]);
 
-it('waits for nothing while all agents report', () => {
+it('does not delay the status while all agents report', () => {
   expect(isAwaiting(hearing())).toBe(false);
   expect(shown(hearing())).toEqual(['n1', 'n2']);
 });
 
-it('waits for the agents that a new leader has not heard yet, but not for a silent one', () => {
+it('delays the status briefly for a connected agent that has not reported to a new leader yet', () => {
   const agents = only('h1', NOW);
   expect(isAwaiting(hearing({ agents, leaderFor: 100 }))).toBe(true);
   expect(isAwaiting(hearing({ agents, leaderFor: 5_000 }))).toBe(false);
   expect(isAwaiting(hearing({ agents, leaderFor: 100, connected: new Set(['h1']) }))).toBe(false);
 });
 
-it('waits for a connected agent whose last report has become too old', () => {
+it('delays the status for a connected agent whose last report is too old', () => {
   const agents = new Map([...only('h1', NOW), ...only('h2', NOW - 3_100)]);
   expect(isAwaiting(hearing({ agents }))).toBe(true);
 });
 
-it('waits until an agent that has just been started has checked its member', () => {
+it('delays the status until a newly started agent has checked its member', () => {
   const since = NOW - 100;
   expect(isAwaiting(hearing({ since, patch: NOT_LOOKED }))).toBe(true);
   expect(isAwaiting(hearing({ since }))).toBe(false);
   expect(isAwaiting(hearing({ since: 1_000, patch: NOT_LOOKED }))).toBe(false);
 });
 
-it('does not show what an earlier process of the agent has reported', () => {
+it('omits reports that an agent sent before it was restarted', () => {
   const restarted = hearing({ since: NOW - 100, ago: 500 });
   expect(shown(restarted)).toEqual(['n1']);
   expect(isAwaiting(restarted)).toBe(true);
 });
 
-it('waits a second for an agent that has lost its connection, then shows it as silent', () => {
+it('waits a second for a disconnected agent, then omits its reports', () => {
   const connected = new Set(['h1']);
   const lately = new Map([...only('h1', NOW), ...only('h2', NOW - 500)]);
   expect(isAwaiting(hearing({ connected, agents: lately }))).toBe(true);

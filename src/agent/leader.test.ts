@@ -4,7 +4,7 @@ import type { Leadership } from '../consensus/store.ts';
 import { byLeader, type LeaderCalls } from './leader.ts';
 import type { RpcClient } from './rpc/client.ts';
 
-/** An agent that sees the next of these leaderships at each check, and then repeats the last. */
+/** A fake agent. Each call of leadership() returns the next of `leaderships`; the last repeats. */
 function agent(leaderships: Leadership[], call: (host: string) => Promise<unknown>): LeaderCalls {
   return {
     store: { leadership: () => (leaderships.length > 1 ? leaderships.shift()! : leaderships[0]!) },
@@ -53,7 +53,7 @@ it('waits for a new leader during an election, or if the leader is gone', async 
   expect(calls).toBe(1);
 });
 
-it('does not forward a call twice, and passes on other errors', async () => {
+it('does not forward a call that came from another agent, and relays errors of the leader', async () => {
   const handler = byLeader(
     agent([other], async () => cluster),
     'GET /v1/cluster',

@@ -42,7 +42,7 @@ it('skips the ports that the caller excludes', async () => {
   expect(await findPort({ ...wish, from: first!, except: [first!], exactly: true })).toBeNull();
 });
 
-it('skips a port that another process has reserved, unless it is requested', async () => {
+it('skips a port that another process has reserved, unless exactly that port is requested', async () => {
   const first = (await findPort({ ...wish, from: 22_000, exactly: true }))!;
   const other = createServer();
   await new Promise<void>((resolve) => {
@@ -53,7 +53,7 @@ it('skips a port that another process has reserved, unless it is requested', asy
   expect(await findPort({ ...wish, from: first, exactly: true })).toBe(first);
 });
 
-it('reserves the port that it finds, and finds it again', async () => {
+it('reserves the chosen port against other processes, but not against its own process', async () => {
   const port = (await findPort({ ...wish, from: 23_000 }))!;
   const other = createServer();
   const refused = new Promise((resolve) => {

@@ -8,7 +8,7 @@ it('schema/openapi.json is up to date', async () => {
   );
 });
 
-it('refuses a request with the first field that is wrong', () => {
+it('refuses an invalid request, and names the field that is wrong', () => {
   const edit = { kind: 'add', role: 'replica' } as const;
   expect(checkRequest('POST /v1/edit', edit)).toBe(edit);
   const refused =

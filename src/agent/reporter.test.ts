@@ -12,7 +12,7 @@ interface Fixture {
   sent: { id: number; request: ReportRequest }[];
   warned: string[];
   now: number;
-  /** A member here needs the lease. */
+  /** Whether a member on this host needs the lease. */
   leases: boolean;
 }
 
@@ -80,14 +80,14 @@ it('measures the age of an acknowledged report from the time when it was sent', 
   expect(fixture.reporter.acknowledgedMsAgo()).toBe(300);
 });
 
-it('retries soon if a report was not accepted', async () => {
+it('sends another report after one was not accepted', async () => {
   const fixture = reporting();
   fixture.reporter.answered(1, false);
   await until(() => expect(fixture.sent).toHaveLength(2));
   expect(fixture.reporter.acknowledgedMsAgo()).toBe(Infinity);
 });
 
-it('logs once that reports are not accepted, and once that they are again', async () => {
+it('logs once when reports stop being accepted, and once when they are accepted again', async () => {
   const fixture = reporting();
   fixture.now = 1_000;
   await next(fixture);
@@ -101,7 +101,7 @@ it('logs once that reports are not accepted, and once that they are again', asyn
   expect(fixture.warned[1]).toBe('the leading agent answers again');
 });
 
-it('sends a report early with other messages, unless a lease depends on it', () => {
+it('piggybacks a report that is nearly due on other messages, unless a member needs the lease', () => {
   const fixture = reporting();
   fixture.now = 600;
   fixture.reporter.along();

@@ -35,7 +35,7 @@ beforeEach(async () => {
   servers = open(join(dir, 'servers'));
 });
 
-it('issues a server-only certificate for the address, which is not valid for an agent', async () => {
+it('issues a certificate that is valid for a server at the address, but not for an agent', async () => {
   await servers.renew();
   const certificate = new X509Certificate(servers.current!.cert);
   expect(certificate.checkIP('10.0.0.1')).toBe('10.0.0.1');
@@ -47,7 +47,7 @@ it('issues a server-only certificate for the address, which is not valid for an 
   expect(checkAgent('h1', named)?.message).toContain('not that of the agent');
 });
 
-it('renews the certificate only for a reason, such as a new address or authority', async () => {
+it('renews the certificate when the address or the authority changes, and not on every check', async () => {
   await servers.renew();
   await servers.renew();
   expect(certified).toEqual(['server:h1']);

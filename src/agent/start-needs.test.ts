@@ -10,7 +10,7 @@ const change = (before: Settings, after: Settings) =>
     main: { preparedTransactions: 1, slots: 6, logicalSlots: 1 },
   }));
 
-test('settings are refused if the servers would not start with them, others are not', async () => {
+test('refuses settings with which existing slots or prepared transactions would prevent a start', async () => {
   await expect(change({ max_prepared_transactions: '5' }, {})).rejects.toThrow('transactions: 1');
   await expect(change({}, { max_replication_slots: '4' })).rejects.toThrow('slots: 6');
   await expect(change({ wal_level: 'logical' }, {})).rejects.toThrow('logical replication slots');

@@ -27,7 +27,7 @@ test('recognizes an agent by the home and cluster in its command line', () => {
   expect(agentHostIn([], '/h', 'c')).toBeNull();
 });
 
-test('stops an agent that has not locked its folder yet', async () => {
+test('kills an agent that has not locked its folder yet, but not one of another cluster', async () => {
   const home = temporaryFolder();
   await mkdir(join(home, 'agent'));
   const main = join(home, 'agent', 'main.js');

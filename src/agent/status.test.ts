@@ -5,7 +5,7 @@ import type { ArchiveReport } from '../model/report.ts';
 import { statusOf, type StatusInput } from './status.ts';
 import { clusterSpec } from '../decide/cluster/testing/specs.ts';
 
-/** The status of the scene's group, as the leader h1 gives it. */
+/** The cluster status that the leading agent h1 computes for the scene. */
 function statusAt(
   scene: Scene,
   patch: Partial<StatusInput> = {},
@@ -52,7 +52,7 @@ describe('the status of a group', () => {
     ]);
   });
 
-  it('has endpoints of its own; the cluster has them too if it is the only group', () => {
+  it('has endpoints, which are also those of the cluster if there is only one group', () => {
     const scene = new Scene();
     expect(statusAt(scene).endpoints).toEqual(group(statusAt(scene)).endpoints);
     const both = { main: scene.spec, other: { ...scene.spec, name: 'other', members: {} } };
@@ -90,7 +90,7 @@ describe('the status of a group', () => {
     expect(group(statusAt(scene)).members[1]).toMatchObject({ problems: [problem] });
   });
 
-  it('does not count a WAL receiver that the primary does not list', () => {
+  it('shows a replica without an upstream connection as catching up', () => {
     const scene = new Scene().report('n2', { streamingFrom: null });
     expect(group(statusAt(scene)).members[1]).toMatchObject({ name: 'n2', state: 'catching-up' });
   });
@@ -114,7 +114,7 @@ describe('the status of a group', () => {
     ]);
   });
 
-  it('shows how far WAL is archived, and is degraded while it is not', () => {
+  it('shows the progress of archiving, and is degraded while archiving fails', () => {
     const scene = new Scene();
     expect(group(statusAt(scene)).archive).toBe(null);
     scene.spec.archive = { to: '/srv/wal', source: null, flushMs: 1000, hosts: null };
@@ -153,7 +153,7 @@ describe('the status of a group', () => {
     expect(shown({ epoch: 0 }).archive).toMatchObject({ host: 'h1', state: 'unknown', lsn: null });
   });
 
-  it('on a standby site is healthy without a primary, and names the upstream', () => {
+  it('is healthy on a standby site while the group follows the other site', () => {
     const scene = new Scene();
     const endpoint = { member: 'p1', address: '10.0.0.1', port: 5432, site: 'other' };
     const upstream = { endpoint, writable: true, systemIdentifier: '7', timelines: [], newest: 1 };
@@ -232,7 +232,7 @@ describe('the status of a group', () => {
     });
   });
 
-  it('is degraded until the current manifest is processed, and down after `down`', () => {
+  it('is degraded until a changed manifest is processed, and down after `pgorbit down`', () => {
     expect(group(statusAt(new Scene(), { settled: () => false }))).toMatchObject({
       state: 'degraded',
       reason: 'the manifest has just been changed',
@@ -268,7 +268,7 @@ describe('the status of a group', () => {
         .report('n3', { lsn: null, received: '0/200' });
       return scene;
     }
-    /** Like statusAt, but does not add followers to the reports. */
+    /** The group's status from the reports as they are. statusAt() would add followers to them. */
     const statusOfScene = (scene: Scene) =>
       group(
         statusAt(scene, {
@@ -364,7 +364,7 @@ describe('the status of a group', () => {
       });
     });
 
-    it('says who has promised while a primary is elected, and what is missing', () => {
+    it('shows the progress of an election, and which promises are missing', () => {
       const scene = promise(quorum());
       expect(statusOfScene(scene)).toMatchObject({
         state: 'down',
@@ -390,7 +390,7 @@ describe('the status of a group', () => {
     });
   });
 
-  it("takes the lag from the primary's report", () => {
+  it("computes the lag of a replica relative to the primary's WAL position", () => {
     const scene = new Scene().report('n1', { lsn: '0/300' }).report('n2', { lsn: '0/100' });
     expect(group(statusAt(scene)).members[1]?.lagBytes).toBe(0x200);
   });

@@ -28,7 +28,7 @@ const step = (
   });
 };
 
-it('adds a host as a learner before it votes, and removes hosts one at a time', () => {
+it('adds a host as a learner before it votes, and removes a host before forgetting it', () => {
   const voters = ['h1', 'h2'];
   expect(step({ voters, learners: [] }, all)).toEqual({ do: 'add', host: 'h3' });
   expect(step({ voters, learners: ['h3'] }, all)).toEqual({ do: 'choose', host: 'h3' });
@@ -43,13 +43,13 @@ it('adds a host as a learner before it votes, and removes hosts one at a time', 
   expect(step({ voters, learners: [] }, voters, { joined: voters })).toBeNull();
 });
 
-it('keeps the vote of a host until its members are gone', () => {
+it('removes a host from the voters only after its members are gone', () => {
   const conf: Conf = { voters: all, learners: [] };
   expect(step(conf, ['h1', 'h2'], { inUse: ['h3'] })).toBeNull();
   expect(step(conf, ['h1', 'h2'])).toEqual({ do: 'remove', host: 'h3' });
 });
 
-it('waits for a host that has not joined, and keeps a founder without an address', () => {
+it('does not add a host that has not joined, and keeps a voter that has announced no address', () => {
   expect(step({ voters: ['h1', 'h2'], learners: [] }, all, { joined: ['h1', 'h2'] })).toBeNull();
   expect(step({ voters: ['h1', 'h2'], learners: [] }, ['h1', 'h2'], { joined: [] })).toBeNull();
 });
@@ -65,7 +65,7 @@ describe('a cluster with more hosts than control hosts', () => {
   const voters = hosts.slice(0, 5);
   const conf: Conf = { voters, learners: ['h6', 'h7'] };
 
-  it('has five voters, and chooses another one when one leaves', () => {
+  it('keeps five voters, and promotes a learner before it removes a departing voter', () => {
     expect(step(conf, hosts, { joined: hosts })).toBeNull();
     const left = hosts.slice(1);
     expect(step(conf, left, { joined: hosts, down: ['h6'] })).toEqual({ do: 'choose', host: 'h7' });
@@ -79,7 +79,7 @@ describe('a cluster with more hosts than control hosts', () => {
     });
   });
 
-  it('replaces a control host that is lost, and takes it back as a learner', () => {
+  it('demotes a control host that has long been silent to a learner, and chooses a replacement', () => {
     const patch = { joined: hosts, lost: ['h2'] };
     expect(step(conf, hosts, { joined: hosts, down: ['h2'] })).toBeNull();
     expect(step(conf, hosts, patch)).toEqual({ do: 'remove', host: 'h2' });
@@ -90,14 +90,14 @@ describe('a cluster with more hosts than control hosts', () => {
     });
     const again: Conf = { voters: fewer, learners: ['h2', 'h6', 'h7'] };
     expect(step(again, hosts, { ...patch, chosen: ['h2'] })).toEqual({ do: 'choose', host: 'h6' });
-    // h2 has come back before another host was chosen.
+    // If h2 returns before a replacement is chosen, it becomes a voter again.
     expect(step(again, hosts, { joined: hosts, ready: ['h2'] })).toEqual({
       do: 'promote',
       host: 'h2',
     });
   });
 
-  it('keeps a lost control host if no other host answers', () => {
+  it('keeps a silent control host if no learner is available to replace it', () => {
     expect(step(conf, hosts, { joined: hosts, lost: ['h2'], down: ['h6', 'h7'] })).toBeNull();
   });
 });

@@ -19,7 +19,7 @@ const names = (found: ReturnType<typeof walChain>): string[] =>
   );
 
 describe('walChain', () => {
-  it('is the WAL in the backup if nothing is archived', () => {
+  it("consists of the backup's own WAL if nothing is archived", () => {
     const found = chain([]);
     expect(names(found)).toEqual([`${seg(1, 2)} own`, `${seg(1, 3)} own`]);
     expect(found).toMatchObject({ missing: [], end: 0x400000n });
@@ -60,7 +60,7 @@ describe('walChain', () => {
     expect(found.missing).toEqual([]);
   });
 
-  it('needs the first segment of a new timeline', () => {
+  it('reports a gap if the first segment of a new timeline is missing', () => {
     const found = chain(
       [seg(1, 4), seg(2, 5)],
       [[2, '1\t0/480000\tno recovery target specified\n']],

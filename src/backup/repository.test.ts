@@ -81,7 +81,7 @@ describe('chooseSystem', () => {
   const anybody = { cluster: undefined, group: undefined };
   const of = (cluster: string | undefined, group?: string): Whose => ({ cluster, group });
 
-  it('chooses the only system, or that of the named cluster', async () => {
+  it('chooses the only database system in the repository, or the system of the named cluster', async () => {
     expect(await errorOf(chooseSystem(store, anybody))).toMatchObject({ code: 'no-such-backup' });
     await store.makeFolder('shop-main-7/backups');
     expect((await chooseSystem(store, anybody)).name).toBe('shop-main-7');
@@ -135,8 +135,8 @@ describe('backup.json', () => {
   it.each([
     ['a changed value', (text: string) => text.replace('0/300000', '0/300008')],
     ['a missing value', (text: string) => text.replace('"group": "main",', '')],
-    ['half of it', (text: string) => text.slice(0, 100)],
-    ['nothing', () => 'null'],
+    ['truncated contents', (text: string) => text.slice(0, 100)],
+    ['the contents "null"', () => 'null'],
   ])('is refused with %s', (_what, change) => {
     expect(() =>
       decodeInfo(Buffer.from(change(encodeInfo(INFO).toString())), '/repo/backup.json'),

@@ -109,7 +109,7 @@ describe.each<[string, () => Promise<Store>]>([
     ]);
   });
 
-  it('permanently removes folders that were never published', async () => {
+  it('removes unpublished folders on clear(); S3 then refuses to publish them', async () => {
     const fresh = await store.begin('f/half');
     await store.put(`${fresh}/data/x`, Buffer.from('half'));
     const whole = await store.begin('f/whole');
@@ -120,7 +120,7 @@ describe.each<[string, () => Promise<Store>]>([
     expect(keysOf(await store.listAll('f')).filter((key) => key.endsWith('x'))).toEqual([
       'f/whole/x',
     ]);
-    // The process that began the folder was only suspended, and now continues.
+    // Simulate a backup process that was only suspended, and now continues to write the folder.
     await store.put(`${fresh}/data/z`, Buffer.from('late'));
     const late = await errorOf(store.publish('f/half'));
     if (store.local('.') === null) expect(late).toMatchObject({ code: 'locked' });
@@ -137,7 +137,8 @@ describe.each<[string, () => Promise<Store>]>([
       () => {},
       (error) => void failures.push(error),
     );
-    // A folder lists names as UTF-8, but names in a data directory may be any bytes.
+    // Names in a data directory may contain any bytes. A folder store lists names as UTF-8, so only
+    // S3 is tested with an invalid byte.
     const odd = store.local('.') === null ? '\xe9%' : '%';
     const files: Record<string, Buffer> = {
       PG_VERSION: Buffer.from('18\n'),
@@ -177,7 +178,7 @@ describe.each<[string, () => Promise<Store>]>([
     await again.release();
   });
 
-  it('gives the lock to one of many concurrent callers', async () => {
+  it('gives the lock to at most one of many concurrent callers', async () => {
     for (let round = 0; round < 3; round++) {
       const came = await Promise.allSettled(
         Array.from({ length: 4 }, (_, who) => store.lock('s/lock', `number ${who}`)),

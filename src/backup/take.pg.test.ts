@@ -75,7 +75,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
   });
   afterAll(() => server.destroy());
 
-  it('a backup taken under load passes verification and pg_verifybackup, and starts', async () => {
+  it('a backup taken under load passes verification, and a server starts from it', async () => {
     const load = await startLoad(server, 2);
     while (load.acknowledged() < 30) await sleep(20);
     const before = load.numbers();

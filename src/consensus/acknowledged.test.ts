@@ -73,7 +73,7 @@ async function disturb(draw: (limit: number) => number): Promise<void> {
   }
 }
 
-describe.each([3, 5])('a change acknowledged by %i agents', (size) => {
+describe.each([3, 5])('with %i agents, an acknowledged change', (size) => {
   it.each([1, 2, 3, 4, 5, 6, 7, 8])(
     'is never lost, and a refused one is never applied (seed %i)',
     async (seed) => {

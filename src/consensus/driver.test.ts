@@ -14,7 +14,7 @@ interface One {
   clock: FakeClock;
   /** Returns the types of the messages sent since the last call. */
   sent(): Message['type'][];
-  /** Stops the process as SIGSTOP does. Timers that have expired fire when it continues. */
+  /** Simulates SIGSTOP for `ms` milliseconds. Timers that expired meanwhile fire afterwards. */
   freeze(ms: number): Promise<void>;
   heartbeat(): Promise<void>;
   receive(body: { type: Message['type'] } & Record<string, unknown>): Promise<void>;
@@ -96,7 +96,7 @@ describe('the driver', () => {
     expect(b.sent()).toEqual(['pre-vote', 'pre-vote']);
   });
 
-  it('replaces a failed leader even if every tick is late', async () => {
+  it('starts an election for a silent leader even if every tick is late', async () => {
     const b = await one();
     await b.heartbeat();
     b.sent();
@@ -107,7 +107,7 @@ describe('the driver', () => {
     expect(b.sent()).toEqual(['pre-vote', 'pre-vote']);
   });
 
-  it('sends a heartbeat with every tick as the leader while its ticks are late', async () => {
+  it('sends heartbeats on every tick if it is the leader and its ticks are late', async () => {
     const b = await one({ ...TIMING, heartbeatMs: 400 });
     await b.clock.advance(1050);
     await b.receive({ type: 'pre-vote-reply', granted: true });
@@ -124,7 +124,7 @@ describe('the driver', () => {
     expect(b.sent().filter((type) => type === 'heartbeat')).toHaveLength(6);
   });
 
-  it('sets no timer for ticks in which nothing happens, but counts them', async () => {
+  it('counts idle ticks without waking up for them', async () => {
     const b = await one();
     let timers = 0;
     b.clock.onTimer = () => {

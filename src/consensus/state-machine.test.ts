@@ -6,7 +6,7 @@ const cas = (id: string, key: string, revision: number, value: unknown): string 
   JSON.stringify({ op: 'cas', id, key, revision, value });
 
 describe('StateMachine', () => {
-  it('writes, refuses and deletes depending on the revision', () => {
+  it('writes or deletes a document only if the expected revision matches', () => {
     const machine = new StateMachine();
     expect(machine.apply(cas('1', 'k', 0, { a: 1 })).result).toEqual({ ok: true, revision: 1 });
     expect(machine.apply(cas('2', 'k', 0, 2)).result).toEqual({

@@ -5,8 +5,8 @@ import type { Message } from './core/types.ts';
 import { asWire, envelope, parseEnvelope, WIRE_VERSION } from './wire.ts';
 
 /**
- * The hash for each version. Never change a line: agents of neighbouring versions communicate
- * during an upgrade.
+ * The hash of the message schema for each version of the wire format. Never change an entry: agents
+ * of consecutive versions communicate during an upgrade.
  */
 const PINNED: Record<number, string> = {
   1: 'feb0ad8335cad5e07f1e9296bdaacfb2',
@@ -15,7 +15,7 @@ const PINNED: Record<number, string> = {
 const header = { from: 'a', to: 'b', term: 3 };
 
 describe('the wire format', () => {
-  it('has the shape that is pinned for its version', () => {
+  it('does not change without a new version number', () => {
     const hash = createHash('sha256')
       .update(JSON.stringify(z.toJSONSchema(envelope, { unrepresentable: 'any' })))
       .digest('hex');
@@ -47,7 +47,8 @@ describe('the wire format', () => {
   ];
 
   /**
-   * Replaces or omits each field in turn, or adds one. The fast check must agree with the schema.
+   * parseEnvelope() checks frequent messages without the schema, for speed. The test compares the
+   * two checks on messages in which one field is replaced, omitted or added.
    */
   it.each(frequent)('accepts and refuses the same messages as the schema: $type', (message) => {
     const odd = [

@@ -21,7 +21,7 @@ it.each([
   expect(checkHbaRule(rule)?.message).toBe(message);
 });
 
-it('checks mappings', () => {
+it('requires three fields in a mapping for pg_ident.conf', () => {
   expect(checkIdentMapping('staff /^(.*)@example\\.org$ \\1')).toBeNull();
   expect(checkIdentMapping('staff alice')?.message).toBe('a mapping has three fields');
 });

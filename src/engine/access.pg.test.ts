@@ -39,11 +39,11 @@ describe.each(await testEngines(home))('PostgreSQL $version', (engine) => {
     }
   };
 
-  test('PostgreSQL accepts and refuses the same rules for pg_hba.conf as the check of manifests', async () => {
+  test('PostgreSQL and the manifest check agree on which pg_hba.conf rules are valid', async () => {
     const file = join(instance.dataDir, 'pg_hba.conf');
     const before = await readFile(file, 'utf8');
     const rules = [...VALID, ...INVALID.map(([rule]) => rule)];
-    // The view reads the file, without a reload.
+    // pg_hba_file_rules reads the file itself, so no reload is needed.
     await writeFile(file, `${rules.join('\n')}\n`);
     const wrong = await instance
       .connect()

@@ -17,7 +17,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
   let sql: SqlSession;
   beforeAll(async () => {
     server = await TestPostgres.create(version);
-    // PostgreSQL refuses to disallow connections to the session's current database.
+    // A test disallows connections to `postgres`, which is possible only from another database.
     sql = server.session('template1');
     await sql.query('create role pgorbit_agent superuser login');
   });

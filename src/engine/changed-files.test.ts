@@ -29,7 +29,7 @@ it('reports a refused ALTER SYSTEM with the reason and an alternative', async ()
   expect(secret).not.toContain('password');
 });
 
-it('reports an edited pg_hba.conf, even if it was edited while no agent ran', async () => {
+it('detects an edited pg_ident.conf from its contents alone', async () => {
   const text = renderIdent(['staff alice bob']);
   expect(await changed({ '/d/pg_ident.conf': text })).toEqual([]);
   expect(await changed({ '/d/pg_ident.conf': `${text}staff eve bob\n` })).toEqual([
@@ -37,7 +37,7 @@ it('reports an edited pg_hba.conf, even if it was edited while no agent ran', as
   ]);
 });
 
-it('reports which other file was changed by hand', async () => {
+it('reports manual changes of pgorbit.conf and postgresql.conf', async () => {
   expect(await changed({ '/d/pgorbit.conf': '' })).toEqual([
     expect.stringContaining('pgorbit.conf'),
   ]);

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { crc32c } from '../wal/crc32c.ts';
 import { parseControlFile } from './control.ts';
 
-/** @param after the offset of the fields after the copy of the checkpoint */
+/** Builds a pg_control from a version and field offsets. `after` is the end of checkPointCopy. */
 function controlFile(version: number, crcAt: number, after = 128, walBlockSize = 224): Buffer {
   const bytes = Buffer.alloc(8192);
   bytes.writeBigUInt64LE(7_412_345_678_901_234_567n, 0);

@@ -4,7 +4,7 @@ import { ownCgroup, unifiedMount } from '../system/cgroup.ts';
 import { parsePidFile } from './pidfile.ts';
 import { maySearch, mountPoints } from '../system/reach.ts';
 
-test('finds the mount point of cgroup v2, alone and beside version 1', () => {
+test('finds the mount point of cgroup v2, with and without cgroup v1, and the cgroup of a process', () => {
   expect(unifiedMount('cgroup2 /sys/fs/cgroup cgroup2 rw 0 0\n')).toBe('/sys/fs/cgroup');
   expect(
     unifiedMount(

@@ -32,7 +32,7 @@ test.each([
   expect(parseVersion(output)).toEqual(expected);
 });
 
-test('a given folder must contain the programs in a supported version, and in the requested one', async () => {
+test('refuses a given bin folder without the programs, or with an unsupported or unrequested version', async () => {
   await expect(find(null)).rejects.toEqual(errorWith('engine-missing', bin));
   await fake('16.3');
   expect(await find(null)).toEqual({

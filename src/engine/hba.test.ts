@@ -18,7 +18,7 @@ const linesOf = (patch: Partial<HbaInput>): string[] =>
     .filter((line) => line !== '' && !line.startsWith('#'));
 const scram = 'scram-sha-256';
 
-test('members may replicate, clients may not, everyone needs SCRAM, and the replication user gets nothing else', () => {
+test('requires SCRAM, allows replication only from members, and denies databases to the replication user', () => {
   const lines = linesOf({
     memberAddresses: ['10.0.0.2', '127.0.0.1', 'fd00::2', '10.0.0.2', 'db1.example.org'],
     clients: ['samenet', '192.168.0.0/16'],
@@ -67,7 +67,7 @@ test("routers are exempt from the manifest's rules, which they apply themselves"
   expect(without.slice(0, without.indexOf(rule))).not.toContain(line);
 });
 
-test('members that copy logical slots reach the database postgres, and no other', () => {
+test('with logical slots, the replication user may connect to the database postgres, but to no other', () => {
   const lines = linesOf({ logicalSlots: true, memberAddresses: ['10.0.0.2'], clients: ['all'] });
   const allowed = lines.indexOf('host\tpostgres\trepl\t10.0.0.2/32\tscram-sha-256');
   expect(allowed).toBeGreaterThan(0);

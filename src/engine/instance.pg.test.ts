@@ -18,7 +18,7 @@ import { run } from '../system/programs.ts';
 const home = temporaryFolder(afterAll);
 const engines = await testEngines(home);
 
-test('this machine has the PostgreSQL versions that these tests need', () => {
+test('this machine has PostgreSQL 18, which these tests need', () => {
   expect(engines.map((engine) => engine.major)).toEqual(expect.arrayContaining([18]));
 });
 
@@ -149,7 +149,7 @@ describe.each(
     await chown(instance.dataDir, instance.account.user!.uid, instance.account.user!.gid);
   });
 
-  test('reads the same values from the control file as pg_controldata', async () => {
+  test('has a control file that pgorbit reads as SQL does, and as pg_controldata does if installed', async () => {
     const postmaster = await start();
     await instance.ready();
     const sql = instance.connect();

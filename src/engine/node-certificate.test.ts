@@ -4,7 +4,7 @@ import { nodeCertificate } from './node-certificate.ts';
 
 const derivedFrom = (password: string) => nodeCertificate({ agent: { user: 'agent', password } });
 
-it('is the same on all hosts, is signed by its own key, and changes with the password', () => {
+it("the node certificate is self-signed, and depends only on the agent's password", () => {
   const { cert, key } = derivedFrom('one');
   const parsed = new X509Certificate(cert);
   expect(derivedFrom('one')).toEqual({ cert, key });

@@ -1,7 +1,7 @@
 import { expect, it, describe } from 'vitest';
 import { parseComplaint, reservesAll } from './refused-settings.ts';
 
-it('finds that all connections are reserved', () => {
+it('detects settings that leave no unreserved connection slot', () => {
   expect(reservesAll({ max_connections: '3' })).toContain('greater than');
   expect(reservesAll({ max_connections: '4' })).toBeNull();
   expect(reservesAll({ max_connections: '20', reserved_connections: '17' })).toContain('(20)');

@@ -15,7 +15,7 @@ beforeEach(async () => {
 const histories = async (): Promise<string[]> =>
   (await readdir(join(dataDir, 'pg_wal'))).filter((name) => name.endsWith('.history')).sort();
 
-test('reserves every number below the assigned timeline', async () => {
+test('reserves the numbers between the current and the assigned timeline by creating history files', async () => {
   await reserveTimelines(dataDir, 1, 4);
   expect(await histories()).toEqual(['00000002.history', '00000003.history']);
 });

@@ -74,12 +74,12 @@ test('refuses a removed setting only for versions without it', () => {
   });
 });
 
-test('only certain values of fsync are refused, but port always is', () => {
+test('only pgorbit may set port, whereas users may set fsync', () => {
   expect(isProtected('fsync')).toBe(false);
   expect(isProtected('PORT')).toBe(true);
 });
 
-test.each([15, 16, 17, 18])('the defaults for PostgreSQL %i are accepted or protected', (major) => {
+test.each([15, 16, 17, 18])('the defaults for PostgreSQL %i are allowed or protected', (major) => {
   for (const [name, value] of Object.entries({
     ...DEFAULT_SETTINGS(major),
     ...volumeSettings('btrfs'),
@@ -97,7 +97,7 @@ test('turns ALTER SYSTEM off if PostgreSQL supports this', () => {
   expect(DEFAULT_SETTINGS(17)).toMatchObject({ allow_alter_system: 'off' });
 });
 
-test('refuses synchronous_commit only in a group with quorum commit', () => {
+test('refuses synchronous_commit = local only in a group with quorum commit', () => {
   expect(refusalOf('Synchronous_Commit', 'local', true)).not.toBeNull();
   expect(refusalOf('synchronous_commit', 'remote_apply', true)).toBeNull();
   expect(refusalOf('synchronous_commit', 'local', false)).toBeNull();

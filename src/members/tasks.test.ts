@@ -6,7 +6,7 @@ import './tasks.ts';
 
 const SRC = fileURLToPath(new URL('..', import.meta.url));
 
-it('has every task that the sources define', () => {
+it('tasks.ts imports every task that is defined in src', () => {
   const defined = readdirSync(SRC, { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.ts') && !file.endsWith('.test.ts'))
     .flatMap((file) => [

@@ -9,7 +9,7 @@ const ann: Stranger = {
   replicates: false,
 };
 
-/** The message of the refusal, or null. */
+/** Returns the error message if the rules refuse the client, and null if they admit it. */
 async function refusal(rules: string[], client: Partial<Stranger> = {}): Promise<string | null> {
   const access = new AccessRules(rules, async (user, role) => user === 'ann' && role === 'staff');
   return access.admit({ ...ann, ...client }).then(
@@ -50,7 +50,7 @@ it.each<[rule: string, applies: boolean, client?: Partial<Stranger>]>([
   ['host all all all reject', false, { replicates: true }],
   ['host replication all all reject', true, { replicates: true }],
   ['host replication all all reject', false],
-])('knows whether "%s" applies: %s', async (rule, applies, client) => {
+])('the rule "%s" matches the client: %s', async (rule, applies, client) => {
   expect((await refusal([rule, 'host replication all all md5'], client)) !== null).toBe(applies);
 });
 
@@ -71,7 +71,7 @@ it.each<[rule: string, parameters: Record<string, string>]>([
   [`host ${'d'.repeat(63)} all all reject`, { database: 'd'.repeat(64) }],
   [`host all ${'u'.repeat(63)} all reject`, { user: 'u'.repeat(64), database: 'shop' }],
   ['host replication all all reject', { replication: 'Ye' }],
-])('lets no client get around "%s" by another spelling', async (rule, parameters) => {
+])('does not let a client evade "%s" by another spelling', async (rule, parameters) => {
   const admit = admission(new AccessRules([rule], async () => false), {
     remoteAddress: '10.1.2.3',
   });

@@ -6,11 +6,11 @@ it.each([
   ["ALTER SYSTEM DMA\n ADD  LEARNER 'h2:5432';", 'add', 'standby', 'h2:5432'],
   ["alter system dma drop follower 'n2' ; ", 'remove', undefined, 'n2'],
   ["alter system dma drop learner 'h2:5432'", 'remove', undefined, 'h2:5432'],
-])('reads %j', (statement, kind, role, member) => {
+])('parses %j', (statement, kind, role, member) => {
   expect(operationOf(statement)).toEqual({ kind, member, ...(role && { role }) });
 });
 
-it('reads a change of the leader', () => {
+it('parses CHANGE LEADER as a switchover', () => {
   expect(operationOf("alter system dma change leader to 'n2'")).toEqual({
     kind: 'switchover',
     to: 'n2',

@@ -51,7 +51,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router in front of PostgreSQL %i
   };
   afterEach(() => serves());
 
-  /** A connection that has logged in, as a bare socket. */
+  /** Logs in, and returns the raw socket. */
   const logIn = async (signal?: AbortSignal): Promise<Socket> => {
     const connection = await ClientConnection.connect(
       {
@@ -88,7 +88,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router in front of PostgreSQL %i
           if (!(await answers(socket, `batch ${i}`))) break;
           read += BATCH;
         }
-        // A message of any type and any length ends the session.
+        // Finish the session with a message of random type and random length.
         socket.write(
           Buffer.concat([
             randomBytes(random, 1),
@@ -102,7 +102,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router in front of PostgreSQL %i
     await Promise.all(Array.from({ length: 12 }, fuzz));
   }, 600_000);
 
-  it('has room for clients while a thousand others do not finish their login', async () => {
+  it('serves clients while a thousand others stall during their login', async () => {
     const startup = Buffer.concat([
       Buffer.from([0, 0, 0, 18, 0, 3, 0, 0]),
       Buffer.from('user\0ann\0\0'),
@@ -128,7 +128,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router in front of PostgreSQL %i
     await expect.poll(() => router.clients.length).toBe(1);
   });
 
-  it('buffers little of a huge result when the client reads slowly', async () => {
+  it('does not buffer a huge result for a client that does not read', async () => {
     const socket = await logIn();
     socket.pause();
     const before = process.memoryUsage().rss;
@@ -157,7 +157,7 @@ describe.each(suiteVersions(18).slice(0, 1))('a router in front of PostgreSQL %i
   });
 });
 
-/** Sends queries until the session answers with `mark`. Returns false if it ends first. */
+/** Repeats a query until its result `mark` arrives. Returns false if the session ends first. */
 async function answers(socket: Socket, mark: string): Promise<boolean> {
   const heard = new AbortController();
   const hear = (chunk: Buffer): void => {
@@ -176,7 +176,7 @@ async function answers(socket: Socket, mark: string): Promise<boolean> {
 
 type Random = (below: number) => number;
 
-/** Park and Miller's generator: a seed gives the same messages again. */
+/** The Park-Miller random number generator. The same seed reproduces the same numbers. */
 function generator(seed: number): Random {
   let state = seed;
   return (below) => {

@@ -115,7 +115,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     ['SET ROLE', 'set role ann', 'current_user::text', 'ann'],
     ['a DO block', "do $$ begin set app.a = 'x'; end $$", "current_setting('app.a', true)", 'x'],
     ['a procedure', 'call sets()', "current_setting('app.b', true)", 'x'],
-  ])('moves what %s has set with its session', async (_, set, shown, found) => {
+  ])('keeps a setting made by %s private to its session', async (_, set, shown, found) => {
     await restart({ connections: 1 });
     const root = { user: 'root', password: 'root' };
     const [one, two] = [await connect(root), await connect(root)];
@@ -187,7 +187,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
       `create function f(int) returns text return ${SETS}; create operator ! (function = f, rightarg = int)`,
       'select ! 1',
     ],
-  ])('moves a setting with its session that is made through %s', async (_, define, use) => {
+  ])('keeps a setting made by %s private to its session', async (_, define, use) => {
     const [one, two] = await twoSessions(1);
     await two.query(define);
     const other = await connect({ user: 'root', password: 'root', options: '-c search_path=code' });
@@ -202,7 +202,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     ['listen mine', 'select exists (select from pg_listening_channels())'],
   ];
 
-  it.each(LEFT)('keeps the connection of a session whose trigger ran %s', async (body, has) => {
+  it.each(LEFT)('preserves session state after a trigger ran %s', async (body, has) => {
     const [one, two] = await twoSessions(2);
     await two.query(trigger(body));
     await two.end();
@@ -217,7 +217,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     ...LEFT,
     ["set app.d = 'x'", `${SHOWN} = 'x'`],
     ['set role ann', "select current_user = 'ann'"],
-  ])('passes nothing on when a trigger that it does not know yet ran %s', async (body, has) => {
+  ])('leaks no state after a trigger created outside the router ran %s', async (body, has) => {
     const [one, two] = await twoSessions(1);
     await two.query(INSERT);
     await one.query(INSERT);
@@ -228,7 +228,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     expect(await value(two, has)).toBe(false);
   });
 
-  it('does not read the state of a session whose triggers are harmless', async () => {
+  it('recognizes that a trigger with a plain UPDATE leaves no session state', async () => {
     const [one] = await twoSessions(1);
     await one.query(trigger('update t\nset a = a'));
     const run: Run = async (text) =>
@@ -263,7 +263,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     expect(await failure(two.query('select lastval()'))).toBe('55000');
   });
 
-  it('cancels a statement that waits for a connection, and holds one back during PAUSE', async () => {
+  it('can cancel a statement that waits for a connection, and keeps one waiting during PAUSE', async () => {
     await restart({ connections: 1 });
     const [open, other] = [await connect(), await connect()];
     const waits = (): boolean => router.clients.some(({ state }) => state === 'waiting');
@@ -280,7 +280,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     expect(await held).toBe(2);
   });
 
-  it('does not wait for a silent primary when another member has taken its place', async () => {
+  it('fails a statement that is running on the old primary as soon as there is a new primary', async () => {
     const client = await connect();
     const silent = failure(client.query('select pg_sleep(59)'));
     await expect.poll(() => router.clients).toMatchObject([{ state: 'active' }]);
@@ -321,7 +321,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     expect(await failure(connect({ password: 'former' }))).toBe('28P01');
   });
 
-  it('leaves nothing of a session that ends right after it has set something', async () => {
+  it('does not leak a setting from a session that disconnects right after SET', async () => {
     await restart({ connections: 1 });
     const before = await value(await connect(), "select current_setting('work_mem')");
     for (let i = 0; i < 10; i += 1) {
@@ -356,7 +356,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     ],
     ['a cursor', 'declare c cursor with hold for select 1::text', 'fetch c', '1'],
     ['a prepared statement', "prepare p as select 'p'", 'execute p', 'p'],
-  ])('keeps the connection of a session with %s', async (_, make, use, found) => {
+  ])('preserves %s while other sessions use the pool', async (_, make, use, found) => {
     await restart({ connections: 2 });
     const one = await connect();
     await one.query(make);
@@ -365,7 +365,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     expect(await value(one, use)).toBe(found);
   });
 
-  it('cancels the statement of the session that asks for it', async () => {
+  it('forwards a cancel request to the server that runs the statement', async () => {
     const client = await connect();
     const asleep = failure(client.query('select pg_sleep(60)'));
     await expect
@@ -400,7 +400,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     socket.destroy();
   });
 
-  it('continues with another server process, and reports interrupted requests', async () => {
+  it('keeps sessions across a server crash, and reports lost statements, transactions and state', async () => {
     const [idle, open, busy, tied] = [
       await connect(),
       await connect(),
@@ -433,7 +433,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     expect(await failure(tied.query('select 1'))).toBeDefined();
   });
 
-  it('copies in both directions, also when a COPY fails half-way', async () => {
+  it('keeps the session usable after COPY FROM STDIN fails half-way', async () => {
     const client = await connect();
     await client.query('create table if not exists copied (a int)');
     const frames = (client as unknown as { connection: { stream: NodeJS.WritableStream } })
@@ -479,7 +479,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     await expect.poll(() => heard).toEqual(sent);
   });
 
-  it('executes cluster statements in the simple and the extended protocol', async () => {
+  it('executes ALTER SYSTEM DMA in the simple and the extended protocol', async () => {
     const orders: string[] = [];
     await restart({
       carryOut: async (statement, user) => {

@@ -83,7 +83,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
       for (let i = 0; i < 10; i += 1) expect(await value(client, text), text).toBe(onPrimary());
   });
 
-  it('shows a session what it has written, also while the replica does not replay', async () => {
+  it('lets a session read its own writes even while replay is paused, unless consistency is eventual', async () => {
     const client = await connect();
     const count = 'select count(*)::int from t';
     await settled(client, `select ${where} from t right join (select 1) one on true`);
@@ -104,7 +104,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await replica.value('select pg_wal_replay_resume()');
   });
 
-  it('keeps a transaction together, on a replica if it is read-only', async () => {
+  it('runs a read-only transaction on a replica, and any other transaction on the primary', async () => {
     const client = await connect();
     await settled(client, `select ${where}`);
     await client.query('begin');
@@ -149,7 +149,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await settled(reader, `select ${where}`);
   });
 
-  it('reads from the primary, and refuses writes, where no replica is left', async () => {
+  it('falls back to the primary if no replica is left, and still refuses writes', async () => {
     const reader = await connect({ endpoint: 'read' });
     expect(await value(reader, `select ${where}`)).toBe(onReplica());
     routers.at(-1)!.servers.use({ ...topology, replicas: [] });

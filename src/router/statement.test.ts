@@ -57,7 +57,7 @@ describe('the traits of a statement', () => {
     expect(traitsOf(text).commits).toBe(commits);
   });
 
-  it('names custom settings, which no view of PostgreSQL shows', () => {
+  it('include the names of custom settings, which pg_settings does not show', () => {
     expect(traitsOf("set app.tenant = 'a'").customSettings).toEqual(['app.tenant']);
     expect(traitsOf("select set_config('app.user', $1, false)").customSettings).toEqual([
       'app.user',
@@ -76,7 +76,7 @@ describe('the traits of a statement', () => {
     expect(traitsOf(text).beginsReadOnly).toBe(readOnly);
   });
 
-  it('are the same when the statement is recognized by its shape', () => {
+  it('are the same whether or not its literals are replaced before parsing', () => {
     const parts = [
       '1',
       '2.5e3',
@@ -103,35 +103,35 @@ describe('the traits of a statement', () => {
         for (const middle of ['g()', 'h()']) {
           const text = `select ${first}, ${middle}, ${last}`;
           const bytes = Buffer.from(`Q${text}\0`);
-          // With a comment, the text is parsed as it is.
+          // The leading comment makes traitsOf() parse the text with its literals unchanged.
           expect(traitsAt(bytes, 1, bytes.length - 1), text).toEqual(traitsOf(`/**/ ${text}`));
         }
   });
 
-  it('names operators', () => {
+  it('include its operators', () => {
     const { operators } = traitsOf(
       'select a <-> 1 from t where b = all(select 1) order by c using <',
     );
     expect(operators).toEqual(['<->', '=', '<']);
   });
 
-  it('names functions and relations without their schemas', () => {
+  it('include its functions and relations, without their schemas', () => {
     const { functions, relations } = traitsOf('select public.f(a), max(b) from s.t join u on true');
     expect(functions).toEqual(['f', 'max']);
     expect(relations).toEqual(['t', 'u']);
   });
 
-  it('keeps the digits in names that are not ASCII', () => {
+  it('include non-ASCII names with their digits intact', () => {
     expect(traitsOf('select 写入1()').functions).toEqual(['写入1']);
   });
 
-  it('still parses after statements that are nested too deeply for the parser', () => {
+  it('are still found after earlier statements were nested too deeply for the parser', () => {
     for (let i = 0; i < 60; i += 1)
       expect(traitsOf(`select a${'+a'.repeat(30_000 + i)}`).reads).toBe(false);
     expect(traitsOf('select afterwards').reads).toBe(true);
   });
 
-  it('is not deceived by what looks like a string', () => {
+  it('reveal a write that follows a quote in a comment, a string or an identifier', () => {
     expect(traitsOf("select 'a' -- it's\n; delete from t where b = 'x'").reads).toBe(false);
     expect(traitsOf("select $$'$$; delete from t where b = 'x'").reads).toBe(false);
     expect(traitsOf("select $é$'$é$; delete from t where b = $é$'$é$").reads).toBe(false);

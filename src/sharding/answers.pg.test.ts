@@ -33,8 +33,8 @@ async function beginWithEmptySchema(): Promise<void> {
 }
 
 /**
- * With Citus, a table cannot choose its datanodes, a partitioned one cannot be replicated, and the
- * distribution column cannot be null, as it is in `visits`.
+ * Adapts a table definition to Citus, which has no TO NODE, cannot replicate a partitioned table,
+ * and allows no nulls in the distribution column (the table `visits` has some).
  */
 const forCitus = (sql: string): string =>
   sql
@@ -124,7 +124,7 @@ describeEngines(suiteVersions(18).slice(0, 1), (engine, version) => {
         }
         const { sql, ordered } = random.next();
         const got = await answer(cluster, sql, ordered);
-        // A refused statement has changed nothing, so the server must not execute it either.
+        // Skip a refused statement on the single server too, so that both keep the same data.
         if (got.code === REFUSED) {
           counts.refused += 1;
           continue;

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { victimsOf } from './deadlocks.ts';
 
-it('chooses the same session of each cycle on every coordinator', () => {
+it('chooses one victim per cycle, regardless of the order of the waits', () => {
   const cycle = [
     ['a', 'b'],
     ['b', 'c'],

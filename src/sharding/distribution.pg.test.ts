@@ -1,4 +1,4 @@
-/** nodeOf() and placeExpression() find the same datanode for a value. */
+/** nodeOf(), in TypeScript, and placeExpression(), in SQL, must map a key to the same datanode. */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { Client } from 'pg';
 import { SEED, seeded } from '../system/testing/random.ts';

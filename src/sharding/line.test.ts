@@ -6,7 +6,7 @@ import { Line } from './line.ts';
 
 const ignore = (): void => undefined;
 
-test('an answer that arrives with the end of the connection still waits for the commit', async () => {
+test('withholds CommandComplete from the client even if the connection is lost right after it', async () => {
   const sent: Buffer[] = [];
   const backend = { expect: ignore, send: ignore } as unknown as Backend;
   const line = new Line('dn1', backend, {

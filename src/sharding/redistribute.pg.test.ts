@@ -1,4 +1,4 @@
-/** Moves rows between real servers, as the owner of the tables, who is no superuser. */
+/** Redistributes tables between real servers, as a table owner who is not a superuser. */
 import type { Client } from 'pg';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestShards } from './testing/test-shards.ts';
@@ -45,7 +45,7 @@ test('a table can change from any distribution to any other', async () => {
   }
 });
 
-test('partitions and tables with foreign keys move along, and no trigger or policy interferes', async () => {
+test('partitions and tables linked by foreign keys move together, and no trigger or policy interferes', async () => {
   await run(
     owner,
     'create table kinds (id int primary key) distribute by replication to node (dn1)',
@@ -68,7 +68,7 @@ test('partitions and tables with foreign keys move along, and no trigger or poli
   await expect(run(admin, 'delete from orders where id = 1')).rejects.toThrow('fired');
 });
 
-test('statements that have waited for a move are routed again, and old snapshots are refused', async () => {
+test('statements blocked by a redistribution are routed again, and older snapshots are refused', async () => {
   await run(
     owner,
     'create table m (id int primary key, n int) to node (dn1)',

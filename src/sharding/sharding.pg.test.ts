@@ -178,7 +178,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
 
   it('leaves a slow datanode unchanged when the statement has failed on another', async () => {
     const session = await shards.connect({ application_name: 'without connections' });
-    // The session is now connected to the datanode of this row only.
+    // Connect the session to one datanode only, so that the UPDATE reaches the others later.
     await session.query('select from t where id = 5');
     expect(await failure(session.query('update t set name = chr(65 + 1 / (id - 5))'))).toBe(
       '22012',
@@ -187,7 +187,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
     await session.end();
   });
 
-  it('supports the functions of Citus', async () => {
+  it("supports Citus's create_reference_table() and create_distributed_table()", async () => {
     const undistribute = isCitus ? "select undistribute_table('t')" : '';
     await client.query(undistribute);
     await client.query("select create_reference_table('t')");
@@ -262,7 +262,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
 
   // pg_dump cannot dump a newer server, and the embedded PostgreSQL has no client programs.
   it.runIf(version === 15)(
-    'restores the dump of one server, and dumps the same again',
+    'restores a dump of a single server, and produces an equivalent dump',
     async () => {
       const tool = (name: string, ...args: string[]): Promise<string> =>
         command(join(VERSIONS[15]!, name), args);
@@ -322,7 +322,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
       for (const [node, name] of [
         ['dn1', 'decided'],
         ['dn2', 'decided'],
-        // Any user can choose such a name.
+        // Any user can prepare a transaction with pgorbit's prefix and a quote in its name.
         ['dn3', "it''s forgotten"],
       ] as const) {
         const session = await shards.servers.get(node)!.connect();
@@ -331,7 +331,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
         await session.end();
       }
       const gtm = await shards.servers.get(GTM)!.connect();
-      // Knowing the identifier, which every role can see, is not enough to decide the outcome.
+      // Every role can see the GID, so passing it instead of the secret must not force a rollback.
       await gtm.query(`select pgxc_settle('${gid('decided')}')`);
       await gtm.query("select pgxc_commit('decided')");
       await gtm.end();
@@ -363,7 +363,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
         await client.query(
           `create table k as select (${key})::${type} as id from generate_series(-10, 10) i distribute by hash (id)`,
         );
-        // A statement that another node forwards would run in a session of Citus.
+        // If the gtm had forwarded the statement, application_name would be that of Citus.
         const sql = "select current_setting('application_name') from k where id = $1";
         for (const { id } of (await client.query<{ id: string }>('table k')).rows)
           expect(await value(client, sql, [id])).toMatch(/^pgorbit/);
@@ -377,7 +377,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
       expect(await value(client, 'select name from t where id = $1', [7])).toBe('n7');
     });
 
-  it('commits nothing of a transaction whose commit fails on a datanode that it has read before', async () => {
+  it('rolls back on all datanodes if the commit fails on one, even one that was first only read', async () => {
     const sql = 'select from t where id = 2; insert into t values (1000)';
     const columns = '(id int unique deferrable initially deferred)';
     await client.query(`create table d ${columns} distribute by hash (id)`);
@@ -404,7 +404,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
   });
 
   if (isCitus)
-    it('finishes transactions in doubt, and lets consistent reads wait for that', async () => {
+    it('resolves in-doubt transactions, and makes consistent reads wait until then', async () => {
       const gtm = shards.servers.get(GTM)!;
       for (const [i, node] of NODES.entries()) {
         const server = shards.servers.get(node)!;
@@ -440,7 +440,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
     });
 
   if (isCitus)
-    it("keeps the settings of a database away from Citus's own sessions", async () => {
+    it("does not apply a database's search_path to Citus's internal sessions", async () => {
       await client.query('alter database postgres set search_path = public, pg_catalog');
       const paths = await asOwner(shards.sqlOf(GTM), (sql) =>
         sql.query("select distinct result from run_command_on_all_nodes('show search_path')"),
@@ -449,7 +449,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
       expect(paths).toEqual([{ result: 'pg_catalog, pg_temp' }]);
     });
 
-  it('ends a deadlock between datanodes', async () => {
+  it('resolves a deadlock between datanodes', async () => {
     const [a, b] = await Promise.all([shards.connect(), shards.connect()]);
     const other = await keyOnOtherNodeThan(1);
     const update = (session: Client, id: number): Promise<unknown> =>
@@ -464,7 +464,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
     }
   });
 
-  it('ends a deadlock between the gtm and a datanode', async () => {
+  it('resolves a deadlock between the gtm and a datanode', async () => {
     const [a, b] = await Promise.all([shards.connect(), shards.connect()]);
     await a.query('begin; select pg_advisory_xact_lock(1)');
     await b.query("begin; update t set name = 'b'");
@@ -517,7 +517,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
   };
   const SUMS = 40;
 
-  it('never shows a part of a transaction, which would happen without the barrier', async () => {
+  it('never shows a partly committed transaction, although reads without the barrier do', async () => {
     const ports = [shards.port, await shards.addCoordinator({ isShared: true })];
     expect(await wrongSums(ports)).toBe(0);
     expect(await wrongSums(ports, 'read committed')).toBe(0);

@@ -23,8 +23,8 @@ function split(by: Distribution, options: object, data: string, size = 1000): st
   return nodes.map((_, i) => Buffer.concat(parts.map((one) => one[i]!)).toString());
 }
 
-describe.each(['text', 'csv'] as const)('the format %s', (format) => {
-  it.each([1, 2, 3, 7, 1000])('is divided among the datanodes in chunks of %i bytes', (size) => {
+describe.each(['text', 'csv'] as const)('COPY input in the format %s', (format) => {
+  it.each([1, 2, 3, 7, 1000])('is routed by key when it arrives in chunks of %i bytes', (size) => {
     const dataOf = (keys: typeof KEYS): string => keys.map(ROW_OF[format]).join('');
     expect(split(BY_TEXT, { format }, dataOf(KEYS), size)).toEqual(
       nodes.map((node) => dataOf(KEYS.filter((key) => nodeOf(BY_TEXT, key) === node))),

@@ -9,11 +9,11 @@ it.each([
   expect(statementsIn(`${first};; ${second};`)).toEqual([first, second]);
 });
 
-it('replaces parameters, but not their text in constants and names', () => {
+it('replaces parameters, but not a $1 inside a string or an identifier', () => {
   expect(replaceParameters(`select 'ä$1',a$1,$2,$1;`, ['x', 'y'])).toBe(`select 'ä$1',a$1, y , x `);
 });
 
-it('finds deep statements, but does not take long ones for deep', () => {
+it('estimates a large depth for nested expressions, but not for long lists', () => {
   for (const part of ['+ 1', '+ (1)', 'union select 1, 2', '+ (1', '::int'])
     expect(depthOf(`select 1 ${`${part} `.repeat(500)}`)).toBeGreaterThan(500);
   expect(depthOf(`values ${'(1, -2::int), '.repeat(500)} (3, 4)`)).toBeLessThan(20);

@@ -47,6 +47,6 @@ it.each([
   ['alter table t add node (dn3), drop column x', null],
   ['alter table t /* a */ add node (dn3); -- b', expect.objectContaining({ add: ['dn3'] })],
   ['selec 1', null],
-])('reads %s', (text, expected) => {
+])('parses %s', (text, expected) => {
   expect(readClusterCommand(text)).toEqual(expected);
 });

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { fatalIn, fatalLine } from './companion-log.ts';
 
-describe('the last line of a logger', () => {
+describe('the last fatal error in a log', () => {
   it('is found among other lines', () => {
     const older = fatalLine('t', { code: 'internal', message: 'older' });
     const line = fatalLine('t', {

@@ -17,7 +17,7 @@ it('reads a file again if it was replaced, changed, or written very recently', a
   expect(await read()).toBeNull();
   await writeDurably(file, 'one');
   expect(await read()).toBe('one');
-  // The timestamp may not distinguish this write from another one right after it.
+  // A fresh file is not cached, because a second write could get the same timestamp.
   expect(await read()).toBe('one');
   expect(reads).toBe(3);
   const later = Date.now() + 10_000;

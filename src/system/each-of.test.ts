@@ -3,7 +3,7 @@ import { eachOf } from './each-of.ts';
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-it('processes all items, and not more than allowed at the same time', async () => {
+it('processes all items without exceeding the concurrency limit', async () => {
   const done: number[] = [];
   let running = 0;
   let most = 0;

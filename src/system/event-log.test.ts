@@ -15,7 +15,7 @@ const open = (options: { limit?: number } = {}): EventLog =>
   new EventLog({ file, host: 'h1', now: () => 0, onError: rethrow, ...options });
 const messagesIn = (log: EventLog): string[] => log.after(0, 10).map((event) => event.message);
 
-it('adds time, sequence and host', () => {
+it('adds the time, a sequence number and the host to an event', () => {
   const log = open();
   expect(log.sequence).toBe(0);
   expect(log.append({ ...draft('n1 joined'), group: 'main', member: 'n1' })).toEqual({
@@ -64,7 +64,7 @@ it('keeps two files of limited size, and continues the numbering', () => {
   for (let n = 1; n <= 1_000; n++) log.append(draft(`event ${n}`));
   expect(statSync(file).size).toBeLessThanOrEqual(2_000);
   expect(statSync(`${file}.1`).size).toBeLessThanOrEqual(2_000);
-  // These events are read from the files, which here hold fewer events than are kept in memory.
+  // A reopened log has only the events that are still in the two files.
   const sequences = open({ limit: 2_000 })
     .after(0, 1_000)
     .map((event) => event.sequence);
@@ -73,7 +73,7 @@ it('keeps two files of limited size, and continues the numbering', () => {
   expect(open({ limit: 2_000 }).append(draft('next')).sequence).toBe(1_001);
 });
 
-it('reads older events than it holds in memory from the files', () => {
+it('reads events from the files if they are no longer in memory', () => {
   const log = open();
   for (let n = 1; n <= 500; n++) log.append(draft(`event ${n}`));
   expect(log.after(0, 1_000).length).toBe(500);
@@ -93,7 +93,7 @@ it('wakes waiting callers, and stops waiting when the caller aborts', async () =
   expect(await log.wait(1, 1)).toEqual([]);
 });
 
-it('continues for a follower whose last event was lost in a crash', async () => {
+it('delivers new events to a caller whose sequence number is ahead of the log, as after a crash', async () => {
   const log = open();
   log.append(draft('one'));
   const waiting = log.wait(7, 60_000);

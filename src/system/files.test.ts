@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { readTail } from './files.ts';
 
-it('reads the missing log of a server that has never started as empty', async () => {
+it('returns an empty string for a log file that does not exist', async () => {
   expect(await readTail('/nonexistent/postgresql.log')).toBe('');
 });

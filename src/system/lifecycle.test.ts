@@ -2,7 +2,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { Bell, inStep, Lifecycle, sleep } from './lifecycle.ts';
 import { rethrow } from './testing/fixtures.ts';
 
-it('aligns waits of at least half a second, and does not change shorter ones', () => {
+it('rounds waits of 500 ms or more to end at a multiple of 500 ms, and leaves shorter ones alone', () => {
   for (const now of [0, 123.4, 250, 999.9, 77_777.7]) {
     expect(inStep(499, now)).toBe(499);
     for (const ms of [500, 1_000, 2_000, 5_000]) {
@@ -13,7 +13,7 @@ it('aligns waits of at least half a second, and does not change shorter ones', (
   }
 });
 
-it('after a call that returned false, waits until it is woken', async () => {
+it('suspends a periodic task that returns false until the task is woken', async () => {
   const life = new Lifecycle(rethrow);
   onTestFinished(() => life.stop());
   let rounds = 0;
@@ -28,7 +28,7 @@ it('after a call that returned false, waits until it is woken', async () => {
     woken,
   );
   await vi.waitFor(() => expect(rounds).toBe(2), { interval: 1 });
-  // Wait for at least ten intervals of a running loop.
+  // A task that was not suspended would run many times during this sleep.
   await sleep(50);
   expect(rounds).toBe(2);
   woken.ring();

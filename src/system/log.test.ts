@@ -49,7 +49,7 @@ it('writes nothing when silent', () => {
   expect(text()).toBe('');
 });
 
-it('never writes a secret, in a field, a message, an error or a child', () => {
+it('redacts secrets in fields, messages, errors and the fields of child loggers', () => {
   const { log, lines, text } = logTo();
   log.info(
     {
@@ -76,7 +76,7 @@ it('never writes a secret, in a field, a message, an error or a child', () => {
   expect(lines()[2]?.['msg']).toContain('port=1');
 });
 
-it('always writes valid JSON', () => {
+it('keeps a line valid JSON when it redacts a password', () => {
   for (const message of [
     "password='open",
     "password='ends in a backslash \\",

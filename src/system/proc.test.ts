@@ -39,7 +39,7 @@ test('identifies a running process, even if its name contains special characters
 });
 
 test('a zombie is not alive', async () => {
-  // The shell's child exits, but the `sleep` that replaces the shell never waits for it.
+  // The killed child remains a zombie, because the `sleep` that replaces the shell never reaps it.
   const parent = spawn('/bin/sh', ['-c', 'sleep 60 & echo $!; exec sleep 600'], {
     stdio: ['ignore', 'pipe', 'ignore'],
   });

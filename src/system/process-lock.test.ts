@@ -97,7 +97,7 @@ it('respects a running owner that wrote the file but holds no flock, as in older
   await (await lock()).release();
 });
 
-it('waits for an owner that has not written its file yet', async () => {
+it('refuses the lock while another process holds the flock, even if that process writes its file late', async () => {
   const other = spawn('flock', [dir, 'sh', '-c', 'echo locked; cat'], {
     stdio: ['pipe', 'pipe', 'inherit'],
   });
@@ -110,7 +110,7 @@ it('waits for an owner that has not written its file yet', async () => {
   await (await lock()).release();
 });
 
-it('does not touch a new folder that replaced the removed one', async () => {
+it('releasing the lock of a deleted folder does not unlock a new folder at the same path', async () => {
   const first = await lock();
   rmSync(dir, { recursive: true });
   const second = await lock(2);

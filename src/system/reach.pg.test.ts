@@ -27,8 +27,8 @@ describe.skipIf(process.getuid?.() !== 0)(
       await rm(closed, { recursive: true, force: true });
     });
     /**
-     * The mount points of folders below the closed folder. Other tests may create mounts at the
-     * same time.
+     * Lists only the bind mounts of folders below `closed`, because other tests may create mounts
+     * at the same time.
      */
     const mounts = async (): Promise<string[]> => {
       const lines = (await readFile('/proc/self/mountinfo', 'utf8'))
@@ -101,7 +101,7 @@ describe.skipIf(process.getuid?.() !== 0)(
       expect(await mounts()).toEqual([]);
     });
 
-    test('PostgreSQL runs there, and is adopted and fenced by its original path', async () => {
+    test('PostgreSQL runs through the mount, and is adopted and fenced by its original path', async () => {
       const engine = (await testEngines(closed)).find(
         (candidate) => candidate.source === 'embedded',
       );

@@ -15,7 +15,7 @@ afterEach(async () => {
   vi.unstubAllEnvs();
 });
 
-it('uses a folder that only root can create, or the temporary folder without root', () => {
+it('replaces a long path by one in /run/pgorbit for root, and in the temporary folder for other users', () => {
   expect(socketFolder('/home/socket')).toBe('/home/socket');
   const uid = vi.spyOn(process, 'getuid').mockReturnValue(0);
   expect(socketFolder(long)).toMatch(/^\/run\/pgorbit\/socket-/);

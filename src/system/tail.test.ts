@@ -71,7 +71,7 @@ describe('readLog', () => {
     expect(pieces).toBeGreaterThan(1);
   });
 
-  it('makes progress in a line without an end', async () => {
+  it('advances through a very long line that has no line feed', async () => {
     writeFileSync(file, 'x'.repeat(1_000_000));
     expect((await readLog(file, 0, 10)).offset).toBeGreaterThan(0);
   });
@@ -98,7 +98,7 @@ describe('rotateLog', () => {
     expect(readFileSync(`${file}.1`, 'utf8')).toBe('second\n');
   });
 
-  it('includes lines that were added during the copy', async () => {
+  it('keeps a line that is appended after the rotation was requested', async () => {
     writeFileSync(file, 'x'.repeat(5_000_000));
     const rotating = rotateLog(file, 3);
     appendFileSync(file, 'late\n');

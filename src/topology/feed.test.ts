@@ -141,7 +141,7 @@ it('disconnects a client that does not read, and serves the others', async () =>
   expect(follower.connected).toBe(true);
 });
 
-it('answers the request of a client', async () => {
+it('returns the outcome of a member operation that a client requests', async () => {
   const request = (operation: MemberOperation): Promise<void> =>
     requestOperation(
       socketIn(folder),

@@ -17,7 +17,7 @@ function group(scene: Scene, document = RUNNING): GroupTopology {
   return groups[0]!;
 }
 
-it('says who accepts writes, who follows, and where they listen', () => {
+it('shows the primary, and the role, upstream and socket folder of each member', () => {
   const { members, ...rest } = group(new Scene());
   expect(rest).toEqual({ name: 'main', term: 1, writes: 'open', primary: 'n1', next: null });
   expect(
@@ -51,7 +51,7 @@ it('pauses writes while the primary changes, and names the next one as soon as i
   expect(group(failover)).toMatchObject({ writes: 'paused', primary: 'n1', next: 'n2', term: 2 });
 });
 
-it('expects no writes where the cluster is stopped or another site has the primary', () => {
+it('shows writes as closed if the cluster is stopped or is a standby site', () => {
   const scene = new Scene();
   expect(group(scene, { ...RUNNING, stopped: true })).toMatchObject({ writes: 'closed' });
   scene.record = { ...scene.record!, standbySite: true };

@@ -14,7 +14,7 @@ test('the fence mark keeps the highest term', async () => {
   expect(await readFenced(dir)).toBe(9);
 });
 
-test('a fence mark that cannot be read is still effective', async () => {
+test('a damaged fence mark fences all terms', async () => {
   const dir = temporaryFolder();
   await writeFile(join(dir, 'fenced'), '');
   expect(await readFenced(dir)).toBe(Number.MAX_SAFE_INTEGER);

@@ -15,7 +15,7 @@ test('parses the optional fields and escapes of mountinfo', () => {
   ]);
 });
 
-test('refuses an invalid record', () => {
+test('refuses an invalid image record', () => {
   const record: ImageRecord = {
     format: 1,
     image: '/i',

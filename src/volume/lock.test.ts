@@ -114,7 +114,7 @@ test('a damaged lock file does not count as a free lock', async () => {
   });
 });
 
-test('a running process holds its lock, but not if its process ID has been reused', async () => {
+test('the lock of a running process is held, but a lock whose process ID was reused is stale', async () => {
   const dir = temporaryFolder();
   const me = await lockOwner('h1', identify(process.pid)!, 1);
   await acquireLock(dir, me);

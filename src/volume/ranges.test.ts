@@ -2,7 +2,7 @@ import { array, assert, integer, property, tuple } from 'fast-check';
 import { expect, test } from 'vitest';
 import { accountRanges } from './ranges.ts';
 
-test('counts the bytes of one owner as exclusive, and those of two owners once as shared', () => {
+test('counts bytes with one owner as exclusive, and bytes with two owners as shared, only once', () => {
   const a = [Float64Array.of(0, 100, 200, 50)];
   const b = [Float64Array.of(50, 100), Float64Array.of(-1, 7)];
   expect(accountRanges([a, b])).toEqual({ exclusive: [100, 57], shared: 50 });

@@ -122,7 +122,7 @@ test('an interrupted clone leaves nothing, and the leftover of a crash is remove
   expect((await readdir(group)).sort()).toEqual(['n1', 'n2']);
 });
 
-test('a copy has its own files of a tablespace that the source keeps elsewhere', async () => {
+test('a copy stores an external tablespace of the source inside its own data directory', async () => {
   const location = temporaryFolder();
   await mkdir(join(location, 'PG_18_1/5'), { recursive: true });
   await writeFile(join(location, 'PG_18_1/5/16501'), 'rows');
@@ -155,7 +155,7 @@ test('completes or repeats the copy of a tablespace after a crash', async () => 
   expect(await readdir(join(spaces, '16501/PG_18_1'))).toEqual(['whole']);
 });
 
-test('refuses to continue without the files of a tablespace, whose disk may not be mounted', async () => {
+test('refuses a tablespace whose files are missing, because its disk may just not be mounted', async () => {
   const member = source;
   await symlink('/srv/fast', join(member, 'data/pg_tblspc/16500'));
   await expect(volume.ownTablespaces(member)).rejects.toThrow(/missing in \/srv\/fast/);

@@ -4,7 +4,7 @@ import { shareable } from './wal-share.ts';
 const seg = (timeline: number, n: number): string =>
   `${timeline.toString(16).padStart(8, '0')}00000000${n.toString(16).padStart(8, '0')}`.toUpperCase();
 
-test('shares only completed segments of the timeline that both members have', () => {
+test('shares only segments that are complete, on the current timeline, and on both members', () => {
   const source = [
     seg(1, 1),
     seg(1, 2),

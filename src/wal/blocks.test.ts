@@ -57,7 +57,7 @@ describe('the headers of a record', () => {
     expect([found.rmid, found.info, found.dataLength]).toEqual([10, 0x61, 3]);
   });
 
-  it('are parsed after full-page images: plain, with a hole, or compressed', () => {
+  it('are parsed for blocks with full-page images: plain, with a hole, or compressed', () => {
     const image = (info: number, bytes: number): Buffer =>
       Buffer.concat([u16(bytes), u16(100), u8(info)]);
     const found = decodeRecord(
@@ -96,7 +96,7 @@ describe('the headers of a record', () => {
     expect(found.dataLength).toBe(70_000);
   });
 
-  it('may be absent, and need no main data', () => {
+  it('may describe a record without main data, or be absent altogether', () => {
     const found = decodeRecord(
       recordOf(u8(0, DATA), u16(5), locator(1663, 5, 1), u32(1), Buffer.alloc(5)),
     );

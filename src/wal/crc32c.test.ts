@@ -73,7 +73,7 @@ describe('crc32c', () => {
     }
   });
 
-  it('gives the same result for concurrent streams, however they are divided', () => {
+  it('gives correct results for interleaved streams, however they are split', () => {
     const bytes = Uint8Array.from(
       { length: 3 * FOLD_BYTES.most },
       (_, i) => (Math.imul(i, 0x9e3779b1) >>> 11) ^ (i >>> 9),

@@ -44,7 +44,7 @@ describe('history files', () => {
     expect(() => parseHistory(3, text)).toThrow(message);
   });
 
-  it('names files', () => {
+  it('formats and parses their names', () => {
     expect(historyFileName(0x1a)).toBe('0000001A.history');
     expect(
       ['0000001A.history', '00000000.history', '1.history', '0000001A.history.ready'].map(

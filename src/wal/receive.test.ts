@@ -3,7 +3,7 @@ import { UpstreamError } from '../wire/client.ts';
 import type { ReplicationClient } from '../wire/replication-client.ts';
 import { fetchHistory } from './receive.ts';
 
-it('the history of a server that lacks the files of earlier timelines is fetched without them', async () => {
+it('fetches the timeline history even if the server lacks the history file of an earlier timeline', async () => {
   const files = new Map([
     [4, '1\t0/3000000\tx\n2\t0/5000000\tx\n3\t0/7000000\tx\n'],
     [3, '1\t0/3000000\tx\n2\t0/5000000\tx\n'],

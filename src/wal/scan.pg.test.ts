@@ -14,7 +14,7 @@ import { cleanUpIn } from '../system/testing/fixtures.ts';
 const MB = 1 << 20;
 const cleanup = cleanUpIn(afterEach);
 
-/** The position at which PostgreSQL ends when it replays a copy of the files. */
+/** Lets PostgreSQL replay a copy of the server's files, and returns where replay ends. */
 async function replayed(server: TestPostgres): Promise<Lsn> {
   const copy = await server.copyAsStandby();
   try {
@@ -130,7 +130,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
     const atSwitch = await scan(server, from, MB);
     expect(formatLsn(atSwitch.end)).toBe(formatLsn(await replayed(server)));
     expect(atSwitch.end % BigInt(MB)).toBe(0n);
-    // This includes the part of the segment that the switch skipped.
+    // A scan that starts in the unused rest of the switched segment finds the same end.
     expect((await scan(server, atSwitch.end - 9000n, MB)).end).toBe(atSwitch.end);
     expect((await scan(server, atSwitch.end, MB)).end).toBe(atSwitch.end);
 

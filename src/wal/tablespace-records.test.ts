@@ -30,7 +30,7 @@ function read(bytes: Buffer): { found: TablespaceRecord[]; records: number } {
   return { found, records: walker.records };
 }
 
-it('empties the location in a record, wherever pages and segments interrupt it', () => {
+it('blanks the location in a CREATE TABLESPACE record, even across a page or segment boundary', () => {
   for (const boundary of [WAL_PAGE, MB])
     for (let before = 8; before <= 64; before += 8) {
       const wal = new WalBuilder({ start: START, segmentSize: MB });

@@ -52,7 +52,7 @@ describe('a WAL directory', () => {
     ]);
   });
 
-  it('that holds no WAL is refused', async () => {
+  it('is refused if it is missing or contains no WAL', async () => {
     rmSync(dir, { recursive: true });
     await expect(listWal(dir)).rejects.toThrow(/cannot read/);
     dir = temporaryFolder();
@@ -135,7 +135,7 @@ describe('looking for the end', () => {
     ]);
   });
 
-  it('finds the end from every record, and from inside each', async () => {
+  it('finds the end whether it starts at a record or inside one', async () => {
     for (const record of wal.records.filter((_, i) => i % 37 === 0)) {
       for (const from of [record.start, record.start + 1n, record.end - 1n]) {
         const found = await find(from);
@@ -145,7 +145,7 @@ describe('looking for the end', () => {
     }
   });
 
-  it('returns the previous end if `from` is inside the incomplete last record', async () => {
+  it('returns the end of the last complete record if `from` is inside an incomplete one', async () => {
     const last = wal.records.at(-1)!;
     const bytes = wal.segment(segment(5));
     bytes.fill(0, Number(last.start - segment(5)) + 1000);
@@ -156,7 +156,7 @@ describe('looking for the end', () => {
     }
   });
 
-  it('refuses another system, another segment size, and a place without WAL', async () => {
+  it('refuses another database system, and a timeline or position without WAL', async () => {
     await expect(find(segment(1), { systemIdentifier: 8n })).rejects.toThrow(
       /belongs to the database system 7, not 8/,
     );

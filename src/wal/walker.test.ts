@@ -98,7 +98,7 @@ describe('a walk over intact WAL', () => {
     first.record(100);
     first.record(20_000);
     const bytes = wal.segments(3);
-    // the page on which the lost record began is still there
+    // Restore the page on which the incomplete record begins, because a crash leaves it in place.
     first.segment(START).copy(bytes, 0, 0, WAL_PAGE);
     wal.record(16);
     const replaced = wal.segments(3);
@@ -166,7 +166,7 @@ describe('a walk stops exactly after the last complete record', () => {
     expect(stopped).toEqual(['timeline', across(sample, boundary + WAL_PAGE)]);
   });
 
-  it("at a segment that is another system's or has no long header", () => {
+  it('at a segment with another system identifier or segment size, or without a long header', () => {
     const wal = build();
     for (let i = 0; i < 1200; i++) wal.record(900 + (i % 300));
     const bytes = wal.segments(3);

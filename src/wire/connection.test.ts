@@ -88,7 +88,7 @@ describe('a connection', () => {
     await expect(open(port)).rejects.toThrow(/asks ann for a password/);
   });
 
-  it('is encrypted when asked for, with a certificate that is checked', async () => {
+  it('uses TLS on request, verifies the certificate, and is refused without TLS if TLS is required', async () => {
     const port = await serve({ users, tls, requireTls: true });
     await expectAnn(await open(port, { password: 's3cret', tls: { ca: pems.cert } }));
     await expect(open(port, { password: 's3cret', tls: {} })).rejects.toThrow(/self.signed/);
@@ -149,7 +149,7 @@ describe('a connection', () => {
     socket.destroy();
   });
 
-  it('is told the full version number when it asks for a newer one, as libpq expects', async () => {
+  it('answers a newer protocol version with the supported major and minor version, as libpq expects', async () => {
     const socket = connect(await serve({ users: null }), '127.0.0.1');
     const newer = startup({ user: 'ann', '_pq_.new': '1' });
     newer.writeInt32BE((3 << 16) | 9, 4);
@@ -159,7 +159,7 @@ describe('a connection', () => {
     expect(told.subarray(0, 13)).toEqual(Buffer.from([0x76, 0, 0, 0, 21, 0, 3, 0, 2, 0, 0, 0, 1]));
   });
 
-  it('that is refused gives an error with the address', async () => {
+  it('names the address in its error if no server listens there', async () => {
     const port = await freePort();
     await expect(open(port)).rejects.toThrow(`cannot connect to 127.0.0.1:${port}`);
   });
@@ -195,7 +195,7 @@ describe('COPY data in a reused buffer', () => {
     return { port: await listenOnLoopback(server), sendOne: () => sendOne() };
   }
 
-  it('arrive completely in short reads, and not during a pause', async () => {
+  it('arrive completely in small pieces, and are not delivered while the client is paused', async () => {
     const { port, sendOne } = await copying();
     const client = await open(port, { memory: Buffer.alloc(4096) });
     expect(await client.command('BASE_BACKUP')).toMatchObject({ kind: 'copy-out' });

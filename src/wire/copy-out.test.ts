@@ -26,7 +26,7 @@ function feed(stream: Buffer, lengths: number[]): { payloads: string[]; rest: st
   return { payloads, rest: '' };
 }
 
-it('delivers every payload however the stream is divided, and stops at another message', () => {
+it('delivers every payload wherever the stream is split, and stops at the first message that is not CopyData', () => {
   fc.assert(
     fc.property(
       fc.array(fc.uint8Array({ minLength: 1, maxLength: 40 }), { maxLength: 10 }),

@@ -25,7 +25,7 @@ describe('forwarding', () => {
 });
 
 describe('cancel keys', () => {
-  it('are as long as the protocol allows, and cancel only with the whole secret', async () => {
+  it('have a 4-byte secret in protocol 3.0 and a 32-byte one in 3.2, which must match completely', async () => {
     const keys = new CancelKeys();
     const cancelled: string[] = [];
     const old = keys.issue(0, async () => void cancelled.push('3.0'));

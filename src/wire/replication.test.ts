@@ -46,7 +46,7 @@ describe('replication commands', () => {
       { kind: 'create-slot', slot: 's', temporary: false, reserveWal: false },
     ],
     ['DROP_REPLICATION_SLOT s WAIT', { kind: 'drop-slot', slot: 's', wait: true }],
-  ])('reads %s', (text, command) => {
+  ])('parses %s', (text, command) => {
     expect(parseReplicationCommand(text)).toEqual(command);
   });
 
@@ -63,13 +63,13 @@ describe('replication commands', () => {
     'BASE_BACKUP',
     'START_REPLICATION "',
     '"IDENTIFY_SYSTEM"',
-  ])('does not treat %j as a replication command', (text) => {
+  ])('classifies %j as an unsupported command', (text) => {
     expect(parseReplicationCommand(text)).toEqual({ kind: 'other', text });
   });
 });
 
 describe('replication messages', () => {
-  it('read back what was written', () => {
+  it('are unchanged by encoding and parsing', () => {
     const wal = Buffer.concat([walDataHeader(5n, 9n, 0), Buffer.from('abcd')]);
     expect(parseSenderMessage(wal)).toEqual({
       kind: 'wal',
@@ -97,7 +97,7 @@ describe('replication messages', () => {
     expect(keepalive(0n, Date.UTC(2000, 0, 1, 0, 0, 1), false).readBigInt64BE(9)).toBe(1_000_000n);
   });
 
-  it('that are unknown are refused', () => {
+  it('are refused if their type is unknown or their length is wrong', () => {
     expect(() => parseSenderMessage(Buffer.from('z'))).toThrow(/unknown replication message/);
     expect(() => parseReceiverMessage(Buffer.from('r'))).toThrow(/wrong length/);
   });

@@ -77,7 +77,7 @@ describe('the splitter', () => {
 });
 
 describe('messages', () => {
-  it('read back what was written', () => {
+  it('are unchanged by encoding and parsing', () => {
     expect(parseDataRow(body(dataRow(['a', null, '', Buffer.from('ü')])))).toEqual([
       'a',
       null,
@@ -111,7 +111,7 @@ describe('messages', () => {
     ]).toEqual([1, 'timeline', 0, 0, 20, 8, -1, 0, 0]);
   });
 
-  it('that are truncated are refused', () => {
+  it('are refused if they are truncated or ask for protocol 2.0', () => {
     expect(() => parseDataRow(Buffer.from([0, 1, 0, 0, 0, 9, 65]))).toThrow(
       /shorter than its fields/,
     );

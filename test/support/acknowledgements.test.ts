@@ -7,7 +7,7 @@ function of(...list: [id: number, at: number, openedAt?: number][]): Acknowledge
   return acks;
 }
 
-test('only acknowledged writes that do not exist are missing', () => {
+test('reports a write as missing only if it was acknowledged and its row is absent', () => {
   const acks = of([1, 10], [4, 20], [2, 30]);
   expect(acks.missing(new Set([1, 3]))).toEqual([2, 4]);
   expect(acks.missing(new Set([1, 2, 3, 4]))).toEqual([]);
@@ -15,7 +15,7 @@ test('only acknowledged writes that do not exist are missing', () => {
   expect(acks.count).toBe(3);
 });
 
-test('finds the longest gap between two acknowledgements within the limits', () => {
+test('finds the longest gap between two acknowledgements within a time span', () => {
   const acks = of([1, 0], [2, 10], [3, 110], [4, 115]);
   expect(acks.longestGap()).toEqual({ ms: 100, at: 10 });
   expect(acks.longestGap(110)).toEqual({ ms: 5, at: 110 });
@@ -23,7 +23,7 @@ test('finds the longest gap between two acknowledgements within the limits', () 
   expect(of([1, 5]).longestGap().ms).toBe(0);
 });
 
-test('an answer from a dying server is not one from the new primary', () => {
+test('finds the first acknowledgement on a connection that was opened after a given time', () => {
   const acks = of([1, 10, 0], [2, 105, 0], [3, 400, 350]);
   expect(acks.firstOnNewConnection(100)?.id).toBe(3);
   expect(acks.firstOnNewConnection(400)).toBeNull();

@@ -17,7 +17,7 @@ const DEAD = JSON.stringify({
 });
 
 describe.skipIf(why !== null)(
-  `the leftovers of a killed test${why === null ? '' : ` (skipped: ${why})`}`,
+  `the cleanup after a killed test${why === null ? '' : ` (skipped: ${why})`}`,
   () => {
     let parent: string;
     beforeEach(async () => {

@@ -63,7 +63,7 @@ it('accepts DNS names and IPv6 addresses, and lists each only once', async () =>
   );
 });
 
-it('issues the CLI a certificate that names no host', async () => {
+it('issues the CLI a certificate named "admin", and refuses that name for a host', async () => {
   const admin = await issueAdmin(authority);
   expect(commonName(admin.cert)).toBe('admin');
   await expect(
@@ -71,7 +71,7 @@ it('issues the CLI a certificate that names no host', async () => {
   ).rejects.toMatchObject({ code: 'manifest-invalid' });
 });
 
-it('keeps identity and authority in files that only their owner reads', async () => {
+it('stores certificates and keys in files that only their owner can read', async () => {
   const dir = join(temporaryFolder(), 'admin');
   const admin = await issueAdmin(authority);
   await writeIdentity(dir, admin);
@@ -93,7 +93,7 @@ it('issues further certificates from an authority that was read back', async () 
   expect(new X509Certificate(cert).checkIssued(new X509Certificate(authority.cert))).toBe(true);
 });
 
-it('marks control hosts, and lets no request claim to be one', async () => {
+it('marks the certificates of control hosts, and refuses a name that imitates the mark', async () => {
   const of = async (control: boolean): Promise<boolean> =>
     isControlHost((await issueHost(authority, { host: 'h1', address: 'h1', control })).cert);
   expect([await of(true), await of(false)]).toEqual([true, false]);
@@ -107,7 +107,7 @@ it('names the path if an identity is missing', async () => {
   await expect(readIdentity(dir)).rejects.toEqual(errorWith('no-such-cluster', dir));
 });
 
-it('encrypts a secret for some hosts, and detects changes', async () => {
+it('encrypts a secret so that only the chosen hosts can read it, and detects tampering', async () => {
   const dir = temporaryFolder();
   const [one, two] = [await Seal.open(dir), new Seal(generateKeyPairSync('x25519').privateKey)];
   const sealed = seal('the secret', [one.publicKey]);

@@ -19,7 +19,7 @@ const token: Token = {
 };
 const invalid = (message: string): object => errorWith('token-invalid', message);
 
-it('encodes all fields of a token in one word', () => {
+it('encodes a token as one word, and decodes all its fields again', () => {
   const text = encodeToken(token);
   expect(text).toMatch(/^pgorbit-join-[\w-]+$/);
   expect(decodeToken(` ${text}\n`, 'join')).toEqual(token);

@@ -87,7 +87,7 @@ function deferred(): { promise: Promise<void>; resolve(): void } {
   };
 }
 
-/** A handler that says when it began, and ends when its signal aborts. */
+/** A handler that blocks until its signal aborts, with promises for its start and for the abort. */
 function longPoll(): { handlers: Handlers; began: Promise<void>; aborted: Promise<void> } {
   const began = deferred();
   const aborted = deferred();
@@ -137,7 +137,7 @@ it('refuses a caller of another cluster, and one without a certificate', async (
   expect(await rawCall({ port })).toMatch(/CERTIFICATE_REQUIRED|ECONNRESET/);
 });
 
-it('refuses an agent of another cluster, and one of another host', async () => {
+it('refuses to call an agent whose certificate belongs to another cluster or host', async () => {
   const theirs = await serve({ 'GET /v1/ping': async () => ping }, { identity: stranger });
   await expect(pingAt(theirs.port)).rejects.toMatchObject({
     code: 'agent-unreachable',
@@ -155,7 +155,7 @@ it("does not accept the CLI's certificate as an agent's", async () => {
   await expect(pingAt(port, h1, 'admin')).rejects.toMatchObject(UNREACHABLE);
 });
 
-it('keeps the connection, and resumes the session on a new one', async () => {
+it('supports keep-alive connections and TLS session resumption', async () => {
   const callers: string[] = [];
   const { port } = await serve({
     'GET /v1/ping': async (_request, { caller }) => {
@@ -190,7 +190,7 @@ it('keeps the connection, and resumes the session on a new one', async () => {
     });
   });
   expect((await get({ session, agent: false })).resumed).toBe(true);
-  // A resumed session provides the certificate, which is not sent again.
+  // The caller is also known in the resumed session, where the certificate is not sent again.
   expect(callers).toEqual(['h2', 'h2', 'h2']);
 });
 
@@ -323,7 +323,7 @@ it('aborts a long poll when its caller disconnects', async () => {
   await poll.aborted;
 });
 
-it('aborts long polls when it closes, and tells their callers', async () => {
+it('aborts long polls when the server closes, and returns an error to their callers', async () => {
   const poll = longPoll();
   const server = await serve(poll.handlers);
   const calling = pingAt(server.port);
@@ -384,7 +384,7 @@ it('names the address if the connection is refused', async () => {
   });
 });
 
-it('reaches a restarted agent over a client that had a connection to the old one', async () => {
+it('reconnects after the agent has restarted', async () => {
   const first = await serve({ 'GET /v1/ping': async () => ping });
   const calling = client(first.port);
   await calling.call('GET /v1/ping', {});
@@ -393,7 +393,7 @@ it('reaches a restarted agent over a client that had a connection to the old one
   expect((await calling.call('GET /v1/ping', {})).pid).toBe(2);
 });
 
-it('ends running calls when the client is closed', async () => {
+it('fails calls in progress when the client is closed', async () => {
   const poll = longPoll();
   const { port } = await serve(poll.handlers);
   const calling = client(port);
@@ -404,7 +404,7 @@ it('ends running calls when the client is closed', async () => {
   await expect(running).rejects.toMatchObject(UNREACHABLE);
 });
 
-it('reports a port that is in use, and an address of another machine', async () => {
+it('cannot listen on a port that is in use, or on an address of another machine', async () => {
   const port = await listenOnLoopback(createTcpServer());
   const start = (address: string): Promise<RpcServer> =>
     startRpcServer({ address, port, identity: h1, handlers: {}, log: silentLog() });
@@ -412,7 +412,7 @@ it('reports a port that is in use, and an address of another machine', async () 
   await expect(start('192.0.2.1')).rejects.toMatchObject({ code: 'host-unreachable' });
 });
 
-it('allows a caller without a certificate only the calls for joining', async () => {
+it('restricts a caller without a certificate to the calls needed for joining', async () => {
   const callers: string[] = [];
   const { port } = await serve({
     'GET /v1/ping': async () => ping,
@@ -425,11 +425,11 @@ it('allows a caller without a certificate only the calls for joining', async () 
   expect(await get('/v1/ca')).toBe('status 200');
   expect(callers).toEqual(['']);
   expect(await get('/v1/ping')).toBe('ECONNRESET');
-  // A foreign certificate is refused, even if it has the name of a host.
+  // A certificate of another cluster is refused, even if it has the name of one of our hosts.
   expect(await get('/v1/ca', { cert: stranger.cert, key: stranger.key })).toBe('ECONNRESET');
 });
 
-it('does not accept a foreign certificate through a resumed TLS session', async () => {
+it('refuses a certificate of another cluster in a resumed TLS session, too', async () => {
   const { port } = await serve({ 'GET /v1/ping': async () => ping });
   const session = await new Promise<Buffer | null>((resolve) => {
     const socket = tlsConnect({
@@ -447,7 +447,7 @@ it('does not accept a foreign certificate through a resumed TLS session', async 
   expect(await rawCall({ port, ...resumed })).not.toMatch(/^status/);
 });
 
-it('shows a new certificate from the next connection on, without a restart', async () => {
+it('presents a renewed certificate on new connections, without a restart', async () => {
   const ours = await testCluster('renewed');
   const before = await ours.host('h1');
   const after = await ours.host('h1');
@@ -472,7 +472,7 @@ it('shows a new certificate from the next connection on, without a restart', asy
   expect(await caller.call('GET /v1/ping', {})).toEqual(ping);
 });
 
-it('lets another site make the calls between sites, and no others', async () => {
+it('restricts another site to the calls that are meant for sites', async () => {
   const seen: string[] = [];
   const handlers: Handlers = {
     'GET /v1/site': async (_request, { caller }) => {
@@ -506,7 +506,7 @@ it('lets another site make the calls between sites, and no others', async () => 
   expect(seen).toEqual(['site:other']);
 });
 
-it('refuses a stream from another site, because streams carry the consensus', async () => {
+it('refuses a stream from another site, because streams carry Raft messages', async () => {
   const taken: string[] = [];
   const accept = (caller: string): string => {
     taken.push(caller);
@@ -524,7 +524,7 @@ it('refuses a stream from another site, because streams carry the consensus', as
   expect(taken).toEqual(['h2']);
 });
 
-it("gives the certificate of a host's PostgreSQL servers no rights", async () => {
+it('treats a caller with a PostgreSQL server certificate as unauthenticated', async () => {
   const key = makeKey();
   const of = { host: 'h2', address: '127.0.0.2' };
   const cert = await certifyServer(authority, of, publicKeyOf(key));
@@ -534,7 +534,7 @@ it("gives the certificate of a host's PostgreSQL servers no rights", async () =>
   expect(kindOf('server:h2', 'h2')).toBe('guest');
 });
 
-it("does not send a token's secret to a program with the certificate of PostgreSQL servers", async () => {
+it("does not send a token's secret to a peer that presents a PostgreSQL server certificate", async () => {
   const key = makeKey();
   const of = { host: 'h1', address: '127.0.0.1' };
   const cert = await certifyServer(authority, of, publicKeyOf(key));
@@ -559,7 +559,7 @@ it("does not send a token's secret to a program with the certificate of PostgreS
   expect(secrets).toEqual(['hush']);
 });
 
-it('allows a host the calls for hosts, but not those for administrators', async () => {
+it('lets a host make the calls that are meant for hosts, but not those for administrators', async () => {
   const made: string[] = [];
   const { port } = await serve({
     'GET /v1/ping': async () => ping,
@@ -574,7 +574,7 @@ it('allows a host the calls for hosts, but not those for administrators', async 
     errorWith('permission', 'h2 may not call "GET /v1/secrets"'),
   );
   await expect(client(port, h2).call('GET /v1/here', {})).rejects.toMatchObject(FORBIDDEN);
-  // The CLI on an agent's machine may have only that agent's certificate.
+  // The agent's own certificate is accepted, because the CLI on its machine may have no other.
   expect(await client(port, h1).call('GET /v1/here', {})).toMatchObject({ document: null });
   expect(made).toEqual([]);
   expect(await client(port).call('GET /v1/secrets', {})).toEqual({ secrets: null });
@@ -614,7 +614,7 @@ it('refuses the certificate of a removed host, also on open connections', async 
   expect(await pingAt(port)).toEqual(ping);
 });
 
-it('tells unauthenticated callers their mistake, but nothing about the cluster', async () => {
+it('reports invalid requests to unauthenticated callers, but hides details of the cluster', async () => {
   const logged: object[] = [];
   const log: Log = { ...silentLog(), error: (fields) => logged.push(fields) };
   const failures = [
@@ -683,12 +683,12 @@ it('limits unauthenticated connections, and still accepts authenticated ones', a
   await expect.poll(() => open).toEqual([false, false, false, true, true]);
   await knock(5);
   expect(await first.call('GET /v1/ping', {})).toEqual(ping);
-  // The connections with one certificate are limited, too.
+  // The number of connections per certificate is limited, too.
   await expect(pingAt(port)).rejects.toMatchObject(UNREACHABLE);
   expect(await pingAt(port, h2)).toEqual(ping);
 });
 
-it('closes an unauthenticated connection after a timeout, whatever it has sent', async () => {
+it('closes an unauthenticated connection after a timeout, with or without a TLS handshake', async () => {
   const { port } = await serve({}, { limits: { strangers: 9, strangerMs: 50, perCaller: 9 } });
   const silent = connect(port, '127.0.0.1');
   const shaken = tlsConnect({ host: '127.0.0.1', port, rejectUnauthorized: false });

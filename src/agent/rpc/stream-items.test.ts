@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { itemsIn } from './stream-items.ts';
 
-/** A frame of the host h2, with a report about a member that claims to be on `host`. */
+/** A frame sent by h2. Its report claims that the member n1 runs on `host`. */
 function frame(host: string): unknown {
   const reports = [{ group: 'main', member: 'n1', host }];
   const request = { host: 'h2', pid: 1, started: 1, number: 1, reports };

@@ -5,7 +5,7 @@ const taken = (outbox: Outbox, now: number): unknown[] =>
   outbox.take(now).map((text) => JSON.parse(text) as unknown);
 const request = { host: 'h1', pid: 1, started: 1, number: 1, reports: [] };
 
-it('keeps the newest of too many messages, in order', () => {
+it('drops the oldest Raft messages on overflow, and keeps the order of the rest', () => {
   const outbox = new Outbox();
   for (let n = 1; n <= 300; n += 1) outbox.raft({ n }, 0);
   const items = taken(outbox, 0) as { message: { n: number } }[];

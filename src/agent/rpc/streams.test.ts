@@ -37,7 +37,7 @@ interface Relay {
   connections: number;
   /** Discards the bytes from the called agent (`back`), or those to it (`forth`). */
   mute: { back: boolean; forth: boolean };
-  /** Cuts every connection after this many more bytes to the called agent. */
+  /** A connection is cut once this many more bytes have been sent to the called agent. */
   cutAfter: number;
   cut(): void;
 }
@@ -234,7 +234,7 @@ it('delivers the newest of the waiting reports, and its answer', async () => {
   await until(() => expect(h2.answers.at(-1)).toEqual([3, false]));
 });
 
-it('accepts reports from a host without a vote, but does not treat it as a voter', async () => {
+it('exchanges messages with a non-voting host, but trusts it only once it is a control host', async () => {
   const member = await node('member', { h1: 1 });
   const h1 = await node('h1', { member: member.server.port });
   h1.streams.start();
@@ -244,19 +244,19 @@ it('accepts reports from a host without a vote, but does not treat it as a voter
   const report = { host: 'member', pid: 1, started: 1, number: 1, reports: [] };
   member.streams.report('h1', 1, report);
   await until(() => expect(h1.reports).toHaveLength(1));
-  // This message carries the answer.
+  // The answer to the report is piggybacked on this message.
   h1.streams.send('member', { n: 2 });
   await until(() => expect(member.answers).toEqual([[1, true]]));
   expect([h1.reports, h1.voters, h1.streams.showsControl('member')]).toEqual([[report], [], false]);
   expect(member.voters).toEqual(['h1']);
-  // Acknowledgements from this host must be ignored: they would extend the lease of a primary.
+  // h1 must ignore the non-voting host's answers to reports, because answers extend the lease.
   h1.streams.report('member', 1, { ...report, host: 'h1' });
   h1.streams.report('member', 2, { ...report, host: 'h1' });
   await until(() => expect(member.reports.length).toBeGreaterThan(0));
   member.streams.report('h1', 2, report);
   await until(() => expect(h1.reports).toHaveLength(2));
   expect(h1.answers).toEqual([]);
-  // As soon as the host has become a control host, the others see its new certificate.
+  // The host becomes a control host. h1 learns this from its new certificate.
   const chosen = await ours.host('member');
   member.server.setIdentity(chosen);
   member.streams.identify(chosen);
@@ -313,7 +313,7 @@ it('replaces a connection on which nothing arrives', async () => {
   });
 }, 20_000);
 
-it('does not consider a peer dead after a pause of its own process', async () => {
+it('keeps the connection after its own process was paused', async () => {
   let skipped = 0;
   const { h1, h2, between } = await agents({ now: () => performance.now() + skipped });
   await both(h1, h2);
@@ -365,7 +365,7 @@ it('connects to an agent that joins, and disconnects from one that leaves', asyn
   expect(h1.log.filter(({ message }) => message.startsWith('there is a stream'))).toHaveLength(1);
 });
 
-it('takes the newer of two connections of a peer', async () => {
+it('closes the older connection when a peer opens a second one', async () => {
   const h2 = await node('h2', { h1: 1 });
   const first = await streamTo(h2);
   const closed = once(first.resume(), 'close');
@@ -448,7 +448,7 @@ it('accepts a stream from an agent whose address it does not know', async () => 
   await until(() => expect([messages(h1), messages(h2)]).toEqual([[{ n: 1 }], [{ n: 2 }]]));
 });
 
-it('refuses other upgrades', async () => {
+it('refuses an HTTP Upgrade with another path or protocol', async () => {
   const h2 = await node('h2', { h1: 1 });
   const target = { port: h2.server.port, ...identities['h1']! };
   const status = (path: string, upgrade: string): Promise<string> =>

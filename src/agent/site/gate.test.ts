@@ -1,4 +1,4 @@
-/** An agent asks the other site before its primaries start. The connections are real. */
+/** Before an agent starts a primary, it asks whether the other site has taken over. */
 import { expect, it, onTestFinished } from 'vitest';
 import { silentLog } from '../../system/log.ts';
 import type { SiteAnswer, SiteDocument } from '../../model/site.ts';
@@ -67,7 +67,7 @@ it('lets primaries start if the other site says that it is the standby', async (
   expect(asked).toEqual(['site:a id-a']);
 });
 
-it('blocks primaries if the other site has a later epoch, until this is recorded', async () => {
+it('blocks primaries after the other site has taken over, until this site is recorded as a standby', async () => {
   const { gate, view, answer, changes } = await setUp();
   answer.site = { role: 'primary', epoch: 2, handOver: null, declined: 0 };
   let passed = false;
@@ -79,7 +79,7 @@ it('blocks primaries if the other site has a later epoch, until this is recorded
   expect(gate.superseded()).toBe(false);
 });
 
-it('ignores an earlier epoch, and the answer of another cluster', async () => {
+it('ignores a primary site whose epoch is not later, and an answer from the wrong cluster', async () => {
   const { gate, answer } = await setUp();
   answer.site = { role: 'primary', epoch: 1, handOver: null, declined: 0 };
   await gate.pass(new AbortController().signal);

@@ -6,7 +6,7 @@ describe('the next WAL to archive', () => {
   let now = 0;
   const due = { timeline: 1, lsn: 100n };
 
-  it('is skipped if all sources lack it for a while: first to a backup, then to the end', () => {
+  it('is skipped if all sources lack it for a while: up to a backup, or else up to the current position', () => {
     now = 0;
     const missing = new Missing(() => now);
     expect(missing.start(['n1'])).toBe('archive');
@@ -37,7 +37,7 @@ describe('the next WAL to archive', () => {
 });
 
 describe('the lag of an archive', () => {
-  it('counts from the last time at which the source had only WAL that is now archived', () => {
+  it('counts from the latest moment up to which all WAL of the source is archived', () => {
     let now = 1000;
     const behind = new Behind(() => now);
     expect(behind.currentAt).toBe(null);

@@ -1,4 +1,4 @@
-/** The archiver's process with a repository in S3, whose keys are in its environment. */
+/** Tests the archiver process with a repository in S3. The access keys are in its environment. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';

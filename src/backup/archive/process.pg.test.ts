@@ -1,4 +1,4 @@
-/** The archiver as a process of its own, as an agent runs it. */
+/** Tests the archiver as a separate process, the way an agent runs it. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';

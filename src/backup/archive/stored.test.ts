@@ -83,7 +83,7 @@ describe('StoredArchive', () => {
     ]);
   });
 
-  it('finds the end of the archive, and accepts the same segment again', async () => {
+  it('resumes after the last complete segment, and accepts an identical copy of a stored segment', async () => {
     write(archive, 0, SIZE);
     await flushedTo(archive, SIZE);
     const again = open([FIRST]);
@@ -115,7 +115,7 @@ describe('StoredArchive', () => {
     expect(archive.flushed).toBe(BigInt(SIZE));
   });
 
-  it('uploads segments in order', async () => {
+  it('uploads no later segment after an upload has failed', async () => {
     s3.fault = ({ method, key }) =>
       method === 'PUT' && key.endsWith(`wal/${FIRST}`)
         ? { kind: 'status', status: 403, code: 'AccessDenied' }
@@ -163,7 +163,7 @@ describe('StoredArchive', () => {
 });
 
 describe('filledUp', () => {
-  /** The long header of a page of PostgreSQL 18. */
+  /** Builds the long header of a WAL page of PostgreSQL 18. */
   function header(segmentSize: number): Buffer {
     const bytes = Buffer.alloc(100, 1);
     bytes.writeUInt16LE(0xd118, 0);
@@ -184,8 +184,8 @@ describe('filledUp', () => {
 
   it.each([
     ['too short', Buffer.alloc(10)],
-    ['no page', Buffer.alloc(100)],
-    ['no segment size', header(12345)],
+    ['not a WAL page', Buffer.alloc(100)],
+    ['a page with an invalid segment size', header(12345)],
   ])('does not change a file that is %s', (_what, bytes) => {
     expect(filledUp(bytes)).toBe(bytes);
   });

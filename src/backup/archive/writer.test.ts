@@ -45,7 +45,7 @@ describe('archiveEnd', () => {
 });
 
 describe('FolderArchive', () => {
-  it('gives a complete segment its final name after writing its checksum', () => {
+  it('renames a segment from .partial once it is complete, and stores its checksum', () => {
     const writer = open();
     writer.begin({ timeline: 1, lsn: 0x312345n });
     writer.write(0x300000n, bytes(MB - 10, 1));

@@ -39,7 +39,7 @@ const SETTINGS = {
 
 const cleanup = cleanUpIn(afterEach);
 
-/** The changes to relations between two backups. */
+/** The statements that run before each backup. */
 const ROUNDS: string[][] = [
   [
     'create extension amcheck',
@@ -160,7 +160,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
   let server: TestPostgres;
   let options: TakeOptions;
   let system: SystemFolder;
-  /** For each round: the backup, a full backup of the same moment, and the tables' contents. */
+  /** For each round: its backup, a full backup of the same data (`twin`), and table checksums. */
   const rounds: { info: BackupInfo; twin: BackupInfo; contents: unknown[][] }[] = [];
   let beyond = '';
 
@@ -233,7 +233,8 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
           .filter(([path, content]) => tableOf(path) === null && !content.equals(full.get(path)!))
           .map(([path]) => path),
       ).toEqual([]);
-      // WAL omits some changes of visibility maps: bits may be cleared, but never added.
+      // Combining may clear more bits of a visibility map than the server did, because WAL omits
+      // some changes of the map. It must never set more.
       for (const [path, content] of made)
         if (tableOf(path) !== null) expect(setBeyond(content, full.get(path)!), path).toEqual([]);
       if (info === rounds[2]!.info)
@@ -247,7 +248,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
       expect(await query(port, CONTENTS)).toEqual(contents);
       await checkServer(port);
       const copy = await takeOptions(server, cleanup);
-      // A base backup reads every page and refuses one whose checksum is wrong.
+      // This verifies all page checksums, because a base backup fails on a wrong one.
       await takeBackup({ ...copy, source: { ...copy.source, port } });
     }
   });
@@ -361,7 +362,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
       'which is not in its past',
     );
 
-    // Another database system with the same names.
+    // A backup of another database system that claims to have our system identifier.
     const other = await TestPostgres.small(18, cleanup, SETTINGS);
     const strange = await takeBackup(await takeOptions(other, cleanup));
     const stranger = generationAt(

@@ -16,7 +16,7 @@ beforeEach(() => {
 
 type Backup = Parameters<typeof mendMap>[0][number];
 
-/** A backup with full files of the given lengths, and incremental files with the given blocks. */
+/** Creates a backup. `whole` has the lengths of its full files, `parts` its incremental files. */
 function backup(
   name: string,
   whole: Record<string, number>,
@@ -48,7 +48,7 @@ function backup(
   };
 }
 
-/** The blocks whose bits get cleared in a map of `pages` pages that had all bits set. */
+/** Repairs a visibility map with all bits set, and returns the blocks whose bits were cleared. */
 async function cleared(all: Backup[], layer: number, pages: number): Promise<number[]> {
   const map = Buffer.alloc(pages * BLOCK_BYTES, 0xff);
   await mendMap(all, 'base/5/9')(map, 0, layer);

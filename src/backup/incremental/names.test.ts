@@ -23,7 +23,7 @@ describe('backup_label', () => {
     'START WAL LOCATION: 0/5000028 (file 000000020000000000000005)\nCHECKPOINT LOCATION: 0/5000080\nBACKUP METHOD: streamed\nBACKUP FROM: primary\nSTART TIME: 2026-11-21 11:30:00 UTC\nLABEL: pgorbit\nSTART TIMELINE: 2\n';
   const from = 'INCREMENTAL FROM LSN: 0/3000028\nINCREMENTAL FROM TLI: 1\n';
 
-  it('says where the backup begins and on what it builds', () => {
+  it('gives the start positions of the backup and of its parent', () => {
     expect(parseLabel(begin, 'x')).toEqual({ start: { timeline: 2, lsn: 0x5000028n }, from: null });
     expect(parseLabel(begin + from, 'x')).toEqual({
       start: { timeline: 2, lsn: 0x5000028n },
@@ -37,9 +37,9 @@ describe('backup_label', () => {
   });
 
   it.each([
-    ['nothing', ''],
+    ['no contents', ''],
     ['no timeline', begin.replace('START TIMELINE: 2\n', '')],
-    ['half of what it builds on', `${begin}INCREMENTAL FROM TLI: 1\n`],
+    ["the parent's timeline but not its LSN", `${begin}INCREMENTAL FROM TLI: 1\n`],
   ])('is refused with %s', (_, text) => {
     expect(() => parseLabel(text, '/repo/backup_label')).toThrow(
       errorWith('backup-damaged', '/repo/backup_label'),

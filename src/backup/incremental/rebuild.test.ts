@@ -215,7 +215,7 @@ describe('rebuildFile', () => {
 
   const sound = encode({ truncation: 2, blocks: [[0, 7]] });
   it.each([
-    ['a wrong beginning', headerOf(0xd3ae1f0e, 0, 2, []), 'its header is invalid'],
+    ['a wrong magic number', headerOf(0xd3ae1f0e, 0, 2, []), 'its header is invalid'],
     ['a header cut short', sound.subarray(0, 10), 'it ends after 10 bytes'],
     [
       'a block cut short',
@@ -223,7 +223,7 @@ describe('rebuildFile', () => {
       `it has ${sound.length - 1} bytes, and with 1 blocks it would have ${sound.length}`,
     ],
     [
-      'something behind',
+      'extra bytes at the end',
       Buffer.concat([sound, Buffer.from('x')]),
       `it has ${sound.length + 1} bytes`,
     ],
@@ -241,7 +241,7 @@ describe('rebuildFile', () => {
       'its block numbers are invalid',
     ],
     [
-      'a block beyond every file',
+      'a block number beyond the segment size',
       encode({ truncation: 2, blocks: [[131_072, 7]] }),
       'its block numbers are invalid',
     ],

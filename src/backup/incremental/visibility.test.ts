@@ -27,7 +27,7 @@ describe('clearStale', () => {
     expect(page.subarray(24).every((byte) => byte === 0)).toBe(true);
   });
 
-  it('says when nothing changed', () => {
+  it('returns false if it has cleared no bit', () => {
     expect(clearStale(full(), 0, () => true)).toBe(false);
     expect(clearStale(Buffer.alloc(BLOCK_BYTES), 0, () => false)).toBe(false);
   });
@@ -39,12 +39,12 @@ it.each([
   ['base/5/16384', null],
   ['base/5/16384_fsm', null],
   ['base/5/16384_vm.1', null],
-])('%s is the map of %s', (path, table) => {
+])('the table of the visibility map %s is %s', (path, table) => {
   expect(tableOf(path)).toBe(table);
 });
 
 describe('pageChecksum', () => {
-  it('depends on every word and the block number, but not on the stored checksum', () => {
+  it('depends on the contents and the block number, but not on the stored checksum', () => {
     const page = full();
     const sum = pageChecksum(page, 7);
     expect(sum).toBeGreaterThan(0);

@@ -134,7 +134,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
 
   it('restores exactly to each kind of target, before and after a promotion', async () => {
     expect(moments.map(({ rows }) => rows)).toEqual([5, 5, 10, 15, 15, 20, 20, 25, 25]);
-    // Each restore starts a server: one for each kind of target is enough most of the time.
+    // Each restore starts a server, so the default run tries only one target of each kind.
     for (const { target, rows } of EVERYTHING ? moments : [0, 2, 6, 7].map((i) => moments[i]!))
       expect(await restored(target), target).toEqual({ rows, timeline: 3 });
     expect(await query(primaryPort, 'select count(*)::int, min(n) from t')).toEqual([[25, 1]]);

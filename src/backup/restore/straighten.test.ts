@@ -24,7 +24,7 @@ describe('straightened', () => {
     ['0/8000000', [1]],
     ['0/7002050', [1]],
     ['0/9000000', [1, 2]],
-  ])('keeps only the ancestors of a switch point at %s', (at, timelines) => {
+  ])('drops the timelines that begin at or after the switch point %s', (at, timelines) => {
     const { parents } = straightened(4, written(at), followed);
     expect(parents.map(({ timeline }) => timeline)).toEqual(timelines);
     expect(parents.at(-1)).toMatchObject({ reason: 'before 2026-11-21 12:02:22+00' });

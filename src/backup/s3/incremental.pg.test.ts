@@ -135,7 +135,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
       damaged.map(({ shown }) => [shown, 'backup']),
     );
     for (const [i, { path }] of damaged.entries()) expect(problems[i]!.message).toContain(path);
-    // The damaged object that is fetched first is reported first.
+    // A restore reports only the first damaged object that it fetches, so repair them one by one.
     for (const { label, path, mend } of damaged) {
       const error = await errorOf(restored(newest, 'latest'));
       expect(error).toEqual(

@@ -51,7 +51,7 @@ describe('transient failures', () => {
     ['a broken connection', { kind: 'drop', done: false }],
     ['a lost answer', { kind: 'drop', done: true }],
     ['silence', { kind: 'silence' }],
-  ])('%s is tried again', async (_name, fault) => {
+  ])('a request is retried after %s', async (_name, fault) => {
     // Only the test of silence gets a short timeout, because a busy machine may answer slowly.
     const store = s3.store({ limits: { silence: fault.kind === 'silence' ? 200 : 10_000 } });
     await store.put('other', Buffer.from('x'));
@@ -120,7 +120,7 @@ describe('transient failures', () => {
     expect(s3.asked).toHaveLength(5);
   });
 
-  it('an abort ends the wait, but still allows clean-up requests', async () => {
+  it('an abort interrupts the pause before a retry, but still allows clean-up requests', async () => {
     const stop = new AbortController();
     const store = s3.store({
       signal: stop.signal,
@@ -206,7 +206,7 @@ describe('large objects', () => {
     expect([s3.uploads(), await store.folders('f')]).toEqual([[], []]);
   });
 
-  it('stay within the memory limits', async () => {
+  it("count towards the writer's backlog only until they are uploaded", async () => {
     const store = s3.store({ limits });
     const target = store.target('f/one/data', NEVER);
     const tree = target.open(
@@ -276,7 +276,7 @@ describe('error messages', () => {
     expect(s3.asked).toHaveLength(1);
   });
 
-  it('for a missing bucket', async () => {
+  it('for a missing bucket and an unknown access key', async () => {
     expect(await errorOf(openRepository(s3.store({ settings: { bucket: 'nothing' } })))).toEqual(
       errorWith('no-such-backup', 'no bucket nothing'),
     );
@@ -300,7 +300,7 @@ describe('error messages', () => {
     ).toEqual(errorWith('host-unreachable', 'name is not known'));
   });
 
-  it('for a prefix with foreign objects', async () => {
+  it('for a prefix that contains objects but no repository', async () => {
     await s3.store().put('thesis.txt', Buffer.from('x'));
     expect(await errorOf(openRepository(s3.store(), { make: true }))).toEqual(
       errorWith('not-ours', 'thesis.txt'),
@@ -322,7 +322,7 @@ describe('error messages', () => {
 describe('a lock', () => {
   const claimTimes = { expiry: 60_000, held: 40_000, renew: 10, wait: 5 };
 
-  it('is renewed, and excludes another machine until it is released', async () => {
+  it('is renewed while it is held, and its object is deleted on release', async () => {
     const held = await s3.store({ claimTimes }).lock('s/lock', 'a backup');
     const puts = (): number => s3.asked.filter(({ method }) => method === 'PUT').length;
     const before = puts();

@@ -102,7 +102,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(asked).toBeGreaterThan(100);
   });
 
-  longTest('names an object of which a byte has changed, or that is gone', async () => {
+  longTest('verification names a damaged or missing object', async () => {
     const base = `here/${system.key('backups', info.label, 'data')}`;
     const segment = (await verifyStored(system, info.label)).chain!.segments.find(
       ({ archived, partial, name }) =>

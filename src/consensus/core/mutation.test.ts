@@ -42,7 +42,7 @@ describe('the random schedules detect', () => {
     );
   }, 60_000);
 
-  it('replies that are sent before the state they promise is durable', () => {
+  it('replies that are sent before the state they confirm is on disk', () => {
     expect(firstViolation({ sendBeforePersist: true }, 3000, 2)).toMatch(
       /election safety|both lead|lost entries|leader completeness|state machine safety|committed/,
     );
@@ -52,7 +52,7 @@ describe('the random schedules detect', () => {
     expect(firstViolation({ disabledRules: ['read-quorum'] }, 3000)).toMatch(/linearizable reads/);
   }, 60_000);
 
-  it('votes that break the promise to the leader', () => {
+  it('votes that a node grants although it has recently heard from a leader', () => {
     expect(firstViolation({ disabledRules: ['vote-promise'], lockstep: true }, 3000, 6)).toMatch(
       /mandate/,
     );

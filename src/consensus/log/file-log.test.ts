@@ -85,7 +85,7 @@ describe('FileLog', () => {
     for (const name of readdirSync(dir)) expect(statSync(join(dir, name)).mode & 0o077).toBe(0);
   });
 
-  it('removes the entries after one that is overwritten', async () => {
+  it('discards all later entries when an entry is overwritten', async () => {
     await sample();
     const log = await FileLog.open(dir);
     await save(log, hard(3, 3), [entry(4, 3, 'other')]);
@@ -97,7 +97,7 @@ describe('FileLog', () => {
     ]);
   });
 
-  it('stores a commit index only together with the next frame', async () => {
+  it('defers writing a new commit index until the next frame is written', async () => {
     await sample();
     const log = await FileLog.open(dir);
     await log.save({ hardState: hard(2, 6), entries: [], snapshot: null, mustSync: false });
@@ -134,7 +134,7 @@ describe('FileLog', () => {
     }
   }, 60_000);
 
-  it('treats a last write with damaged bytes as incomplete, wherever they are', async () => {
+  it('treats the last write as incomplete if any of its bytes is damaged', async () => {
     await sample();
     const file = join(dir, segments()[0]!);
     const whole = readFileSync(file);
@@ -163,7 +163,7 @@ describe('FileLog', () => {
   }, 60_000);
 
   it.each(['control', 'snapshot-000000000001'])(
-    'refuses a damaged or unknown file %s',
+    'refuses to open if %s is damaged, missing or of an unknown version',
     async (name) => {
       await sample();
       const file = join(dir, name);
@@ -239,7 +239,7 @@ describe('FileLog', () => {
     expect((await reopened()).start.entries).toEqual([entry(5, 9)]);
   });
 
-  it('starts a segment again if its header was not written', async () => {
+  it('recreates a segment whose header is incomplete', async () => {
     await sample();
     writeFileSync(join(dir, 'log-000000000002'), 'PG');
     const log = await FileLog.open(dir);

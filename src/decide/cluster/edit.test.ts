@@ -17,7 +17,7 @@ const base = twoMembers();
 describe('roles after a failover', () => {
   const shrunk = clusterSpec(['h1', 'h2'], [groupSpec('main', { n2: ['h2', 'primary', 5434] })]);
 
-  it('are taken from the cluster if the new manifest agrees with them', () => {
+  it('are not a change if the new manifest names the current primary', () => {
     expect(alignRoles(base, shrunk, { main: 'n2' }).groups['main']!.members['n1']!.role).toBe(
       'replica',
     );
@@ -67,7 +67,7 @@ groups:
   ]);
   const current = { text, spec: document.spec, status };
 
-  it('adds a member with the next name on the emptiest host, and changes nothing else', () => {
+  it('adds a member with the next free name, and keeps the existing volumes and ports', () => {
     const edited = editCluster({ kind: 'add', role: 'replica' }, current);
     expect(edited).toMatchObject({ added: ['n3'], removed: [], restarts: [] });
     const { volumes, groups } = settledSpec(document, edited.text);
@@ -86,7 +86,7 @@ groups:
     expect(settledSpec(document, edited.text).groups['main']!.settings).toEqual(settings);
   });
 
-  it('sets the consistency of a router, and refuses it for a group without one', () => {
+  it("sets the router's consistency, and fails if the group has no router", () => {
     const wanted = { kind: 'set', settings: { consistency: 'eventual' } } as const;
     expect(() => editCluster(wanted, current)).toThrow('has no router');
     for (const router of ['true', '{ consistency: global }']) {

@@ -7,7 +7,7 @@ const base = twoMembers();
 const missingWith = (members: MemberStatus[], patch: Partial<GroupStatus> = {}): string[] =>
   missing(statusDocument([groupStatus('main', members, patch)]), base);
 
-describe('missing', () => {
+describe('the list of what a cluster lacks to be healthy', () => {
   const up = [memberStatus('n1', { role: 'primary', state: 'running' }), memberStatus('n2')];
 
   it('is empty if all members are healthy', () => {
@@ -24,13 +24,13 @@ describe('missing', () => {
     expect(missingWith(up, { state: 'down', reason: 'why' })).toEqual(['group main is down: why']);
   });
 
-  it('does not count a primary that is still streaming as ready', () => {
+  it('includes a primary that still streams as a standby', () => {
     expect(
       missingWith([memberStatus('n1', { role: 'primary', state: 'streaming' }), up[1]!]),
     ).toHaveLength(1);
   });
 
-  it('names members that wait for a restart', () => {
+  it('is complemented by pendingRestarts(), which names members that need a restart', () => {
     expect(
       pendingRestarts(
         groupStatus('main', [up[0]!, memberStatus('n2', { pendingRestart: ['shared_buffers'] })]),

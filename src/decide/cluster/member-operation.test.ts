@@ -12,7 +12,7 @@ const group = groupStatus('main', [
 it.each([
   ['10.0.0.3:5432', 'h3', 5432],
   ['h3:6000', 'h3', 6000],
-  // Both hosts have this address, and h1 has members already.
+  // h1 and h2 share this address. h2 is chosen because it has no members yet.
   ['127.0.0.1:5440', 'h2', 5440],
 ])('adds a member at %s', (member, host, port) => {
   expect(callFor({ kind: 'add', role: 'replica', member }, group, spec)).toEqual({

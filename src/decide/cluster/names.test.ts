@@ -10,8 +10,8 @@ const main = groupSpec('main', {
 });
 const spec = clusterSpec(['h1', 'h2', 'h3'], [main, groupSpec('other', { n3: ['h1', 'primary'] })]);
 
-describe('names', () => {
-  it('takes the first name that no group uses', () => {
+describe('a new member', () => {
+  it('gets the first name that no group uses', () => {
     expect(nextName(spec)).toBe('n5');
     expect(nextName(spec, ['n5'])).toBe('n6');
     expect(nextName(clusterSpec(['h1'], [groupSpec('main', { n2: ['h1', 'primary'] })]))).toBe(
@@ -19,7 +19,7 @@ describe('names', () => {
     );
   });
 
-  it('takes the host with the fewest members of the group, then overall', () => {
+  it('goes to the host with the fewest members of its group, then with the fewest in total', () => {
     // Each host has one member of main; h1 also has one of the other group.
     expect(nextHost(spec, main)).toBe('h2');
     expect(nextHost(spec, main, ['h2'])).toBe('h3');
@@ -52,7 +52,7 @@ describe('planScale', () => {
     expect(planScale(spec, main, 0, { primary: 'n4', unhealthy: [] }).remove).toEqual(['n2', 'n1']);
   });
 
-  it('removes the unhealthy before the healthy, then from the fullest host', () => {
+  it('removes unhealthy replicas first, then those on the host with the most members', () => {
     expect(planScale(spec, main, 1, { primary: 'n1', unhealthy: ['n2'] }).remove).toEqual(['n2']);
     const full = groupSpec('main', {
       n1: ['h1', 'primary'],

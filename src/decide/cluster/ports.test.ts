@@ -29,7 +29,7 @@ describe('ports', () => {
     expect(wish.hosts['h1']!.port).toBeNull();
   });
 
-  it('are checked for members that are new or have moved', () => {
+  it('must be checked for the members that newMembers() returns: new and moved ones', () => {
     expect(newMembers(base, keepPorts(base, wish)).map((member) => member.member)).toEqual([
       'n2',
       'n3',

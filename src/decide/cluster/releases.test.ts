@@ -10,7 +10,7 @@ test.each([
   ['18.7', '19.0', false],
   ['19beta3', '19.0', false],
   ['20devel', '20devel', false],
-])('%s, then %s: a later minor release is %s', (runs, installed, expected) => {
+])('running %s, installed %s: isLater() is %s', (runs, installed, expected) => {
   expect(isLater(runs, installed)).toBe(expected);
 });
 

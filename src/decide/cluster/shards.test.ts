@@ -14,7 +14,7 @@ function specOf(text: string): ClusterSpec {
   return loaded.spec;
 }
 
-test('a new datanode is like the last one, and adding it again changes nothing', () => {
+test('a new datanode is modelled on the last one; adding it is idempotent and reversible', () => {
   const { text, name } = withDatanode(EXAMPLE, specOf(EXAMPLE), { host: 'pg2' });
   expect(specOf(text).groups['dn4']).toMatchObject({
     commit: 'quorum',
@@ -37,7 +37,7 @@ test('datanodes can be written as a block list', () => {
   expect(specOf(edited).groups['gtm']?.sharding?.datanodes).toEqual(['dn1', 'dn3']);
 });
 
-test('the default coordinators stay when one is added', () => {
+test('adding a coordinator keeps the default coordinators', () => {
   const text = EXAMPLE.replaceAll(/^ +(coordinators|co\d):.*\n/gm, '');
   const edited = withCoordinator(text, specOf(text), {}).text;
   expect(compareSpecs(specOf(text), specOf(edited), null)).toMatchObject([
@@ -58,6 +58,6 @@ test.each([
   ['co2: { host: pg2', 'dn1: { host: pg2', 'cannot be the name of a coordinator'],
   ['co2: { host: pg2', 'co2: { host: pg9', 'there is no host'],
   ['24077', '24072', 'already used'],
-])('%s cannot become %s', (from, to, message) => {
+])('refuses the manifest if "%s" is replaced by "%s"', (from, to, message) => {
   expect(() => specOf(EXAMPLE.replace(from, to))).toThrow(message);
 });

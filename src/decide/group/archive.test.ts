@@ -49,7 +49,7 @@ const said = (patch: Partial<ArchiveReport> = {}): ArchiveReport => ({
   ...patch,
 });
 const names = ({ sources }: ArchiveRecord): string[] => sources.map(({ member }) => member);
-/** Lets `ms` pass in steps of a second, in which all members but the silent ones report. */
+/** Advances the clock by `ms`, and decides once a second. Members report unless they are quiet. */
 function pass(s: Scene, ms: number): ArchiveRecord {
   for (let left = ms; left > 0; left -= 1000) s.decide(Math.min(1000, left));
   return s.record!.archive!;
@@ -74,7 +74,7 @@ describe('the archiving host', () => {
     expect(archiveOf(s)).toMatchObject({ epoch: 2, host: 'h2' });
   });
 
-  it('is chosen in a new group once all members have joined, or after a time limit', () => {
+  it('is chosen after a time limit if a member of a new group has not joined', () => {
     const s = scene();
     s.record!.members['n2']!.joined = false;
     s.report('n2', { streamingFrom: null, ready: false });
@@ -98,7 +98,7 @@ describe('the archiving host', () => {
     s.decide();
     s.archive = null;
     expect(pass(s, HOST_LOST_MS)).toMatchObject({ epoch: 2, host: 'h3', begun: true });
-    // The first host does not take over again.
+    // Archiving does not move back when the agent of h2 returns.
     s.report('n2', {});
     expect(pass(s, 30_000)).toMatchObject({ epoch: 2, host: 'h3' });
   });
@@ -171,7 +171,7 @@ describe('the source of archived WAL', () => {
     expect(names(archiveOf(scene({ source: 'replica' })))).toEqual(['n2', 'n1', 'n3']);
   });
 
-  it('has a slot for the archive, as has every member that may be promoted, until archiving is turned off', () => {
+  it('keeps WAL in a slot on the primary and on each replica, until archiving is turned off', () => {
     const s = scene();
     const { members } = s.decide();
     const slots = (goal: object): string[] => ('slots' in goal ? (goal.slots as string[]) : []);

@@ -3,7 +3,7 @@ import { GROUP } from '../../manifest/defaults.ts';
 import { Scene } from './testing/build.ts';
 import { nextDecisionIn } from './next-decision.ts';
 
-it('the next decision is due when a member will have been silent for long enough, at most a second from now', () => {
+it('the next decision is due when the timeout for a silent member expires, or in one second at the latest', () => {
   const scene = new Scene();
   expect(GROUP.electionTimeoutMs).toBe(2_000);
   const rest = (silence: number): number => {

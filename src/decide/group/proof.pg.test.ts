@@ -7,8 +7,8 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { caughtUp, conninfo, promote } from '../../engine/rewind/testing/pair.ts';
 import { TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
 
-// The settings that pgorbit uses. PostgreSQL 15 reports its position when that has changed, or once
-// a second; 18 also does so whenever streaming starts.
+// The settings that pgorbit uses. A standby of PostgreSQL 15 reports its WAL position when the
+// position changes, or once a second; version 18 also reports it whenever streaming starts.
 const SETTINGS = {
   fsync: 'off',
   wal_keep_size: '1GB',
@@ -25,8 +25,8 @@ async function set(server: TestPostgres, name: string, value: string): Promise<v
 }
 
 /**
- * `primary` was promoted to timeline 2. The two standbys have WAL of timeline 1 from after the
- * fork, in the segment in which timeline 2 begins.
+ * Creates `primary`, which was promoted to timeline 2, and the standbys c and d. Both standbys have
+ * WAL of timeline 1 from after the fork, in the segment in which timeline 2 begins.
  */
 async function forked(
   version: number,
@@ -64,14 +64,14 @@ async function forked(
 const follow = (standby: TestPostgres, primary: TestPostgres, name: string): Promise<void> =>
   set(standby, 'primary_conninfo', `${conninfo(primary)} application_name=${name}`);
 
-/** How often the standby has reached the end of timeline 1, which is before its own position. */
+/** Counts the standby's attempts to stream. Each one ends where timeline 2 forks off. */
 const rounds = (standby: TestPostgres): number =>
   standby.log.split('End of WAL reached on timeline 1').length - 1;
 
 describe.each(suiteVersions(18))(
   'PostgreSQL %i: a standby with WAL from after the fork',
   (version) => {
-    it('acknowledges a commit on the new timeline if its name matches, although it never receives it', async () => {
+    it('acknowledges a commit that it never receives, if synchronous_standby_names lists its name', async () => {
       const { primary, c, d } = await forked(version);
       await set(primary, 'synchronous_standby_names', 'ANY 1 ("c@2", "d@2")');
       const session = await primary.connect();

@@ -1,3 +1,4 @@
+/** A member is proven when its WAL is known to match the primary's. Until then it is MEMBER@0. */
 import { describe, expect, it } from 'vitest';
 import { Scene, down, memberRecord } from './testing/build.ts';
 
@@ -21,7 +22,7 @@ const names = (scene: Scene): (string | undefined)[] =>
   });
 
 describe('after an election', () => {
-  it('members that promised are proven at once, and another one when it reaches the new timeline', () => {
+  it('members that promised are proven at once, the others when they reach the new timeline', () => {
     const scene = elections();
     promise(scene, 'n3', '0/300');
     promise(scene, 'n4', '0/200');
@@ -62,7 +63,7 @@ describe('after an election', () => {
 
 describe('after a promotion in which the new primary has all WAL of the old one', () => {
   it.each(['shared', 'local'] as const)(
-    'a member is proven if and only if it was before: %s storage',
+    'a member is proven if and only if it was proven in the previous term: %s storage',
     (storage) => {
       const scene = new Scene(VOTERS);
       Object.assign(scene.spec, { storage, commit: 'quorum' });

@@ -12,7 +12,7 @@ describe('a quorum', () => {
     expect(synchronousNames([], 'n1', 1)).toBe('');
   });
 
-  it('has every acknowledged commit, and the other members are too few to acknowledge another', () => {
+  it('of promises includes a holder of every acknowledged commit, and prevents further commits', () => {
     const cases = fc.integer({ min: 1, max: 7 }).chain((count) =>
       fc.record({
         voters: fc.constant(names(count)),

@@ -7,7 +7,7 @@ import { isFromRecordedHost, isNews } from './report-filter.ts';
 const report = (patch: Partial<MemberReport>): MemberReport =>
   ({ group: 'main', member: 'n2', state: 'streaming', heardMs: 100, ...patch }) as MemberReport;
 
-it('a growing silence of the upstream counts as a change only once it is long', () => {
+it('the time since the last message from the upstream counts as a change only from 2 s on', () => {
   const differ = (one: Partial<MemberReport>, other: Partial<MemberReport>): boolean =>
     isNews(report(one), report(other));
   expect(differ({ heardMs: 1_900 }, { heardMs: null })).toBe(false);
@@ -17,7 +17,7 @@ it('a growing silence of the upstream counts as a change only once it is long', 
   expect(isNews(null, report({}))).toBe(true);
 });
 
-it('a report counts only if it comes from the host on which the record places the member', () => {
+it('a report is ignored if the record places the member on another host', () => {
   const record = { members: { n2: memberRecord('n2', { host: 'h2' }) } } as unknown as GroupRecord;
   expect(isFromRecordedHost(record, { member: 'n2', host: 'h2' })).toBe(true);
   expect(isFromRecordedHost(record, { member: 'n2', host: 'h1' })).toBe(false);

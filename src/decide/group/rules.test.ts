@@ -12,7 +12,7 @@ const promotion = {
   operation: null,
 };
 const FORCE = { kind: 'promote', group: 'main', member: 'n3', force: true } as const;
-/** The leading agent has never heard from the primary. */
+/** A scene in which the leading agent has no report on the primary. */
 const withoutPrimary = (): Scene => {
   const scene = new Scene();
   delete scene.reports['n1'];
@@ -64,7 +64,7 @@ class Quorum extends Scene {
   }
 }
 
-/** One test for each rule, by its name. The last test checks that none is missing. */
+/** One test for each rule, keyed by the rule's name. A test below checks that none is missing. */
 const TESTS: Record<string, () => void> = {
   created() {
     const scene = new Scene(['n1', 'n2']);
@@ -648,7 +648,7 @@ it('a switchover does not lose failover slots unless it is forced', () => {
 });
 
 describe('a switchover on local storage', () => {
-  /** A switchover to n3 for which the primary is stopping. */
+  /** A switchover to n3, at the step in which the old primary is being stopped. */
   function stopping(voters: string[]): Scene {
     const scene = new Scene();
     scene.spec = { ...scene.spec, storage: 'local', commit: 'quorum' };
@@ -721,7 +721,7 @@ describe('a switchover on local storage', () => {
   });
 });
 
-it('a new standby starts with incarnation 2, so that data which a user provided are rewound first', () => {
+it('a new standby starts with incarnation 2, so that any data supplied by the user are rewound first', () => {
   const scene = new Scene(['n1']);
   scene.spec.members['s1'] = memberSpec('s1', { role: 'standby' });
   expect(scene.decide().members['s1']).toMatchObject({
@@ -733,8 +733,8 @@ it('a new standby starts with incarnation 2, so that data which a user provided 
 
 describe('an election on local storage', () => {
   /**
-   * Without a quorum. n1 has crashed, n2 has promised, and n3, which has more WAL, is to be
-   * removed.
+   * A group with asynchronous commit whose primary n1 has crashed. n2 and n3 have promised. n3 has
+   * more WAL, but is being removed.
    */
   function withLeaver(): Scene {
     const scene = new Scene();
@@ -748,7 +748,7 @@ describe('an election on local storage', () => {
     return scene.report('n1', { goalTerm: 2 });
   }
 
-  it('does not count WAL written after a promotion by hand as the most recent', () => {
+  it('ignores WAL written after a manual promotion when it compares the members', () => {
     const scene = new Quorum().add('n3', 'replica').lose();
     const byHand = (begin: string): PromisedPosition => ({
       timeline: 2,
@@ -779,7 +779,7 @@ describe('an election on local storage', () => {
     expect(scene.lose().record?.promotion?.timeline).toBe(3);
   });
 
-  describe('after the old primary was a candidate and has accepted writes on its own', () => {
+  describe('in which the old primary has accepted writes on a timeline that the record lacks', () => {
     const forks = [{ timeline: 2, begin: '0/200' }];
     /** n3 is being reinitialized, so the election needs n1. */
     function astray(): Quorum {
@@ -813,7 +813,7 @@ describe('an election on local storage', () => {
       expect(scene.wait(2_000).promotion?.phase).toBe('promise');
     });
 
-    it('waits if the old primary has not begun a timeline', () => {
+    it('waits if the old primary wrote on a recorded timeline instead', () => {
       const scene = astray().promise('n2', '0/200').promise('n3', '0/0');
       scene.record!.timelines = forks;
       expect(scene.wait(2_000).promotion?.phase).toBe('promise');
@@ -864,8 +864,8 @@ describe('an election on local storage', () => {
     for (const name of ['l1', 'n3'])
       scene.report(name, { goalTerm: 2, promised: { term: 2, timeline: 2, lsn: '0/200' } });
     scene.report('n3', { pid: null, ready: false });
-    // n3 accepted writes and crashed without having reported it. Then n2 was tried, which could not
-    // stream that WAL.
+    // History: n3 was promoted, accepted writes, and crashed before reporting its promotion. The
+    // next candidate, n2, failed because it could not stream that WAL.
     Object.assign(scene.record!.promotion!, {
       attempts: 2,
       predecessors: ['n3', 'n2'].map((member) => ({ member, host: 'h1' })),
@@ -928,7 +928,7 @@ describe('goals', () => {
 });
 
 describe('a request', () => {
-  it('is refused while an operation is in progress, except that it cancels a patient reclone', () => {
+  it('is refused during another operation, but cancels a background reclone', () => {
     const scene = new Scene();
     scene.ask({ kind: 'restart', group: 'main', members: null });
     expect(() => scene.ask({ kind: 'switchover', group: 'main', to: null })).toThrow(

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { down, Scene } from './testing/build.ts';
 
-/** s1 is a standby of the group n1, n2; `source` is its source in the manifest. */
+/** A group of n1, n2 and the standby s1, which the manifest tells to stream from `source`. */
 function withStandby(source: string | null, joined = true): Scene {
   const scene = new Scene(['n1', 'n2']).add('s1', 'standby', source);
   scene.member('s1').joined = joined;
@@ -23,7 +23,7 @@ describe("a standby's source", () => {
   });
 
   it.each(['n2', 'replica'])(
-    'is %s from the start for a standby without data, and only the source has a slot for it',
+    'serves a new standby at once, and is the only member with a slot for it (source: %s)',
     (source) => {
       const scene = withStandby(source, false);
       scene.decide();
@@ -52,19 +52,19 @@ describe("a standby's source", () => {
     expect(upstreamOf(scene)).toBe('n2');
   });
 
-  it('is the primary if the named member has been promoted', () => {
+  it('is the primary if the manifest names the member that is the primary', () => {
     const scene = withStandby('n1');
     scene.decide();
     expect(upstreamOf(scene)).toBe('n1');
   });
 
-  /** s1 is at 0/100, and the logger's WAL begins at `oldest`. */
+  /** The source of s1 is the logger l1, whose WAL begins at `oldest`. s1 is at 0/100. */
   function withLogger(oldest: string | null, joined = true): Scene {
     const scene = withStandby('logger', joined).add('l1', 'logger');
     return scene.report('l1', { inRecovery: null, streamingFrom: 'x:1', oldest });
   }
 
-  it('that is a logger is used only after the data were copied from a replica, while the primary provides the WAL', () => {
+  it('becomes the logger only after the standby has copied a replica and streamed from the primary', () => {
     const scene = withLogger('0/100', false);
     scene.report('s1', { ...down(false), timeline: null, lsn: null, received: null });
     scene.decide();
@@ -95,7 +95,7 @@ describe("a standby's source", () => {
     expect(upstreamOf(scene)).toBe('n1');
   });
 
-  it('that is a logger is kept while the standby restarts, and replaced once the logger has purged WAL that the standby needs', () => {
+  it('remains the logger while the standby restarts, but not once the logger has purged needed WAL', () => {
     const scene = withLogger('0/80');
     scene.wait(11_000);
     expect(upstreamOf(scene)).toBe('l1');
@@ -109,7 +109,7 @@ describe("a standby's source", () => {
     expect(upstreamOf(scene)).toBe('n1');
   });
 
-  it('is never a member that follows the standby', () => {
+  it('is the primary for one of two standbys that name each other', () => {
     const scene = withStandby('s2', false).add('s2', 'standby', 's1');
     scene.report('s2', { inRecovery: true, streamingFrom: 'x:1' });
     scene.decide();
@@ -119,11 +119,11 @@ describe("a standby's source", () => {
     );
   });
 
-  it('does not matter for a requested reclone, which works in any state of the standby', () => {
+  it('is copied again on a request to reclone the standby by name, even if the standby has failed', () => {
     const scene = withStandby(null);
     scene.report('s1', { ...down(false), state: 'failed' });
     scene.ask({ kind: 'reclone', group: 'main', members: ['s1'], drainMs: 0 });
-    // Data that may be damaged are copied: a rewind would keep the files that seem unchanged.
+    // The data may be damaged, so they are replaced: a rewind would keep files that seem unchanged.
     expect(scene.decide().members['s1']).toMatchObject({
       incarnation: 2,
       joined: false,
@@ -143,7 +143,7 @@ describe("a standby's source", () => {
     expect(all.record!.operation).toMatchObject({ left: ['n2'] });
   });
 
-  it('need not be the primary, so a standby that the primary does not see is not reinitialized', () => {
+  it('can be a replica: the standby is not reinitialized just because the primary does not list it', () => {
     const scene = withStandby('n2', false);
     scene.decide();
     scene.cascades['s1'] = 'n2';

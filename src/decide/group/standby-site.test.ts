@@ -23,7 +23,7 @@ const view = (patch: Partial<SiteView> = {}): SiteView => ({
   ...patch,
 });
 
-/** n1 is the leader on a standby site, and all members stream. */
+/** A standby site on which all members stream. n1 is the leader: it follows the other site. */
 function standby(patch: Partial<SiteView> = {}): Scene {
   const scene = new Scene();
   scene.site = view({ handedOver: true, ...patch });
@@ -79,7 +79,7 @@ describe('a group on a standby site', () => {
     });
   });
 
-  test('never promotes a member when another one fails', () => {
+  test('replaces a failed leader without promoting any member', () => {
     const scene = standby();
     scene.report('n1', { ...down(false), goalTerm: 2 });
     expect(scene.wait(2_000)).toMatchObject({ primary: 'n1', promotion: null });
@@ -92,7 +92,7 @@ describe('a group on a standby site', () => {
     expect(scene.member('n2').goal).toMatchObject({ upstream: { site: 'b' }, name: 'site:a' });
   });
 
-  test('replaces a leader that no member hears from, but not one whose agent alone is silent', () => {
+  test('replaces a leader with a silent agent only if no member streams from it', () => {
     const scene = standby();
     scene.quiet('n1');
     expect(scene.decide(3_000).primary).toBe('n1');
@@ -106,7 +106,7 @@ describe('a group on a standby site', () => {
     expect(scene.wait(60_000).primary).toBe('n1');
   });
 
-  test('reinitializes a leader that does not stream for long, but only while the other site has a primary', () => {
+  test('reinitializes a leader that has not streamed for 30 s, but only while the other site has a primary', () => {
     const scene = standby();
     scene.report('n1', { streamingFrom: null });
     scene.site = view({ upstream: upstream({ writable: false }) });
@@ -145,7 +145,7 @@ describe('a group on a standby site', () => {
 });
 
 describe('a group whose site becomes the standby site', () => {
-  test('is not created before its site is the primary one', () => {
+  test('postpones a pending initdb until the site is the primary site again', () => {
     const scene = new Scene(['n1']);
     scene.record = { ...scene.record!, systemIdentifier: null, primary: null, term: 0 };
     scene.site = view({ upstream: null });
@@ -173,7 +173,7 @@ describe('a group whose site becomes the standby site', () => {
     });
   });
 
-  test('without a hand-over, stops members that may have accepted writes, and rewinds them once the other site has a primary', () => {
+  test('stops its primary if there was no hand-over, and rewinds it once the other site has a primary', () => {
     const scene = new Scene();
     scene.site = view({ upstream: upstream({ writable: false }) });
     scene.decide();
@@ -246,7 +246,7 @@ describe('a group whose site becomes the primary site', () => {
       ...patch,
     });
 
-  test('promotes its leader on a timeline with a number of this site, higher than all on both sites', () => {
+  test("promotes its leader on a timeline that is new to both sites and has this site's parity", () => {
     const scene = standby();
     scene.site = taking({ upstream: upstream({ newest: 5 }) });
     expect(scene.decide()).toMatchObject({
@@ -270,7 +270,7 @@ describe('a group whose site becomes the primary site', () => {
     expect(scene.decide()).toMatchObject({ promotion: { candidate: 'n2' } });
   });
 
-  test('needs no election on local storage if one member is known to have all WAL; if that one fails, only members with all WAL can be elected', () => {
+  test('promotes a member that has all WAL without an election; a later election also requires all WAL', () => {
     const scene = standby();
     scene.spec = { ...scene.spec, storage: 'local', volume: null };
     scene.site = taking();
@@ -295,7 +295,7 @@ describe('a group whose site becomes the primary site', () => {
     });
   });
 
-  test('starts with all voters that keep up after a hand-over, and without voters after a forced promotion', () => {
+  test('starts with its streaming members as voters after a hand-over, but with none after a forced promotion', () => {
     for (const end of [{ timeline: 1, lsn: '0/100' }, null]) {
       const scene = standby();
       scene.spec = { ...scene.spec, storage: 'local', volume: null, commit: 'quorum' };
@@ -315,13 +315,13 @@ describe('a group whose site becomes the primary site', () => {
     expect(scene.decide()).toMatchObject({ promotion: { phase: 'promise', atLeast: null } });
   });
 
-  test('is promoted as well after the sites were separated', () => {
+  test('also promotes its leader when the site is detached', () => {
     const scene = standby();
     scene.site = null;
     expect(scene.decide()).toMatchObject({ promotion: { candidate: 'n1' } });
   });
 
-  test('uses only timelines of its own site for failovers, also on shared storage', () => {
+  test("uses only timeline numbers with this site's parity for failovers, also on shared storage", () => {
     const scene = new Scene();
     scene.site = view({ role: 'primary', side: 1 });
     scene.report('n1', down(false));

@@ -51,7 +51,7 @@ describe('the primary site', () => {
     }
   });
 
-  test('hands over step by step, and stores its new role together with the ends of its WAL', () => {
+  test("hands over in steps, and records its standby role together with each group's end of WAL", () => {
     const begun = site('primary', { handOver: handOver({ step: 'checkpoint' }) });
     expect(decide(begun, null).document).toBe(begun);
     const stopping = decide(begun, null, { main: facts('checkpointed') }).document!;
@@ -90,7 +90,7 @@ describe('the primary site', () => {
     ).toMatchObject({ handOver: null, note: expect.stringMatching(/did not stop within 60 s/) });
   });
 
-  test('detaches itself when the other site says that it is detached, and only then', () => {
+  test('detaches itself when the other site has detached, which a standby site does not do', () => {
     expect(decide(site('primary'), answer(null)).document).toBeNull();
     const own = site('standby');
     expect(decide(own, answer(null)).document).toBe(own);
@@ -131,7 +131,7 @@ describe('the standby site', () => {
       expect(decide(own, of, all).document).toBe(own);
   });
 
-  test('becomes the primary site again only if the other site has declined this very hand-over', () => {
+  test('becomes the primary site again only if the other site has declined the pending hand-over', () => {
     const own = site('standby', { side: 1, handOver: handOver({ step: 'done', ends }) });
     for (const of of [
       answer({ epoch: 2 }),
@@ -180,14 +180,14 @@ describe('a user', () => {
     ['is not a standby', answer({ role: 'primary', epoch: 0 }), /not a standby site/],
     ['has a group that does not stream', answer({}, { streaming: false }), /does not stream/],
     ['lacks a group', { ...answer({}), groups: {} }, /has no group main/],
-  ])('is refused a switchover if the other site %s', (_why, of, message) => {
+  ])('cannot switch over if the other site %s', (_why, of, message) => {
     expect(() => switchover(ask(site('primary'), of), 'shop-b')).toThrow(message);
   });
 
   test.each([
     ['is far ahead of the other site', facts('ready', '0/4000000'), /lags by 64 MB/],
     ['has no primary', facts('unknown'), /no running primary/],
-  ])('is refused a switchover if a group %s', (_why, group, message) => {
+  ])('cannot switch over if a group %s', (_why, group, message) => {
     expect(() => switchover(ask(site('primary'), answer({}), group), 'shop-b')).toThrow(message);
   });
 

@@ -13,7 +13,7 @@ const MOST = EVERYTHING ? 300_000 : 6_000;
 const accepts = (world: World, name: Name): boolean =>
   world[name].server === 'writing' || world[name].server === 'checkpointed';
 
-/** The safety rule that this step violates, or null. */
+/** Returns the safety rule that the step from `before` to `world` violates, or null. */
 function violation(world: World, before: World): string | null {
   const both = accepts(world, 'a') && accepts(world, 'b');
   if (
@@ -194,7 +194,7 @@ test.each([[0], [2]])(
       }),
       { numRuns: EVERYTHING ? 20_000 : 500, endOnFailure: true },
     );
-    // The walks contain successful switchovers.
+    // Make sure that the walks were long enough to change the epoch more than once.
     expect(changes).toBeGreaterThan(2);
   },
   300_000,

@@ -14,7 +14,7 @@ const heard = (scene: Scene, role: 'primary' | 'standby', at: number): Heard => 
   answer: answer({ role }, answerOf(scene)),
 });
 
-describe('the answer about a group', () => {
+describe('what a site tells the other site about a group', () => {
   test('names the leader and says whether it accepts writes', () => {
     expect(answerOf(new Scene())).toMatchObject({
       systemIdentifier: '7',
@@ -86,10 +86,10 @@ describe('the state of a group during a hand-over', () => {
   });
 });
 
-describe('what the decision about a group knows about the sites', () => {
+describe("siteView(), the input about sites for a group's decision", () => {
   const scene = new Scene();
 
-  test('a standby site follows the other site only if that is the primary site and has answered recently', () => {
+  test('the upstream is writable only if the other site is the primary site and has answered recently', () => {
     const of = (role: 'primary' | 'standby', at: number) =>
       siteView('main', 'shop', site('standby'), heard(scene, role, at), 10_000);
     expect(of('primary', 9_000)).toMatchObject({
@@ -114,7 +114,7 @@ describe('what the decision about a group knows about the sites', () => {
     expect(siteView('main', 'shop', site('standby'), null, 10_000).upstream).toBeNull();
   });
 
-  test('the other site has a slot here as long as it may need WAL from this one', () => {
+  test('a site keeps a slot for the other site as long as that site may need its WAL', () => {
     const viewOf = (own: SiteDocument) => siteView('main', 'shop', own, null, 0);
     const ends = { main: { timeline: 1, lsn: '0/1' } };
     const handOver = { epoch: 2, to: 'id-b', step: 'stop' as const, ends: {} };

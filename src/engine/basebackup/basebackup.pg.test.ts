@@ -129,7 +129,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   });
   afterAll(() => server.destroy());
 
-  it('a copy made during writes can start, and has everything that was committed before it', async () => {
+  it('a server starts from a copy taken under load, and has every commit from before the copy', async () => {
     const load = await startLoad(server, 2);
     while (load.acknowledged() < 50) await sleep(20);
     const before = load.numbers();
@@ -252,7 +252,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     await expect(baseBackup(options(server.port, { signal: stopped.signal }))).rejects.toBe(reason);
   });
 
-  it('contains the files of tablespaces, wherever the source keeps them', async () => {
+  it('copies both external and in-place tablespaces into the data directory', async () => {
     const space = join(scratch(cleanup), 'fast');
     mkdirSync(space);
     if (owner) chownSync(space, owner.uid, owner.gid);

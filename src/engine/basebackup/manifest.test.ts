@@ -65,7 +65,7 @@ it('writes a manifest and reads it back', () => {
   expect(one).toEqual(manifest([ONE.replace('9F1c', '9f1c')]));
 });
 
-it('detects every changed byte', () => {
+it('detects a changed byte in any part of the manifest', () => {
   const bytes = manifest([ONE]);
   for (let at = 0; at < bytes.length; at += 7) {
     const changed = Buffer.from(bytes);

@@ -66,7 +66,7 @@ function read(bytes: Buffer, lengths = [bytes.length || 1]): [string, string, st
 }
 
 describe('TarReader', () => {
-  it('gives the same result for any division of the stream', () => {
+  it('gives the same result however the stream is split into chunks', () => {
     const file = fc.record({
       name: fc.stringMatching(/^[a-z]{1,20}(\/[0-9]{1,20}){0,3}$/),
       content: fc.uint8Array({ maxLength: 1500 }).map((bytes) => Buffer.from(bytes)),
@@ -104,7 +104,7 @@ describe('TarReader', () => {
     },
   );
 
-  it('refuses an archive that is truncated at any byte', () => {
+  it('refuses an archive that is truncated in a header, a file, the padding or the end marker', () => {
     const whole = archive([{ name: 'a', content: Buffer.from('hello') }]);
     for (const length of [100, 512, 514, 517, 1000, 1024, 1536])
       expect(() => read(whole.subarray(0, length)), `${length}`).toThrow('it is incomplete');

@@ -40,7 +40,7 @@ describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
     await expectSame(old, next);
   });
 
-  it('loses an incomplete record at the end of a segment that no other member has', async () => {
+  it('has its WAL truncated if it diverged only by an incomplete record at the end of a segment', async () => {
     const { old, next } = await started(version);
     await caughtUp(old, next);
     await next.stop();
@@ -65,7 +65,7 @@ describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
   });
 
   it.each([{ wal: 'kept' }, { wal: 'gone' }])(
-    'uses an older checkpoint, or lets the new primary make one, if the new primary had not flushed its changes (WAL $wal)',
+    'is rewound although the new primary has not flushed the common changes: from an older checkpoint if its WAL is kept, otherwise after a new one (WAL $wal)',
     async ({ wal }) => {
       const sizes =
         wal === 'kept'
@@ -78,8 +78,8 @@ describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
         await caughtUp(old, next);
         await old.value('checkpoint');
       }
-      // The standby has these updates only in memory. The old primary's checkpoint comes after
-      // them.
+      // The standby has the following changes only in shared buffers, although they precede the old
+      // primary's last checkpoint.
       await old.value(
         'create table lagging as select g as id, 0 as n from generate_series(1, 500) g',
       );
@@ -106,7 +106,7 @@ describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
   );
 
   longTest(
-    'starts at its own restartpoint if it was a standby that was ahead of the promoted one',
+    'is rewound if it was a standby that had replayed more WAL than the promoted standby',
     async () => {
       const { old, next } = await started(version);
       await caughtUp(old, next);
@@ -140,7 +140,7 @@ describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
     },
   );
 
-  it('gets back the changed, dropped and new tablespaces of the primary', async () => {
+  it("has the new primary's tablespaces after a rewind, whichever side changed, dropped or created them", async () => {
     const { old, next } = await started(version);
     const create = async (on: TestPostgres, name: string): Promise<void> => {
       await on.value(`create tablespace ${name} location ''`);
@@ -168,7 +168,7 @@ describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
     );
   });
 
-  longTest('can follow a primary on an older timeline, or on a different newer one', async () => {
+  longTest('can be rewound to an older timeline, and to one whose number is reused', async () => {
     const { old, next } = await started(version);
     await caughtUp(old, next);
     await promote(next);

@@ -23,7 +23,7 @@ describe('rewoundControl', () => {
     [1800, 292],
     [1905, 308],
   ])(
-    "converts the source's control file of format %i to one in recovery up to the given end",
+    "marks the source's control file (format %i) as in recovery, and sets minRecoveryPoint",
     (version, crcAt) => {
       const source = Buffer.alloc(8192);
       source.writeUInt32LE(version, 8);
@@ -47,7 +47,7 @@ describe('rewoundControl', () => {
 });
 
 describe('keepsWalFile', () => {
-  // Timeline 1 forked at 0/2800000, and timeline 2 at 0/5800000. The member is rewound to 0/4800000
+  // Timeline 1 ends at 0/2800000, and timeline 2 at 0/5800000. The member is rewound to 0/4800000
   // on timeline 2.
   const history = {
     timeline: 3,

@@ -108,7 +108,7 @@ describe('the plan for other files', () => {
     ).toEqual([{ path: 'postgresql.conf', size: 1 }]);
   });
 
-  it('removes files that every start creates again, and does not copy them', () => {
+  it('removes temporary and runtime files, and does not copy them from the source', () => {
     const made = {
       'postmaster.pid': 1,
       backup_manifest: 1,

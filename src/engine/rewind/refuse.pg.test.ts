@@ -42,7 +42,7 @@ async function refused(target: TestPostgres, source: TestPostgres): Promise<stri
   return `${code}: ${message}`;
 }
 
-/** Like refused(), while the target's control file is changed and has a matching checksum. */
+/** Calls refused() with `change` temporarily applied to the target's pg_control and its CRC. */
 async function refusedWith(
   target: TestPostgres,
   source: TestPostgres,

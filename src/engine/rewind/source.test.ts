@@ -16,7 +16,7 @@ describe('RewindSource', () => {
     ['0/2002000', '0/2002000'],
     ['0/2000130', '0/2000130'],
   ])(
-    'with the insert position %s has written up to %s, because a page header is not a record',
+    'converts the insert position %s to the end of WAL %s, excluding a trailing page header',
     async (inserts, end) => {
       expect(formatLsn(await answering([{ lsn: inserts }]).insertEnd(1 << 24))).toBe(end);
     },

@@ -50,7 +50,7 @@ describe('the configuration of an archiver', () => {
     expect(fileOn('h1', { record: undefined, spec: undefined })).toBe(null);
   });
 
-  it('needs a restart only for another repository or epoch', () => {
+  it('restarts the archiver when the repository or epoch changes, but not for other settings', () => {
     expect(archiverStep(file(), null, false)).toBe('start');
     expect(archiverStep(file(), file(), true)).toBe(null);
     expect(archiverStep(file({ flushMs: 1, make: false }), file(), true)).toBe('write');
@@ -104,7 +104,7 @@ const report = (patch: Partial<ReportInput> = {}): ArchiveReport =>
   });
 
 describe('the report of an archiver', () => {
-  it('shows its position and its lag', () => {
+  it('shows the archived position and the lag', () => {
     expect(report()).toMatchObject({
       state: 'streaming',
       epoch: 1,
@@ -119,12 +119,12 @@ describe('the report of an archiver', () => {
     expect(report({ status: status({ currentAt: null }) })).toMatchObject({ behindMs: null });
   });
 
-  it('shows that it is not running, and its last position', () => {
+  it('shows the last position while the archiver is not running', () => {
     expect(
       report({ pid: null, now: 20_000, error: { code: 'permission', message: 'no' } }),
     ).toMatchObject({ state: 'stopped', lsn: '0/100', behindMs: 11_000, error: { message: 'no' } });
     expect(report({ pid: 8 })).toMatchObject({ state: 'starting' });
-    // The position from an earlier epoch does not apply to this repository.
+    // A position from an earlier epoch is ignored, because it may belong to another repository.
     expect(report({ epoch: 2, pid: 8 })).toMatchObject({
       state: 'starting',
       epoch: 2,
@@ -133,7 +133,7 @@ describe('the report of an archiver', () => {
     });
   });
 
-  it('shows that it hangs', () => {
+  it('has an error if the archiver has stopped updating its status', () => {
     expect(report({ now: 30_000 })).toMatchObject({
       state: 'waiting',
       error: { message: 'the archiver (process 7) has not reported for 20 s' },
@@ -144,7 +144,7 @@ describe('the report of an archiver', () => {
 describe('the events of an archiver', () => {
   const error = { code: 'volume-full', message: 'no room' } as const;
 
-  it('report each stream once, lasting errors, and the recovery from them', () => {
+  it('report the start of streaming, a persistent error, and the recovery, once each', () => {
     const reported = new ArchiveEvents();
     const kinds = (one: ArchiveReport, now: number): string[] =>
       reported.next(one, '/srv/wal', now).map(({ kind }) => kind);

@@ -38,7 +38,7 @@ async function primary(): Promise<TestPostgres> {
   });
   await server.value(`create role replicator login replication password '${PASSWORD}'`);
   await server.value(`select pg_create_physical_replication_slot('pgorbit_l1', true)`);
-  // A logger with a password refuses an upstream that does not ask for it.
+  // The server must require the password, or the logger refuses to stream from it.
   const hba = join(server.data, 'pg_hba.conf');
   const before = readFileSync(hba, 'utf8');
   writeFileSync(hba, `host replication replicator 127.0.0.1/32 scram-sha-256\n${before}`);
@@ -181,7 +181,7 @@ describe('a logger that an agent runs', () => {
     const load = await startLoad(server, 4);
     await until('commits are acknowledged', () => load.acknowledged() > 50);
 
-    // The logger is killed under load.
+    // Kill the logger under load. The agent must restart it.
     const { pid } = scene.runner.report();
     process.kill(pid!, 'SIGKILL');
     await scene.until(
@@ -192,7 +192,7 @@ describe('a logger that an agent runs', () => {
     await until('commits go on', () => load.acknowledged() > so + 50);
     expect(scene.events.some((event) => event.startsWith('logger-ended'))).toBe(true);
 
-    // The agent restarts.
+    // Restart the agent. The logger must keep running, and the new agent must adopt it.
     const before = scene.runner.report().pid;
     await scene.leave();
     const then = load.acknowledged();
@@ -214,7 +214,8 @@ describe('a logger that an agent runs', () => {
     const acknowledged = await load.ended;
     expect(promised).toMatchObject({ term: 2, timeline: 1 });
 
-    // A promise survives a crash, although incomplete or unflushed WAL may move its position.
+    // The promised term survives a crash. The reported WAL position may differ afterwards, because
+    // the end of the WAL may have been incomplete or unflushed.
     process.kill(scene.runner.report().pid!, 'SIGKILL');
     await scene.until(
       'it promises again',
@@ -288,7 +289,7 @@ describe('a logger that an agent runs', () => {
     );
     const end = await server.flushed();
     await scene.until('it has all', (report) => report.lsn !== null && parseLsn(report.lsn) >= end);
-    expect((await control.status()).oldest).toBe(oldest); // nobody has said yet what is needed
+    expect((await control.status()).oldest).toBe(oldest); // nothing is purged before setHolds()
     scene.runner.setHolds([formatLsn(middle)]);
     await until(
       'what nobody needs goes',
@@ -299,14 +300,15 @@ describe('a logger that an agent runs', () => {
     await until('the rest goes', async () => parseLsn((await control.status()).oldest!) > middle);
     expect(scene.runner.report().pid).toBe(pid);
 
-    // A requested restart.
+    // The logger restarts when the counter in its record increases.
     scene.obey({ record: { ...scene.orders.record, restarts: 2 } });
     await scene.until(
       'it restarts',
       (report) => report.restarts === 2 && report.pid !== pid && report.streamingFrom !== null,
     );
 
-    // A reinitialized logger starts at the current WAL, and keeps the old until it streams.
+    // A reinitialized logger starts at the current position. Its old WAL is deleted once it
+    // streams.
     scene.obey({ record: { ...scene.orders.record, incarnation: 2 } });
     await scene.until(
       'it starts again',

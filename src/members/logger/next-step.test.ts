@@ -96,7 +96,7 @@ describe('the next step of a logger', () => {
     expect(next(kind, patch)).toEqual(step);
   });
 
-  it.each<Goal['kind']>(['create', 'primary', 'promote'])('refuses to %s', (kind) => {
+  it.each<Goal['kind']>(['create', 'primary', 'promote'])('refuses the goal %s', (kind) => {
     expect(next(kind)).toMatchObject({ do: 'nothing', reached: false, error: { code: 'unsafe' } });
   });
 
@@ -109,7 +109,7 @@ describe('the next step of a logger', () => {
     }
   });
 
-  it('makes no promise without its WAL, which is an error only for a voter', () => {
+  it('makes no promise if its WAL is lost, and reports an error only if it had joined the group', () => {
     for (const lost of [
       { data: null },
       { data: { incarnation: 1, empty: false } },

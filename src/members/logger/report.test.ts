@@ -94,7 +94,7 @@ describe('the report of a logger', () => {
     });
   });
 
-  it('without an upstream has the term of its WAL, or else the promised term', () => {
+  it('has the term of its WAL if there is no upstream, and the promised term if there is no WAL either', () => {
     expect(reportOf(input({ status: { ...status, upstream: null } }))).toMatchObject({
       term: 2,
       streamingFrom: null,

@@ -28,7 +28,7 @@ describe("a logger's configuration", () => {
     expect(tunablesOf({ ...GROUP.logger, sendTimeoutMs: 1000 }).keepaliveMs).toBe(250);
   });
 
-  it('holds no password, and the same verifier every time', () => {
+  it('contains a reproducible SCRAM verifier instead of the password', () => {
     expect(JSON.stringify(file)).not.toContain('secret');
     expect(parseVerifier(users['replicator']!).salt).toHaveLength(16);
     expect(verifierOf({ user: 'replicator', password: 'secret' }, 'shop/main/l1')).toEqual(users);
@@ -37,7 +37,7 @@ describe("a logger's configuration", () => {
     );
   });
 
-  it('knows which changes need a restart', () => {
+  it('needs a restart for a new port or password, but not for limits or certificates', () => {
     expect(compareSettings(file, { ...file, dir: '/elsewhere' })).toBe('same');
     expect(
       compareSettings(

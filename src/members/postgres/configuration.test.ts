@@ -49,7 +49,7 @@ describe('configurationOf', () => {
     expect(setting('cluster_name')).toBe('n2');
   });
 
-  it('keeps the password out of the setting, which others may read', () => {
+  it('keeps the password out of primary_conninfo, which other roles may read', () => {
     const conninfo = setting('primary_conninfo');
     expect(conninfo).toContain("passfile='/home/replication.pass'");
     expect(conninfo).not.toContain('password');
@@ -77,7 +77,7 @@ describe('configurationOf', () => {
     expect(setting('ssl', { tls, settings: { ssl: 'off' } })).toBe('off');
   });
 
-  it('lets only the primary of a quorum group acknowledge commits', () => {
+  it('blocks commits on members of a quorum group that are not the primary', () => {
     const names = (goal: Goal) => setting('synchronous_standby_names', { quorum: true, goal });
     for (const goal of [follow, { kind: 'promise' } as const])
       expect(names(goal)).toBe('ANY 1 ("nobody@0")');
@@ -86,7 +86,7 @@ describe('configurationOf', () => {
     expect(setting('synchronous_standby_names')).toBe('');
   });
 
-  it('already has the settings of a primary for the likely winner of an election', () => {
+  it('configures the likely winner of an election as for its promotion', () => {
     const names = { synchronousNames: 'ANY 1 ("n1@2")', slots: ['pgorbit_n1'] };
     const text = (goal: Goal): string =>
       configurationOf(input({ quorum: true, settings: { wal_level: 'logical' }, goal }));
@@ -95,7 +95,7 @@ describe('configurationOf', () => {
     );
   });
 
-  it('synchronizes logical slots to standbys if such slots are possible', () => {
+  it('synchronizes logical slots to standbys with wal_level = logical, from PostgreSQL 17 on', () => {
     const logical = { settings: { wal_level: 'logical' } };
     expect(setting('sync_replication_slots')).toBeNull();
     expect(setting('sync_replication_slots', { ...logical, major: 16 })).toBeNull();
@@ -119,7 +119,7 @@ describe('configurationOf', () => {
       expect(setting('restore_command', { goal })).toBe('/home/restore.sh');
   });
 
-  it('lets no reader hold up a promotion', () => {
+  it('sets the standby delay to 0 for a promotion, so that queries cannot delay it', () => {
     const settings = { max_standby_streaming_delay: '-1' };
     expect(setting('max_standby_streaming_delay', { settings, goal: promote })).toBe('0');
     expect(setting('max_standby_streaming_delay', { settings })).toBe('-1');

@@ -27,14 +27,14 @@ describe('detachmentFrom', () => {
     dir: join(homeDir, 'storage'),
   });
 
-  it('is null without a record, and unfinished while the data have the old marker', async () => {
+  it("is null without detached.json, and unfinished while the data have the old cluster's marker", async () => {
     await marked('old');
     expect(await detachmentFrom(place())).toBe(null);
     await writeDetachment(homeDir, DETACHED);
     expect(await detachmentFrom(place())).toEqual(DETACHED);
   });
 
-  it('completes the record if the agent was killed after writing the new marker', async () => {
+  it('marks the detachment as done if the agent was killed after writing the new marker', async () => {
     await marked('new');
     await writeDetachment(homeDir, DETACHED);
     expect(await detachmentFrom(place())).toEqual({ ...DETACHED, done: true });

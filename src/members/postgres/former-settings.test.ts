@@ -5,7 +5,7 @@ import { formerSettings } from './former-settings.ts';
 const refusal = { code: 'postgres-failed', message: 'x' } as const;
 const former = { max_connections: '100', wal_level: 'logical' };
 
-test('a server that does not start with changed settings gets their former values', () => {
+test('falls back to the former settings if the server does not start with the new ones', () => {
   expect(formerSettings(refusal, former, null)).toEqual(former);
   expect(formerSettings(refusal, {}, null), 'nothing has changed').toBeNull();
   expect(formerSettings({ ...refusal, code: 'volume-full' }, former, null)).toBeNull();

@@ -29,7 +29,7 @@ const environment = {
   progressed: () => undefined,
 } as unknown as MemberEnvironment;
 
-it('leaves no process of a server that exits during a query', async () => {
+it('reports no process for a server that exits while the agent queries it', async () => {
   await createData(place);
   let end = (): void => undefined;
   const exited = new Promise<void>((resolve) => (end = resolve));
@@ -119,7 +119,7 @@ describe('a member that is being removed', () => {
     expect(await member.facts()).toMatchObject({ data: null, debris: false, aside: false });
     member.orders = ordersFor('n2', GOAL.follow);
     expect(await member.facts()).toMatchObject({ data: { incarnation: 1 } });
-    // The host now knows of the new member, so a removal concerns these files.
+    // Having had orders for the new member, the agent applies a further removal to the new data.
     member.orders = ordersFor('n2', { kind: 'remove' });
     expect(await member.facts()).toMatchObject({ data: { incarnation: 1 } });
   });

@@ -123,7 +123,7 @@ function* everything(): Generator<Facts> {
           }
 }
 
-/** The facts with which each goal may be refused. */
+/** For each goal: whether refusing it with this error is legitimate, given these facts. */
 const REFUSALS: Partial<Record<Goal['kind'], (facts: Facts, error: string) => boolean>> = {
   // A new database system is never created from a standby's data.
   create: ({ data }, error) => error === 'unsafe' && data?.standbySignal === true,
@@ -213,16 +213,13 @@ describe('from any state of a member', () => {
     },
   );
 
-  it.each(GOALS)(
-    'no step towards $kind deletes, moves, starts or accepts writes where it may not',
-    (goal) => {
-      const steps = [...everything()].map((start) => ({
-        start,
-        step: nextStep({ goal, member, term: TERM, facts: start }),
-      }));
-      expect(steps.filter(({ start, step }) => !allowed(goal, start, step))).toEqual([]);
-    },
-  );
+  it.each(GOALS)('no step towards the goal $kind is unsafe', (goal) => {
+    const steps = [...everything()].map((start) => ({
+      start,
+      step: nextStep({ goal, member, term: TERM, facts: start }),
+    }));
+    expect(steps.filter(({ start, step }) => !allowed(goal, start, step))).toEqual([]);
+  });
 });
 
 const WAIT: Step = { do: 'nothing', reached: false };
@@ -257,7 +254,7 @@ describe('the next step', () => {
     for (const goal of GOALS) expect(next(goal.kind, { current: false })).toEqual(WAIT);
   });
 
-  it('promises once a term, and never while it accepts writes or is about to follow', () => {
+  it('promises once per term, and never while the server is starting or may accept writes', () => {
     expect(next('promise', RECOVERING)).toEqual({ do: 'promise' });
     expect(next('promise')).toEqual(STOP_NOW);
     expect(
@@ -294,7 +291,7 @@ describe('the next step', () => {
     expect(renewed('copy')).toEqual({ do: 'set-aside' });
   });
 
-  it('starts a primary whose data a user has turned into a standby', () => {
+  it('restarts the primary as a primary if a user has added standby.signal', () => {
     const stopped = { data: standby, ...DOWN, startedFor: 2 };
     expect(next('primary', stopped)).toEqual(START);
     expect(next('primary', RECOVERING)).toEqual(STOP);
@@ -317,7 +314,7 @@ describe('the next step', () => {
     );
   });
 
-  it('never lets a member follow after it has accepted writes on its own', () => {
+  it('never lets a member follow with data on which it has accepted writes without being the primary', () => {
     expect(next('follow')).toEqual({ do: 'stop', mode: 'fast', astray: true });
     const stopped = { ...DOWN, astray: true };
     expect(next('follow', stopped)).toEqual(WAIT);
@@ -349,7 +346,7 @@ describe('the next step', () => {
     ]);
   });
 
-  it('removes data that were set aside together with the member', () => {
+  it('includes data that were set aside when it removes a member', () => {
     expect(next('remove', { data: null, process: 'none', aside: true })).toEqual({ do: 'remove' });
     expect(next('remove', { data: null, process: 'none' })).toEqual(REACHED);
   });

@@ -5,7 +5,7 @@ import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
 import { settingsInForce } from './observe.ts';
 
 test.each(Object.keys(VERSIONS).map(Number))(
-  'PostgreSQL %i: a removed setting that needs a restart is no error in a file',
+  'PostgreSQL %i: removing max_wal_senders is reported as a pending restart, not as an error',
   async (version) => {
     const server = await TestPostgres.create(version, { settings: { max_wal_senders: 7 } });
     const sql = server.session();

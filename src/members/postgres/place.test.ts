@@ -55,7 +55,7 @@ describe('holdingOf', () => {
     return (await holdingOf(place)).kind;
   }
 
-  it('distinguishes an empty folder, its own data, and an unfinished clone', async () => {
+  it("distinguishes a missing folder, the member's own data, and an unfinished clone", async () => {
     expect((await holdingOf(placeOf(input({ volume })))).kind).toBe('nothing');
     expect(await holding(marker())).toBe('data');
     expect(await holding(marker({ member: 'n2' }))).toBe('debris');

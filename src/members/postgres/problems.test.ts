@@ -86,12 +86,12 @@ describe('the problems of a running member', () => {
     expect(found({ inForce: { ...calm, foreign: [inFile('work_mem', '8MB')] } })).toEqual([]);
   });
 
-  it('include that new clients are refused, although the agent can connect', () => {
+  it('include refused client connections, even if the agent itself can connect', () => {
     const refusal = { message: 'all connections are in use', hint: 'end some' };
     expect(found({ refusal })).toMatchObject([{ code: 'clients-refused', level: 'warning' }]);
   });
 
-  it('include that the server runs with its former settings', () => {
+  it('include a fallback to the former settings', () => {
     const refused = { settings: { max_connections: '100' }, why: 'it needs more' };
     expect(found({ refused })).toMatchObject([
       { code: 'former-settings', message: expect.stringContaining('max_connections = 100') },
@@ -139,7 +139,7 @@ describe('the problems of a running member', () => {
     ]);
   });
 
-  it('include errors in configuration files, and that nobody can write', () => {
+  it('include errors in configuration files, and a read-only primary', () => {
     const errors = [{ file: '/d/postgresql.conf', line: 9, error: 'syntax error' }];
     expect(found({ inForce: { ...calm, errors, readOnly: true } })).toMatchObject([
       { code: 'settings-unreadable', level: 'warning' },
@@ -147,7 +147,7 @@ describe('the problems of a running member', () => {
     ]);
   });
 
-  it('include roles and databases that bypass the quorum, with the SQL to correct them', () => {
+  it('include roles and databases that bypass the quorum or are read-only, with SQL to reset them', () => {
     const sessionSettings = [
       { role: 'app', database: null, settings: ['synchronous_commit=off', 'work_mem=8MB'] },
       { role: null, database: 'Shop', settings: ['default_transaction_read_only=on'] },
@@ -162,7 +162,7 @@ describe('the problems of a running member', () => {
   });
 });
 
-it('a problem keeps the time at which it was first found, and has events', () => {
+it('a problem keeps the time of its first detection, and causes an event when found and when solved', () => {
   const one: Finding = { code: 'read-only', level: 'warning', message: 'm', hint: 'h' };
   const first = compareProblems([], [one], '2026-01-01T00:00:00.000Z');
   expect(first.events).toEqual([{ level: 'warning', kind: 'read-only', message: 'm (h)' }]);

@@ -1,4 +1,4 @@
-/** An upstream that is unreachable at first, and answers later. */
+/** Tests the probe that checks whether a member's upstream accepts TCP connections. */
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { afterEach, expect, test } from 'vitest';
@@ -9,7 +9,7 @@ import { listenOnLoopback } from '../../system/testing/fixtures.ts';
 const reach = new Reach(knock);
 afterEach(() => reach.stop());
 
-test('reports an upstream only while it is unreachable', async () => {
+test('reports an error only while the upstream is unreachable', async () => {
   const server = createServer((socket) => socket.destroy());
   const port = await listenOnLoopback(server);
   const upstream = { member: 'n1', address: '127.0.0.1', port };

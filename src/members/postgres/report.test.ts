@@ -56,7 +56,7 @@ function input(patch: Partial<ReportInput> & { goal?: Goal } = {}): ReportInput 
 const gone = { pid: null, observation: null, facts: { ...facts, process: 'none' as const } };
 
 describe('reportOf', () => {
-  it('describes the data, the process, and the orders that it refers to', () => {
+  it('describes the data, the process, and the goal that was reached', () => {
     expect(reportOf(input())).toMatchObject({
       member: 'n2',
       incarnation: 2,

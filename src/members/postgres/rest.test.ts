@@ -9,7 +9,7 @@ it.each([
   ['nobody comes for the slot of the archive', ['pgorbit_n2', ARCHIVE_SLOT], 1, 60_000, 1_000],
   ['the voters have just changed', ['pgorbit_n2'], 1, 100, 200],
 ])(
-  'a primary is polled more often while others wait for it: %s',
+  'the polling interval of a primary, depending on its followers: %s',
   (_, slots, followers, changedFor, ms) => {
     expect(restAsPrimary({ ...GOAL.primary, slots, change: 3 }, followers, changedFor)).toBe(ms);
   },
@@ -21,6 +21,6 @@ it.each([
   ['it has been silent for a while', 'n2@7', 1_990, 50],
   ['it has no vote yet', 'n2@0', 100, 200],
   ['and its name ends in the same figure', 'n2@10', 100, 1_000],
-])('a follower is polled more often while others wait for it: %s', (_, name, heardMs, ms) => {
+])('the polling interval of a follower: %s', (_, name, heardMs, ms) => {
   expect(restAsFollower({ ...GOAL.follow, name }, heardMs)).toBe(ms);
 });

@@ -60,7 +60,7 @@ describe('the restore script', () => {
     expect(restore('00000002.history')).toBe(1);
   });
 
-  it("may be run by PostgreSQL's user", async () => {
+  it("is executable by PostgreSQL's account", async () => {
     expect((await stat(join(home, 'restore.sh'))).mode & 0o7777).toBe(0o755);
   });
 });

@@ -32,7 +32,7 @@ async function connect(database = 'postgres'): Promise<Client> {
   return client;
 }
 
-/** Each command has a new connection, so that the workers take turns. */
+/** Runs an admin command on a new connection, so that the commands reach different workers. */
 async function administer(command: string): Promise<Record<string, string>[]> {
   return (await (await connect('pgorbit')).query(command)).rows;
 }
@@ -42,7 +42,7 @@ const workers = async (): Promise<number[]> =>
 const running = (): Promise<string> =>
   server.value(`select count(*) from pg_stat_activity where wait_event = 'PgSleep'`);
 
-test('the limits of clients and connections hold for all workers together', async () => {
+test('the limits on clients and server connections apply to all workers together', async () => {
   const all: Client[] = [];
   for (let i = 0; i < CLIENTS; i += 1) all.push(await connect());
   for (let i = 0; i < 2; i += 1) expect(await failure(connect())).toBe('53300');
@@ -65,7 +65,7 @@ test('a cancel request reaches a worker that is being replaced', async () => {
   expect(await asleep).toBe('57014');
 });
 
-test('pg_cancel_backend() accepts the process ID of a client from the same user', async () => {
+test('pg_cancel_backend() accepts the process ID that the router gave a client, but not from another user', async () => {
   const [client, other] = [await connect(), await connect()];
   await other.query("create role ann login password 'ann'");
   const ann = new Client({
@@ -86,7 +86,7 @@ test('pg_cancel_backend() accepts the process ID of a client from the same user'
   expect(await asleep).toBe('57014');
 });
 
-test('PAUSE holds for all workers, also for those that start later', async () => {
+test('PAUSE applies to all workers, including those that start later', async () => {
   const [one, two] = [await connect(), await connect()];
   await administer('pause');
   const answers = [one, two].map((client) => value(client, 'select 1'));
@@ -100,7 +100,7 @@ test('PAUSE holds for all workers, also for those that start later', async () =>
   expect(await Promise.all(answers)).toEqual([1, 1]);
 });
 
-test('upgrades refuse no connection, and fail no statement of a new client', async () => {
+test('clients can connect and run statements throughout an upgrade', async () => {
   const upgraded = new AbortController();
   const visit = async (): Promise<void> => {
     while (!upgraded.signal.aborted) {
@@ -116,13 +116,13 @@ test('upgrades refuse no connection, and fail no statement of a new client', asy
   expect(await administer('show version')).toEqual([{ version: 'pgorbit fifth' }]);
 });
 
-test('new clients wait while workers that were killed start again', async () => {
+test('new clients wait while killed workers are restarted', async () => {
   for (const pid of await workers()) process.kill(pid, 'SIGKILL');
   expect(await value(await connect(), 'select 1')).toBe(1);
   await expect.poll(workers).toHaveLength(2);
 });
 
-test('a reload to a port that is in use changes nothing', async () => {
+test('a reload fails if a new port is in use, and the old endpoint keeps working', async () => {
   const endpoints = [
     { endpoint: 'write' as const, host: '127.0.0.2', port: router.port },
     { endpoint: 'read' as const, host: '127.0.0.1', port: server.port },
@@ -131,8 +131,8 @@ test('a reload to a port that is in use changes nothing', async () => {
   expect(await value(await connect(), 'select 1')).toBe(1);
 });
 
-test('a port can move to an address that overlaps with its current one', async () => {
-  // This is 127.0.0.1, too. Unlike 0.0.0.0, it can't be reached from other machines.
+test('an endpoint can move to an overlapping address on the same port', async () => {
+  // This address overlaps with 127.0.0.1. So does 0.0.0.0, but other machines could reach that.
   const host = '::ffff:127.0.0.1';
   await router.change({ endpoints: [{ endpoint: 'write', host, port: router.port }] });
   expect(await value(await connect(), 'select 1')).toBe(1);

@@ -28,7 +28,7 @@ async function pair(
   return { server, one };
 }
 
-/** Each row stores the WAL position before its own record, so its commit ends after that. */
+/** An INSERT that stores the current WAL insert position, a lower bound for its commit's LSN. */
 const small = (n: number): string =>
   `insert into load values (${n}, pg_current_wal_insert_lsn()::text)`;
 
@@ -110,7 +110,7 @@ describe('with little disk space', () => {
         async () => (await one.client.status()).upstream?.state === 'disk-full',
       );
       expect((await one.client.status()).upstream?.error?.code).toBe('volume-full');
-      // The next attempts may still fill the remaining space.
+      // Retries may still fill the remaining space, so wait until the logger makes no progress.
       let before = -1;
       let position = 0n;
       await until('nothing fits any more', async () => {

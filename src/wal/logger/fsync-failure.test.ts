@@ -21,7 +21,8 @@ import { WalStore } from './store.ts';
 import { temporaryFolder, listenOnLoopback } from '../../system/testing/fixtures.ts';
 
 /**
- * The next `left` calls of fdatasync fail. Each error is reported only once, as the kernel does.
+ * The next `left` calls of fdatasync fail. Later calls succeed, because the kernel, too, reports a
+ * write error only once.
  */
 const failing = { left: 0 };
 const { fdatasyncSync } = fs;
@@ -79,7 +80,7 @@ it('after a failed fsync, the affected WAL is zeroed and rewritten before the ne
   expect(store.flush()).toBe(START + 1500n);
 });
 
-it('if fsync fails at the end of a segment, no WAL from the same read is acknowledged', async () => {
+it('if fsync fails at the end of a segment, none of the WAL that arrived in that socket read is acknowledged', async () => {
   const primary = new FakePrimary();
   const port = await listenOnLoopback(primary.server);
   const receiver = new Receiver(store, {

@@ -6,7 +6,7 @@ import { Gather } from './gather.ts';
 const wal = (start: bigint, text: string): Buffer =>
   message('d', walDataHeader(start, start, 0), Buffer.from(text));
 
-/** The writes that result from receiving messages in these reads. */
+/** Feeds the given socket reads to a Gather, and returns the writes that it issues. */
 function written(...reads: Buffer[]): [start: bigint, text: string][] {
   const calls: [bigint, string][] = [];
   const gathered = new Gather((start, data) => calls.push([start, data.toString()]));

@@ -52,7 +52,7 @@ function expectCopy(dir: string, server: TestPostgres, name: string): void {
 }
 
 describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
-  it('acknowledges quorum commits, blocks them while it is killed, and recovers its WAL', async () => {
+  it('acknowledges quorum commits, which wait while it is down, and recovers its WAL after a kill', async () => {
     const server = await postgres(version, {}, 1);
     const one = await loggerOf(server);
     await server.waitForStandby('logger');
@@ -80,7 +80,7 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
       if (startOf(name) + BigInt(MB) <= at) expectCopy(one.walDir, server, name);
   });
 
-  it('sends a standby all acknowledged WAL, and follows it after its promotion', async () => {
+  it('sends all acknowledged WAL to a standby, and follows that standby once it is promoted', async () => {
     const server = await postgres(version, { wal_sender_timeout: '5s' });
     const one = await loggerOf(server, 'logger@1');
     const standby = await standbyOf(server, one.port, cleanups);
@@ -183,8 +183,8 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
   });
 });
 
-describe.skipIf(VERSIONS[15] === undefined)('the tools of PostgreSQL 15', () => {
-  it('receive identical segments from the logger through a slot', async () => {
+describe.skipIf(VERSIONS[15] === undefined)('pg_receivewal of PostgreSQL 15', () => {
+  it('receives identical segments from the logger through a slot', async () => {
     const server = await postgres(15);
     const one = await loggerOf(server);
     const load = await startLoad(server, 4);

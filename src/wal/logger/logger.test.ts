@@ -15,7 +15,7 @@ beforeEach(() => {
 const start = (port = 0): Promise<Logger> =>
   Logger.start({ ...LOGGER_DEFAULTS, dir, host: '127.0.0.1', port, log: () => undefined });
 
-it('closes the oldest connection if too many have not logged in', async () => {
+it('closes a connection if too many have not logged in', async () => {
   const port = await freePort();
   const logger = await start(port);
   const sockets = Array.from({ length: 65 }, () => connect(port, '127.0.0.1'));
@@ -39,7 +39,7 @@ describe("a logger's promise", () => {
     await again.stop();
   });
 
-  it('is recorded, but gives no position while a reinitialized logger still lacks WAL', async () => {
+  it('is recorded, but answered with an error, while a reinitialized logger still lacks WAL', async () => {
     DurableState.open(join(dir, 'state')).save({ floor: '0/9000000' });
     const one = await start();
     expect(() => one.promise(4)).toThrow(/was reinitialized and does not have all WAL/);

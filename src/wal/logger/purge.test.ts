@@ -26,7 +26,7 @@ function input(change: Partial<PurgeInput> = {}, count = 20): PurgeInput {
 }
 
 describe('purging', () => {
-  it('keeps the newest bytes', () => {
+  it('keeps the newest `keepBytes` of WAL', () => {
     expect(decidePurge(input())).toEqual(
       input()
         .segments.slice(0, 15)
@@ -34,7 +34,7 @@ describe('purging', () => {
     );
   });
 
-  it('keeps recent segments, up to the size limit', () => {
+  it('keeps segments younger than `keepMs`, up to `maxBytes`', () => {
     const rules = { enabled: true, keepBytes: 5 * MB, keepMs: 12 * HOUR, maxBytes: 100 * MB };
     expect(decidePurge(input({ rules }))).toHaveLength(9);
     expect(decidePurge(input({ rules: { ...rules, maxBytes: 10 * MB } }))).toHaveLength(10);

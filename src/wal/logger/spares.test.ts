@@ -58,7 +58,7 @@ it('creates no spare if none is wanted, the size is unknown, or a recycled one e
   expect(readFileSync(join(dir, 'new'), 'utf8')).toBe('old');
 });
 
-it('reports a disk error, leaves no incomplete file, and continues', async () => {
+it('reports a disk error to the callback instead of throwing it', async () => {
   const ending = new AbortController();
   const told: unknown[] = [];
   const spares = new Spares(join(dir, '.'), 1);

@@ -27,7 +27,7 @@ const storage = {
   } as unknown as Volume,
 };
 
-/** The place of n1 on `host`, with complete data on the shared volume. */
+/** Creates complete data for n1 on the shared volume, and returns n1's paths on `host`. */
 const placed = (host: string): Promise<Place> => createData(placeOn(root, 'n1', host));
 
 describe('removeFolders', () => {

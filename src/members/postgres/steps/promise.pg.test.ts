@@ -19,7 +19,7 @@ function connect({ port }: TestPostgres): SqlClient {
 }
 
 describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
-  test('after a reload, the session that asked for it has the new settings', async () => {
+  test('a session sees the new settings as soon as its reload() returns', async () => {
     const server = await TestPostgres.create(version);
     cleanups.push(() => server.destroy());
     const client = connect(server);

@@ -71,7 +71,7 @@ describe('pgorbit.members', () => {
   });
 });
 
-describe('the polar views', () => {
+describe('the PolarDB-compatible views', () => {
   test('number voters from 1 and learners from 100, with roles and positions as PolarDB has them', () => {
     const members = [
       ...three(),
@@ -121,7 +121,7 @@ describe('the polar views', () => {
     });
   });
 
-  test('show the position of a majority of the voters as committed', () => {
+  test('show the position that a majority of the voters has reached as the commit position', () => {
     const consensus = (members: ViewMember[], patch: Partial<ViewGroup> = {}) =>
       only(fileOf('n1', group(members, patch)).polar_consensus);
     expect(consensus(three())).toEqual({
@@ -203,7 +203,7 @@ describe('installSql', () => {
     ).toEqual([]);
   });
 
-  test('works without plpgsql, and adds existing objects again with their new privileges', () => {
+  test('works without plpgsql, and re-adds existing objects to the extension after granting privileges', () => {
     expect(
       installSql({ ...empty, plpgsql: false }).filter(
         (one) => one.includes('extension') || one.includes('pg_init_privs'),

@@ -62,7 +62,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     open.push(session);
     return session;
   };
-  /** One statement in a session of its own. */
+  /** Runs the SQL in a new session. */
   const ask = async <T extends object = Record<string, unknown>>(
     database: string,
     sql: string,
@@ -115,7 +115,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     expect(await installed('bare')).toBe(true);
   });
 
-  test('a second run executes nothing and writes no WAL', async () => {
+  test('a second installation runs only SELECTs and writes no WAL', async () => {
     const texts: string[] = [];
     const spying = (database: string): SqlSession => {
       const session = connect(database);
@@ -240,7 +240,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     );
   });
 
-  test('only pg_monitor may read the views, and the function does not expose the file', async () => {
+  test('only pg_monitor may read the views, and it cannot read the status file directly', async () => {
     const denied = (database: string, sql: string, user: string) =>
       expect(ask(database, sql, user)).rejects.toMatchObject({ code: '42501' });
     for (const view of ALL) {
@@ -296,7 +296,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     }
   });
 
-  test('a hostile search_path fools neither the installation nor a reader', async () => {
+  test('a hostile search_path affects neither the installation nor queries on the views', async () => {
     await ask('postgres', 'create database hostile owner owner template template0');
     await ask(
       'hostile',
@@ -328,7 +328,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
         "select to_regclass('public.stolen') as stolen, (select rolname from pg_roles r, pg_namespace n where n.nspname operator(pg_catalog.=) 'pgorbit'::name and r.oid = n.nspowner) as owner",
       ),
     ).toEqual([{ stolen: null, owner: 'postgres' }]);
-    // With the default search_path, no view of the database's owner hides one in pg_catalog.
+    // With the default search_path, a view in public cannot shadow the one in pg_catalog.
     await ask(
       'theirs',
       "create view public.polar_dma_cluster_status as select 'trap' as ip_port",
@@ -339,7 +339,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     ).toEqual([{ ip_port: '10.0.0.1:5432' }]);
   });
 
-  test('a schema of another owner is reported and kept, and other databases get the views', async () => {
+  test('a user\'s own schema "pgorbit" is reported as a conflict, and other databases still get the views', async () => {
     await ask('postgres', 'create database taken owner owner template template0');
     await ask(
       'taken',
@@ -360,7 +360,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     await ask('postgres', 'drop database closed');
   });
 
-  test('dropped views are restored, and dependent views of users are kept', async () => {
+  test('a dropped view is recreated without dropping views that users have built on the others', async () => {
     await ask('postgres', 'create database mended template template0');
     await installViews(connect);
     await ask('mended', 'create view public.mine as select member from pgorbit.members');
@@ -382,7 +382,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
     expect(await installed('plain')).toBe(true);
   });
 
-  test('the views work on a standby without an installation there', async () => {
+  test('the views work on a standby, where the installation does nothing', async () => {
     await server.stop();
     const standby = await server.copyAsStandby().finally(() => server.start());
     try {
