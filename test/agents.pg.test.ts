@@ -70,7 +70,7 @@ describe('agents', () => {
   test('elect a new leader when the old one dies, and the new leader carries out a failover', async () => {
     const gone = await leader();
     const primary = await cluster.primary();
-    const postmaster = identify(primary.pid ?? 0);
+    const postmaster = identify(primary.pid!);
     await cluster.killAgent(gone);
     await expect
       .poll(async () => (await leader()) !== gone && (await leader()) !== '', {
@@ -78,7 +78,7 @@ describe('agents', () => {
       })
       .toBe(true);
     expect(postmaster !== null && isAlive(postmaster)).toBe(true);
-    sendSignal(primary.pid ?? 0, 'SIGKILL');
+    sendSignal(primary.pid!, 'SIGKILL');
     // If the killed agent was on the primary's host, nobody reports the primary's death. It is then
     // detected because the replicas receive nothing from the primary.
     await expect

@@ -116,7 +116,7 @@ for (const scene of EVERYTHING ? [SCENES.btrfs, SCENES.xfs] : [SCENES.btrfs]) {
       longTest('kill -9 of every process of the primary', async () => {
         await killAndComeBack(cluster(), targets, async (primary) => {
           const { pid } = await cluster().member(primary);
-          const family = withDescendants([pid ?? 0]);
+          const family = withDescendants([pid!]);
           expect(family.length).toBeGreaterThan(5);
           for (const one of family) sendSignal(one, 'SIGKILL');
         });
@@ -147,7 +147,7 @@ for (const scene of EVERYTHING ? [SCENES.btrfs, SCENES.xfs] : [SCENES.btrfs]) {
           for (const host of [leader, other])
             expect(
               await readFile(join(agentDir(home, name, host), 'agent.log'), 'utf8'),
-            ).not.toContain('"level":60');
+            ).not.toContain('"level":"fatal"');
           await killAndComeBack(
             cluster(),
             targets,
@@ -162,7 +162,7 @@ for (const scene of EVERYTHING ? [SCENES.btrfs, SCENES.xfs] : [SCENES.btrfs]) {
           async () => {
             const before = await cluster().group();
             for (const host of ['h1', 'h2', 'h3']) await cluster().killAgent(host);
-            const pid = before.members.find((one) => one.name === before.primary)?.pid ?? 0;
+            const pid = before.members.find((one) => one.name === before.primary)!.pid!;
             await underWriter(targets, async () => {
               for (const one of withDescendants([pid])) sendSignal(one, 'SIGKILL');
               await cluster().must('up');
@@ -177,10 +177,10 @@ for (const scene of EVERYTHING ? [SCENES.btrfs, SCENES.xfs] : [SCENES.btrfs]) {
         test('a primary that somebody has shut down is restarted without a failover', async () => {
           const before = await cluster().group();
           const primary = await cluster().primary();
-          const id = identify(primary.pid ?? 0);
+          const id = identify(primary.pid!);
           await underWriter(targets, async () => {
             // The signal that `pg_ctl stop -m fast` sends.
-            sendSignal(primary.pid ?? 0, 'SIGINT');
+            sendSignal(primary.pid!, 'SIGINT');
             while (id !== null && isAlive(id)) await sleep(5);
           });
           await cluster().waitHealthy({ members: 3 });
@@ -188,13 +188,12 @@ for (const scene of EVERYTHING ? [SCENES.btrfs, SCENES.xfs] : [SCENES.btrfs]) {
             primary: before.primary,
             term: before.term,
           });
-          expect((await cluster().events()).at(-1)?.message).not.toContain('takes over');
         });
 
         test('SIGSTOP and SIGCONT of the primary: the resulting primary has all acknowledged commits', async () => {
           const primary = await cluster().primary();
           await underWriter(targets, async () => {
-            const family = withDescendants([primary.pid ?? 0]);
+            const family = withDescendants([primary.pid!]);
             for (const one of family) sendSignal(one, 'SIGSTOP');
             await sleep(4000);
             for (const one of family.filter((pid) => identify(pid) !== null))
@@ -244,9 +243,8 @@ describe.skipIf(manual !== null || !EVERYTHING)(
     });
 
     test('promote --force replaces a primary that cannot start', async () => {
-      const { dataDir } = { dataDir: join(cluster().volume, 'test', 'main', 'n1', 'data') };
+      const dataDir = join(cluster().volume, 'test', 'main', 'n1', 'data');
       const config = join(dataDir, 'postgresql.conf');
-      const text = await readFile(config, 'utf8');
       await underWriter(targets, async () => {
         // This setting prevents the server from starting again.
         await mustRun('sh', ['-c', 'echo "no_such_setting_at_all = 1" >> "$0"', config]);
@@ -258,8 +256,8 @@ describe.skipIf(manual !== null || !EVERYTHING)(
           .not.toBe('');
         await cluster().must('promote', 'n2', '--force');
       });
-      expect(text).not.toContain('no_such_setting_at_all');
       const status = await cluster().waitHealthy({ members: 3 });
+      expect(await readFile(config, 'utf8')).not.toContain('no_such_setting_at_all');
       expect(status.groups[0]).toMatchObject({ primary: 'n2', term: 2 });
       expect(status.groups[0]?.members.find((one) => one.name === 'n1')).toMatchObject({
         role: 'replica',

@@ -45,13 +45,13 @@ describe.skipIf(reason !== null)(
       expect(senders).toHaveLength(2);
       for (const sender of senders) sendSignal(sender, 'SIGSTOP');
       await ask(`insert into paid values (${row})`);
-      const family = withDescendants([pid ?? 0]);
+      const family = withDescendants([pid!]);
       damage(dataOf(name));
       for (const one of family) sendSignal(one, 'SIGKILL');
       return name;
     }
 
-    async function expectNobody(old: string): Promise<string> {
+    async function expectNoPrimary(old: string): Promise<string> {
       await expect
         .poll(async () => (await cluster.group()).reason, { timeout: 30_000 })
         .toMatch(/is being promoted in term \d+; \d+ tries have failed/);
@@ -107,7 +107,7 @@ describe.skipIf(reason !== null)(
         for (const segment of segments)
           if (segment >= current) rmSync(join(dataDir, 'pg_wal', segment));
       });
-      const candidate = await expectNobody(old);
+      const candidate = await expectNoPrimary(old);
       await acceptLoss(candidate);
       expect(await ask('select count(*) from paid where id = 2'), 'the loss was accepted').toBe(
         '0',
@@ -122,7 +122,7 @@ describe.skipIf(reason !== null)(
         const old = await killWithUnreplicatedRow(3, (dataDir) =>
           renameSync(join(dataDir, '..'), aside),
         );
-        await expectNobody(old);
+        await expectNoPrimary(old);
         renameSync(aside, join(dataOf(old), '..'));
         await cluster.waitHealthy({ members: 3 });
         expect(await ask('select count(*) from paid where id = 3')).toBe('1');
@@ -135,7 +135,7 @@ describe.skipIf(reason !== null)(
         const old = await killWithUnreplicatedRow(4, (dataDir) =>
           rmSync(join(dataDir, '..'), { recursive: true }),
         );
-        await acceptLoss(await expectNobody(old));
+        await acceptLoss(await expectNoPrimary(old));
         expect(await ask("select string_agg(id::text, ' ' order by id) from paid")).toBe('1 3');
       },
     );

@@ -103,7 +103,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
       await fromN1();
       const { pid } = await cluster.member('n1');
       const storage = join(readlinkSync(`/proc/${pid}/cwd`), '..');
-      const family = withDescendants([pid ?? 0]);
+      const family = withDescendants([pid!]);
       await underWriter(async () => {
         renameSync(storage, `${storage}.lost`);
         signal(family, 'SIGKILL');
@@ -310,7 +310,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
 
   longTest('WAL that only the logger has is fetched before a replica is promoted', async () => {
     await fromN1();
-    const replica = withDescendants([(await cluster.member('n2')).pid ?? 0]);
+    const replica = withDescendants([(await cluster.member('n2')).pid!]);
     await underWriter(async () => {
       signal(replica, 'SIGSTOP');
       // This is longer than wal_sender_timeout, so that later WAL is not even waiting in a socket

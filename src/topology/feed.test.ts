@@ -102,9 +102,9 @@ it('keeps the last topology while the agent is down, and reconnects', async () =
   expect(errors).toEqual([]);
 });
 
-it("lets PostgreSQL's account and its group connect, and nobody else", async () => {
+it("lets PostgreSQL's account and its group connect, and nobody else", async ({ skip }) => {
   expect((await stat(socketIn(folder))).mode & 0o777).toBe(0o660);
-  if (process.getuid?.() !== 0) return; // only root has another account for PostgreSQL
+  if (process.getuid?.() !== 0) skip('only root can use other accounts');
   await feed.close();
   feed = await open({ name: 'postgres', uid: 4_001, gid: 4_001 });
   await chmod(top, 0o711);

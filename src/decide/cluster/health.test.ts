@@ -16,7 +16,7 @@ describe('the list of what a cluster lacks to be healthy', () => {
 
   it('names members that are absent, not ready, or not yet removed', () => {
     expect(missing(statusDocument([]), base)).toEqual(['group main is not known yet']);
-    expect(missingWith(up.slice(0, 1))).toEqual(['n2 is not made yet']);
+    expect(missingWith(up.slice(0, 1))).toEqual(['n2 has not been created yet']);
     expect(
       missingWith([up[0]!, memberStatus('n2', { state: 'attaching', step: 'cloning n1' })]),
     ).toEqual(['n2 is attaching (cloning n1)']);

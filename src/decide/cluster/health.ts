@@ -27,7 +27,7 @@ export function missing(
     if (group === undefined) return [`group ${wanted.name} is not known yet`];
     const members = Object.values(wanted.members).flatMap((member) => {
       const there = group.members.find((one) => one.name === member.name);
-      if (there === undefined) return [`${member.name} is not made yet`];
+      if (there === undefined) return [`${member.name} has not been created yet`];
       if (isUp(there)) return [];
       return [`${member.name} is ${there.state}${there.step === null ? '' : ` (${there.step})`}`];
     });

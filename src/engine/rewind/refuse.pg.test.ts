@@ -59,7 +59,8 @@ async function refusedWith(
 }
 
 const SEGMENT = 1 << 24;
-const newest = Math.max(...Object.keys(VERSIONS).map(Number));
+/** refusedWith() knows the layout of pg_control only up to PostgreSQL 18. */
+const newest = Math.min(18, Math.max(...Object.keys(VERSIONS).map(Number)));
 
 describe.skipIf(!Number.isFinite(newest))('an unsafe rewind', () => {
   it('is refused before anything is changed, and succeeds when the problem is solved', async () => {

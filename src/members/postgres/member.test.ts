@@ -31,6 +31,7 @@ const environment = {
 
 it('reports no process for a server that exits while the agent queries it', async () => {
   await createData(place);
+  const fence = vi.fn<() => Promise<unknown>>(async () => ({ killed: 1, how: 'cgroup' }));
   let end = (): void => undefined;
   const exited = new Promise<void>((resolve) => (end = resolve));
   const machine = {
@@ -43,7 +44,7 @@ it('reports no process for a server that exits while the agent queries it', asyn
       },
       close: () => Promise.resolve(),
     }),
-    fence: () => Promise.resolve({ killed: 1, how: 'cgroup' }),
+    fence,
   } as unknown as Machine;
   const member = new Member(
     place,
@@ -51,6 +52,7 @@ it('reports no process for a server that exits while the agent queries it', asyn
     ordersFor('n2', { kind: 'remove' }),
   );
   expect(await member.facts()).toMatchObject({ process: 'none' });
+  expect(fence).toHaveBeenCalled();
   expect(member.pid, 'the member counts as running until its processes have ended').toBeNull();
 });
 

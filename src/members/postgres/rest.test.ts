@@ -4,9 +4,9 @@ import { restAsFollower, restAsPrimary } from './rest.ts';
 import { GOAL } from '../testing/build.ts';
 
 it.each([
-  ['all are there', ['pgorbit_n2', 'pgorbit_n3'], 2, 60_000, 1_000],
-  ['one is awaited', ['pgorbit_n2', 'pgorbit_n3'], 1, 60_000, 200],
-  ['nobody comes for the slot of the archive', ['pgorbit_n2', ARCHIVE_SLOT], 1, 60_000, 1_000],
+  ['all are connected', ['pgorbit_n2', 'pgorbit_n3'], 2, 60_000, 1_000],
+  ['one is missing', ['pgorbit_n2', 'pgorbit_n3'], 1, 60_000, 200],
+  ['the slot of the archive needs no follower', ['pgorbit_n2', ARCHIVE_SLOT], 1, 60_000, 1_000],
   ['the voters have just changed', ['pgorbit_n2'], 1, 100, 200],
 ])(
   'the polling interval of a primary, depending on its followers: %s',
@@ -16,11 +16,11 @@ it.each([
 );
 
 it.each([
-  ['the upstream speaks', 'n2@7', 100, 1_000],
+  ['the upstream sends messages', 'n2@7', 100, 1_000],
   ['it does not stream', 'n2@7', null, 1_000],
-  ['it has been silent for a while', 'n2@7', 1_990, 50],
+  ['the upstream has been silent for a while', 'n2@7', 1_990, 50],
   ['it has no vote yet', 'n2@0', 100, 200],
-  ['and its name ends in the same figure', 'n2@10', 100, 1_000],
+  ['term 10 is not mistaken for term 0', 'n2@10', 100, 1_000],
 ])('the polling interval of a follower: %s', (_, name, heardMs, ms) => {
   expect(restAsFollower({ ...GOAL.follow, name }, heardMs)).toBe(ms);
 });

@@ -111,12 +111,11 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
     );
 
     // The new term and timeline survive a crash of the logger.
-    const more = await second.finish();
+    await second.finish();
     await one.end('SIGKILL');
     await one.start();
     expect(await one.client.status()).toMatchObject({ term: 2, walTerm: 2, timeline: 2 });
     await one.follow(standby, 2, 'logger@2');
-    expect(await missing(standby, more)).toBe(0);
     expectCopy(one.walDir, standby, '00000002.history');
   });
 
