@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { startLoad } from '../wal/testing/load.ts';
-import { TestPostgres, command, suiteVersions } from '../wal/testing/postgres.ts';
+import { TestPostgres, suiteVersions } from '../wal/testing/postgres.ts';
 import { openRepository, SystemFolder } from './repository.ts';
 import type { Store } from './store.ts';
 import { flip, query, sourceOf, startCopy, takeOptions } from './testing/server.ts';
@@ -100,7 +100,8 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       info.wal.map(({ name }) => name).filter((name) => name.length === 24),
     );
     const data = system.dataDir(info.label);
-    if (version === 15) expect(await command(VERIFY, [data])).toContain('successfully verified');
+    if (version === 15)
+      expect(execFileSync(VERIFY, [data], { encoding: 'utf8' })).toContain('successfully verified');
 
     const { port } = await startCopy(version, data, cleanup);
     expect(
@@ -129,7 +130,8 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     const data = system.dataDir(info.label);
     expect(existsSync(join(data, 'standby.signal'))).toBe(false);
     expect((await verifyStored(system, info.label)).problems).toEqual([]);
-    if (version === 15) expect(await command(VERIFY, [data])).toContain('successfully verified');
+    if (version === 15)
+      expect(execFileSync(VERIFY, [data], { encoding: 'utf8' })).toContain('successfully verified');
     const { port: own } = await startCopy(version, data, cleanup);
     expect(await query(own, 'select pg_is_in_recovery(), count(*)::int from filler')).toEqual([
       [false, 60_000],

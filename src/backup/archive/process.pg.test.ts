@@ -78,7 +78,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
 
   it('archives an exact copy of the WAL through its slot, and reports its position', async () => {
     await archived();
-    await server.writeWal(3);
+    await server.writeWal(4);
     const status = await archived();
     expect(status).toMatchObject({
       state: 'streaming',
@@ -181,6 +181,8 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
   it.skipIf(process.getuid?.() !== 0)(
     'reports a full file system, and resumes when there is space (needs root for tmpfs)',
     async () => {
+      // The other archiver would advance the same slot while this one waits for space.
+      await end('SIGTERM');
       const folder = smallDisk(4);
       const before = config;
       config = { ...config, to: join(folder, 'repository'), make: true };
@@ -203,7 +205,8 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
   );
 
   it('exits when its configuration file is removed', async () => {
-    const running = adoptArchiver(dir)!;
+    const running = adoptArchiver(dir) ?? (await startArchiver(dir));
+    await archived();
     rmSync(configFile(dir));
     await running.exited;
     expect(isAlive(running.id)).toBe(false);
