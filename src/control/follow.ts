@@ -106,11 +106,10 @@ export async function followWith(
           hint: `hosts of this machine: ${here.join(', ') || 'none; `pgorbit host add` names one'}`,
         },
       );
-    const taken = Object.values(present.groups).some((one) =>
-      Object.hasOwn(one.members, remains.member.name),
-    );
-    if (request.name !== undefined && Object.hasOwn(group.members, request.name))
-      throw new PgorbitError('usage', `group ${group.name} already has a member ${request.name}`, {
+    const isTaken = (name: string): boolean =>
+      Object.values(present.groups).some((one) => Object.hasOwn(one.members, name));
+    if (request.name !== undefined && isTaken(request.name))
+      throw new PgorbitError('usage', `${cluster.name} already has a member ${request.name}`, {
         hint: 'choose another name with --name',
       });
     return {
@@ -118,7 +117,8 @@ export async function followWith(
       clusterId: id,
       group: group.name,
       host,
-      name: request.name ?? (taken ? nextName(present) : remains.member.name),
+      name:
+        request.name ?? (isTaken(remains.member.name) ? nextName(present) : remains.member.name),
     };
   });
   control.progress.step(`take over the data of ${remains.member.name} of ${request.old}`);

@@ -22,7 +22,7 @@ export const NAME_RULE =
 export function requireName(name: string, of: 'cluster' | 'member', option: string): void {
   if (!NAME.test(name))
     throw new PgorbitError('usage', `${JSON.stringify(name)} is not a valid ${of} name`, {
-      hint: `${option} takes ${NAME_RULE}`,
+      hint: `choose a name with ${option}: ${NAME_RULE}`,
     });
 }
 
