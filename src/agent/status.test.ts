@@ -369,7 +369,7 @@ describe('the status of a group', () => {
       expect(statusOfScene(scene)).toMatchObject({
         state: 'down',
         reason:
-          'a primary is being elected in term 8: n2 of the voters n1, n2, n3 promised, 2 are needed',
+          'a primary is being elected in term 8: 2 of the voters n1, n2, n3 must promise (so far: n2)',
       });
       delete scene.reports['n3'];
       expect(statusOfScene(scene).reason).toContain(

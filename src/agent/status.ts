@@ -408,7 +408,7 @@ function promotionReason(record: GroupRecord, reports: Look['reports']): string 
     answers.length >= needed
       ? ''
       : `; ${missing.join(' and ')} ${missing.length === 1 ? 'does' : 'do'} not answer, and without a majority nobody may be promoted`;
-  return `a primary is being elected in term ${term}: ${promised.length === 0 ? 'nobody' : promised.join(', ')} of the voters ${voters.join(', ')} promised, ${needed} are needed${majority}`;
+  return `a primary is being elected in term ${term}: ${needed} of the voters ${voters.join(', ')} must promise (so far: ${promised.join(', ') || 'none'})${majority}`;
 }
 
 /** Why no commit is acknowledged although the primary runs; null if commits are acknowledged. */

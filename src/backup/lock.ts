@@ -88,13 +88,13 @@ async function linked(aside: string, file: string): Promise<boolean> {
 }
 
 async function clearDead(file: string, grant: Grant | undefined): Promise<void> {
-  await refuseRunningElsewhere(file, file, grant);
+  await refuseIfHeld(file, file, grant);
   const dead = `${file}.${randomBytes(6).toString('hex')}.tmp`;
   if ((await rename(file, dead).catch(ifMissing('missing'))) === 'missing') return;
   // Another process may have taken the lock between the check and the rename. In that case its lock
   // file is put back.
   try {
-    await refuseRunningElsewhere(dead, file, grant);
+    await refuseIfHeld(dead, file, grant);
   } catch (error) {
     await linked(dead, file);
     throw error;
@@ -103,11 +103,7 @@ async function clearDead(file: string, grant: Grant | undefined): Promise<void> 
   }
 }
 
-async function refuseRunningElsewhere(
-  file: string,
-  shown: string,
-  grant: Grant | undefined,
-): Promise<void> {
+async function refuseIfHeld(file: string, shown: string, grant: Grant | undefined): Promise<void> {
   let owner: Owner;
   try {
     owner = JSON.parse(await readFile(file, 'utf8')) as Owner;

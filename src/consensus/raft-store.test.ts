@@ -191,7 +191,7 @@ describe('RaftStore', () => {
     expect([cluster.errors, cluster.fatal]).toEqual([[], []]);
   });
 
-  it('lets a voter catch up that was made a learner while it was down', async () => {
+  it('lets an agent catch up after it was made a learner while it was down', async () => {
     const leader = await start([...THREE, 'd']);
     const { term } = cluster.store(leader).leadership();
     const [lost] = others(leader) as [string];

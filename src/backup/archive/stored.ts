@@ -51,7 +51,7 @@ export class StoredArchive implements ArchiveWriter {
   flushed: Lsn = 0n;
   #hurried = false;
   #partAt = -Infinity;
-  /** The `.partial` file that the store had when its segment was begun; null if not read yet. */
+  /** Caches what an earlier connection stored of the current segment. `bytes` is null if nothing. */
   #earlier: { key: string; bytes: Buffer | null } | null = null;
 
   constructor(options: StoredArchiveOptions) {

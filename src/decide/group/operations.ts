@@ -364,7 +364,7 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
   // The time for copying depends on the amount of data, so it has no limit.
   const copying = report?.state === 'attaching';
   const sinceCopy = context.heldFor(`copied:${operation.id}:${current}`, !copying);
-  // A copy that fails is repeated, which must not restart the timer.
+  // After an error, count from the start of the step, so that retries cannot extend the limit.
   if (copying || (report?.error == null ? sinceCopy : waited) <= STEP_MS) return false;
   finish(
     context,
