@@ -140,6 +140,7 @@ export function startPromotionAcceptingLoss(
         host: context.member(name).host,
         ...(writers.includes(name) ? {} : { onlyFollowed: true as const }),
       })),
+      ...(record.promotion && { firstTried: candidatesSoFar(record.promotion, record.term) }),
       primary: (record.promotion ?? record).primary,
       acceptLoss: true,
       planned: false,
@@ -148,6 +149,12 @@ export function startPromotionAcceptingLoss(
     },
   });
 }
+
+/** Returns a copy of `promotion.firstTried`. During the first attempt, that is not yet recorded. */
+const candidatesSoFar = (promotion: Promotion, term: number): Record<string, number> =>
+  promotion.attempts === 0 && !promotion.acceptLoss
+    ? { [promotion.candidate]: term }
+    : { ...promotion.firstTried };
 
 export function primaryDown(context: Context): boolean {
   const { record, spec } = context;
@@ -306,8 +313,7 @@ export function promotionFailed(context: Context): boolean {
   if (next === undefined) return false;
   const failed = context.member(promotion.candidate);
   const { term } = context.record;
-  const isFirst = promotion.attempts === 0 && !promotion.acceptLoss;
-  const firstTried = isFirst ? { [failed.name]: term } : { ...promotion.firstTried };
+  const firstTried = candidatesSoFar(promotion, term);
   if (promotion.predecessors.every(({ member }) => member !== next)) firstTried[next] ??= term + 1;
   // pgorbit marks the data with the term before it promotes them. If the candidate has accepted
   // writes without that mark, somebody has promoted it by hand, and its WAL is not the group's. Its
