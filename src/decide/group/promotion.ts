@@ -126,6 +126,9 @@ export function startPromotionAcceptingLoss(
   const names = [...new Set([...writers, ...replicas])].filter(
     (name) => name !== candidate && record.members[name] !== undefined,
   );
+  const firstTried =
+    record.promotion === null ? {} : candidatesSoFar(record.promotion, record.term);
+  if (!writers.includes(candidate)) firstTried[candidate] ??= record.term + 1;
   context.change({
     term: record.term + 1,
     primary: null,
@@ -140,7 +143,7 @@ export function startPromotionAcceptingLoss(
         host: context.member(name).host,
         ...(writers.includes(name) ? {} : { onlyFollowed: true as const }),
       })),
-      ...(record.promotion && { firstTried: candidatesSoFar(record.promotion, record.term) }),
+      firstTried,
       primary: (record.promotion ?? record).primary,
       acceptLoss: true,
       planned: false,
@@ -314,7 +317,8 @@ export function promotionFailed(context: Context): boolean {
   const failed = context.member(promotion.candidate);
   const { term } = context.record;
   const firstTried = candidatesSoFar(promotion, term);
-  if (promotion.predecessors.every(({ member }) => member !== next)) firstTried[next] ??= term + 1;
+  if (promotion.predecessors.every(({ member, onlyFollowed }) => member !== next || onlyFollowed))
+    firstTried[next] ??= term + 1;
   // pgorbit marks the data with the term before it promotes them. If the candidate has accepted
   // writes without that mark, somebody has promoted it by hand, and its WAL is not the group's. Its
   // agent has stopped it, and it stays down until it is reinitialized.

@@ -998,9 +998,9 @@ it('ignores a delayed report about the removal of a former member of the same na
   expect(scene.report('n3', { removal: 2 }).decide().members['n3']).toBeUndefined();
 });
 
-it('remembers the term of a candidate that a promotion with --accept-loss replaces', () => {
+it('a promotion with --accept-loss records the first term of the old and the new candidate', () => {
   const scene = new Scene().report('n1', down(false));
   expect(scene.decide()).toMatchObject({ term: 2, promotion: { candidate: 'n2' } });
   scene.ask({ kind: 'promote', group: 'main', member: 'n3', force: true, acceptLoss: true });
-  expect(scene.decide().members['n3']?.goal).toMatchObject({ firstTried: { n2: 2 } });
+  expect(scene.decide().members['n3']?.goal).toMatchObject({ firstTried: { n2: 2, n3: 3 } });
 });
