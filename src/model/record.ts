@@ -190,7 +190,7 @@ export interface Promotion {
   candidate: string;
   /**
    * The timeline that the candidate has to begin. It is assigned here so that no two promotions
-   * begin the same one. Null on shared storage of a cluster without a second site.
+   * begin the same one. Null if PostgreSQL may choose it; see assignTimeline().
    */
   timeline: number | null;
   catchUp: CatchUp | null;

@@ -5,7 +5,7 @@
 import { candidates, leaseOverMs, type Context } from './context.ts';
 import { finish } from './finish.ts';
 import { carryProofOver, startNewIncarnation } from './proof.ts';
-import { nextTimeline, withTimelines } from './timelines.ts';
+import { assignTimeline, nextTimeline, withTimelines } from './timelines.ts';
 import type { Promotion, WalPosition } from '../../model/record.ts';
 
 /** A promotion that takes longer than this is abandoned, and the next candidate is tried. */
@@ -85,7 +85,7 @@ export function startPromotion(
     promotion: {
       phase: local && atLeast === null ? 'promise' : 'promote',
       candidate,
-      timeline: local || context.input.site !== null ? nextTimeline(context) : null,
+      timeline: assignTimeline(context),
       catchUp: null,
       predecessors: old === null ? [] : [{ member: old.name, host: old.host }],
       primary: old?.name ?? null,
@@ -135,7 +135,7 @@ export function startPromotionAcceptingLoss(
     promotion: {
       phase: 'promote',
       candidate,
-      timeline: context.input.site === null ? null : nextTimeline(context),
+      timeline: assignTimeline(context),
       catchUp: null,
       atLeast: null,
       predecessors: names.map((name) => ({

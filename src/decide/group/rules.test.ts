@@ -1004,3 +1004,9 @@ it('a promotion with --accept-loss records the first term of the old and the new
   scene.ask({ kind: 'promote', group: 'main', member: 'n3', force: true, acceptLoss: true });
   expect(scene.decide().members['n3']?.goal).toMatchObject({ firstTried: { n2: 2, n3: 3 } });
 });
+
+it('does not reuse the timeline number of a diverged member on a shared volume', () => {
+  const scene = new Scene().report('n1', down(false));
+  scene.record!.strayTimeline = 2;
+  expect(scene.decide().promotion?.timeline).toBe(3);
+});

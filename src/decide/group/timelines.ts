@@ -84,3 +84,15 @@ export function nextTimeline({ record, input }: Context): number {
   const next = newest + (hasStandby ? 2 : 1);
   return input.site === null || next % 2 === input.site.side ? next : next + 1;
 }
+
+/**
+ * The timeline for a new promotion, or null if PostgreSQL may choose it. On a shared volume the
+ * candidate knows the timelines of all its predecessors. It does not know those of another site, or
+ * one that a member began when somebody promoted it by hand.
+ */
+export function assignTimeline(context: Context): number | null {
+  const { spec, input, record } = context;
+  const knowsAll =
+    spec.storage === 'shared' && input.site === null && record.strayTimeline === undefined;
+  return knowsAll ? null : nextTimeline(context);
+}
