@@ -79,6 +79,8 @@ export type Goal =
       kind: 'promote';
       /** Copied from `Promotion.firstTried`; used to recognize a promotion by hand. */
       firstTried?: Record<string, number>;
+      /** The timeline of the primary before the promotion. Present together with `firstTried`. */
+      formerTimeline?: number;
       predecessors: Predecessor[];
       acceptLoss: boolean;
       synchronousNames: string;

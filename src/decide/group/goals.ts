@@ -79,7 +79,10 @@ function goalOf(context: Context, member: MemberRecord): Goal {
         catchUp,
         atLeast,
         ...(record.promotion.acceptAstray && { acceptAstray: true }),
-        ...(record.promotion.firstTried && { firstTried: record.promotion.firstTried }),
+        ...(record.promotion.firstTried && {
+          firstTried: record.promotion.firstTried,
+          formerTimeline: record.timelines.at(-1)?.timeline ?? 1,
+        }),
         slots: slots(context, candidate, candidate),
       };
     }

@@ -70,15 +70,24 @@ it('does not start a replica whose data were declared outdated during the start'
   expect(startPostgres).not.toHaveBeenCalled();
 });
 
+// n1 was the primary of term 1 on timeline 1. n2 and n3 were the candidates of the terms 2 and 3.
 it.each([
-  ['ignores', 'somebody has promoted by hand', 1, false],
-  ['replays', 'pgorbit has promoted', 2, false],
-  ['replays', 'is still a standby', 1, true],
-])('a take-over %s the WAL of a failed candidate that %s', async (does, _, term, standbySignal) => {
+  ['ignores', 'a candidate that somebody has promoted by hand', { name: 'n3' }],
+  ['replays', 'a candidate that pgorbit has promoted', { name: 'n3', term: 3 }],
+  ['replays', 'a candidate that is still a standby', { name: 'n3', standbySignal: true }],
+  ['ignores', 'a primary from which it has taken over before', { ownTerm: 2, timeline: 2 }],
+  ['replays', 'a primary if the earlier take-over began no timeline', { ownTerm: 2 }],
+  ['replays', 'a primary if pgorbit did not begin the later timeline', { timeline: 2 }],
+])('a new primary %s the WAL of %s', async (does, _, patch) => {
+  const defaults = { name: 'n1', term: 1, standbySignal: false, ownTerm: 1, timeline: 1 };
+  const { name, term, standbySignal, ownTerm, timeline } = { ...defaults, ...patch };
   const leftWal = vi.fn<() => Promise<unknown>>(async () => ({ end: null, doubt: null }));
   const machine = {
     ...MACHINE,
-    readMarker: async () => ({ ...markerOf('n3'), term }),
+    readMarker: async (dir: string) => ({
+      ...markerOf(name),
+      term: dir === place.dir ? ownTerm : term,
+    }),
     setFenced: async () => undefined,
     userOf: async () => null,
     fence: async () => ({ how: 'nothing-ran' }),
@@ -87,7 +96,7 @@ it.each([
   const member = {
     place,
     environment: { machine },
-    data: { newestTimeline: async () => 1 },
+    data: { newestTimeline: async () => timeline },
     now: () => 0,
     nowDoing: () => undefined,
     reload: async () => undefined,
@@ -99,9 +108,9 @@ it.each([
       isInRecovery: async () => false,
     }),
   } as unknown as Member;
-  const predecessors = [{ member: 'n3', host: 'h1' }];
-  const goal = { ...GOAL.promote, predecessors, firstTried: { n3: 2 } };
-  await takeOver(member, goal, 3, new AbortController().signal);
+  const predecessors = [{ member: name, host: 'h1' }];
+  const goal = { ...GOAL.promote, predecessors, firstTried: { n2: 2, n3: 3 }, formerTimeline: 1 };
+  await takeOver(member, goal, 4, new AbortController().signal);
   expect(leftWal).toHaveBeenCalledTimes(does === 'replays' ? 1 : 0);
 });
 

@@ -41,14 +41,25 @@ export async function takeOver(
     const how = await fencePredecessor(member, dir, name, term, goal.acceptLoss || onlyFollowed);
     story.push(`fenced ${name} (${how}) in ${ms(member.now() - started)}`);
   }
+  // The term of the latest primary whose whole WAL this member has.
+  let replayedTerm = await termOfPromotion(member, goal, member.place.member, member.place.dir);
   for (const { name, dir, onlyFollowed } of dirs) {
+    const promotedIn = onlyFollowed ? 0 : await termOfPromotion(member, goal, name, dir);
     if (await wasPromotedByHand(member, dir, goal.firstTried?.[name])) {
       story.push(`ignored the WAL of ${name}, which somebody has promoted by hand`);
       continue;
     }
+    if (promotedIn < replayedTerm && (await isSuperseded(member, goal, dir))) {
+      story.push(`had ${name}'s WAL from a later primary`);
+      continue;
+    }
     member.nowDoing('replaying');
     const ifUnreadable = onlyFollowed ? 'ignore' : goal.acceptLoss ? 'report' : 'fail';
-    story.push(await replayAll(member, name, join(dir, 'data'), ifUnreadable, signal));
+    const replay = await replayAll(member, name, join(dir, 'data'), ifUnreadable, signal);
+    story.push(replay.story);
+    // Missing WAL can be detected only in the data of a server that has accepted writes.
+    if (promotedIn > replayedTerm && replay.isComplete && (await hasLeftRecovery(member, dir)))
+      replayedTerm = promotedIn;
   }
   // The server may have been promoted by hand before it had all WAL. The next round handles that.
   if (!(await member.sql().isInRecovery())) return;
@@ -118,14 +129,44 @@ async function fencePredecessor(
  * @param firstTried the term in which the predecessor first was a candidate
  */
 async function wasPromotedByHand(
-  { environment: { account, machine } }: Member,
+  member: Member,
   dir: string,
   firstTried: number | undefined,
 ): Promise<boolean> {
   if (firstTried === undefined) return false;
-  const marker = await machine.readMarker(dir);
-  if (marker === null || marker.term >= firstTried) return false;
-  const data = machine.openData(account, join(dir, 'data'));
+  const marker = await member.environment.machine.readMarker(dir);
+  return marker !== null && marker.term < firstTried && hasLeftRecovery(member, dir);
+}
+
+/**
+ * The last term in which pgorbit promoted the old primary or a candidate. Returns 0 if it has not
+ * promoted that member, and during the first attempt, which has only one predecessor.
+ */
+async function termOfPromotion(
+  member: Member,
+  { firstTried }: Promote,
+  name: string,
+  dir: string,
+): Promise<number> {
+  if (firstTried === undefined) return 0;
+  const term = (await member.environment.machine.readMarker(dir))?.term ?? 0;
+  return term >= (firstTried[name] ?? 0) ? term : 0;
+}
+
+/**
+ * Whether a predecessor must be skipped, given that this member has the WAL of a later primary. That
+ * primary replayed all of the predecessor's WAL before it began its timeline. The predecessor can
+ * have more only if somebody has promoted it by hand, possibly to a timeline of the same number.
+ */
+async function isSuperseded(member: Member, goal: Promote, dir: string): Promise<boolean> {
+  const hasLaterTimeline = (await member.data.newestTimeline()) > (goal.formerTimeline ?? Infinity);
+  // A missing folder has to be reported as a loss.
+  const exists = (await member.environment.machine.readMarker(dir)) !== null;
+  return hasLaterTimeline && exists && hasLeftRecovery(member, dir);
+}
+
+async function hasLeftRecovery({ environment }: Member, dir: string): Promise<boolean> {
+  const data = environment.machine.openData(environment.account, join(dir, 'data'));
   return !(await data.look({ written: null, quorum: false })).standbySignal;
 }
 
@@ -150,7 +191,7 @@ async function refuseRunningElsewhere(machine: Machine, dir: string, name: strin
 
 /**
  * Replays the predecessor's WAL up to its last valid record.
- * @returns a description of what was done
+ * @returns a description of what was done, and whether there is no sign of missing WAL
  * @throws `wal-invalid` if WAL is missing or can't be read, and `ifUnreadable` is `fail`
  */
 async function replayAll(
@@ -159,7 +200,7 @@ async function replayAll(
   dataDir: string,
   ifUnreadable: 'fail' | 'report' | 'ignore',
   signal: AbortSignal,
-): Promise<string> {
+): Promise<{ story: string; isComplete: boolean }> {
   const started = member.now();
   const { account, machine } = member.environment;
   // With the reloaded settings, replay does not wait for queries.
@@ -186,8 +227,9 @@ async function replayAll(
       message: `commits that ${name} acknowledged are discarded because of --accept-loss: ${left.doubt}`,
     });
   const { end } = left;
+  const isComplete = left.doubt === null && end?.laterSegment == null;
   if (end === null)
-    return left.doubt === null ? `had all of ${name}'s WAL` : `gave up ${name}'s WAL`;
+    return { story: isComplete ? `had all of ${name}'s WAL` : `gave up ${name}'s WAL`, isComplete };
   if (end.laterSegment !== null) {
     member.tell({
       level: 'error',
@@ -203,7 +245,8 @@ async function replayAll(
     );
     await replayTo(member, target, signal);
   }
-  return `replayed ${name}'s WAL to ${end.lsn} in ${ms(member.now() - started)}`;
+  const story = `replayed ${name}'s WAL to ${end.lsn} in ${ms(member.now() - started)}`;
+  return { story, isComplete };
 }
 
 async function asSuccessor(member: Member): Promise<Successor> {
