@@ -128,7 +128,14 @@ export function startPromotionAcceptingLoss(
   );
   const firstTried =
     record.promotion === null ? {} : candidatesSoFar(record.promotion, record.term);
-  if (!writers.includes(candidate)) firstTried[candidate] ??= record.term + 1;
+  // Members that wait for a rewind have diverged. With an entry, the candidate checks whether they
+  // were promoted by hand, and then ignores their WAL.
+  const diverged = names.filter((name) => {
+    const { joined, reinitMethod } = context.member(name);
+    return !joined && reinitMethod === 'rewind';
+  });
+  for (const name of [candidate, ...diverged])
+    if (!writers.includes(name)) firstTried[name] ??= record.term + 1;
   context.change({
     term: record.term + 1,
     primary: null,

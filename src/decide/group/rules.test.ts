@@ -1005,6 +1005,14 @@ it('a promotion with --accept-loss records the first term of the old and the new
   expect(scene.decide().members['n3']?.goal).toMatchObject({ firstTried: { n2: 2, n3: 3 } });
 });
 
+it('a promotion with --accept-loss checks a diverged member for a promotion by hand', () => {
+  const scene = new Scene().report('n1', down(false));
+  Object.assign(scene.member('n3'), { joined: false, reinitMethod: 'rewind' });
+  scene.decide();
+  scene.ask({ kind: 'promote', group: 'main', member: 'n2', force: true, acceptLoss: true });
+  expect(scene.decide().promotion?.firstTried).toEqual({ n2: 2, n3: 3 });
+});
+
 it('does not reuse the timeline number of a diverged member on a shared volume', () => {
   const scene = new Scene().report('n1', down(false));
   scene.record!.strayTimeline = 2;

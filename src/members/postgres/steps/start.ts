@@ -10,6 +10,12 @@ import { placeTablespaces } from '../tablespaces.ts';
 
 /** @throws `fenced`, `locked`, `unsafe`, and the errors of startPostgres() */
 export async function start(member: Member, as: 'primary' | 'standby'): Promise<void> {
+  const { environment, orders, place } = member;
+  // A crash directly after a promotion leaves restore_command pointing at the predecessor, whose
+  // WAL may have diverged since.
+  const takesOver = orders.goal.kind === 'promote' && orders.spec.storage === 'shared';
+  if (takesOver && !(await member.lookAtData()).standbySignal)
+    await environment.machine.closeRestore(place.homeDir);
   const failure = await member.log.failedStart();
   if (failure !== null && !(await placeTablespaces(member)))
     return member.start(as, await refusedFor(member, as, failure));
