@@ -335,6 +335,9 @@ export function promotionFailed(context: Context): boolean {
     report.pid === null &&
     report.inRecovery === false &&
     report.term < (firstTried[failed.name] ?? 0);
+  // A stopped server reports no timeline, so assume that it took the next one. A member whose agent
+  // is unreachable may have streamed that timeline from it.
+  if (byHand) context.change({ strayTimeline: nextTimeline(context) });
   const predecessors = [
     ...promotion.predecessors,
     ...(byHand ? [] : [{ member: failed.name, host: failed.host }]),
@@ -345,7 +348,7 @@ export function promotionFailed(context: Context): boolean {
       ...promotion,
       candidate: next,
       firstTried,
-      timeline: promotion.timeline === null ? null : nextTimeline(context),
+      timeline: assignTimeline(context),
       predecessors,
       acceptLoss: false,
       planned: false,

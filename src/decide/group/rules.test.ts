@@ -1018,3 +1018,10 @@ it('does not reuse the timeline number of a diverged member on a shared volume',
   scene.record!.strayTimeline = 2;
   expect(scene.decide().promotion?.timeline).toBe(3);
 });
+
+it('skips the timeline of a candidate that somebody has promoted by hand', () => {
+  const scene = new Scene().report('n1', down(false));
+  scene.decide();
+  scene.report('n2', { ...down(true), state: 'failed', goalTerm: 2, inRecovery: false });
+  expect(scene.decide().promotion).toMatchObject({ candidate: 'n3', timeline: 3 });
+});
