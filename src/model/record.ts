@@ -181,6 +181,7 @@ export interface Promotion {
   /**
    * The term in which each candidate was first tried. Set only on shared storage, after a failed
    * attempt. A member that may have accepted writes before it became a candidate has no entry.
+   * A promotion with --accept-loss also adds the members that are known to have diverged.
    */
   firstTried?: Record<string, number>;
   /**
