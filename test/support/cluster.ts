@@ -31,6 +31,8 @@ import {
   type Running,
 } from './program.ts';
 import { makeFolder, sweepStale } from './stale.ts';
+import { listClusters, readApplied } from '../../src/control/admin.ts';
+import { usedPorts } from '../../src/decide/cluster/ports.ts';
 
 export interface CliResult extends Ended {
   /** The parsed standard output, or undefined if it is not JSON. */
@@ -128,7 +130,18 @@ export class TestCluster {
 
   /** Runs `pgorbit …`. Never throws. */
   async cli(...args: string[]): Promise<CliResult> {
+    if (args[0] === 'down') await this.#reserveChosenPorts();
     return withJson(await this.start(args).ended);
+  }
+
+  /** Keeps other tests from taking the ports that pgorbit has chosen, while the cluster is down. */
+  async #reserveChosenPorts(): Promise<void> {
+    // Some tests damage the home on purpose.
+    for (const name of await listClusters(this.home).catch(() => [])) {
+      const spec = (await readApplied(this.home, name).catch(() => null))?.spec;
+      for (const port of spec ? usedPorts(spec, '127.0.0.1') : [])
+        await reservePort('127.0.0.1', port);
+    }
   }
 
   /**
