@@ -13,7 +13,10 @@ const CA_CERT = 'ca.crt';
 const CA_KEY = 'ca.key';
 const CERT = 'tls.crt';
 const KEY = 'tls.key';
-/** Holds the new key and certificate while their files are replaced, which is not atomic. */
+/**
+ * The key and the certificate cannot be replaced in one atomic step, so the new pair is written to
+ * this file first. readIdentity() prefers this file while it exists.
+ */
 const PENDING = 'tls.pending';
 
 /**

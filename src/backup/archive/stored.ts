@@ -1,10 +1,10 @@
 /**
- * Writes archived WAL to an object store (S3). Segments are collected in memory and uploaded when
- * they are complete, one after another: archiving resumes after the newest segment, so a segment
- * that is uploaded before an earlier one could leave a gap. The incomplete segment is uploaded from
- * time to time as `.partial`. WAL counts as flushed only when the store has it; until then, the
- * replication slot retains it on the server. A complete segment is never replaced with different
- * content.
+ * Writes archived WAL to an object store (S3). Segments are buffered in memory until they are
+ * complete, and then uploaded in order. After an interruption, archiving resumes after the newest
+ * stored segment, so uploading out of order could leave a gap. The incomplete segment is uploaded
+ * from time to time as `.partial`. WAL counts as flushed only when the store has it; until then,
+ * the replication slot retains it on the server. A complete segment is never replaced with
+ * different content.
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { Bell, Lifecycle } from '../../system/lifecycle.ts';
@@ -51,7 +51,10 @@ export class StoredArchive implements ArchiveWriter {
   flushed: Lsn = 0n;
   #hurried = false;
   #partAt = -Infinity;
-  /** Caches what an earlier connection stored of the current segment. `bytes` is null if nothing. */
+  /**
+   * Caches the current segment's `.partial` file as an earlier connection left it. `bytes` is null
+   * if there was no such file.
+   */
   #earlier: { key: string; bytes: Buffer | null } | null = null;
 
   constructor(options: StoredArchiveOptions) {
@@ -174,8 +177,8 @@ export class StoredArchive implements ArchiveWriter {
     this.#partAt = performance.now();
     const name = segmentName(timeline, this.#start, this.segmentSize);
     const key = system.key('wal', `${name}${PARTIAL}`);
-    // A new connection receives the segment from its start. Uploading only that start would remove
-    // WAL that is already archived.
+    // A new connection receives the segment from its start. Skip the upload if the stored file
+    // already begins with these bytes, because a shorter copy would discard archived WAL.
     if (this.#earlier?.key !== key) this.#earlier = { key, bytes: await system.store.get(key) };
     const isStored = this.#earlier.bytes?.subarray(0, bytes.length).equals(bytes) ?? false;
     if (!isStored) await system.store.put(key, bytes);

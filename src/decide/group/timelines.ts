@@ -16,8 +16,9 @@ export function withTimelines(known: Timelines, begun: Timelines): Timelines {
 }
 
 /**
- * The rule that records the timelines of the current primary, which may have begun before this
- * cluster existed, or those of the other site. Members with WAL of other timelines can't follow.
+ * The rule that records the primary's timeline history or, on a standby site, the other site's.
+ * That history may be older than this cluster. A member with WAL from a timeline outside it cannot
+ * stream from the primary.
  */
 export function learnTimelines(context: Context): boolean {
   const { record, input } = context;
@@ -35,8 +36,7 @@ export function learnTimelines(context: Context): boolean {
 }
 
 /**
- * How far a position on a stray timeline agrees with the group's WAL: the point where that timeline
- * forked from one that the group knows.
+ * The position at which the first stray timeline in `forks` branched off its parent.
  * @param forks the forks of the timeline and its ancestors, oldest first
  */
 export function beforeStraying(timelines: Timelines, forks: readonly TimelineFork[]): WalPosition {
@@ -45,10 +45,10 @@ export function beforeStraying(timelines: Timelines, forks: readonly TimelineFor
 }
 
 /**
- * The timeline that forked before `position`, if there is one. WAL beyond that fork on an older
- * timeline was abandoned. All newer timelines are checked, because a timeline need not be the child
- * of the one before it: without a quorum, the promoted member may never have received the preceding
- * timeline.
+ * The first timeline that is newer than `timeline` and began before `lsn`, if there is one. WAL
+ * beyond that fork on an older timeline was abandoned. All newer timelines are checked, because a
+ * timeline need not be the child of the one before it: without a quorum, the promoted member may
+ * never have received the preceding timeline.
  */
 export const forkBefore = (
   timelines: Timelines,
@@ -77,9 +77,10 @@ export function newestTimeline(record: GroupRecord, seen: Readonly<Record<string
  */
 export function nextTimeline({ record, input }: Context): number {
   const newest = Math.max(newestTimeline(record, input.seen), input.site?.upstream?.newest ?? 1);
-  // Skip the number that a replica would use if somebody promoted it by hand. The replica is detected
-  // later in any case, but a standby that has streamed from it can be detected only by that number.
-  // This includes standbys of the old primary, which stay connected when it becomes a replica.
+  // Skip the number that a replica would use if somebody promoted it by hand. Such a promotion is
+  // always detected on the replica itself. But if a member with the role `standby` has streamed
+  // from it, only the timeline number shows that this member has diverged too. The old primary's
+  // standbys are also at risk: they keep streaming from it after it becomes a replica.
   const hasStandby = Object.values(record.members).some(({ role }) => role === 'standby');
   const next = newest + (hasStandby ? 2 : 1);
   return input.site === null || next % 2 === input.site.side ? next : next + 1;

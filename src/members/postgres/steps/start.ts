@@ -1,6 +1,6 @@
 /**
- * Starts a member's server. If it does not start because of changed settings, it is started with
- * their former values.
+ * Starts a member's server. If changed settings prevent it from starting, it is started with their
+ * former values.
  */
 import { toReport } from '../../../system/errors.ts';
 import { formerSettings } from '../former-settings.ts';

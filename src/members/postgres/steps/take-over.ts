@@ -41,7 +41,7 @@ export async function takeOver(
     const how = await fencePredecessor(member, dir, name, term, goal.acceptLoss || onlyFollowed);
     story.push(`fenced ${name} (${how}) in ${ms(member.now() - started)}`);
   }
-  // The term of the latest primary whose whole WAL this member has.
+  // This member has all the WAL of the primary that was promoted in this term; 0 if unknown.
   let replayedTerm = await termOfPromotion(member, goal, member.place.member, member.place.dir);
   for (const { name, dir, onlyFollowed } of dirs) {
     const promotedIn = onlyFollowed ? 0 : await termOfPromotion(member, goal, name, dir);
@@ -57,11 +57,13 @@ export async function takeOver(
     const ifUnreadable = onlyFollowed ? 'ignore' : goal.acceptLoss ? 'report' : 'fail';
     const replay = await replayAll(member, name, join(dir, 'data'), ifUnreadable, signal);
     story.push(replay.story);
-    // Missing WAL can be detected only in the data of a server that has accepted writes.
+    // Trust `isComplete` only if the predecessor has left recovery: in a standby's data directory,
+    // missing WAL goes unnoticed.
     if (promotedIn > replayedTerm && replay.isComplete && (await hasLeftRecovery(member, dir)))
       replayedTerm = promotedIn;
   }
-  // The server may have been promoted by hand before it had all WAL. The next round handles that.
+  // Somebody may have promoted this member by hand before replay finished. Leave its term unmarked,
+  // so that nextStep() stops the server.
   if (!(await member.sql().isInRecovery())) return;
   const promoting = member.now();
   member.nowDoing('promoting');
@@ -73,8 +75,8 @@ export async function takeOver(
       `${member.place.member} is not promoted: the other site is the primary one now`,
     );
   await reserveTimelines(member, goal.timeline);
-  // The term is written before the promotion. If data that accept writes have this term in their
-  // marker file, all WAL was replayed before.
+  // The term is written before the promotion. So if a member has left recovery and its marker file
+  // holds this term, it finished replay before it was promoted.
   await allEnded([member.markTerm(term), notePromotion(member)]);
   await promote(member, signal);
   await member.environment.machine.closeRestore(member.place.homeDir);
@@ -87,7 +89,8 @@ export async function takeOver(
 
 /**
  * Fences a predecessor. First its folder is marked, so that the predecessor is not started again.
- * Then its processes are killed, and the lock is checked for a server on another machine.
+ * Then its local processes are killed. Fencing fails if the folder's lock shows that it may still
+ * run on another machine.
  * @returns a description of what was done
  */
 async function fencePredecessor(
@@ -113,8 +116,7 @@ async function fencePredecessor(
   if (!gone) await machine.setFenced(dir, term);
   const cgroup = member.place.cgroupOf(name);
   const result = await machine.fence(join(dir, 'data'), cgroup);
-  // Without its cgroup, a start that was already under way fails. Otherwise it could succeed after
-  // the fence.
+  // Remove the cgroup, so that a server that is just starting cannot come up after the fence.
   await machine.removeCgroup(cgroup);
   if (!gone) await refuseRunningElsewhere(machine, dir, name);
   return result.how === 'nothing-ran'
@@ -123,9 +125,10 @@ async function fencePredecessor(
 }
 
 /**
- * Whether a failed candidate has left recovery although pgorbit has not marked its data with the
- * term. Its WAL has then diverged, and the group may use its timeline number, too.
- * promotionFailed() makes the same check, but only if the candidate's agent answers.
+ * Whether the candidate of an earlier attempt was promoted by hand: it has left recovery, but its
+ * marker's term is older than `firstTried`. Its WAL has then diverged, possibly on a timeline with
+ * the same number as one of the group's. promotionFailed() makes the same check, but only if the
+ * candidate's agent answers.
  * @param firstTried the term in which the predecessor first was a candidate
  */
 async function wasPromotedByHand(
@@ -139,8 +142,9 @@ async function wasPromotedByHand(
 }
 
 /**
- * The last term in which pgorbit promoted the old primary or a candidate. Returns 0 if it has not
- * promoted that member, and during the first attempt, which has only one predecessor.
+ * The last term in which pgorbit promoted the old primary or a candidate. Returns 0 if the marker
+ * is missing or predates the member's first candidacy. Also returns 0 during the first attempt,
+ * because a single predecessor needs no comparison.
  */
 async function termOfPromotion(
   member: Member,
@@ -154,13 +158,14 @@ async function termOfPromotion(
 }
 
 /**
- * Whether a predecessor must be skipped, given that this member has the WAL of a later primary. That
- * primary replayed all of the predecessor's WAL before it began its timeline. The predecessor can
- * have more only if somebody has promoted it by hand, possibly to a timeline of the same number.
+ * Whether to skip a predecessor's WAL. Call this only if this member already has all the WAL of a
+ * later primary. That primary replayed all of the predecessor's WAL before it began its timeline.
+ * Any further WAL of the predecessor comes from a promotion by hand, and may have the same timeline
+ * number as that primary's WAL.
  */
 async function isSuperseded(member: Member, goal: Promote, dir: string): Promise<boolean> {
   const hasLaterTimeline = (await member.data.newestTimeline()) > (goal.formerTimeline ?? Infinity);
-  // A missing folder has to be reported as a loss.
+  // Do not skip a predecessor whose folder is missing: replayAll() has to report the loss.
   const exists = (await member.environment.machine.readMarker(dir)) !== null;
   return hasLaterTimeline && exists && hasLeftRecovery(member, dir);
 }
