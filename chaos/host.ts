@@ -4,7 +4,7 @@
  */
 import { chmod, mkdir, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import { runningAgent } from '../src/agent/pid-file.ts';
+import { runningAgent } from '../src/agent/process/pid-file.ts';
 import { identify, runsProgram, sendSignal, withDescendants } from '../src/system/proc.ts';
 import { agentDir } from '../src/system/home.ts';
 import { sleep } from '../src/system/lifecycle.ts';

@@ -6,7 +6,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { GroupStatus, StatusDocument, VolumeStatus } from '../src/model/api.ts';
-import { findPort } from '../src/agent/ports.ts';
+import { findPort } from '../src/agent/host/ports.ts';
 import type { OrbitEvent } from '../src/system/event.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';

@@ -7,7 +7,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { readIdentity } from '../src/agent/identity/files.ts';
-import { runningAgent } from '../src/agent/pid-file.ts';
+import { runningAgent } from '../src/agent/process/pid-file.ts';
 import { RpcClient } from '../src/agent/rpc/client.ts';
 import { adminDir, agentDir, hostDir } from '../src/system/home.ts';
 import { TestCluster } from './support/cluster.ts';

@@ -3,10 +3,10 @@
  * the members. The consensus and the machine are models.
  */
 import { join } from 'node:path';
-import { Decider } from '../../src/agent/decider.ts';
+import { Decider } from '../../src/agent/leading/decider.ts';
 import type { RecordAt } from '../../src/agent/documents.ts';
-import { Lease } from '../../src/agent/lease.ts';
-import { Reporter, type ReportRequest } from '../../src/agent/reporter.ts';
+import { Lease } from '../../src/agent/host/lease.ts';
+import { Reporter, type ReportRequest } from '../../src/agent/status/reporter.ts';
 import type { Engine } from '../../src/engine/find.ts';
 import type { Step as LoggerStep } from '../../src/members/logger/next-step.ts';
 import { LoggerRunner } from '../../src/members/logger/runner.ts';

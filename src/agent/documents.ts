@@ -3,7 +3,7 @@
  * date.
  */
 import type { ClusterDocument } from '../model/api.ts';
-import type { AgentsDocument } from './directory.ts';
+import type { AgentsDocument } from './membership/directory.ts';
 import type { AuthorityDocument } from './identity/authority-document.ts';
 import type { RevokedDocument } from './identity/revoked.ts';
 import type { TokensDocument } from './identity/tokens.ts';

@@ -3,7 +3,7 @@
  * SIGTERM and SIGINT; its members keep running.
  */
 import { parseArgs } from 'node:util';
-import { runAgent } from './run.ts';
+import { runAgent } from './process/run.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { createLog } from '../system/log.ts';
 

@@ -1,7 +1,7 @@
 /** Provides logins and URIs for the output of commands. */
-import { fetchLogins, type Login } from '../control/access.ts';
+import { fetchLogins, type Login } from '../control/observe/access.ts';
 import { withNamedCluster } from '../control/cluster.ts';
-import { endpointUri, withoutPassword } from '../control/uri.ts';
+import { endpointUri, withoutPassword } from '../control/observe/uri.ts';
 import type { GroupStatus, StatusDocument } from '../model/api.ts';
 import type { Context } from './context.ts';
 import { PgorbitError } from '../system/errors.ts';

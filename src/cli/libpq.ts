@@ -4,7 +4,7 @@
  */
 import type { Account } from '../model/spec.ts';
 import { isLocal } from '../wire/remote-tls.ts';
-import type { Place } from '../control/uri.ts';
+import type { Place } from '../control/observe/uri.ts';
 
 /**
  * Returns `env` with the connection variables for the given members. If there are several, libpq

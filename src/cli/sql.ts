@@ -2,11 +2,11 @@
 import { Client, DatabaseError } from 'pg';
 import { cut, login } from '../engine/login.ts';
 import { tlsTo } from '../wire/remote-tls.ts';
-import type { Login } from '../control/access.ts';
+import type { Login } from '../control/observe/access.ts';
 import { PgorbitError } from '../system/errors.ts';
 import type { ResultTable } from './print/rows.ts';
 import type { ServerError } from './print/sql-error.ts';
-import type { Place } from '../control/uri.ts';
+import type { Place } from '../control/observe/uri.ts';
 
 export interface SqlOptions {
   member: Place;

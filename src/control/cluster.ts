@@ -6,13 +6,13 @@ import type { CallName, Calls, ClusterDocument, StatusDocument } from '../model/
 import { CONTROL_HOSTS, type AgentAddress } from '../model/agents.ts';
 import type { Identity } from '../agent/identity/ca.ts';
 import { readIdentity } from '../agent/identity/files.ts';
-import { runningAgent } from '../agent/launch.ts';
-import { NO_LEADER } from '../agent/leader.ts';
+import { runningAgent } from '../agent/process/launch.ts';
+import { NO_LEADER } from '../agent/leading/leader.ts';
 import { RpcClient, type CallOptions } from '../agent/rpc/client.ts';
 import { type ErrorCode, PgorbitError, hasCode } from '../system/errors.ts';
 import { adminDir, agentDir } from '../system/home.ts';
 import type { SecretsDocument } from '../model/spec.ts';
-import { listClusters, readCluster, type ClusterFile } from './admin.ts';
+import { listClusters, readCluster, type ClusterFile } from './machine/admin.ts';
 import type { Control } from './control.ts';
 
 /** The time limit for connecting to an agent while there are other agents to try. */

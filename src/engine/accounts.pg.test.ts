@@ -8,7 +8,7 @@ import {
   withPassword,
 } from './accounts.ts';
 import { SqlSession } from './sql.ts';
-import { drawSecrets } from '../control/identity.ts';
+import { drawSecrets } from '../control/machine/identity.ts';
 
 const secrets = { ...drawSecrets(), superuser: { user: 'somebody', password: drawPassword() } };
 

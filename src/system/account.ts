@@ -183,7 +183,7 @@ class OtherAccount implements Account {
     const child = fork(programFile('tasks'), {
       cwd: '/',
       env: { ...cleanEnvironment(), ...accountVariable(this.user) },
-      // The last two flags avoid delays during a failover, as in NODE_FLAGS of agent/launch.ts.
+      // The last two flags avoid delays during a failover, as in NODE_FLAGS of agent/process/launch.ts.
       execArgv: ['--max-old-space-size=256', '--no-flush-bytecode', '--single-threaded-gc'],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });

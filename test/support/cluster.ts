@@ -13,8 +13,8 @@ import type {
   StatusDocument,
 } from '../../src/model/api.ts';
 import { readIdentity } from '../../src/agent/identity/files.ts';
-import { runningAgent } from '../../src/agent/pid-file.ts';
-import { reservePort } from '../../src/agent/ports.ts';
+import { runningAgent } from '../../src/agent/process/pid-file.ts';
+import { reservePort } from '../../src/agent/host/ports.ts';
 import { RpcClient } from '../../src/agent/rpc/client.ts';
 import { identify, isAlive, sendSignal, type ProcessId } from '../../src/system/proc.ts';
 import { adminDir, agentDir } from '../../src/system/home.ts';
@@ -31,7 +31,7 @@ import {
   type Running,
 } from './program.ts';
 import { makeFolder, sweepStale } from './stale.ts';
-import { listClusters, readApplied } from '../../src/control/admin.ts';
+import { listClusters, readApplied } from '../../src/control/machine/admin.ts';
 import { usedPorts } from '../../src/decide/cluster/ports.ts';
 
 export interface CliResult extends Ended {

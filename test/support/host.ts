@@ -1,5 +1,5 @@
 /** The processes of one simulated host: its agent, and the processes of its members. */
-import { runningAgent } from '../../src/agent/pid-file.ts';
+import { runningAgent } from '../../src/agent/process/pid-file.ts';
 import { identify, sendSignal, withDescendants } from '../../src/system/proc.ts';
 import { agentDir } from '../../src/system/home.ts';
 import type { TestCluster } from './cluster.ts';

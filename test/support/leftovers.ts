@@ -7,7 +7,7 @@ import { postgresAccount } from '../../src/system/account.ts';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { runningAgent } from '../../src/agent/pid-file.ts';
+import { runningAgent } from '../../src/agent/process/pid-file.ts';
 import { findCgroup, ownCgroup, unifiedMount } from '../../src/system/cgroup.ts';
 import { adoptPostgres } from '../../src/engine/postmaster.ts';
 import { allPids, identify, isAlive, sendSignal, type ProcessId } from '../../src/system/proc.ts';

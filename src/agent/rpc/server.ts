@@ -11,7 +11,7 @@ import { PgorbitError, toReport, hasCode } from '../../system/errors.ts';
 import type { Log } from '../../system/log.ts';
 import type { CallName, Calls } from '../../model/api.ts';
 import { commonName, type Identity } from '../identity/ca.ts';
-import { listenError } from '../ports.ts';
+import { listenError } from '../host/ports.ts';
 import { Connections, DEFAULT_LIMITS, type ConnectionLimits } from './connections.ts';
 import { CALLER_HEADER, readRequest, sendAnswer, sendError } from './http.ts';
 import { checkShape } from './request-shapes.ts';

@@ -3,7 +3,7 @@
  * senders have certificates of the cluster.
  */
 import type { StatusDocument } from '../../model/api.ts';
-import type { ReportRequest } from '../reporter.ts';
+import type { ReportRequest } from '../status/reporter.ts';
 
 export type Item =
   /** A message of the consensus, which checks the content itself (consensus/wire.ts). */

@@ -4,7 +4,7 @@
  * report replaces the waiting one. Callers pass the current time, in milliseconds.
  */
 import type { StatusDocument } from '../../model/api.ts';
-import type { ReportRequest } from '../reporter.ts';
+import type { ReportRequest } from '../status/reporter.ts';
 import type { Item } from './stream-items.ts';
 
 /** The maximum number of waiting consensus messages. */

@@ -3,7 +3,7 @@ import { connect as tcpConnect, createServer, type Socket } from 'node:net';
 import { beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { type Log, silentLog } from '../../system/log.ts';
 import type { Identity } from '../identity/ca.ts';
-import type { ReportRequest } from '../reporter.ts';
+import type { ReportRequest } from '../status/reporter.ts';
 import { testCluster, type TestCluster } from '../testing/identities.ts';
 import { startRpcServer, type RpcServer } from './server.ts';
 import { frameOf } from './stream-frames.ts';

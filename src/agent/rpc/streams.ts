@@ -11,7 +11,7 @@ import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import { ADMIN, isControlHost, type Identity } from '../identity/ca.ts';
 import type { StatusDocument } from '../../model/api.ts';
-import type { ReportRequest } from '../reporter.ts';
+import type { ReportRequest } from '../status/reporter.ts';
 import { contextOf, type RpcTarget } from './client.ts';
 import { StreamConnection } from './stream-connection.ts';
 import { FROM_CONTROL_HOSTS, type Item } from './stream-items.ts';

@@ -3,8 +3,8 @@
  * other site only some (rpc/rights.ts).
  */
 import type { Agent } from '../agent.ts';
-import { allByLeader } from '../leader.ts';
-import { checkRequest } from '../public-api.ts';
+import { allByLeader } from '../leading/leader.ts';
+import { checkRequest } from '../api/public-api.ts';
 import { isSite, siteNamed } from '../identity/ca.ts';
 import { receives, recoveryPoints } from './leading.ts';
 import { isSilence } from './peer-line.ts';

@@ -3,9 +3,9 @@
  * site, decides what follows from the answers, and writes the decisions by compare-and-set. Apart
  * from this module, only the calls about sites (handlers.ts) change the document.
  */
-import type { AgentConfig } from '../config.ts';
+import type { AgentConfig } from '../process/config.ts';
 import type { AgentAddress } from '../../model/agents.ts';
-import { leftMs, RENEW_MS } from '../credentials.ts';
+import { leftMs, RENEW_MS } from '../membership/credentials.ts';
 import type { ClusterView } from '../documents.ts';
 import { certificatesIn } from '../identity/ca.ts';
 import { makeKey, makeRequest } from '../identity/request.ts';

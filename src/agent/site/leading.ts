@@ -7,7 +7,7 @@ import { SqlSession } from '../../engine/sql.ts';
 import { replayedBy } from '../../members/postgres/recovery-point.ts';
 import type { RecoveryPoint } from '../../model/report.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { primaryOf } from '../distributed.ts';
+import { primaryOf } from '../host/distributed.ts';
 
 /** How long to wait until a member has replayed all received WAL. */
 const REPLAY_MS = 10_000;

@@ -3,7 +3,7 @@ import { parseArgs } from 'node:util';
 import { agentDir } from '../../system/home.ts';
 import { createLog } from '../../system/log.ts';
 import { readIdentity } from '../identity/files.ts';
-import { claimAgentDir } from '../pid-file.ts';
+import { claimAgentDir } from '../process/pid-file.ts';
 import { startRpcServer } from '../rpc/server.ts';
 
 const { values } = parseArgs({

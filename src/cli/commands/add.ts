@@ -2,7 +2,7 @@ import { resolve } from 'node:path';
 import type { Command, Define } from '../command.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Role } from '../../model/spec.ts';
-import { addMember, addNode } from '../../control/members.ts';
+import { addMember, addNode } from '../../control/change/members.ts';
 import { asPort, asRate } from '../quantities.ts';
 
 interface Options {

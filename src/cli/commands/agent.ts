@@ -1,13 +1,13 @@
 import type { Command, Define } from '../command.ts';
-import { launchAgent } from '../../agent/launch.ts';
-import { runAgent } from '../../agent/run.ts';
+import { launchAgent } from '../../agent/process/launch.ts';
+import { runAgent } from '../../agent/process/run.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { createLog } from '../../system/log.ts';
-import { findAgents } from '../../control/agents.ts';
+import { findAgents } from '../../control/machine/agents.ts';
 import type { Context } from '../context.ts';
 import { readToken } from '../token.ts';
-import { joinCluster } from '../../control/join.ts';
-import { installServices } from '../../control/service.ts';
+import { joinCluster } from '../../control/hosts/join.ts';
+import { installServices } from '../../control/machine/service.ts';
 
 interface Options {
   home?: string;

@@ -1,5 +1,5 @@
 import { createInterface } from 'node:readline/promises';
-import { destroy } from '../../control/destroy.ts';
+import { destroy } from '../../control/machine/destroy.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
 import type { Context } from '../context.ts';

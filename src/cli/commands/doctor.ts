@@ -1,6 +1,6 @@
 import type { Define } from '../command.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { diagnose } from '../../control/diagnose.ts';
+import { diagnose } from '../../control/machine/diagnose.ts';
 import { renderFindings } from '../print/doctor.ts';
 
 export const define: Define = (command) => {

@@ -1,4 +1,4 @@
-import { down } from '../../control/stop.ts';
+import { down } from '../../control/machine/stop.ts';
 import type { Define } from '../command.ts';
 
 export const define: Define = (command) => {

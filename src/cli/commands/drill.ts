@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
-import { drill } from '../../control/drill.ts';
+import { drill } from '../../control/sites/drill.ts';
 import type { DrillCheck } from '../../model/report.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { collect, type Define } from '../command.ts';

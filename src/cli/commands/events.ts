@@ -2,7 +2,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { Define } from '../command.ts';
 import { withCluster } from '../../control/cluster.ts';
-import { EventReader } from '../../control/events.ts';
+import { EventReader } from '../../control/observe/events.ts';
 import { renderEvent } from '../print/events.ts';
 import { parseCount, parseSpan } from '../quantities.ts';
 

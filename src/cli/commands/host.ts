@@ -1,5 +1,11 @@
 import type { Command, Define } from '../command.ts';
-import { addHost, inviteAdmin, inviteHost, listHosts, removeHost } from '../../control/hosts.ts';
+import {
+  addHost,
+  inviteAdmin,
+  inviteHost,
+  listHosts,
+  removeHost,
+} from '../../control/hosts/hosts.ts';
 import { renderInvitation } from '../print/hosts.ts';
 import { renderTable } from '../print/table.ts';
 import { parseSpan, asPort } from '../quantities.ts';

@@ -1,6 +1,6 @@
 import type { Define } from '../command.ts';
 import { readToken } from '../token.ts';
-import { logIn } from '../../control/join.ts';
+import { logIn } from '../../control/hosts/join.ts';
 
 export const define: Define = (command) => {
   command.argument(

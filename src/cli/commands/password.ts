@@ -2,7 +2,7 @@ import { createInterface } from 'node:readline/promises';
 import { Writable } from 'node:stream';
 import { drawPassword } from '../../engine/accounts.ts';
 import { Interrupted } from '../../control/control.ts';
-import { changePassword } from '../../control/password.ts';
+import { changePassword } from '../../control/operate/password.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
 import type { Context } from '../context.ts';

@@ -1,6 +1,6 @@
-import { isDetachable } from '../../control/detachable.ts';
-import { detachMember } from '../../control/detach.ts';
-import { promote } from '../../control/operate.ts';
+import { isDetachable } from '../../control/sites/detachable.ts';
+import { detachMember } from '../../control/sites/detach.ts';
+import { promote } from '../../control/operate/operate.ts';
 import type { Define } from '../command.ts';
 import { primaryUri } from '../connect.ts';
 import type { Context } from '../context.ts';

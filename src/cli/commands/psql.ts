@@ -1,16 +1,16 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { constants } from 'node:os';
-import { bySocket, fetchLogins } from '../../control/access.ts';
+import { bySocket, fetchLogins } from '../../control/observe/access.ts';
 import type { Define } from '../command.ts';
 import { refuseBoth, warnOfPassword } from '../connect.ts';
 import { withCluster } from '../../control/cluster.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { hasRequireAuth } from '../../engine/server-tls.ts';
-import { findPsql, psqlMajor } from '../../control/machine.ts';
+import { findPsql, psqlMajor } from '../../control/machine/machine.ts';
 import { chooseClientGroup, chooseMember } from '../../decide/cluster/names.ts';
 import { libpqEnvironment } from '../libpq.ts';
-import { answering, coordinatorOf } from '../../control/uri.ts';
+import { answering, coordinatorOf } from '../../control/observe/uri.ts';
 
 interface Options {
   member?: string;

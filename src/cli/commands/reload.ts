@@ -1,4 +1,4 @@
-import { reload } from '../../control/operate.ts';
+import { reload } from '../../control/operate/operate.ts';
 import type { Define } from '../command.ts';
 import { printOperated } from '../print/operated.ts';
 

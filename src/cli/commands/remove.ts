@@ -1,4 +1,4 @@
-import { removeMembers } from '../../control/members.ts';
+import { removeMembers } from '../../control/change/members.ts';
 import type { Define } from '../command.ts';
 
 export const define: Define = (command) => {

@@ -1,4 +1,4 @@
-import { restart } from '../../control/operate.ts';
+import { restart } from '../../control/operate/operate.ts';
 import type { Define } from '../command.ts';
 import { printOperated } from '../print/operated.ts';
 

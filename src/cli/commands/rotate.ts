@@ -1,5 +1,5 @@
 import type { Command, Define } from '../command.ts';
-import { rotateAuthority, rotateCertificates } from '../../control/rotate.ts';
+import { rotateAuthority, rotateCertificates } from '../../control/hosts/rotate.ts';
 
 export const define: Define = (command) => {
   certificates(command.command('certificates'));

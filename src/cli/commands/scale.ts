@@ -1,4 +1,4 @@
-import { scale } from '../../control/members.ts';
+import { scale } from '../../control/change/members.ts';
 import type { Define } from '../command.ts';
 import { parseCount } from '../quantities.ts';
 

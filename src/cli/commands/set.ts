@@ -1,5 +1,5 @@
 import { PgorbitError } from '../../system/errors.ts';
-import { changeSettings } from '../../control/members.ts';
+import { changeSettings } from '../../control/change/members.ts';
 import type { Define } from '../command.ts';
 
 export const define: Define = (command) => {

@@ -1,5 +1,5 @@
 import type { Command, Define } from '../command.ts';
-import { detachSite, promoteSite, switchSites } from '../../control/sites.ts';
+import { detachSite, promoteSite, switchSites } from '../../control/sites/sites.ts';
 
 export const define: Define = (command) => {
   switchover(command.sub('switchover', 'make the other site the primary site, without data loss'));

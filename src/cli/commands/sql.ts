@@ -1,13 +1,13 @@
 import { text as readAll } from 'node:stream/consumers';
 import { PgorbitError } from '../../system/errors.ts';
-import { fetchLogins } from '../../control/access.ts';
+import { fetchLogins } from '../../control/observe/access.ts';
 import { collect, type Define } from '../command.ts';
 import { withCluster } from '../../control/cluster.ts';
 import { Interrupted } from '../../control/control.ts';
 import type { Context } from '../context.ts';
 import { chooseClientGroup, chooseMember } from '../../decide/cluster/names.ts';
 import { splitStatements } from '../statements.ts';
-import { answering, coordinatorOf, type Place } from '../../control/uri.ts';
+import { answering, coordinatorOf, type Place } from '../../control/observe/uri.ts';
 import { renderRows, type ResultTable } from '../print/rows.ts';
 import { renderServerError } from '../print/sql-error.ts';
 import { isServerError, openSql, type SqlSession } from '../sql.ts';

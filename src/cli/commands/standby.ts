@@ -1,6 +1,6 @@
 import type { Command, Define } from '../command.ts';
-import { followWith, type FollowRequest } from '../../control/follow.ts';
-import { reinitializeStandby } from '../../control/operate.ts';
+import { followWith, type FollowRequest } from '../../control/sites/follow.ts';
+import { reinitializeStandby } from '../../control/operate/operate.ts';
 import { printOperated } from '../print/operated.ts';
 
 export const define: Define = (command) => {

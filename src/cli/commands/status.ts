@@ -1,5 +1,5 @@
 import { type Cluster, withCluster } from '../../control/cluster.ts';
-import { readStatus } from '../../control/status.ts';
+import { readStatus } from '../../control/observe/status.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { Define } from '../command.ts';

@@ -1,4 +1,4 @@
-import { switchover } from '../../control/operate.ts';
+import { switchover } from '../../control/operate/operate.ts';
 import type { Define } from '../command.ts';
 import { printOperated } from '../print/operated.ts';
 

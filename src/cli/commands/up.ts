@@ -1,13 +1,18 @@
 import { readFile, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { listClusters, readApplied, readCluster, readManifest } from '../../control/admin.ts';
-import { applyManifest } from '../../control/change.ts';
-import { chooseDemoVolume, DEMO, demoInput } from '../../control/demo.ts';
-import { finishDestroys } from '../../control/destroy.ts';
-import { parseManifest, shownPath, type ManifestInput } from '../../control/manifest.ts';
+import {
+  listClusters,
+  readApplied,
+  readCluster,
+  readManifest,
+} from '../../control/machine/admin.ts';
+import { applyManifest } from '../../control/change/change.ts';
+import { chooseDemoVolume, DEMO, demoInput } from '../../control/change/demo.ts';
+import { finishDestroys } from '../../control/machine/destroy.ts';
+import { parseManifest, shownPath, type ManifestInput } from '../../control/change/manifest.ts';
 import { chooseCluster } from '../../control/cluster.ts';
 import { formatMs } from '../../control/units.ts';
-import { endpointUri, withoutPassword } from '../../control/uri.ts';
+import { endpointUri, withoutPassword } from '../../control/observe/uri.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
 import { superuserOf } from '../connect.ts';

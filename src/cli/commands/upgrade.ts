@@ -1,4 +1,4 @@
-import { upgrade } from '../../control/upgrade.ts';
+import { upgrade } from '../../control/operate/upgrade.ts';
 import type { Define } from '../command.ts';
 
 export const define: Define = (command) => {

@@ -1,6 +1,6 @@
 import type { Define } from '../command.ts';
 import { refuseBoth, warnOfPassword } from '../connect.ts';
-import { fetchLogins } from '../../control/access.ts';
+import { fetchLogins } from '../../control/observe/access.ts';
 import { withCluster } from '../../control/cluster.ts';
 import { chooseClientGroup, chooseMember } from '../../decide/cluster/names.ts';
 import {
@@ -9,10 +9,10 @@ import {
   type UriOptions,
   endpointUri,
   memberUri,
-} from '../../control/uri.ts';
+} from '../../control/observe/uri.ts';
 import { ROUTER_ENDPOINTS } from '../../manifest/routers.ts';
 import type { GroupStatus } from '../../model/api.ts';
-import { psqlMajor } from '../../control/machine.ts';
+import { psqlMajor } from '../../control/machine/machine.ts';
 
 interface Options {
   member?: string;

@@ -8,7 +8,7 @@ import {
   growVolume,
   measureVolumes,
   reclaimVolumes,
-} from '../../control/volumes.ts';
+} from '../../control/machine/volumes.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { imageFileOf } from '../../volume/image-record.ts';
 import { renderVolume } from '../print/status.ts';

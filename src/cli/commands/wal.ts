@@ -1,5 +1,5 @@
 import type { Command, Define } from '../command.ts';
-import { listWal, verifyWal } from '../../control/wal.ts';
+import { listWal, verifyWal } from '../../control/observe/wal.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { describeDamage, renderCheck, renderContents } from '../print/wal.ts';
 

@@ -1,4 +1,4 @@
-import type { Operated } from '../../control/operate.ts';
+import type { Operated } from '../../control/operate/operate.ts';
 import type { Context } from '../context.ts';
 
 export function printOperated({ out }: Context, result: Operated): void {

@@ -4,7 +4,7 @@ import { type ArchiveSource, dropSlot } from '../../backup/archive/session.ts';
 import type { Store } from '../../backup/store.ts';
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { fetchLogins, type Logins } from '../access.ts';
+import { fetchLogins, type Logins } from '../observe/access.ts';
 import { type Cluster, type ClusterState, withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { groupAmong } from '../../decide/cluster/names.ts';

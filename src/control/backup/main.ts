@@ -1,8 +1,8 @@
 /**
- * The child process in which an agent takes or lists backups (agent/backups.ts). It runs one job.
+ * The child process in which an agent takes or lists backups (agent/api/backups.ts). It runs one job.
  * If the API client disconnects or the agent exits, it removes the incomplete backup and exits.
  */
-import type { BackupJob } from '../../agent/backups.ts';
+import type { BackupJob } from '../../agent/api/backups.ts';
 import { toReport } from '../../system/errors.ts';
 import type { ClusterState } from '../cluster.ts';
 import type { Control } from '../control.ts';

@@ -5,7 +5,7 @@ import { writeIdentity } from '../../agent/identity/files.ts';
 import { adminDir } from '../../system/home.ts';
 import { loadManifest } from '../../manifest/load.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
-import { writeApplied, writeCluster } from '../admin.ts';
+import { writeApplied, writeCluster } from '../machine/admin.ts';
 import type { Control } from '../control.ts';
 import { archivedTo, placeOf, placeOfBackups } from './repository.ts';
 import { errorOf, temporaryFolder, errorWith } from '../../system/testing/fixtures.ts';

@@ -4,7 +4,7 @@ import { isS3 } from '../../backup/s3/settings.ts';
 import type { Store } from '../../backup/store.ts';
 import { PgorbitError, hasCode } from '../../system/errors.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
-import { readApplied } from '../admin.ts';
+import { readApplied } from '../machine/admin.ts';
 import { clusterName, withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { groupAmong } from '../../decide/cluster/names.ts';

@@ -12,11 +12,11 @@ import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
 import { type Marker, writeMarker } from '../../volume/marker.ts';
 import { openVolume } from '../../volume/volume.ts';
 import { Interrupted, type Control } from '../control.ts';
-import { drawSecrets } from '../identity.ts';
-import { parseManifest } from '../manifest.ts';
+import { drawSecrets } from '../machine/identity.ts';
+import { parseManifest } from '../change/manifest.ts';
 import { formatBytes } from '../units.ts';
-import type { Outcome } from '../apply.ts';
-import { applyManifest } from '../change.ts';
+import type { Outcome } from '../change/apply.ts';
+import { applyManifest } from '../change/change.ts';
 import { restoredManifest } from '../plan/first-manifest.ts';
 import {
   clearHalfRestored,

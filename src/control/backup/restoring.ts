@@ -7,11 +7,11 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
 import { adminDir } from '../../system/home.ts';
-import { readApplied, readCluster } from '../admin.ts';
+import { readApplied, readCluster } from '../machine/admin.ts';
 import type { Control } from '../control.ts';
-import { destroyCluster } from '../destroy.ts';
-import { readText, writeJson } from '../files.ts';
-import { withLock } from '../lock.ts';
+import { destroyCluster } from '../machine/destroy.ts';
+import { readText, writeJson } from '../machine/files.ts';
+import { withLock } from '../change/lock.ts';
 
 const fileOf = (home: string, cluster: string): string =>
   join(adminDir(home, cluster), 'restoring.json');

@@ -6,7 +6,7 @@ import type { Store } from '../../backup/store.ts';
 import { takeBackup, type TakeOptions } from '../../backup/take.ts';
 import { SqlSession } from '../../engine/sql.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { fetchLogins } from '../access.ts';
+import { fetchLogins } from '../observe/access.ts';
 import type { ClusterState } from '../cluster.ts';
 import { Interrupted, type Control } from '../control.ts';
 import type { BaseBackupProgress } from '../../engine/basebackup/basebackup.ts';

@@ -5,7 +5,7 @@
 import { CONTROL_HOSTS, type AgentAddress } from '../../model/agents.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterSpec, VolumeSpec } from '../../model/spec.ts';
-import type { ClusterFile } from '../admin.ts';
+import type { ClusterFile } from '../machine/admin.ts';
 
 export interface AgentPlan {
   /** The port is null if it has not been chosen yet. */

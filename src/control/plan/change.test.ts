@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { diffSpecs } from '../../manifest/diff.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
-import type { Present } from '../present.ts';
+import type { Present } from '../change/present.ts';
 import {
   clusterSpec,
   groupSpec,

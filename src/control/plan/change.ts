@@ -3,8 +3,8 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import type { Change } from '../../manifest/diff.ts';
 import { compareSpecs, runningMajor } from '../../decide/cluster/compare.ts';
 import { LIMITS } from '../../members/postgres/configuration.ts';
-import type { Manifest } from '../manifest.ts';
-import { type Present, specInForce } from '../present.ts';
+import type { Manifest } from '../change/manifest.ts';
+import { type Present, specInForce } from '../change/present.ts';
 import { planAgents, remoteHosts } from './agents.ts';
 import { keepPorts, withAgentPorts } from '../../decide/cluster/ports.ts';
 

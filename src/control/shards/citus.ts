@@ -12,7 +12,7 @@ import { within, type Connect } from '../../sharding/servers.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import type { Cluster } from '../cluster.ts';
 import { Interrupted, type Control, type Deadline } from '../control.ts';
-import { COPY_TIMEOUT_MS } from '../operate.ts';
+import { COPY_TIMEOUT_MS } from '../operate/operate.ts';
 import { reachShards, type Move, type ShardServers } from './servers.ts';
 
 const DEADLOCK = '40P01';

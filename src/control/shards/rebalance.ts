@@ -12,7 +12,7 @@ import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import { withCluster, type Cluster } from '../cluster.ts';
 import { Interrupted, type Control } from '../control.ts';
-import { COPY_TIMEOUT_MS } from '../operate.ts';
+import { COPY_TIMEOUT_MS } from '../operate/operate.ts';
 import { moveShards, planShards } from './citus.ts';
 import { reachShards, type Move, type ShardServers } from './servers.ts';
 

@@ -3,10 +3,10 @@ import { SqlSession } from '../../engine/sql.ts';
 import type { GroupStatus } from '../../model/api.ts';
 import type { Connect } from '../../sharding/servers.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { fetchLogins } from '../access.ts';
+import { fetchLogins } from '../observe/access.ts';
 import type { ClusterState } from '../cluster.ts';
 import type { Control } from '../control.ts';
-import { coordinatorOf, type Place } from '../uri.ts';
+import { coordinatorOf, type Place } from '../observe/uri.ts';
 
 const CONNECT_MS = 15_000;
 

@@ -21,7 +21,7 @@ import { adoptLogger, stopLogger } from './process.ts';
 import { LoggerRunner } from './runner.ts';
 import { cleanUpIn, temporaryFolder } from '../../system/testing/fixtures.ts';
 import { GOAL, ordersFor } from '../testing/build.ts';
-import { drawSecrets } from '../../control/identity.ts';
+import { drawSecrets } from '../../control/machine/identity.ts';
 
 const MB = 1 << 20;
 const PASSWORD = 'replicators-own';

@@ -50,7 +50,7 @@ export async function perform(
           message: `reset the settings that ALTER ROLE had given to pgorbit's role ${role}: ${settings.join(', ')}`,
         });
       await member.sql().setUpAccounts(environment.secrets);
-      // Coordinators need their SQL objects at once. agent/upkeep.ts retries and reports failures.
+      // Coordinators need their SQL objects at once. agent/host/upkeep.ts retries and reports failures.
       if (orders.goal.kind === 'create' && (orders.spec.sharding || orders.spec.isDatanode))
         await installViews((database) => member.connectToSelf(database), new Set(), orders.spec);
       // Make the next round read the settings again.

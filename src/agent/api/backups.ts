@@ -1,0 +1,58 @@
+/**
+ * Takes and lists backups for callers of the API. Each request runs in a process of its own
+ * (control/backup/main.ts), so that copying never delays a heartbeat of the agent.
+ */
+import { fork } from 'node:child_process';
+import type { Calls, ClusterDocument, StatusDocument } from '../../model/api.ts';
+import type { SecretsDocument } from '../../model/spec.ts';
+import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
+import { programFile } from '../../system/programs.ts';
+import type { Agent } from '../agent.ts';
+import { currentStatus } from '../status/current-status.ts';
+import { byLeader, type Handler } from '../leading/leader.ts';
+import { checkRequest } from './public-api.ts';
+
+type BackupCall = 'POST /v1/backup' | 'GET /v1/backups';
+
+/** The input of the backup process, which has no certificate and so can't query the agents. */
+export interface BackupJob {
+  call: BackupCall;
+  request: Calls['POST /v1/backup']['request'];
+  home: string;
+  authorities: string;
+  status: StatusDocument;
+  document: ClusterDocument;
+  secrets: SecretsDocument;
+}
+
+export function backupHandler<K extends BackupCall>(agent: Agent, call: K): Handler<K> {
+  const fetchStatus = byLeader(agent, 'GET /v1/status', () => currentStatus(agent));
+  return async (request, context) => {
+    checkRequest(call, request);
+    const status = await fetchStatus({}, context);
+    const { cluster, secrets } = agent.view;
+    if (cluster === null || secrets === null)
+      throw new PgorbitError('operation-failed', `cluster ${status.cluster} is not set up yet`);
+    const known = { status, document: cluster.document, secrets };
+    const authorities = agent.credentials.identity.ca;
+    return run({ call, request, home: agent.home, authorities, ...known }, context.signal);
+  };
+}
+
+function run<Answer>(job: BackupJob, signal: AbortSignal): Promise<Answer> {
+  return new Promise((resolve, reject) => {
+    const child = fork(programFile('backup'), { execArgv: [], signal });
+    const fail = (reason: unknown): void =>
+      reject(
+        new PgorbitError('operation-failed', `the backup process has ended (${String(reason)})`, {
+          hint: "see the agent's log, and repeat the request",
+        }),
+      );
+    child.on('error', fail);
+    child.once('close', (code, killedBy) => fail(killedBy ?? `exit code ${code}`));
+    child.once('message', (result: { answer: Answer } | { error: ErrorReport }) =>
+      'error' in result ? reject(PgorbitError.fromReport(result.error)) : resolve(result.answer),
+    );
+    child.send(job);
+  });
+}

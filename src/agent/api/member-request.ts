@@ -1,0 +1,105 @@
+/**
+ * Carries out operations on members for database superusers, who ask by `ALTER SYSTEM DMA`. The
+ * request comes from a router of this host, which has no rights of its own in the cluster.
+ */
+import * as z from 'zod';
+import { callFor } from '../../decide/cluster/member-operation.ts';
+import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import type { GroupStatus } from '../../model/api.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import type { MemberRequest } from '../../topology/member-operation.ts';
+import { ClientConnection, UpstreamError } from '../../wire/client.ts';
+import type { Agent } from '../agent.ts';
+import { handlersOf } from './handlers.ts';
+import { ADMIN } from '../identity/ca.ts';
+import type { CallContext } from '../rpc/server.ts';
+
+const text = z.string().min(1).max(256);
+const REQUEST: z.ZodType<MemberRequest> = z.strictObject({
+  group: text,
+  user: text,
+  clientKey: z.base64(),
+  serverKey: z.base64(),
+  operation: z.discriminatedUnion('kind', [
+    z.strictObject({
+      kind: z.literal('add'),
+      role: z.enum(['replica', 'standby']),
+      member: text,
+    }),
+    z.strictObject({ kind: z.literal('remove'), member: text }),
+    z.strictObject({ kind: z.literal('switchover'), to: text }),
+  ]),
+});
+
+const LOGIN_MS = 5_000;
+const POLL_MS = 200;
+
+/** Carries out a MemberRequest, given as JSON, if its user is a superuser. */
+export async function carryOutRequest(
+  agent: Agent,
+  request: string,
+  signal: AbortSignal,
+): Promise<void> {
+  const { operation, ...asked } = REQUEST.parse(JSON.parse(request));
+  const handlers = handlersOf(agent);
+  const context: CallContext = { caller: ADMIN, via: null, certificate: null, signal };
+  const groupNow = async (): Promise<GroupStatus> => {
+    const { groups } = await handlers['GET /v1/status']!({}, context);
+    const group = groups.find(({ name }) => name === asked.group);
+    if (group !== undefined) return group;
+    throw new PgorbitError('no-such-group', `the cluster has no group ${asked.group}`);
+  };
+  const group = await groupNow();
+  await requireSuperuser(agent, group, asked);
+  const call = callFor(operation, group, agent.view.cluster!.document.spec);
+  agent.log.info({ user: asked.user, ...call }, 'a superuser changes the cluster by SQL');
+  if ('edit' in call) return void (await handlers['POST /v1/edit']!(call.edit, context));
+  const { id } = await handlers['POST /v1/operate']!(call.operate, context);
+  for (;;) {
+    const result = (await groupNow()).results.find((one) => one.id === id);
+    if (result?.ok === true) return;
+    if (result !== undefined) throw new PgorbitError('operation-failed', result.message);
+    await sleep(POLL_MS, signal);
+  }
+}
+
+/**
+ * Checks that the user is a superuser, by logging in to a server of the group with the user's SCRAM
+ * keys. The primary is tried first, because the roles on a replica may be out of date.
+ */
+async function requireSuperuser(
+  { view, members, credentials }: Agent,
+  { name, primary, members: all }: GroupStatus,
+  { user, clientKey, serverKey }: Omit<MemberRequest, 'operation'>,
+): Promise<void> {
+  const { settings } = view.cluster!.document.spec.groups[name]!;
+  const servers = all
+    .filter(({ role }) => role !== 'logger')
+    .sort((a, b) => Number(b.name === primary) - Number(a.name === primary));
+  let last: unknown = null;
+  for (const { name: member, address, port } of servers)
+    try {
+      const connection = await ClientConnection.connect({
+        host: members.socketDirOf(name, member) ?? address,
+        port,
+        user,
+        keys: {
+          clientKey: Buffer.from(clientKey, 'base64'),
+          serverKey: Buffer.from(serverKey, 'base64'),
+        },
+        applicationName: 'pgorbit agent',
+        parameters: { database: 'postgres' },
+        remoteTls: remoteTlsOf(serverTls(settings), credentials.identity.ca),
+        timeoutMs: LOGIN_MS,
+      });
+      connection.destroy();
+      if (connection.parameters.get('is_superuser') === 'on') return;
+      throw new PgorbitError('permission', 'must be superuser to execute ALTER SYSTEM DMA');
+    } catch (error) {
+      if (error instanceof UpstreamError || (error as PgorbitError).code === 'permission')
+        throw error;
+      last = error;
+    }
+  throw last;
+}

@@ -1,0 +1,61 @@
+/**
+ * The lease: the right of this host's primaries on local storage to accept writes. While it lasts,
+ * no member can be promoted in their place. Each report that a leader acknowledges renews it.
+ */
+import { leaseMs } from '../../decide/group/context.ts';
+import type { Clock } from '../../system/clock.ts';
+import type { ClusterView } from '../documents.ts';
+
+export interface LeaseOptions {
+  host: string;
+  view: Pick<ClusterView, 'cluster' | 'groups'>;
+  clock: Clock;
+  /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
+  acknowledgedMsAgo: () => number;
+}
+
+export class Lease {
+  readonly #options: LeaseOptions;
+  readonly #began: number;
+
+  constructor(options: LeaseOptions) {
+    this.#options = options;
+    this.#began = options.clock.now();
+  }
+
+  /** True while a member of this host needs the lease. The agent then reports more often. */
+  get isNeeded(): boolean {
+    const { view, host } = this.#options;
+    return [...view.groups.values()].some(({ record }) => {
+      const holder = record.members[record.primary ?? record.promotion?.candidate ?? ''];
+      return (
+        holder?.host === host &&
+        view.cluster?.document.spec.groups[record.group]?.storage === 'local'
+      );
+    });
+  }
+
+  isValid(group: string): boolean {
+    return this.left(group) > 0;
+  }
+
+  /** The remaining time of the lease, in milliseconds; 0 or less if it has expired. */
+  left(group: string): number {
+    return this.#length(group) - this.#options.acknowledgedMsAgo();
+  }
+
+  /**
+   * True for the duration of one lease after the agent's start, until a report is acknowledged. A
+   * primary keeps running when its agent is killed. The next agent must stop that primary if no
+   * report is acknowledged during a whole lease, but not earlier.
+   */
+  justStarted(group: string): boolean {
+    const { clock, acknowledgedMsAgo } = this.#options;
+    return acknowledgedMsAgo() === Infinity && clock.now() - this.#began < this.#length(group);
+  }
+
+  #length(group: string): number {
+    const spec = this.#options.view.cluster?.document.spec.groups[group];
+    return spec === undefined ? 0 : leaseMs(spec);
+  }
+}

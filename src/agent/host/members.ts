@@ -1,0 +1,565 @@
+/**
+ * Runs the members of this host. Each member has a runner: a loop that brings the member to the
+ * goal in its orders. This file derives those orders from the cluster's documents.
+ */
+import type { DetachedStandby, StatusDocument } from '../../model/api.ts';
+import { detachingError, mustBeFree, secretsAfter } from './detaching.ts';
+import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
+import { Lease } from './lease.ts';
+import type { HostVolumes } from './volumes.ts';
+import { dirname } from 'node:path';
+import { buildOf, findEngine, type Engine } from '../../engine/find.ts';
+import { needsCertificate, remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { MACHINE } from '../../members/machine.ts';
+import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/record.ts';
+import type { MemberReport, DrillCheck, DrillResult, ClusterRef } from '../../model/report.ts';
+import type { ClusterSpec, GroupSpec, Role } from '../../model/spec.ts';
+import type { MemberTls } from '../../members/postgres/credentials.ts';
+import type { Orders } from '../../members/postgres/member.ts';
+import { clearDrill, drill } from '../../members/postgres/drill.ts';
+import { detachmentFrom } from '../../members/postgres/detachment.ts';
+import { detach } from '../../members/postgres/steps/detach.ts';
+import { placeOf, type Place } from '../../members/postgres/place.ts';
+import { volumeOf } from '../../decide/group/on-volume.ts';
+import type { LocalMember } from '../../members/postgres/views/feed.ts';
+import { volumeMemberDir } from '../../system/home.ts';
+import { ROLES, runDetached, type HostedMember } from './roles.ts';
+import { reach } from '../../system/reach.ts';
+import { Lifecycle, sleep } from '../../system/lifecycle.ts';
+import { rotateLog } from '../../system/rotate.ts';
+import type { Volume } from '../../volume/volume.ts';
+import { isLocal } from '../../wire/remote-tls.ts';
+import type { HostOptions } from './services.ts';
+
+/** How long a call waits for the runner of a member, because the agent may just have started. */
+const BEGIN_MS = 10_000;
+const BEGIN_POLL_MS = 50;
+
+export interface HostMembersOptions extends HostOptions {
+  volumes: HostVolumes;
+  /** Called when a member's report has changed. */
+  onReport: () => void;
+  /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
+  acknowledgedMsAgo: () => number;
+  /** True if the other site has become the primary site, and the documents do not say so yet. */
+  superseded: () => boolean;
+}
+
+/**
+ * Whether the runner matches the member's role. A member may have been removed, and another one
+ * with the same name and another role added, before this host heard of the removal.
+ */
+const isFor = ({ role, owner }: Running, member: MemberRecord): boolean =>
+  owner !== null || ROLES[role] === ROLES[member.role];
+
+/** When the cluster is stopped, a member that is to be removed is still removed. */
+const goalOf = ({ goal }: MemberRecord, stopped: boolean): Goal =>
+  stopped && goal.kind !== 'remove' ? { kind: 'stop' } : goal;
+
+interface Running extends HostedMember {
+  role: Role;
+  place: Place;
+  /** The Unix socket directory; null if there is none or PostgreSQL's account can't reach it. */
+  socketDir: string | null;
+  /** Whether the lease was valid when watchLease() last checked it. */
+  leased: boolean;
+  /**
+   * The error of a member that has begun to detach, but has not finished; otherwise null. Such a
+   * member is only stopped or removed here, because its data may already belong to the other
+   * cluster.
+   */
+  leaves: ErrorReport | null;
+  life: Lifecycle;
+}
+
+export class HostMembers {
+  readonly #options: HostMembersOptions;
+  readonly #running = new Map<string, Running>();
+  readonly lease: Lease;
+  #engine: { wanted: string; found: Engine; build: string | null } | null = null;
+  #updating: Promise<void> = Promise.resolve();
+  #stopped = false;
+  #current = false;
+  /** How far each group's WAL is archived, as the leading agent last reported. */
+  readonly #archived = new Map<string, WalPosition>();
+  readonly #drills = new Set<string>();
+  /** Aborts detachments and drills when the agent stops. */
+  readonly #detaching = new AbortController();
+  /** The last detachment of each member. A repeated request waits for it before it starts. */
+  readonly #detachments = new Map<string, Promise<unknown>>();
+
+  constructor(options: HostMembersOptions) {
+    this.#options = options;
+    this.lease = new Lease({ ...options, clock: MACHINE.clock });
+  }
+
+  get engine(): Engine | null {
+    return this.#engine?.found ?? null;
+  }
+
+  reports(): MemberReport[] {
+    return [...this.#running.values()].map(({ runner, leaves }) =>
+      leaves === null ? runner.report() : { ...runner.report(), error: leaves },
+    );
+  }
+
+  /**
+   * The data directories of the PostgreSQL servers that run on this host. A data directory that is
+   * still being copied is left out, because no file may be added to it.
+   */
+  dataFolders(): LocalMember[] {
+    return [...this.#running.values()]
+      .filter(({ postgres }) => postgres !== null && postgres.postmaster !== null)
+      .map(({ place }) => ({ group: place.group, member: place.member, dataDir: place.dataDir }));
+  }
+
+  /**
+   * The folder of the member's Unix socket, as PostgreSQL's account reaches it; null if the member
+   * has none on this host.
+   */
+  socketDirOf(group: string, member: string): string | null {
+    return this.#running.get(`${group}/${member}`)?.socketDir ?? null;
+  }
+
+  /** The detached members of this host, and the clusters to which their data belong now. */
+  detached(): { group: string; member: string; owner: ClusterRef }[] {
+    return [...this.#running.values()].flatMap(({ owner, place: { group, member } }) =>
+      owner === null ? [] : [{ group, member, owner }],
+    );
+  }
+
+  /** Runs the periodic upkeep of all members. No step towards a member's goal waits for it. */
+  async runUpkeep(): Promise<void> {
+    await Promise.all(
+      [...this.#running].map(async ([key, { upkeep }]) => {
+        try {
+          await upkeep();
+        } catch (error) {
+          this.#options.log.warn(
+            { err: error, member: key },
+            'the maintenance of the member failed',
+          );
+        }
+      }),
+    );
+  }
+
+  /** Records how far each group's WAL is archived, according to the leading agent's status. */
+  archived({ groups }: StatusDocument): void {
+    for (const { name, archive } of groups) {
+      if (archive?.timeline != null && archive.lsn !== null)
+        this.#archived.set(name, { timeline: archive.timeline, lsn: archive.lsn });
+    }
+  }
+
+  /** Called once this agent has caught up with the cluster's state: the runners may now act. */
+  nowCurrent(): void {
+    this.#current = true;
+    this.look();
+  }
+
+  /** Wakes all runners: something has changed on which all members depend. */
+  look(): void {
+    for (const { runner } of this.#running.values()) runner.look();
+  }
+
+  /**
+   * Checks the lease, and wakes the runners whose lease has begun or expired, so that they act at
+   * once and not only in their next round.
+   * @returns the milliseconds until the next lease expires; Infinity if no member has one
+   */
+  watchLease(): number {
+    let left = Infinity;
+    for (const running of this.#running.values()) {
+      const leftHere = this.lease.left(running.place.group);
+      const leased = leftHere > 0;
+      if (leased) left = Math.min(left, leftHere);
+      if (leased === running.leased) continue;
+      running.leased = leased;
+      running.runner.look();
+    }
+    return left;
+  }
+
+  /** Starts, updates and stops runners to match the documents. Calls run one after the other. */
+  update(): Promise<void> {
+    this.#updating = this.#updating.then(() => this.#update());
+    return this.#updating;
+  }
+
+  async #update(): Promise<void> {
+    const { view, host, log } = this.#options;
+    if (this.#stopped || view.cluster === null || view.secrets === null) return;
+    const { spec, stopped } = view.cluster.document;
+    const wanted = new Set<string>();
+    for (const { record } of view.groups.values()) {
+      for (const member of Object.values(record.members)) {
+        if (member.host !== host) continue;
+        const key = `${record.group}/${member.name}`;
+        wanted.add(key);
+        try {
+          await this.#obey(key, spec, record, member, stopped);
+        } catch (error) {
+          log.error({ err: error, member: member.name }, 'the member cannot be run');
+          this.#options.tell({
+            level: 'error',
+            kind: 'member-error',
+            group: record.group,
+            member: member.name,
+            message: `${member.name} cannot be run on ${host}: ${(error as Error).message}`,
+          });
+        }
+      }
+    }
+    for (const [key, { life }] of this.#running) {
+      if (wanted.has(key)) continue;
+      this.#running.delete(key);
+      await life.stop();
+    }
+  }
+
+  async #obey(
+    key: string,
+    spec: ClusterSpec,
+    record: GroupRecord,
+    member: MemberRecord,
+    stopped: boolean,
+  ): Promise<void> {
+    const { cluster, groups } = this.#options.view;
+    const group = spec.groups[record.group] ?? cluster?.document.leaving?.[record.group];
+    if (group === undefined) return;
+    const engine = await this.#findEngine(spec);
+    const orders: Orders = {
+      engine,
+      goal: goalOf(member, stopped),
+      term: record.term,
+      record: member,
+      spec: group,
+      systemIdentifier: record.systemIdentifier,
+      addresses: [
+        ...new Set([
+          ...Object.values(spec.hosts).map((one) => one.address),
+          ...(this.#options.view.site?.document.peer.addresses ?? []),
+        ]),
+      ].sort(),
+      tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major),
+    };
+    if (record.copyOf !== undefined && member.goal.kind === 'create') {
+      const gtm = groups.get(record.copyOf)?.record;
+      orders.origin = gtm?.members[gtm.primary ?? ''] ?? null;
+    }
+    const running = this.#running.get(key);
+    if (running?.leaves != null) orders.goal = goalOf(member, true);
+    if (running !== undefined && isFor(running, member)) {
+      this.#tellSecrets(running);
+      running.runner.obey(orders);
+      return;
+    }
+    if (running !== undefined) {
+      this.#running.delete(key);
+      await running.life.stop();
+    }
+    const { account, view, log, tell, onReport } = this.#options;
+    if (view.cluster === null || view.secrets === null) return;
+    const { place, volume } = await this.#settle(spec, view.cluster.document.id, group, member);
+    const environment = {
+      machine: MACHINE,
+      account,
+      volume,
+      secrets: view.secrets,
+      log: log.child({ member: member.name }),
+      tell,
+      leased: () => this.lease.isValid(record.group),
+      justStarted: () => this.lease.justStarted(record.group),
+      superseded: this.#options.superseded,
+      current: () => this.#current,
+    };
+    const detached = await detachmentFrom(place);
+    // A standby that did not finish detaching continues as a member of this cluster. This is safe,
+    // because a standby takes no part in elections.
+    const leaves =
+      detached !== null && !detached.done && member.role !== 'standby'
+        ? detachingError(member.name, detached.owner)
+        : null;
+    if (leaves !== null) {
+      orders.goal = goalOf(member, true);
+      tell({
+        level: 'warning',
+        kind: 'detaching',
+        group: record.group,
+        member: member.name,
+        message: `${leaves.message}: ${leaves.hint}`,
+      });
+    }
+    const options = {
+      place,
+      environment,
+      orders,
+      onReport,
+      archived: () => this.#archived.get(record.group) ?? null,
+    };
+    const charge = detached?.done
+      ? runDetached(options, detached.owner)
+      : ROLES[member.role](options);
+    // Remove the copy that a drill (a trial promotion) left behind if its agent was killed.
+    if (charge.postgres !== null && member.role === 'standby') await clearDrill(charge.postgres);
+    const socketDir =
+      charge.postgres === null
+        ? null
+        : await reach(place.socketDir, account.user).catch(() => null);
+    const life = new Lifecycle((error, what) =>
+      log.error({ err: error, what }, 'a member failed in the background'),
+    );
+    life.every(60_000, 'log rotation', async () => {
+      await rotateLog(place.logFile);
+    });
+    charge.runner.start(life);
+    const { role } = member;
+    this.#running.set(key, { ...charge, role, place, socketDir, leased: false, leaves, life });
+  }
+
+  /** Passes changed passwords to the runner. They change when a host is removed. */
+  #tellSecrets({ environment, runner }: Running): void {
+    const { secrets } = this.#options.view;
+    if (environment === null || secrets === null || environment.secrets === secrets) return;
+    environment.secrets = secrets;
+    runner.look();
+  }
+
+  #tlsOf(group: GroupSpec, address: string, major: number): MemberTls {
+    const { view, ca, serverCertificate } = this.#options;
+    // A member may stream from the other site, which has its own certificate authorities.
+    const trusted = `${ca()}${view.site?.document.peer.ca ?? ''}`;
+    const kind = serverTls(group.settings);
+    return {
+      ca: trusted,
+      remote: remoteTlsOf(kind, trusted),
+      server: group.usesCitus || needsCertificate(address, major) ? serverCertificate() : null,
+      required: group.requireTls && kind !== 'off' && !isLocal(address),
+    };
+  }
+
+  /**
+   * Detaches a member, which becomes the first member of the cluster `owner`. A standby may always
+   * detach, another member only if this cluster has lost its majority. The member's runner is
+   * stopped meanwhile. If the detachment fails before the promotion, the member continues as
+   * before.
+   * @throws `no-such-member`, `usage` if the member can't detach, `unsafe`, and the errors of its
+   * server
+   */
+  detach(group: string, name: string, owner: ClusterRef): Promise<DetachedStandby> {
+    const key = `${group}/${name}`;
+    const earlier = this.#detachments.get(key) ?? Promise.resolve();
+    const detachment = earlier.then(() => this.#detach(group, name, owner));
+    this.#detachments.set(
+      key,
+      detachment.catch(() => undefined),
+    );
+    return detachment;
+  }
+
+  async #detach(group: string, name: string, owner: ClusterRef): Promise<DetachedStandby> {
+    this.#detaching.signal.throwIfAborted();
+    const key = `${group}/${name}`;
+    const running = await this.#begun(group, name);
+    if (running === undefined)
+      throw new PgorbitError(
+        'no-such-member',
+        `${name} of group ${group} does not run on ${this.#options.host}`,
+      );
+    const { place, postgres, owner: present, life } = running;
+    const { cluster, secrets } = this.#options.view;
+    const record = this.#options.view.groups.get(group)?.record;
+    const member = record?.members[name];
+    // This can't happen: a member is started only after all three are known.
+    if (cluster === null || secrets === null || member === undefined)
+      throw new PgorbitError('internal', `${name} is running, but its cluster has no record of it`);
+    if (postgres === null && present === null)
+      throw new PgorbitError('usage', `${name} is a ${member.role}: it has no data`);
+    if (postgres !== null) {
+      await mustBeFree(
+        this.#options.view,
+        group,
+        member,
+        () => this.lease.isValid(group),
+        this.#detaching.signal,
+      );
+      await life.stop();
+      try {
+        await detach(
+          postgres,
+          {
+            owner,
+            primary: record?.primary === name,
+            replication: secretsAfter(secrets, member.role, owner).replication,
+          },
+          this.#detaching.signal,
+        );
+      } finally {
+        await postgres.release();
+        this.#running.delete(key);
+        await this.update();
+      }
+    }
+    const detached = await detachmentFrom(place);
+    if (detached === null || detached.owner.cluster !== owner.cluster) {
+      throw new PgorbitError(
+        'unsafe',
+        `${name} became the cluster ${detached?.owner.cluster ?? ''} before`,
+        { hint: `pgorbit promote ${name} --as ${detached?.owner.cluster ?? ''}` },
+      );
+    }
+    return {
+      detached,
+      major: (await this.#findEngine(cluster.document.spec)).major,
+      secrets: secretsAfter(secrets, member.role, detached.owner),
+      dir: place.dir,
+      inHome: place.dir.startsWith(`${place.homeDir}/`),
+    };
+  }
+
+  /**
+   * Waits for the runner of a member: an agent that has just started may not run the member yet, or
+   * may not have the newest documents.
+   */
+  async #begun(group: string, name: string): Promise<Running | undefined> {
+    const { host, view } = this.#options;
+    for (
+      const end = performance.now() + BEGIN_MS;
+      ;
+      await sleep(BEGIN_POLL_MS, this.#detaching.signal)
+    ) {
+      const running = this.#running.get(`${group}/${name}`);
+      const elsewhere =
+        view.cluster !== null &&
+        view.cluster.document.spec.groups[group]?.members[name]?.host !== host;
+      if (running !== undefined || elsewhere || this.#stopped || performance.now() > end)
+        return running;
+    }
+  }
+
+  /**
+   * Rehearses the promotion of a standby on a copy of its data. Only one drill of a standby can run
+   * at a time.
+   * @throws `no-such-member`, `usage`, `unsafe`, `state-conflict` while another drill of the
+   * standby runs, and the errors of drill()
+   */
+  async drill(
+    group: string,
+    name: string,
+    checks: readonly DrillCheck[],
+    database: string,
+    signal: AbortSignal,
+  ): Promise<DrillResult> {
+    const key = `${group}/${name}`;
+    const postgres = this.#running.get(key)?.postgres ?? null;
+    if (postgres === null)
+      throw new PgorbitError(
+        'no-such-member',
+        `${name} of group ${group} does not run on ${this.#options.host}`,
+      );
+    if (postgres.orders.record.role !== 'standby')
+      throw new PgorbitError('usage', `${name} is not a standby`);
+    if (postgres.observation?.inRecovery !== true)
+      throw new PgorbitError('unsafe', `${name} does not run: there is nothing to copy`, {
+        hint: '`pgorbit status` shows how far it is',
+      });
+    if (this.#drills.has(key))
+      throw new PgorbitError('state-conflict', `a drill of ${name} is under way`, {
+        hint: 'wait until it has ended',
+      });
+    this.#drills.add(key);
+    try {
+      const result = await drill(
+        postgres,
+        checks,
+        database,
+        AbortSignal.any([signal, this.#detaching.signal]),
+      );
+      postgres.tell({
+        level: 'info',
+        kind: 'drill',
+        message: `a copy of ${name} accepted writes after ${result.seconds.answered.toFixed(1)} s, with everything up to ${result.point.lsn}`,
+      });
+      return result;
+    } finally {
+      this.#drills.delete(key);
+    }
+  }
+
+  /**
+   * Determines where the member's data are: on the group's volume, or in a folder of the member's
+   * own, which may be on another volume.
+   */
+  async #settle(
+    spec: ClusterSpec,
+    clusterId: string,
+    group: GroupSpec,
+    member: MemberRecord,
+  ): Promise<{ place: Place; volume: Volume }> {
+    const { home, host, volumes } = this.#options;
+    const input = {
+      home,
+      cluster: spec.cluster,
+      clusterId,
+      group: group.name,
+      member: member.name,
+      host,
+    };
+    const wanted = group.members[member.name];
+    const name = volumeOf(group, member);
+    if (name !== null) {
+      const volume = await volumes.open(name);
+      if (wanted?.volume == null)
+        return { volume, place: placeOf({ ...input, volume: volume.path }) };
+      return {
+        volume,
+        place: placeOf({
+          ...input,
+          volume: null,
+          own: volumeMemberDir(volume.path, spec.cluster, group.name, member.name),
+        }),
+      };
+    }
+    const place = placeOf({ ...input, volume: null, own: wanted?.path ?? null });
+    return { place, volume: await volumes.openFolder(dirname(place.dir)) };
+  }
+
+  async #findEngine(spec: ClusterSpec): Promise<Engine> {
+    const wanted = JSON.stringify(spec.engine);
+    if (this.#engine?.wanted !== wanted) {
+      const found = await findEngine(spec.engine, this.#options.home);
+      this.#engine = { wanted, found, build: await buildOf(found, this.#options.home) };
+    }
+    return this.#engine.found;
+  }
+
+  /**
+   * Checks whether PostgreSQL was updated on this host. Running servers keep the old release until
+   * their next start.
+   */
+  async watchEngine(): Promise<void> {
+    const { view, home, log } = this.#options;
+    const known = this.#engine;
+    if (known === null || view.cluster === null) return;
+    const build = await buildOf(known.found, home);
+    if (build === null || build === known.build) return;
+    const { engine } = view.cluster.document.spec;
+    const found = await findEngine({ ...engine, version: known.found.major }, home);
+    // The manifest may have changed meanwhile.
+    if (this.#engine !== known) return;
+    this.#engine = { ...known, found, build };
+    log.info({ from: known.found.version, to: found.version }, 'PostgreSQL was updated');
+    await this.update();
+  }
+
+  /** Stops the runners. With `halt`, it also shuts down the members' processes cleanly. */
+  async stop(halt: boolean): Promise<void> {
+    this.#stopped = true;
+    this.#detaching.abort();
+    await this.#updating;
+    const all = [...this.#running.values()];
+    await Promise.all(all.map(({ life }) => life.stop()));
+    if (halt) await Promise.all(all.map(({ runner }) => runner.halt()));
+  }
+}

@@ -1,0 +1,89 @@
+/**
+ * How a host runs a member of each role. A new role needs one more row in ROLES. A process that
+ * serves a group without being a member belongs in services.ts.
+ */
+import type { Member, MemberEnvironment, Orders } from '../../members/postgres/member.ts';
+import { DetachedRunner } from '../../members/postgres/detached-runner.ts';
+import type { Place } from '../../members/postgres/place.ts';
+import { MemberRunner } from '../../members/postgres/runner.ts';
+import { LoggerRunner } from '../../members/logger/runner.ts';
+import type { WalPosition } from '../../model/record.ts';
+import type { ClusterRef, MemberReport } from '../../model/report.ts';
+import type { Role, SecretsDocument } from '../../model/spec.ts';
+import type { Lifecycle } from '../../system/lifecycle.ts';
+import { holdWal, rehearsePromise, releaseArchived, showViews, type Upkeep } from './upkeep.ts';
+
+/** Runs one member, whatever its role. */
+interface Runner {
+  start(life: Lifecycle): void;
+  obey(orders: Orders): void;
+  /** Wakes the runner after an external change that may affect its next step. */
+  look(): void;
+  halt(): Promise<void>;
+  report(): MemberReport;
+}
+
+export interface RoleOptions {
+  place: Place;
+  environment: Omit<MemberEnvironment, 'wake' | 'progressed'>;
+  orders: Orders;
+  onReport: () => void;
+  /** How far the group's WAL is archived; null if not known. */
+  archived: () => WalPosition | null;
+}
+
+/** A member that runs on this host. */
+export interface HostedMember {
+  runner: Runner;
+  upkeep: Upkeep;
+  /** The member's PostgreSQL server; null for other roles. */
+  postgres: Member | null;
+  /** The passwords that the runner uses; they can be replaced. Null if it uses none. */
+  environment: { secrets: SecretsDocument } | null;
+  /** The cluster to which the member's data belong since it was detached; otherwise null. */
+  owner: ClusterRef | null;
+}
+
+type Run = (options: RoleOptions) => HostedMember;
+
+const runPostgres: Run = ({ place, environment, orders, onReport, archived }) => {
+  const runner = new MemberRunner(place, environment, orders, onReport);
+  const views = showViews(runner);
+  const rehearse = rehearsePromise(runner);
+  return {
+    runner,
+    upkeep: async () => {
+      await releaseArchived(runner, archived());
+      await views();
+      await rehearse();
+    },
+    postgres: runner.member,
+    environment: runner.member.environment,
+    owner: null,
+  };
+};
+
+const runLogger: Run = ({ place, environment, orders, onReport }) => {
+  const runner = new LoggerRunner(place, environment, orders, onReport);
+  const upkeep = holdWal(runner);
+  return { runner, upkeep, postgres: null, environment: runner.member.environment, owner: null };
+};
+
+export const ROLES: Readonly<Record<Role, Run>> = {
+  primary: runPostgres,
+  replica: runPostgres,
+  standby: runPostgres,
+  logger: runLogger,
+};
+
+/** Creates the placeholder runner of a detached member, whatever its role was. */
+export const runDetached = (
+  { place, orders, onReport }: RoleOptions,
+  owner: ClusterRef,
+): HostedMember => ({
+  runner: new DetachedRunner(place, owner, orders, onReport),
+  upkeep: async () => undefined,
+  postgres: null,
+  environment: null,
+  owner,
+});

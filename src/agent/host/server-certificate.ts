@@ -1,0 +1,96 @@
+/**
+ * The certificate that this host's PostgreSQL servers and loggers present to other machines. It is
+ * not the agent's certificate, because the servers run as another operating-system user, who must
+ * not be able to act as the agent. It has a folder of its own, and is renewed long before it
+ * expires.
+ */
+import { X509Certificate } from 'node:crypto';
+import { isIP } from 'node:net';
+import type { Log } from '../../system/log.ts';
+import { needsCertificate } from '../../engine/server-tls.ts';
+import type { CertificateRequest } from '../../model/agents.ts';
+import { leftMs, RENEW_MS } from '../membership/credentials.ts';
+import { certificatesIn, serverNameOf, type Identity } from '../identity/ca.ts';
+import { readIdentity, writeIdentity, nullIfAbsent } from '../identity/files.ts';
+import { makeKey, makeRequest } from '../identity/request.ts';
+
+export interface ServerCertificateOptions {
+  dir: string;
+  host: string;
+  /** The host's address in the manifest; null while it is unknown. */
+  address: () => string | null;
+  /** The major version of the cluster's PostgreSQL; null while it is unknown. */
+  major: () => number | null;
+  /** Whether the cluster uses Citus, whose nodes use TLS on loopback addresses, too. */
+  usesCitus?: () => boolean;
+  /**
+   * The certificate authorities that the cluster trusts, as PEM. The first one signs new
+   * certificates.
+   */
+  ca: () => string;
+  certify: (request: CertificateRequest) => Promise<{ ca: string; cert: string }>;
+  /** Called when there is a new certificate. */
+  onChange: () => void;
+  log: Log;
+  /** In milliseconds since 1970. */
+  now?: () => number;
+}
+
+export class ServerCertificate {
+  readonly #options: ServerCertificateOptions;
+  #identity: Identity | null = null;
+  /** Renewals run one after the other. */
+  #queue: Promise<void> = Promise.resolve();
+
+  constructor(options: ServerCertificateOptions) {
+    this.#options = options;
+  }
+
+  /** Null if there is no certificate: the servers then run without TLS. */
+  get current(): { cert: string; key: string } | null {
+    return this.#identity === null ? null : { cert: this.#identity.cert, key: this.#identity.key };
+  }
+
+  /** Reads the certificate that an earlier agent of this host has stored. */
+  async load(): Promise<void> {
+    this.#identity = await readIdentity(this.#options.dir).catch(nullIfAbsent);
+  }
+
+  /**
+   * Gets a new certificate if there is none, or if it expires soon or no longer matches the host's
+   * address or the cluster's certificate authority; with `force`, in any case. A host on a loopback
+   * address gets none, unless it uses Citus or its libpq may lack `require_auth`.
+   * @throws the errors of `certify`
+   */
+  renew(force = false): Promise<void> {
+    const done = this.#queue.then(() => this.#renew(force));
+    this.#queue = done.catch(() => undefined);
+    return done;
+  }
+
+  async #renew(force: boolean): Promise<void> {
+    const { dir, host, certify, onChange, log, now = Date.now } = this.#options;
+    const address = this.#options.address();
+    if (address === null) return;
+    if (!needsCertificate(address, this.#options.major()) && !this.#options.usesCitus?.()) return;
+    const signer = certificatesIn(this.#options.ca())[0] ?? '';
+    if (!force && this.#identity !== null && isGood(this.#identity.cert, address, signer, now()))
+      return;
+    const key = makeKey();
+    const identity = { ...(await certify(makeRequest(serverNameOf(host), key))), key };
+    await writeIdentity(dir, identity);
+    this.#identity = identity;
+    log.info({ address }, "this host's servers have a new certificate");
+    onChange();
+  }
+}
+
+function isGood(cert: string, address: string, signer: string, now: number): boolean {
+  const certificate = new X509Certificate(cert);
+  const names = isIP(address) === 0 ? certificate.checkHost(address) : certificate.checkIP(address);
+  return (
+    names !== undefined &&
+    leftMs(cert, now) >= RENEW_MS &&
+    certificate.verify(new X509Certificate(signer).publicKey)
+  );
+}

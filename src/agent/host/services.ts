@@ -1,0 +1,232 @@
+/**
+ * Runs the services of this host: processes that serve a group without being members, such as its
+ * archiver. They keep running when the agent exits.
+ */
+import { readdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { homeS3Config } from '../../backup/open-store.ts';
+import type { ArchiverFile } from '../../backup/archive/files.ts';
+import { archiverFile, s3Environment } from '../../members/archiver/archiving.ts';
+import { ArchiverRunner, archivesDir } from '../../members/archiver/runner.ts';
+import { routerConfig } from '../../members/router/configuration.ts';
+import { RouterRunner, routersDir } from '../../members/router/runner.ts';
+import type { ClusterDocument } from '../../model/api.ts';
+import type { GroupRecord } from '../../model/record.ts';
+import type { ArchiveReport, RouterReport } from '../../model/report.ts';
+import type { SecretsDocument } from '../../model/spec.ts';
+import type { RouterConfig } from '../../router/router.ts';
+import type { Account } from '../../system/account.ts';
+import { ifMissing } from '../../system/errors.ts';
+import type { EventDraft } from '../../system/event.ts';
+import { Lifecycle } from '../../system/lifecycle.ts';
+import type { Log } from '../../system/log.ts';
+import { version } from '../../system/version.ts';
+import { feedFolder } from '../../topology/lines.ts';
+import type { ClusterView } from '../documents.ts';
+import { coordinatorId, coordinatorsOf } from '../../manifest/routers.ts';
+
+/** The version of pgorbit that was installed when this agent started. */
+const VERSION = version();
+
+/** Runs the process of one group. `O` is the type of its orders (its configuration). */
+interface ServiceRunner<O> {
+  start(life: Lifecycle): void;
+  /** @param orders null to stop the process and remove its files from this host */
+  obey(orders: O | null): void;
+  /** Stops the process. The Lifecycle given to start() must have been stopped. */
+  halt(): Promise<void>;
+}
+
+interface Known {
+  cluster: ClusterDocument;
+  secrets: SecretsDocument;
+  /** Undefined if the group no longer exists. */
+  record: GroupRecord | undefined;
+}
+
+interface ServiceOptions<O, R> {
+  view: ClusterView;
+  /** The folder that contains a subfolder for each group. */
+  dir: string;
+  /** The names of further processes, if a group can have several on one host. */
+  more?: (cluster: ClusterDocument) => string[];
+  orders: (group: string, known: Known) => O | null;
+  runner: (group: string, dir: string) => R;
+  log: Log;
+}
+
+/** Runs one kind of service. */
+class HostServices<O, R extends ServiceRunner<O>> {
+  readonly #options: ServiceOptions<O, R>;
+  readonly #running = new Map<string, { runner: R; life: Lifecycle }>();
+  /** The groups for which an earlier agent has left a process or files here. */
+  #left: string[] | null = null;
+  #updating: Promise<void> = Promise.resolve();
+  #current = false;
+
+  constructor(options: ServiceOptions<O, R>) {
+    this.#options = options;
+  }
+
+  runners(): R[] {
+    return [...this.#running.values()].map(({ runner }) => runner);
+  }
+
+  /** Starts and updates runners to match the documents. Calls run one after the other. */
+  update(): Promise<void> {
+    const updated = this.#updating.then(() => this.#update());
+    // The caller gets the error, which must not prevent later updates.
+    this.#updating = updated.catch(() => undefined);
+    return updated;
+  }
+
+  /**
+   * Called once this agent has caught up with the cluster's state. Before that, no process is
+   * started or stopped.
+   */
+  nowCurrent(): Promise<void> {
+    this.#current = true;
+    return this.update();
+  }
+
+  /** Stops the runners. With `halt`, it also stops their processes. */
+  async stop(halt: boolean): Promise<void> {
+    await this.#updating;
+    const all = [...this.#running.values()];
+    await Promise.all(all.map(({ life }) => life.stop()));
+    if (halt) await Promise.all(all.map(({ runner }) => runner.halt()));
+  }
+
+  async #update(): Promise<void> {
+    const { view, dir, orders, runner: create, log } = this.#options;
+    const { cluster, secrets, groups } = view;
+    if (cluster === null || secrets === null) return;
+    this.#left ??= await readdir(dir).catch(ifMissing<string[]>([]));
+    const more = this.#options.more?.(cluster.document) ?? [];
+    for (const group of new Set([
+      ...groups.keys(),
+      ...more,
+      ...this.#left,
+      ...this.#running.keys(),
+    ])) {
+      const known = { cluster: cluster.document, secrets, record: groups.get(group)?.record };
+      const wanted = orders(group, known);
+      let running = this.#running.get(group);
+      if (running === undefined) {
+        if (wanted === null && !this.#left.includes(group)) continue;
+        const life = new Lifecycle((error, what) =>
+          log.error({ err: error, what }, 'a service failed in the background'),
+        );
+        running = { runner: create(group, join(dir, group)), life };
+        running.runner.start(life);
+        this.#running.set(group, running);
+      }
+      if (this.#current) running.runner.obey(wanted);
+    }
+  }
+}
+
+/** What an agent needs to run a process on its host. */
+export interface HostOptions {
+  home: string;
+  cluster: string;
+  host: string;
+  /** The account that runs PostgreSQL. */
+  account: Account;
+  view: ClusterView;
+  /** The cluster's certificate authorities, as PEM. */
+  ca: () => string;
+  /**
+   * The certificate that this host's servers present to other machines; null if there is none yet.
+   */
+  serverCertificate: () => { cert: string; key: string } | null;
+  tell: (event: EventDraft) => void;
+  log: Log;
+}
+
+export type Services = ReturnType<typeof servicesOf>;
+
+/** All services of this host. A new kind of process needs one more row. */
+export const servicesOf = ({
+  home,
+  cluster,
+  host,
+  account,
+  view,
+  ca,
+  serverCertificate,
+  tell,
+  log,
+}: HostOptions) => ({
+  archivers: new HostServices<ArchiverFile, ArchiverRunner>({
+    view,
+    log,
+    dir: archivesDir(home, cluster, host),
+    orders: (group, { cluster: { id, spec }, secrets, record }) =>
+      archiverFile({
+        cluster,
+        clusterId: id,
+        host,
+        record,
+        spec: spec.groups[group],
+        account: secrets.replication,
+        ca: ca(),
+      }),
+    runner: (group, dir) =>
+      new ArchiverRunner({
+        group,
+        host,
+        dir,
+        environment: async () => s3Environment(process.env, await homeS3Config(home)),
+        stopped: () => view.cluster?.document.stopped !== false,
+        tell,
+        log: log.child({ archiver: group }),
+      }),
+  }),
+  routers: new HostServices<RouterConfig, RouterRunner>({
+    view,
+    log,
+    dir: routersDir(home, cluster, host),
+    more: ({ spec }) =>
+      Object.values(spec.groups).flatMap((group) =>
+        coordinatorsOf(group).map(({ name }) => coordinatorId(group.name, name)),
+      ),
+    orders: (group, { cluster: { spec, stopped }, secrets }) =>
+      routerConfig({
+        spec,
+        stopped,
+        group,
+        host,
+        secrets,
+        ca: ca(),
+        certificate: serverCertificate(),
+        hasDefinitions: (datanode) => {
+          const record = view.groups.get(datanode)?.record;
+          return (
+            record !== undefined &&
+            (record.copyOf === undefined || record.systemIdentifier !== null)
+          );
+        },
+        version: VERSION,
+      }),
+    runner: (group, dir) =>
+      new RouterRunner({
+        group,
+        host,
+        dir,
+        feed: feedFolder(home, cluster, host),
+        account,
+        tell,
+        log: log.child({ router: group }),
+      }),
+  }),
+});
+
+/** What this host reports about its services. */
+export const reportsOf = ({
+  archivers,
+  routers,
+}: Services): { archives: ArchiveReport[]; routers: RouterReport[] } => ({
+  archives: archivers.runners().flatMap((runner) => runner.report() ?? []),
+  routers: routers.runners().flatMap((runner) => runner.report() ?? []),
+});

@@ -1,0 +1,139 @@
+/**
+ * The periodic upkeep of a running member: the pgorbit views in every database, and the WAL that
+ * other members or the archive still need.
+ */
+import { SqlSession, type Sql } from '../../engine/sql.ts';
+import { toReport } from '../../system/errors.ts';
+import { ARCHIVE_SLOT } from '../../decide/group/goals.ts';
+import type { LoggerRunner } from '../../members/logger/runner.ts';
+import type { MemberRunner } from '../../members/postgres/runner.ts';
+import type { Endpoint, WalPosition } from '../../model/record.ts';
+import { parseLsn } from '../../system/lsn.ts';
+import { installViews } from '../../members/postgres/views/install.ts';
+import { positionOfStandby } from '../../members/postgres/steps/replay.ts';
+
+export type Upkeep = () => Promise<void>;
+
+/** The timeout of rehearsePromise(), and the largest replica lag at which it runs. */
+const REHEARSAL_MS = 1_000;
+
+/**
+ * Creates the pgorbit views. Only the primary does this: the other members get them through its
+ * WAL, and new databases copy them from template1.
+ */
+export function showViews({ member }: MemberRunner): Upkeep {
+  const known = new Set<number>();
+  const told = new Set<string>();
+  return async () => {
+    if (member.orders.goal.kind !== 'primary' || member.observation?.inRecovery !== false) return;
+    const connect = (name: string): Sql =>
+      name === 'postgres' ? lent(member.sql()) : member.connectToSelf(name);
+    for (const { database, error } of await installViews(connect, known, member.orders.spec)) {
+      if (told.has(database)) continue;
+      told.add(database);
+      member.tell({
+        level: 'warning',
+        kind: 'views',
+        message: `database ${database} has no pgorbit views: ${toReport(error).message}`,
+      });
+    }
+  };
+}
+
+/**
+ * Warms up the code that reads the end of a replica's WAL in an election, while clients wait. The
+ * first run takes several times as long as later ones, because Node has to compile the code.
+ */
+export function rehearsePromise({ member }: MemberRunner): Upkeep {
+  let done = false;
+  return async () => {
+    const { observation, orders } = member;
+    if (done || orders.spec.storage !== 'local' || observation?.streamingFrom == null) return;
+    if (orders.record.role === 'standby') return;
+    // On a replica that lags, too much WAL would have to be read.
+    if (observation.lagMs === null || observation.lagMs > REHEARSAL_MS) return;
+    done = true;
+    await member.sql().upstream();
+    await positionOfStandby(member, AbortSignal.timeout(REHEARSAL_MS));
+  };
+}
+
+/** Wraps a shared session so that close() leaves it open. */
+const lent = (sql: Sql): Sql => ({
+  query: (text, params, options) => sql.query(text, params, options),
+  close: async () => undefined,
+});
+
+const OLDEST = `
+select min(restart_lsn)::text as oldest from pg_replication_slots
+where slot_type = 'physical' and slot_name like 'pgorbit\\_%' and wal_status is distinct from 'lost' and not pg_is_in_recovery()`;
+
+/** After this time the primary is asked again, even if there is hardly any new WAL. */
+const HOLD_ANEW_MS = 60_000;
+/** The primary is asked again after 2^24 bytes of new WAL, the default size of a segment. */
+const HOLD_BITS = 24n;
+
+/**
+ * Tells a logger which WAL it must keep: everything from the oldest restart_lsn of pgorbit's
+ * replication slots on the primary. While the primary does not answer, the last known position
+ * stays in force. To save queries, the primary is asked only after enough new WAL or time.
+ */
+export function holdWal(logger: LoggerRunner): Upkeep {
+  let asked = { about: '', at: -Infinity };
+  return async () => {
+    const { orders, status } = logger.member;
+    if (orders.goal.kind !== 'follow') return;
+    const { address, port } = orders.goal.upstream;
+    const about = `${address}:${port} ${status?.flushed == null ? '' : parseLsn(status.flushed) >> HOLD_BITS}`;
+    if (about === asked.about && performance.now() - asked.at < HOLD_ANEW_MS) return;
+    if (await askHolds(logger, orders.goal.upstream)) asked = { about, at: performance.now() };
+  };
+}
+
+/** @returns true if the primary has named a position */
+async function askHolds(logger: LoggerRunner, upstream: Endpoint): Promise<boolean> {
+  const { environment, orders } = logger.member;
+  const session = new SqlSession({
+    host: upstream.address,
+    port: upstream.port,
+    ...environment.secrets.agent,
+    remoteTls: orders.tls?.remote,
+  });
+  try {
+    const rows = await session.query<{ oldest: string | null }>(OLDEST);
+    if (rows[0]?.oldest) logger.setHolds([rows[0].oldest]);
+    return Boolean(rows[0]?.oldest);
+  } catch (error) {
+    environment.log.debug({ err: error }, 'the primary does not say which WAL is still needed');
+    return false;
+  } finally {
+    await session.close();
+  }
+}
+
+/**
+ * A physical slot can be advanced at most to the position that is flushed, or on a standby replayed
+ * (slotfuncs.c, pg_replication_slot_advance). A slot in use is left alone, because its walsender
+ * advances it.
+ */
+const ADVANCE = `
+select pg_replication_slot_advance(slot_name, $2::pg_lsn) from pg_replication_slots
+where slot_name = $1 and not active and restart_lsn < $2::pg_lsn and wal_status is distinct from 'lost'
+  and restart_lsn <= (case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end)`;
+
+/**
+ * Releases WAL that is archived. Every member that may become the primary has a slot that keeps the
+ * WAL that is not archived yet, and this advances that slot. Nothing is released if the member and
+ * the archive are on different timelines: the same LSN may then refer to different WAL, which is
+ * not archived.
+ */
+export async function releaseArchived(
+  { member }: MemberRunner,
+  archived: WalPosition | null,
+): Promise<void> {
+  const { observation, orders } = member;
+  if (archived === null || observation === null || observation.timeline !== archived.timeline)
+    return;
+  if (!('slots' in orders.goal) || orders.goal.slots?.includes(ARCHIVE_SLOT) !== true) return;
+  await member.sql().query(ADVANCE, [ARCHIVE_SLOT, archived.lsn]);
+}

@@ -1,0 +1,40 @@
+/**
+ * The lock in the cluster's state that lets one command at a time change the cluster, on whichever
+ * machine it runs. The command renews the lock, so the lock of a command that was killed expires.
+ */
+import { LOCK_KEY, type StateStore } from '../../consensus/store.ts';
+import type { Calls } from '../../model/api.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import type { ClusterView } from '../documents.ts';
+
+/** The lock expires when the leading agent has seen no renewal for this long. */
+export const LOCK_EXPIRY_MS = 15_000;
+
+/** @throws `locked` if somebody other than `holder` has the lock */
+export function refuseIfLocked(lock: ClusterView['lock'], holder: string | null): void {
+  if (lock === null || lock.holder === holder) return;
+  if (performance.now() - lock.seenAt > LOCK_EXPIRY_MS) return;
+  throw new PgorbitError(
+    'locked',
+    `\`pgorbit ${lock.command}\` on ${lock.holder} is changing this cluster`,
+    {
+      hint: `wait until it has ended and try again; if it was killed, its lock expires after ${LOCK_EXPIRY_MS / 1000} s`,
+    },
+  );
+}
+
+/** Takes, renews or releases the lock. @throws `locked` */
+export async function setLock(
+  store: Pick<StateStore, 'compareAndSet'>,
+  { lock }: Pick<ClusterView, 'lock'>,
+  { holder, command }: Calls['POST /v1/lock']['request'],
+): Promise<void> {
+  if (command === null && lock?.holder !== holder) return;
+  refuseIfLocked(lock, holder);
+  const value = command === null ? null : { holder, command };
+  const { ok } = await store.compareAndSet(LOCK_KEY, lock?.revision ?? 0, value);
+  if (!ok)
+    throw new PgorbitError('locked', 'another command has just begun to change this cluster', {
+      hint: 'wait until it has ended and try again',
+    });
+}

@@ -1,0 +1,358 @@
+/**
+ * The loop in which the leading agent decides about the groups. It passes the manifest, the group's
+ * record and the members' reports to decideGroup(), and writes the resulting record into the state
+ * store by compare-and-set. Nothing else changes a group's record.
+ */
+import type { ClusterView } from '../documents.ts';
+import type { ReportRequest } from '../status/reporter.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import {
+  FRESH_MS,
+  type Decision,
+  type DecisionInput,
+  type Seen,
+  type Timers,
+} from '../../decide/group/context.ts';
+import { isFromRecordedHost, isNews } from '../../decide/group/report-filter.ts';
+import { nextDecisionIn, ROUND_MS } from '../../decide/group/next-decision.ts';
+import { acceptRequest } from '../../decide/group/request.ts';
+import type { SiteView } from '../../decide/group/site-view.ts';
+import type { GroupRecord, OperateRequest } from '../../model/record.ts';
+import type { ArchiveReport, RouterReport } from '../../model/report.ts';
+import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
+import type { Clock } from '../../system/clock.ts';
+import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
+import type { EventDraft } from '../../system/event.ts';
+import type { Log } from '../../system/log.ts';
+import { same } from '../../system/same.ts';
+import { groupKey, type StateStore } from '../../consensus/store.ts';
+import { leaveCluster } from '../../decide/group/leave.ts';
+
+/** The number of attempts to write an operation into a record that changes concurrently. */
+const TRIES = 5;
+
+export interface DeciderOptions {
+  store: Pick<StateStore, 'compareAndSet' | 'leadership'>;
+  view: Pick<ClusterView, 'cluster' | 'groups'>;
+  /** The rules: decideGroup(). */
+  decide: (input: DecisionInput) => Decision;
+  /** For each measured member, the fraction of its data that it shares with no other member. */
+  exclusiveShare: (group: string) => Readonly<Record<string, number>>;
+  /** The state of the two sites, as far as it affects the group; null without another site. */
+  site: (group: string) => SiteView | null;
+  tell: (event: EventDraft) => void;
+  log: Log;
+  clock: Clock;
+  /** Returns a unique string for the id of an operation. */
+  unique: () => string;
+}
+
+/** The newest report of an agent: when it arrived, and which process sent it. */
+export interface Heard {
+  at: number;
+  /** When this leading agent received the first report of that process. */
+  since: number;
+  pid: number;
+  started: number;
+  number: number;
+}
+
+/**
+ * The longest time for which a report of an agent that has exited may remain unread in a socket,
+ * and so arrive after reports of the host's next agent.
+ */
+const LATE_AT_MOST_MS = 10_000;
+
+/**
+ * Whether the request is older than the last accepted one. After a connection has broken, its last
+ * data may be read later than the data of the connection that replaced it.
+ */
+function isOvertaken(request: ReportRequest, last: Heard, now: number): boolean {
+  if (request.pid === last.pid && request.started === last.started)
+    return request.number <= last.number;
+  return request.started < last.started && now - last.at < LATE_AT_MOST_MS;
+}
+
+export class Decider {
+  readonly #options: DeciderOptions;
+  readonly #bell: Bell;
+  /** The last report of each member, by group. */
+  readonly #seen = new Map<string, Record<string, Seen>>();
+  readonly #timers = new Map<string, Timers>();
+  /** The last reports about the routers, by host. */
+  readonly #routers = new Map<string, { reports: RouterReport[]; at: number }>();
+  /** The last report about each group's archiver, by the host that sent it. */
+  readonly #archives = new Map<string, Map<string, { report: ArchiveReport; at: number }>>();
+  /** By group, the last revision of the manifest for which a decision found nothing to change. */
+  readonly #settled = new Map<string, number>();
+  /** When the leadership last changed. */
+  #ledSince = -Infinity;
+  /** The newest report of each agent, by host. */
+  readonly agents = new Map<string, Heard>();
+
+  constructor(options: DeciderOptions) {
+    this.#options = options;
+    this.#bell = new Bell(options.clock);
+  }
+
+  start(life: Lifecycle): void {
+    life.run('deciding', async (signal) => {
+      while (!signal.aborted) {
+        if (this.#options.store.leadership().self) await this.#round();
+        // forget() rings the bell when this agent becomes the leading agent.
+        await this.#bell.wait(
+          this.#options.store.leadership().self ? this.#rest() : Infinity,
+          signal,
+        );
+      }
+    });
+  }
+
+  soon(): void {
+    this.#bell.ring();
+  }
+
+  #rest(): number {
+    const { cluster, groups } = this.#options.view;
+    if (cluster === null) return ROUND_MS;
+    const { spec } = cluster.document;
+    return Math.min(
+      ROUND_MS,
+      ...Object.values(spec.groups).map((group) =>
+        nextDecisionIn({
+          spec: group,
+          record: groups.get(group.name)?.record ?? null,
+          seen: this.seen(group.name),
+          now: this.#options.clock.now(),
+          leaderFor: this.leaderFor,
+        }),
+      ),
+    );
+  }
+
+  /** How long this agent has been the leading agent, in milliseconds. */
+  get leaderFor(): number {
+    return this.#options.clock.now() - this.#ledSince;
+  }
+
+  /**
+   * Called when the leadership changes: discards all reports from earlier terms, which may be out
+   * of date.
+   */
+  forget(): void {
+    this.#ledSince = this.#options.clock.now();
+    this.#seen.clear();
+    this.#timers.clear();
+    this.#archives.clear();
+    this.#routers.clear();
+    this.#settled.clear();
+    this.agents.clear();
+    this.#bell.ring();
+  }
+
+  /** Stores the reports of a host's agent, unless newer ones have already arrived. */
+  take(request: ReportRequest): void {
+    const at = this.#options.clock.now();
+    const last = this.agents.get(request.host);
+    if (last !== undefined && isOvertaken(request, last, at)) return;
+    const sameProcess = last?.pid === request.pid && last.started === request.started;
+    this.agents.set(request.host, {
+      at,
+      since: sameProcess ? last.since : at,
+      pid: request.pid,
+      started: request.started,
+      number: request.number,
+    });
+    this.#routers.set(request.host, { reports: request.routers ?? [], at });
+    let news = false;
+    for (const report of request.reports) {
+      if (!isFromRecordedHost(this.#options.view.groups.get(report.group)?.record, report))
+        continue;
+      const seen = this.#seen.get(report.group) ?? {};
+      news ||= isNews(seen[report.member]?.report, report);
+      seen[report.member] = { report, at };
+      this.#seen.set(report.group, seen);
+    }
+    for (const report of request.archives ?? []) {
+      const said =
+        this.#archives.get(report.group) ??
+        new Map<string, { report: ArchiveReport; at: number }>();
+      this.#archives.set(report.group, said.set(request.host, { report, at }));
+    }
+    if (news) this.#bell.ring();
+  }
+
+  /** Whether the host's agent has reported recently. */
+  hears(host: string): boolean {
+    return this.agents.has(host) && this.silentMs(host) <= FRESH_MS;
+  }
+
+  /** Milliseconds since the host's last report or, without one, since the leadership changed. */
+  silentMs(host: string): number {
+    return this.#options.clock.now() - (this.agents.get(host)?.at ?? this.#ledSince);
+  }
+
+  /**
+   * The last report of the host that archives the group's WAL; null if it is missing or too old.
+   */
+  archive(group: string): ArchiveReport | null {
+    const host = this.#options.view.groups.get(group)?.record.archive?.host ?? null;
+    const said = host === null ? undefined : this.#archives.get(group)?.get(host);
+    return said !== undefined && this.#options.clock.now() - said.at <= FRESH_MS
+      ? said.report
+      : null;
+  }
+
+  /** The last report about the group's router on a host; null if it is missing or too old. */
+  router(group: string, host: string): RouterReport | null {
+    const said = this.#routers.get(host);
+    return said !== undefined && this.#options.clock.now() - said.at <= FRESH_MS
+      ? (said.reports.find((report) => report.group === group) ?? null)
+      : null;
+  }
+
+  /** True if a decision with the manifest in force has found nothing to change. */
+  settled(group: string): boolean {
+    return this.#settled.get(group) === this.#options.view.cluster?.revision;
+  }
+
+  seen(group: string): Readonly<Record<string, Seen>> {
+    return this.#seen.get(group) ?? {};
+  }
+
+  /**
+   * Begins an operation that an administrator requested, by writing it into the group's record.
+   * @returns the operation's id
+   */
+  async operate(request: OperateRequest): Promise<string> {
+    const spec = this.#spec();
+    const group = spec.groups[request.group];
+    if (group === undefined)
+      throw new PgorbitError(
+        'no-such-group',
+        `cluster ${spec.cluster} has no group ${request.group}`,
+        { hint: `its groups: ${Object.keys(spec.groups).join(', ')}` },
+      );
+    const id = `${request.kind}-${this.#options.unique()}`;
+    for (let tries = 0; tries < TRIES; tries += 1) {
+      const current = this.#options.view.groups.get(group.name);
+      if (current === undefined)
+        throw new PgorbitError('state-conflict', `group ${group.name} is still being created`, {
+          hint: 'wait until `pgorbit status` shows it',
+        });
+      const accepted = acceptRequest(
+        this.#input(spec, group, current.record),
+        current.record,
+        request,
+        id,
+      );
+      const result = await this.#options.store.compareAndSet(
+        groupKey(group.name),
+        current.revision,
+        accepted.record,
+      );
+      if (result.ok) {
+        for (const event of accepted.events) this.#options.tell(event);
+        this.#bell.ring();
+        return id;
+      }
+    }
+    throw new PgorbitError('state-conflict', `the record of group ${group.name} keeps changing`, {
+      hint: 'try again in a moment',
+    });
+  }
+
+  #spec(): ClusterSpec {
+    const { cluster } = this.#options.view;
+    if (cluster === null)
+      throw new PgorbitError('state-conflict', 'this cluster has no manifest yet', {
+        hint: 'pgorbit up',
+      });
+    return cluster.document.spec;
+  }
+
+  async #round(): Promise<void> {
+    const { view, log } = this.#options;
+    if (view.cluster === null || view.cluster.document.stopped) return;
+    for (const group of Object.values(view.cluster.document.spec.groups)) {
+      try {
+        await this.#decide(view.cluster.document.spec, group);
+      } catch (error) {
+        log.error({ err: error, group: group.name }, 'deciding about the group failed');
+      }
+    }
+    for (const group of Object.keys(view.cluster.document.leaving ?? {}))
+      await this.#delete(group).catch((error: unknown) =>
+        log.error({ err: error, group }, 'deleting the datanode failed'),
+      );
+  }
+
+  /** Orders the removal of a removed datanode's members, and then deletes its record. */
+  async #delete(group: string): Promise<void> {
+    const { view, store, tell } = this.#options;
+    const current = view.groups.get(group);
+    if (current === undefined) return;
+    const record = leaveCluster(current.record, this.seen(group));
+    if (same(record, current.record)) return;
+    const { ok } = await store.compareAndSet(groupKey(group), current.revision, record);
+    if (!ok || record !== null) return;
+    for (const map of [this.#seen, this.#timers, this.#archives]) map.delete(group);
+    tell({
+      level: 'info',
+      kind: 'datanode-removed',
+      group,
+      message: `removed datanode ${group} with its members and their files`,
+    });
+  }
+
+  /** A datanode that is added later starts as a copy of the gtm, which has all definitions. */
+  #originOf(spec: ClusterSpec, group: string): Pick<GroupRecord, 'copyOf'> {
+    const gtm = Object.values(spec.groups).find(({ sharding }) =>
+      sharding?.datanodes.includes(group),
+    );
+    const record = gtm && this.#options.view.groups.get(gtm.name)?.record;
+    // Citus itself copies the definitions to a new node.
+    return record?.systemIdentifier == null || gtm?.usesCitus ? {} : { copyOf: record.group };
+  }
+
+  async #decide(spec: ClusterSpec, group: GroupSpec): Promise<void> {
+    const { view, store, tell } = this.#options;
+    const revision = view.cluster?.revision ?? 0;
+    const current = view.groups.get(group.name);
+    const before = current?.record ?? null;
+    const decision = this.#options.decide(this.#input(spec, group, before));
+    this.#timers.set(group.name, decision.timers);
+    if (decision.record === null || same(decision.record, before)) {
+      this.#settled.set(group.name, revision);
+      return;
+    }
+    const result = await store.compareAndSet(
+      groupKey(group.name),
+      current?.revision ?? 0,
+      before === null
+        ? { ...decision.record, ...this.#originOf(spec, group.name) }
+        : decision.record,
+    );
+    // The record has changed, by this write or by a concurrent one, so run another round.
+    this.#bell.ring();
+    if (!result.ok) return;
+    for (const event of decision.events) tell(event);
+  }
+
+  #input(spec: ClusterSpec, group: GroupSpec, record: GroupRecord | null): DecisionInput {
+    const addresses: Record<string, string> = {};
+    for (const host of Object.values(spec.hosts)) addresses[host.name] = host.address;
+    return {
+      spec: group,
+      record,
+      seen: this.seen(group.name),
+      now: this.#options.clock.now(),
+      timers: this.#timers.get(group.name) ?? {},
+      leaderFor: this.leaderFor,
+      addresses,
+      exclusiveShare: this.#options.exclusiveShare(group.name),
+      archive: this.archive(group.name),
+      site: this.#options.site(group.name),
+    };
+  }
+}

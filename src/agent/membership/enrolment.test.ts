@@ -1,0 +1,246 @@
+import { generateKeyPairSync, X509Certificate } from 'node:crypto';
+import { beforeEach, expect, it } from 'vitest';
+import type { AgentsDocument } from './directory.ts';
+import type { ClusterView } from '../documents.ts';
+import { Enrolment } from './enrolment.ts';
+import { trusted, type AuthorityDocument } from '../identity/authority-document.ts';
+import { certificatesIn, createAuthority, fingerprintOf } from '../identity/ca.ts';
+import { makeKey, makeRequest, publicKeyOf } from '../identity/request.ts';
+import { Seal } from '../identity/seal.ts';
+import { decodeToken, type Token } from '../identity/token.ts';
+import type { CertificateRequest } from '../../model/agents.ts';
+import type { CasResult, Versioned } from '../../consensus/store.ts';
+import { errorWith } from '../../system/testing/fixtures.ts';
+
+/** An in-memory substitute for the state store. */
+class Documents {
+  readonly all = new Map<string, Versioned>();
+  #revision = 0;
+
+  async read(key: string): Promise<Versioned | null> {
+    return this.all.get(key) ?? null;
+  }
+
+  async compareAndSet(key: string, revision: number, value: unknown): Promise<CasResult> {
+    const current = this.all.get(key) ?? null;
+    if ((current?.revision ?? 0) !== revision) return { ok: false, current };
+    this.#revision += 1;
+    this.all.set(key, { key, revision: this.#revision, value: structuredClone(value) });
+    return { ok: true, revision: this.#revision };
+  }
+
+  value<T>(key: string): T {
+    return this.all.get(key)?.value as T;
+  }
+}
+
+let documents: Documents;
+let enrolment: Enrolment;
+/** The Enrolment of a second host, which shares the documents but has its own key. */
+let elsewhere: Enrolment;
+let now: number;
+const told: string[] = [];
+const own = new Seal(generateKeyPairSync('x25519').privateKey);
+const others = new Seal(generateKeyPairSync('x25519').privateKey);
+const seal = own.publicKey;
+const H1 = { address: '10.0.0.1', port: 7400, seal };
+
+beforeEach(async () => {
+  documents = new Documents();
+  now = 1_000_000;
+  const hosts = {
+    h1: { name: 'h1', address: '10.0.0.1', port: null },
+    h2: { name: 'h2', address: '10.0.0.2', port: null },
+  };
+  const view = {
+    cluster: { document: { spec: { hosts } } },
+    get agents() {
+      return documents.value<AgentsDocument | undefined>('agents') ?? null;
+    },
+    get authority() {
+      return documents.value<AuthorityDocument | undefined>('ca') ?? null;
+    },
+  } as unknown as ClusterView;
+  const config = {
+    format: 1 as const,
+    cluster: 'shop',
+    clusterId: 'id',
+    host: 'h1',
+    agents: [],
+    founders: ['h1', 'h2'],
+  };
+  const on = (key: Seal): Enrolment =>
+    new Enrolment({
+      config,
+      store: documents as never,
+      view,
+      seal: key,
+      voters: () => ['h1'],
+      tell: (event) => told.push(event.kind),
+      now: () => now,
+    });
+  enrolment = on(own);
+  elsewhere = on(others);
+  await enrolment.keepAuthority(await createAuthority('id'));
+  await enrolment.announce('h1', H1, null);
+});
+
+const joinH2 = (secret: string, request: ReturnType<typeof makeRequest>) =>
+  enrolment.join({ name: 'h2', secret, port: 7401, request });
+const invite = async (): Promise<Token> =>
+  decodeToken((await enrolment.token({ kind: 'join', host: 'h2', ttlMs: 60_000 })).token, 'join');
+
+it('admits a host with a token, certifies its key, and publishes its address', async () => {
+  const token = await invite();
+  expect(token).toMatchObject({
+    cluster: 'shop',
+    name: 'h2',
+    address: '10.0.0.2',
+    agents: [{ address: '10.0.0.1', port: 7400 }],
+  });
+  expect(JSON.stringify([...documents.all.values()])).not.toContain(token.secret);
+  const key = makeKey();
+  const answer = await joinH2(token.secret, makeRequest('h2', key));
+  const certificate = new X509Certificate(answer.cert);
+  expect(certificate.publicKey.export({ type: 'spki', format: 'pem' })).toBe(publicKeyOf(key));
+  expect(certificate.subjectAltName).toContain('DNS:h2, IP Address:127.0.0.1, IP Address:10.0.0.2');
+  expect(certificate.verify(new X509Certificate(answer.ca).publicKey)).toBe(true);
+  expect(fingerprintOf(answer.ca)).toBe(token.ca);
+  // h2 is configured as a founder, but joins with empty state, so it must not bootstrap Raft again.
+  expect(answer.founders).toEqual(['h1']);
+  expect(answer.agents).toEqual([
+    { host: 'h1', address: '10.0.0.1', port: 7400 },
+    { host: 'h2', address: '10.0.0.2', port: 7401 },
+  ]);
+  expect(documents.value('agents')).toEqual({
+    h1: { address: '10.0.0.1', port: 7400, seal, certificates: {} },
+    h2: {
+      address: '10.0.0.2',
+      port: 7401,
+      certificates: { [fingerprintOf(answer.cert)]: Date.parse(certificate.validTo) },
+    },
+  });
+  expect(told).toContain('host-joined');
+  await expect(joinH2(token.secret, makeRequest('h2', makeKey()))).rejects.toEqual(
+    errorWith('token-invalid', 'used already'),
+  );
+  await expect(enrolment.token({ kind: 'join', host: 'h2', ttlMs: 1 })).rejects.toEqual(
+    errorWith('usage', 'has joined already'),
+  );
+});
+
+it('refuses a forged certificate request, a token used for another host, and an expired token', async () => {
+  const { secret } = await invite();
+  const request = makeRequest('h2', makeKey());
+  await expect(joinH2(secret, { ...request, publicKey: publicKeyOf(makeKey()) })).rejects.toEqual(
+    errorWith('usage', 'not signed by its own key'),
+  );
+  await expect(joinH2(secret, makeRequest('h1', makeKey()))).rejects.toEqual(
+    errorWith('usage', 'request is for h1'),
+  );
+  // A caller without a token must not learn whether a host exists.
+  for (const name of ['h1', 'h9'])
+    await expect(
+      enrolment.join({ name, secret, port: 1, request: makeRequest(name, makeKey()) }),
+    ).rejects.toEqual(errorWith('token-invalid', 'the token is wrong'));
+  now += 60_000;
+  await expect(joinH2(secret, request)).rejects.toEqual(errorWith('token-invalid', 'expired'));
+  expect(documents.value<AgentsDocument>('agents')).not.toHaveProperty('h2');
+});
+
+it('issues the CLI an admin certificate that is not valid as a server certificate', async () => {
+  const { token } = await enrolment.token({ kind: 'login', host: null, ttlMs: 60_000 });
+  const { name, secret } = decodeToken(token, 'login');
+  const { cert } = await enrolment.login({
+    name,
+    secret,
+    request: makeRequest('admin', makeKey()),
+  });
+  expect(new X509Certificate(cert).subject).toBe('CN=admin');
+  expect(new X509Certificate(cert).keyUsage).not.toContain('1.3.6.1.5.5.7.3.1');
+});
+
+it('records an address only if the manifest lists the host, and forgets removed hosts', async () => {
+  expect(await enrolment.announce('h3', { address: '10.0.0.3', port: 1, seal }, null)).toBe(false);
+  expect(await enrolment.announce('h1', { address: '10.0.0.1', port: 7500, seal }, null)).toBe(
+    true,
+  );
+  await invite();
+  await enrolment.forget('h2');
+  await enrolment.forget('h1');
+  expect([documents.value('agents'), documents.value('tokens')]).toEqual([{}, {}]);
+});
+
+it('replaces the authority in steps that can each be repeated', async () => {
+  const before = documents.value<AuthorityDocument>('ca').cert;
+  expect((await enrolment.rotateAuthority('introduce')).next).toBe('switch');
+  const { ca } = await enrolment.rotateAuthority('introduce');
+  expect(certificatesIn(ca)).toHaveLength(2);
+  await enrolment.rotateAuthority('switch');
+  await enrolment.rotateAuthority('switch');
+  const { cert, ca: both } = await enrolment.certify(makeRequest('h1', makeKey()), 'h1');
+  const after = documents.value<AuthorityDocument>('ca').cert;
+  expect(certificatesIn(both)).toHaveLength(2);
+  expect(new X509Certificate(cert).checkIssued(new X509Certificate(after))).toBe(true);
+  // The two authorities must have different subjects, or OpenSSL would choose the wrong one.
+  expect(new X509Certificate(cert).checkIssued(new X509Certificate(before))).toBe(false);
+  await enrolment.rotateAuthority('drop');
+  expect(trusted(documents.value<AuthorityDocument>('ca'))).toBe(`${after.trimEnd()}\n`);
+});
+
+it('lets only control hosts read the key of the authority', async () => {
+  const request = makeRequest('admin', makeKey());
+  const joined = { address: '10.0.0.2', port: 7400, seal: others.publicKey };
+  await elsewhere.announce('h2', joined, null);
+  await enrolment.shareAuthority();
+  expect(documents.value<AgentsDocument>('agents')).toMatchObject({ h1: { control: true } });
+  await expect(elsewhere.certify(request, 'admin')).rejects.toEqual(
+    errorWith('permission', "can't read the key"),
+  );
+  await enrolment.choose('h2');
+  await enrolment.shareAuthority();
+  await elsewhere.certify(request, 'admin');
+  await elsewhere.rotateAuthority('introduce');
+  await enrolment.rotateAuthority('switch');
+  await enrolment.certify(request, 'admin');
+  await enrolment.forget('h2');
+  await enrolment.shareAuthority();
+  await expect(elsewhere.certify(request, 'admin')).rejects.toEqual(
+    errorWith('permission', "can't read the key"),
+  );
+});
+
+it("shares the authority's key with a newly elected leader that cannot read it yet", async () => {
+  const request = makeRequest('admin', makeKey());
+  await elsewhere.announce('h2', { address: '10.0.0.2', port: 7400, seal: others.publicKey }, null);
+  await elsewhere.choose('h2');
+  await elsewhere.shareAuthority();
+  await expect(elsewhere.certify(request, 'admin')).rejects.toThrow("can't read the key");
+  await enrolment.shareWithLeader('h2');
+  await elsewhere.certify(request, 'admin');
+});
+
+it('lets a host request certificates only for itself and its PostgreSQL servers', async () => {
+  const request = (name: string): CertificateRequest => makeRequest(name, makeKey());
+  for (const name of ['admin', 'h2', 'server:h2'])
+    await expect(enrolment.certify(request(name), 'h1')).rejects.toEqual(
+      errorWith('permission', `h1 is not allowed to get a certificate for ${name}`),
+    );
+  const subject = async (name: string, caller: string): Promise<string> =>
+    new X509Certificate((await enrolment.certify(request(name), caller)).cert).subject;
+  expect(await subject('h1', 'h1')).toBe('CN=h1\nOU=control');
+  expect(await subject('server:h1', 'h1')).toBe('CN=server:h1');
+  for (const name of ['admin', 'h2']) expect(await subject(name, 'admin')).toBe(`CN=${name}`);
+});
+
+it('revokes all unexpired certificates of a removed host', async () => {
+  const expires = now + 1_000_000;
+  await enrolment.announce('h1', H1, { fingerprint: 'first', expires });
+  await enrolment.announce('h1', H1, { fingerprint: 'expired', expires: now });
+  const { cert } = await enrolment.certify(makeRequest('h1', makeKey()), 'h1');
+  expect(documents.value('revoked')).toBeUndefined();
+  await enrolment.forget('h1');
+  expect(Object.keys(documents.value<object>('revoked')).sort()).toEqual(
+    ['first', fingerprintOf(cert)].sort(),
+  );
+});

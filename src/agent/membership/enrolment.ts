@@ -1,0 +1,460 @@
+/**
+ * Admits hosts and administrators to the cluster: tokens for joining, certificates, and the
+ * addresses of the agents. Every call here is made on the leading agent, and its result is in the
+ * state store before the call returns.
+ */
+import { randomBytes } from 'node:crypto';
+import type { Calls } from '../../model/api.ts';
+import { agentOf, type AgentConfig } from '../process/config.ts';
+import { type AgentEntry, type AgentsDocument, addressesIn } from './directory.ts';
+import type { ClusterView } from '../documents.ts';
+import {
+  nextRotationStep,
+  rotate,
+  sealedFor,
+  signer,
+  trusted,
+  type AuthorityDocument,
+} from '../identity/authority-document.ts';
+import {
+  ADMIN,
+  certifyAdmin,
+  certifyHost,
+  certifyServer,
+  certifySite,
+  createAuthority,
+  hostOfServers,
+  isSite,
+  siteNamed,
+  fingerprintOf,
+  type Authority,
+} from '../identity/ca.ts';
+import { checkRequest } from '../identity/request.ts';
+import { seal, type Seal } from '../identity/seal.ts';
+import {
+  listed,
+  withCertificates,
+  type CertificateList,
+  type RevokedDocument,
+} from '../identity/revoked.ts';
+import type { CertificateRequest } from '../../model/agents.ts';
+import { drawSecret, encodeToken, hashSecret, type Token } from '../identity/token.ts';
+import { tokenKey, useToken, withToken, type TokensDocument } from '../identity/tokens.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { withNewPasswords } from '../../engine/accounts.ts';
+import type { HostSpec, SecretsDocument } from '../../model/spec.ts';
+import type { EventDraft } from '../../system/event.ts';
+import { changeDocument } from '../../consensus/change.ts';
+import {
+  AGENTS_KEY,
+  AUTHORITY_KEY,
+  REVOKED_KEY,
+  SECRETS_KEY,
+  TOKENS_KEY,
+  type StateStore,
+} from '../../consensus/store.ts';
+import type { PresentedCertificate } from '../rpc/server.ts';
+
+export interface EnrolmentOptions {
+  config: AgentConfig;
+  store: StateStore;
+  view: ClusterView;
+  /** This host's key pair for decrypting secrets in the cluster's state. */
+  seal: Seal;
+  voters: () => readonly string[];
+  tell: (event: EventDraft) => void;
+  /** In milliseconds since 1970. */
+  now?: () => number;
+}
+
+/** A token names up to this many agents, so that it can be used while some of them are down. */
+const AGENTS_IN_TOKEN = 5;
+
+export class Enrolment {
+  readonly #options: EnrolmentOptions;
+  readonly #now: () => number;
+
+  constructor(options: EnrolmentOptions) {
+    this.#options = options;
+    this.#now = options.now ?? Date.now;
+  }
+
+  /** Creates a token. An earlier token for the same host becomes invalid. */
+  async token({
+    kind,
+    host,
+    ttlMs,
+  }: Calls['POST /v1/token']['request']): Promise<Calls['POST /v1/token']['answer']> {
+    const { config, store, view } = this.#options;
+    const voters = this.#options.voters();
+    // The token lists only voting hosts, because the others do not forward calls to the leader.
+    const agents = this.#agents()
+      .filter((agent) => voters.includes(agent.host))
+      .map(({ address, port }) => ({ address, port }));
+    const at: HostSpec | null = kind === 'join' ? this.#hostOf(host ?? '') : null;
+    if (at !== null && view.agents !== null && Object.hasOwn(view.agents, at.name)) {
+      throw new PgorbitError('usage', `host ${at.name} has joined already`, {
+        hint: `if its machine was replaced, run \`pgorbit host remove ${at.name}\`, then \`pgorbit host add\``,
+      });
+    }
+    const token: Token = {
+      kind,
+      cluster: config.cluster,
+      name: at?.name ?? randomBytes(4).toString('hex'),
+      address: at?.address ?? '',
+      port: at?.port ?? null,
+      agents: agents.slice(0, AGENTS_IN_TOKEN),
+      ca: fingerprintOf((await this.#authority()).cert),
+      secret: drawSecret(),
+    };
+    const expires = this.#now() + ttlMs;
+    await changeDocument<TokensDocument>(store, TOKENS_KEY, (tokens) =>
+      withToken(
+        tokens,
+        tokenKey(kind, token.name),
+        { hash: hashSecret(token.secret), expires, used: null },
+        this.#now(),
+      ),
+    );
+    return { token: encodeToken(token), expires: new Date(expires).toISOString() };
+  }
+
+  /** Admits a host: uses up its token, issues its certificate, and publishes its address. */
+  async join({
+    name,
+    secret,
+    port,
+    request,
+  }: Calls['POST /v1/join']['request']): Promise<Calls['POST /v1/join']['answer']> {
+    const { tell } = this.#options;
+    // Check the token first: a caller without a valid token must learn nothing about the hosts.
+    const authority = await this.#use('join', { name, secret, request });
+    const host = this.#hostOf(name);
+    const cert = await certifyHost(
+      this.#signer(authority),
+      { host: name, address: host.address, control: false },
+      request.publicKey,
+    );
+    await this.#changeAgent(name, (before) =>
+      this.#holding({ ...before, address: host.address, port }, listed(cert)),
+    );
+    tell({
+      level: 'info',
+      kind: 'host-joined',
+      message: `host ${name} (${host.address}:${port}) joined the cluster`,
+    });
+    const { clusterId, founders } = this.#options.config;
+    return {
+      clusterId,
+      // A founder that lost its disk must not found the cluster again.
+      founders: founders.filter((founder) => founder !== name),
+      ca: trusted(authority),
+      cert,
+      agents: [
+        ...this.#agents().filter((agent) => agent.host !== name),
+        { host: name, address: host.address, port },
+      ],
+    };
+  }
+
+  /** Admits an administrator from another machine: uses up the token, and issues a certificate. */
+  async login(
+    asked: Calls['POST /v1/login']['request'],
+  ): Promise<Calls['POST /v1/login']['answer']> {
+    const authority = await this.#use('login', asked);
+    this.#options.tell({
+      level: 'info',
+      kind: 'admin-joined',
+      message: 'a login token was used: another machine can now manage the cluster',
+    });
+    const { clusterId, founders } = this.#options.config;
+    return {
+      clusterId,
+      founders,
+      ca: trusted(authority),
+      cert: await certifyAdmin(this.#signer(authority), asked.request.publicKey),
+      agents: this.#agents(),
+    };
+  }
+
+  /**
+   * Issues a certificate to a caller that has one already. A host gets certificates for itself
+   * and its servers, an administrator for itself and for all hosts.
+   * @param caller is the name in the certificate that the caller has presented
+   * @throws `permission` if the caller is not allowed to get a certificate for the requested name
+   */
+  async certify(
+    request: CertificateRequest,
+    caller: string,
+  ): Promise<{ ca: string; cert: string }> {
+    checkRequest(request);
+    const { name, publicKey } = request;
+    const serversOf = hostOfServers(name);
+    if (caller !== ADMIN && caller !== (serversOf ?? name))
+      throw new PgorbitError(
+        'permission',
+        `${caller} is not allowed to get a certificate for ${name}`,
+        {
+          hint: 'a host gets certificates for itself and its servers only',
+        },
+      );
+    const authority = await this.#authority();
+    const ca = trusted(authority);
+    if (name === ADMIN) return { ca, cert: await certifyAdmin(this.#signer(authority), publicKey) };
+    if (serversOf !== null) {
+      const { address } = this.#hostOf(serversOf);
+      return {
+        ca,
+        cert: await certifyServer(this.#signer(authority), { host: serversOf, address }, publicKey),
+      };
+    }
+    const { address } = this.#hostOf(name);
+    const { view, voters } = this.#options;
+    const control = voters().includes(name) || view.agents?.[name]?.control === true;
+    const cert = await certifyHost(
+      this.#signer(authority),
+      { host: name, address, control },
+      publicKey,
+    );
+    // Record the certificate before it is handed out, so that it can be revoked when the host is
+    // removed. For a host without an entry, this happens when its agent announces its address.
+    await this.#changeAgent(name, (before) => before && this.#holding(before, listed(cert)));
+    return { ca, cert };
+  }
+
+  /**
+   * Issues a certificate for the agents of another site.
+   * @throws `usage` if the name is not that of a site
+   */
+  async certifySite(request: CertificateRequest): Promise<{ ca: string; cert: string }> {
+    checkRequest(request);
+    if (!isSite(request.name))
+      throw new PgorbitError('usage', `${request.name} is not the name of a site`);
+    const authority = await this.#authority();
+    return {
+      ca: trusted(authority),
+      cert: await certifySite(this.#signer(authority), siteNamed(request.name), request.publicKey),
+    };
+  }
+
+  /**
+   * Records the address on which an agent listens, and the public key for encrypting its secrets.
+   * @param certificate is the one that the agent has presented
+   * @returns false if the manifest in force does not name the host yet: the agent then has to try
+   * again
+   */
+  async announce(
+    host: string,
+    { address, port, seal: key }: Calls['POST /v1/announce']['request'],
+    certificate: PresentedCertificate | null,
+  ): Promise<boolean> {
+    const { view } = this.#options;
+    if (view.cluster === null || !Object.hasOwn(view.cluster.document.spec.hosts, host))
+      return false;
+    const shown = certificate === null ? {} : { [certificate.fingerprint]: certificate.expires };
+    await this.#changeAgent(host, (before) => {
+      const same =
+        before?.address === address &&
+        before.port === port &&
+        before.seal === key &&
+        Object.keys(shown).every((one) => Object.hasOwn(before.certificates ?? {}, one));
+      return same ? before : this.#holding({ ...before, address, port, seal: key }, shown);
+    });
+    return true;
+  }
+
+  /** Chooses a host as a control host: it gets the authority's key, and then a vote. */
+  async choose(host: string): Promise<void> {
+    await this.#changeAgent(host, (entry) =>
+      entry === undefined || entry.control === true ? entry : { ...entry, control: true },
+    );
+  }
+
+  /**
+   * Makes the authority's key readable for all control hosts that have announced themselves, and
+   * for nobody else. Does nothing if that is already the case.
+   */
+  async shareAuthority(): Promise<void> {
+    const { store, view, voters, seal: own } = this.#options;
+    for (const host of voters())
+      if (view.agents?.[host] !== undefined && view.agents[host].control !== true)
+        await this.choose(host);
+    const { authority } = view;
+    // This host can't share a key that it can't decrypt, for example after it has lost its disk.
+    if (authority === null || !Object.hasOwn(authority.key, own.publicKey)) return;
+    if (sealedFor(authority, own, this.#readers()) === authority) return;
+    await changeDocument<AuthorityDocument>(
+      store,
+      AUTHORITY_KEY,
+      (before) => before && sealedFor(before, own, this.#readers()),
+    );
+  }
+
+  /**
+   * Shares the authority's key from this host if the leading agent can't decrypt it. In a new
+   * cluster, an agent may be elected before the previous leader has shared the key.
+   */
+  async shareWithLeader(leader: string | null): Promise<void> {
+    const { agents, authority } = this.#options.view;
+    const key = leader === null ? undefined : agents?.[leader]?.seal;
+    if (key === undefined || authority === null || Object.hasOwn(authority.key, key)) return;
+    if (Object.hasOwn(authority.key, this.#options.seal.publicKey)) await this.shareAuthority();
+  }
+
+  /** The public keys of the control hosts. */
+  #readers(): string[] {
+    const { view, seal: own } = this.#options;
+    const keys = Object.values(view.agents ?? {}).flatMap((agent) =>
+      agent.control === true && agent.seal !== undefined ? [agent.seal] : [],
+    );
+    return [...new Set([own.publicKey, ...keys])];
+  }
+
+  #signer(document: AuthorityDocument): Authority {
+    return signer(document, this.#options.seal);
+  }
+
+  #holding(entry: AgentEntry, more: CertificateList): AgentEntry {
+    return { ...entry, certificates: withCertificates(entry.certificates, more, this.#now()) };
+  }
+
+  /** @param edit returns the same entry if nothing is to be changed */
+  async #changeAgent(
+    host: string,
+    edit: (entry: AgentEntry | undefined) => AgentEntry | undefined,
+  ): Promise<void> {
+    await changeDocument<AgentsDocument>(this.#options.store, AGENTS_KEY, (agents) => {
+      const before = agents !== null && Object.hasOwn(agents, host) ? agents[host] : undefined;
+      const after = edit(before);
+      return after === before || after === undefined ? agents : { ...agents, [host]: after };
+    });
+  }
+
+  /**
+   * Removes a host that has left the cluster: revokes its certificates, replaces the passwords that
+   * it knew, and deletes its token.
+   */
+  async forget(host: string): Promise<void> {
+    const { store } = this.#options;
+    const agents = (await store.read(AGENTS_KEY))?.value as AgentsDocument | undefined;
+    const had = agents?.[host]?.certificates;
+    if (had !== undefined)
+      await changeDocument<RevokedDocument>(store, REVOKED_KEY, (revoked) =>
+        withCertificates(revoked, had, this.#now()),
+      );
+    await this.#replacePasswords(host);
+    const without = <T>(
+      document: Record<string, T> | null,
+      key: string,
+    ): Record<string, T> | null =>
+      document === null || !Object.hasOwn(document, key)
+        ? document
+        : Object.fromEntries(Object.entries(document).filter(([name]) => name !== key));
+    await changeDocument<TokensDocument>(store, TOKENS_KEY, (tokens) =>
+      without(tokens, tokenKey('join', host)),
+    );
+    await changeDocument<AgentsDocument>(store, AGENTS_KEY, (before) => without(before, host));
+  }
+
+  /** Stores new passwords. The agent of each primary then sets them on its server. */
+  async #replacePasswords(host: string): Promise<void> {
+    const { store, view, tell } = this.#options;
+    if (view.site !== null) {
+      // The passwords can't be changed on one site alone: both sites have the same accounts,
+      // because the servers of one are copies of the other's.
+      tell({
+        level: 'warning',
+        kind: 'passwords-kept',
+        message: `host ${host} has left, but the database passwords that it knew were not changed, because the cluster has another site`,
+      });
+      return;
+    }
+    await changeDocument<SecretsDocument>(store, SECRETS_KEY, (before) =>
+      before === null ? null : withNewPasswords(before),
+    );
+    tell({
+      level: 'info',
+      kind: 'passwords-replaced',
+      message: `host ${host} has left: the passwords of pgorbit's database roles are being changed (\`pgorbit uri\` prints the new URI)`,
+    });
+  }
+
+  /**
+   * Stores the certificate authority that the first `up` created, unless the cluster has one. If
+   * the cluster has this authority but this host can't decrypt its key, the key is encrypted again.
+   */
+  async keepAuthority({ cert, key }: { cert: string; key: string }): Promise<void> {
+    const { store, seal: own } = this.#options;
+    await changeDocument<AuthorityDocument>(store, AUTHORITY_KEY, (before) => {
+      if (before !== null && (before.cert !== cert || Object.hasOwn(before.key, own.publicKey)))
+        return before;
+      const sealed = seal(key, this.#readers());
+      return { next: null, previous: null, ...before, cert, key: sealed };
+    });
+  }
+
+  /**
+   * Carries out one step of replacing the certificate authority, if `step` is the next one.
+   * Otherwise nothing changes, so that the call can be repeated.
+   */
+  async rotateAuthority(
+    step: Calls['POST /v1/rotate']['request']['step'],
+  ): Promise<Calls['POST /v1/rotate']['answer']> {
+    const { cert, key } =
+      step === 'introduce'
+        ? await createAuthority(this.#options.config.clusterId, randomBytes(4).toString('hex'))
+        : { cert: '', key: '' };
+    const fresh = { cert, key: seal(key, this.#readers()) };
+    const after = await changeDocument<AuthorityDocument>(
+      this.#options.store,
+      AUTHORITY_KEY,
+      (before) =>
+        before === null || nextRotationStep(before) !== step ? before : rotate(before, step, fresh),
+    );
+    if (after === null) throw noAuthority();
+    return { next: nextRotationStep(after), ca: trusted(after) };
+  }
+
+  async #use(
+    kind: Token['kind'],
+    { name, secret, request }: Calls['POST /v1/login']['request'],
+  ): Promise<AuthorityDocument> {
+    checkRequest(request);
+    if (request.name !== (kind === 'join' ? name : ADMIN))
+      throw new PgorbitError('usage', `the certificate request is for ${request.name}`);
+    const authority = await this.#authority();
+    await changeDocument<TokensDocument>(this.#options.store, TOKENS_KEY, (tokens) =>
+      useToken(tokens, { kind, name, secret, publicKey: request.publicKey }, this.#now()),
+    );
+    return authority;
+  }
+
+  async #authority(): Promise<AuthorityDocument> {
+    const found = await this.#options.store.read(AUTHORITY_KEY);
+    if (found === null) throw noAuthority();
+    return found.value as AuthorityDocument;
+  }
+
+  #agents(): Calls['POST /v1/join']['answer']['agents'] {
+    const { view, config } = this.#options;
+    const known = addressesIn(view.agents);
+    // The document of a new cluster does not name any agent yet: add this one.
+    return known.some(({ host }) => host === config.host)
+      ? known
+      : [agentOf(config, config.host), ...known];
+  }
+
+  #hostOf(name: string): HostSpec {
+    const hosts = this.#options.view.cluster?.document.spec.hosts ?? {};
+    const host = Object.hasOwn(hosts, name) ? hosts[name] : undefined;
+    if (host !== undefined) return host;
+    throw new PgorbitError('no-such-host', `the manifest has no host ${JSON.stringify(name)}`, {
+      hint: `its hosts are: ${Object.keys(hosts).join(', ')}; \`pgorbit host add\` adds one`,
+    });
+  }
+}
+
+const noAuthority = (): PgorbitError =>
+  new PgorbitError('state-corrupt', "the cluster's certificate authority is not in its state", {
+    hint: 'run `pgorbit up` where the cluster was made',
+  });

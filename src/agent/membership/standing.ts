@@ -1,0 +1,168 @@
+/**
+ * Keeps an agent connected to its cluster: renews its certificate, follows the list of agents, and
+ * announces its own address. It also updates agent.json, so that the agent finds the others after a
+ * restart.
+ */
+import { X509Certificate } from 'node:crypto';
+import { agentConfigFile, agentOf, type AgentConfig } from '../process/config.ts';
+import type { AgentAddress, CertificateRequest } from '../../model/agents.ts';
+import { Credentials, leftMs, RENEW_MS } from './credentials.ts';
+import { Directory } from './directory.ts';
+import type { ClusterView } from '../documents.ts';
+import type { Enrolment } from './enrolment.ts';
+import { trusted } from '../identity/authority-document.ts';
+import { fingerprintOf, isControlHost, type Identity, issuerOf } from '../identity/ca.ts';
+import { listed } from '../identity/revoked.ts';
+import type { Seal } from '../identity/seal.ts';
+import { leaderless } from '../leading/leader.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { writeDurably } from '../../system/durable.ts';
+import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
+import type { Log } from '../../system/log.ts';
+import type { StateStore } from '../../consensus/store.ts';
+
+const ANNOUNCE_EVERY_MS = 1_000;
+const LOOK_AT_CERTIFICATE_MS = 3_600_000;
+
+export interface StandingOptions {
+  /** The agent's folder. */
+  dir: string;
+  config: AgentConfig;
+  identity: Identity;
+  seal: Seal;
+  store: Pick<StateStore, 'leadership'>;
+  log: Log;
+  /** Called when the list of agents, or this agent's identity, has changed. */
+  onAgents: (agents: AgentAddress[]) => void;
+  onIdentity: (identity: Identity) => void;
+}
+
+export class Standing {
+  readonly directory: Directory;
+  readonly credentials: Credentials;
+  readonly #options: StandingOptions;
+  readonly #self: AgentAddress;
+  #view: ClusterView | null = null;
+  #enrolment: Enrolment | null = null;
+  /** Rings when the cluster's documents change. */
+  readonly #news = new Bell();
+  /** Writes of agent.json are serialized, so that the newest content is written last. */
+  #writing: Promise<void> = Promise.resolve();
+
+  constructor(options: StandingOptions) {
+    this.#options = options;
+    this.#self = agentOf(options.config, options.config.host);
+    this.directory = new Directory(options.config.agents, options.identity, options.onAgents);
+    this.credentials = new Credentials(options.dir, options.identity, (identity) => {
+      this.directory.setIdentity(identity);
+      options.onIdentity(identity);
+    });
+  }
+
+  start(life: Lifecycle, view: ClusterView, enrolment: Enrolment): void {
+    this.#view = view;
+    this.#enrolment = enrolment;
+    life.every(
+      ANNOUNCE_EVERY_MS,
+      'announcing the address of this agent',
+      () => this.#announce(life.signal),
+      this.#news,
+    );
+    life.every(LOOK_AT_CERTIFICATE_MS, 'looking at the certificate', async () => {
+      if (leftMs(this.credentials.identity.cert, Date.now()) < RENEW_MS) await this.renew();
+    });
+    this.changed(life);
+  }
+
+  /** Called when the cluster's documents have changed. */
+  changed(life: Lifecycle): void {
+    const view = this.#view;
+    if (view === null) return;
+    this.#news.ring();
+    const before = this.directory.list();
+    this.directory.update(
+      view.agents,
+      view.cluster === null ? null : Object.keys(view.cluster.document.spec.hosts),
+      this.#self,
+    );
+    const agents = this.directory.list();
+    if (agents !== before) {
+      const text = `${JSON.stringify({ ...this.#options.config, agents }, null, 2)}\n`;
+      const written = this.#writing.then(() =>
+        writeDurably(agentConfigFile(this.#options.dir), text),
+      );
+
+      // A failed write is reported below, and must not prevent the later ones.
+      this.#writing = written.catch(() => undefined);
+      life.run('writing agent.json', () => written);
+    }
+    const ca = view.authority === null ? null : trusted(view.authority);
+    if (ca !== null && ca !== this.credentials.identity.ca)
+      life.run('trusting the authorities', () => this.credentials.trust(ca));
+  }
+
+  /** Gets a new key and certificate, which are used from the next connection on. */
+  async renew(): Promise<{ validTo: string; issuer: string }> {
+    await this.credentials.renew(this.#self.host, (request) => this.certify(request));
+    const certificate = new X509Certificate(this.credentials.identity.cert);
+    const issuer = issuerOf(this.credentials.identity);
+    this.#options.log.info({ validTo: certificate.validTo }, 'this agent has a new certificate');
+    return {
+      validTo: new Date(certificate.validTo).toISOString(),
+      issuer: issuer === undefined ? '' : fingerprintOf(issuer),
+    };
+  }
+
+  /** Asks the leading agent to issue a certificate. */
+  async certify(request: CertificateRequest): Promise<{ ca: string; cert: string }> {
+    const { self, leader } = this.#options.store.leadership();
+    if (self && this.#enrolment !== null) return this.#enrolment.certify(request, this.#self.host);
+    if (leader === null) throw leaderless();
+    return this.directory.clientOf(leader).call('POST /v1/certificate', { request });
+  }
+
+  /**
+   * Announces this agent's address, certificate and key to the leading agent, until the document at
+   * AGENTS_KEY contains them. If the leading agent is not known, or this agent has no address for
+   * it, all other agents are tried. If this host was chosen as a control host, it also gets a
+   * certificate that says so.
+   * @returns false if there is nothing to announce
+   */
+  async #announce(signal: AbortSignal): Promise<boolean> {
+    const { host, address, port } = this.#self;
+    const known = this.#view?.agents?.[host];
+    const { cert } = this.credentials.identity;
+    const fingerprint = fingerprintOf(cert);
+    const seal = this.#options.seal.publicKey;
+    const listens = known?.address === address && known.port === port && known.seal === seal;
+    if (listens && Object.hasOwn(known.certificates ?? {}, fingerprint)) {
+      if (known.control !== true || isControlHost(cert)) return false;
+      await this.renew();
+      return true;
+    }
+    const { self, leader } = this.#options.store.leadership();
+    if (self) {
+      const certificate = { fingerprint, expires: listed(cert)[fingerprint]! };
+      await this.#enrolment?.announce(host, { address, port, seal }, certificate);
+      return true;
+    }
+    const others = this.directory
+      .list()
+      .map((agent) => agent.host)
+      .filter((other) => other !== host);
+    for (const other of leader !== null && others.includes(leader) ? [leader] : others) {
+      try {
+        await this.directory
+          .clientOf(other)
+          .call('POST /v1/announce', { address, port, seal }, { signal });
+        return true;
+      } catch (error) {
+        if (signal.aborted) return true;
+        // The other agent does not lead, or can't be reached: try the next one. All are tried again
+        // in a second.
+        if (!(error instanceof PgorbitError)) throw error;
+      }
+    }
+    return true;
+  }
+}

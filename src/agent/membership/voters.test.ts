@@ -1,0 +1,103 @@
+import { describe, expect, it } from 'vitest';
+import type { Conf } from '../../consensus/core/types.ts';
+import { nextVoterStep, type VoterStep } from './voters.ts';
+
+const all = ['h1', 'h2', 'h3'];
+const step = (
+  conf: Conf,
+  hosts: string[],
+  patch: {
+    joined?: string[];
+    inUse?: string[];
+    chosen?: string[];
+    ready?: string[];
+    down?: string[];
+    lost?: string[];
+  } = {},
+): VoterStep => {
+  const has = (list: string[] | undefined, host: string): boolean => list?.includes(host) === true;
+  return nextVoterStep({
+    conf,
+    hosts,
+    joined: patch.joined ?? all,
+    inUse: new Set(patch.inUse),
+    chosen: new Set([...(patch.chosen ?? []), ...(patch.ready ?? [])]),
+    ready: (host) => has(patch.ready, host),
+    heard: (host) => !has(patch.down, host) && !has(patch.lost, host),
+    lost: (host) => has(patch.lost, host),
+  });
+};
+
+it('adds a host as a learner before it votes, and removes a host before forgetting it', () => {
+  const voters = ['h1', 'h2'];
+  expect(step({ voters, learners: [] }, all)).toEqual({ do: 'add', host: 'h3' });
+  expect(step({ voters, learners: ['h3'] }, all)).toEqual({ do: 'choose', host: 'h3' });
+  expect(step({ voters, learners: ['h3'] }, all, { chosen: ['h3'] })).toBeNull();
+  expect(step({ voters, learners: ['h3'] }, all, { ready: ['h3'] })).toEqual({
+    do: 'promote',
+    host: 'h3',
+  });
+  expect(step({ voters: all, learners: [] }, all)).toBeNull();
+  expect(step({ voters: all, learners: [] }, voters)).toEqual({ do: 'remove', host: 'h3' });
+  expect(step({ voters, learners: [] }, voters)).toEqual({ do: 'forget', host: 'h3' });
+  expect(step({ voters, learners: [] }, voters, { joined: voters })).toBeNull();
+});
+
+it('removes a host from the voters only after its members are gone', () => {
+  const conf: Conf = { voters: all, learners: [] };
+  expect(step(conf, ['h1', 'h2'], { inUse: ['h3'] })).toBeNull();
+  expect(step(conf, ['h1', 'h2'])).toEqual({ do: 'remove', host: 'h3' });
+});
+
+it('does not add a host that has not joined, and keeps a voter that has announced no address', () => {
+  expect(step({ voters: ['h1', 'h2'], learners: [] }, all, { joined: ['h1', 'h2'] })).toBeNull();
+  expect(step({ voters: ['h1', 'h2'], learners: [] }, ['h1', 'h2'], { joined: [] })).toBeNull();
+});
+
+it('keeps a host that the remaining voters need for a majority', () => {
+  const conf: Conf = { voters: ['h1', 'h2', 'h3', 'h4'], learners: [] };
+  expect(step(conf, ['h1', 'h2', 'h3'], { down: ['h3'] })).toEqual({ do: 'remove', host: 'h4' });
+  expect(step(conf, ['h1', 'h2', 'h3'], { down: ['h2', 'h3'] })).toBeNull();
+});
+
+describe('a cluster with more hosts than control hosts', () => {
+  const hosts = ['h1', 'h2', 'h3', 'h4', 'h5', 'h6', 'h7'];
+  const voters = hosts.slice(0, 5);
+  const conf: Conf = { voters, learners: ['h6', 'h7'] };
+
+  it('keeps five voters, and promotes a learner before it removes a departing voter', () => {
+    expect(step(conf, hosts, { joined: hosts })).toBeNull();
+    const left = hosts.slice(1);
+    expect(step(conf, left, { joined: hosts, down: ['h6'] })).toEqual({ do: 'choose', host: 'h7' });
+    expect(step(conf, left, { joined: hosts, ready: ['h7'] })).toEqual({
+      do: 'promote',
+      host: 'h7',
+    });
+    expect(step({ voters: [...voters, 'h7'], learners: ['h6'] }, left, { joined: hosts })).toEqual({
+      do: 'remove',
+      host: 'h1',
+    });
+  });
+
+  it('demotes a control host that has long been silent to a learner, and chooses a replacement', () => {
+    const patch = { joined: hosts, lost: ['h2'] };
+    expect(step(conf, hosts, { joined: hosts, down: ['h2'] })).toBeNull();
+    expect(step(conf, hosts, patch)).toEqual({ do: 'remove', host: 'h2' });
+    const fewer = voters.filter((host) => host !== 'h2');
+    expect(step({ voters: fewer, learners: ['h6', 'h7'] }, hosts, patch)).toEqual({
+      do: 'add',
+      host: 'h2',
+    });
+    const again: Conf = { voters: fewer, learners: ['h2', 'h6', 'h7'] };
+    expect(step(again, hosts, { ...patch, chosen: ['h2'] })).toEqual({ do: 'choose', host: 'h6' });
+    // If h2 returns before a replacement is chosen, it becomes a voter again.
+    expect(step(again, hosts, { joined: hosts, ready: ['h2'] })).toEqual({
+      do: 'promote',
+      host: 'h2',
+    });
+  });
+
+  it('keeps a silent control host if no learner is available to replace it', () => {
+    expect(step(conf, hosts, { joined: hosts, lost: ['h2'], down: ['h6', 'h7'] })).toBeNull();
+  });
+});

@@ -1,0 +1,106 @@
+/**
+ * Chooses the control hosts, whose agents vote in the consensus: up to CONTROL_HOSTS hosts of the
+ * manifest. All other hosts are learners: they have the cluster's state, but no part in decisions. If
+ * a control host is removed from the manifest, or silent for long, another host takes its place.
+ */
+import type { Decider } from '../leading/decider.ts';
+import type { ClusterView } from '../documents.ts';
+import type { Enrolment } from './enrolment.ts';
+import type { RaftStore } from '../../consensus/raft-store.ts';
+import type { Conf } from '../../consensus/core/types.ts';
+import { CONTROL_HOSTS } from '../../model/agents.ts';
+
+/** A control host that has been silent for this long is replaced, if another host can take over. */
+const LOST_MS = 5 * 60_000;
+
+export type VoterStep = {
+  do: 'add' | 'choose' | 'promote' | 'remove' | 'forget';
+  host: string;
+} | null;
+
+export interface VoterFacts {
+  conf: Conf;
+  /** The hosts of the manifest. */
+  hosts: readonly string[];
+  /** The hosts whose agents have announced their address. */
+  joined: readonly string[];
+  /** The hosts that have members. */
+  inUse: ReadonlySet<string>;
+  /** The hosts that have ever been chosen as control hosts. */
+  chosen: ReadonlySet<string>;
+  /** Whether a chosen host has the authority's key and the certificate of a control host. */
+  ready: (host: string) => boolean;
+  /** Whether the host's agent has reported recently. */
+  heard: (host: string) => boolean;
+  /** Whether the host's agent has been silent for so long that it should be replaced. */
+  lost: (host: string) => boolean;
+}
+
+/**
+ * The next change, or null. Only one change is made at a time, and never one that would leave fewer
+ * than a majority of the voters answering. Pure.
+ */
+export function nextVoterStep(facts: VoterFacts): VoterStep {
+  const { conf, hosts, joined, inUse, chosen, ready, heard, lost } = facts;
+  const present = [...conf.voters, ...conf.learners];
+  const added = hosts.find((host) => !present.includes(host) && joined.includes(host));
+  if (added !== undefined) return { do: 'add', host: added };
+
+  const staying = conf.voters.filter((host) => hosts.includes(host));
+  const spare = hosts.filter((host) => conf.learners.includes(host) && heard(host));
+  if (staying.length < CONTROL_HOSTS && spare.length > 0) {
+    // Hosts that know the authority's key come first, so that as few as possible learn it.
+    const known = spare.filter((host) => chosen.has(host));
+    const next = known.find(ready);
+    if (next !== undefined) return { do: 'promote', host: next };
+    if (known.length === 0) return { do: 'choose', host: spare[0]! };
+  }
+
+  // A host that still has members is needed until they are removed.
+  const beingRemoved = present.filter((host) => !hosts.includes(host) && !inUse.has(host));
+  // A lost voter is removed here, and a later step adds it again as a learner.
+  const replaceable =
+    staying.length >= CONTROL_HOSTS && spare.length > 0 ? staying.filter(lost) : [];
+  const removed = [...beingRemoved, ...replaceable].find((host) => {
+    const rest = conf.voters.filter((voter) => voter !== host);
+    return rest.length === conf.voters.length || 2 * rest.filter(heard).length > rest.length;
+  });
+  if (removed !== undefined) return { do: 'remove', host: removed };
+  const gone = joined.find((host) => !hosts.includes(host) && !present.includes(host));
+  return gone === undefined ? null : { do: 'forget', host: gone };
+}
+
+export interface Settling {
+  store: RaftStore;
+  view: ClusterView;
+  enrolment: Pick<Enrolment, 'choose' | 'forget'>;
+  decider: Pick<Decider, 'hears' | 'silentMs'>;
+  /** Whether the host is connected with the certificate of a control host. */
+  showsControl: (host: string) => boolean;
+}
+
+export async function settleVoters(settling: Settling): Promise<void> {
+  const { store, view, enrolment, decider, showsControl } = settling;
+  if (view.cluster === null) return;
+  const agents = view.agents ?? {};
+  const step = nextVoterStep({
+    conf: store.members(),
+    hosts: Object.keys(view.cluster.document.spec.hosts),
+    joined: Object.keys(agents),
+    inUse: new Set(
+      [...view.groups.values()].flatMap(({ record }) =>
+        Object.values(record.members).map((member) => member.host),
+      ),
+    ),
+    chosen: new Set(Object.keys(agents).filter((host) => agents[host]?.control === true)),
+    ready: (host) =>
+      showsControl(host) && Object.hasOwn(view.authority?.key ?? {}, agents[host]?.seal ?? ''),
+    heard: (host) => decider.hears(host),
+    lost: (host) => decider.silentMs(host) > LOST_MS,
+  });
+  if (step?.do === 'add') await store.addLearner(step.host);
+  else if (step?.do === 'choose') await enrolment.choose(step.host);
+  else if (step?.do === 'promote') await store.promote(step.host);
+  else if (step?.do === 'remove') await store.remove(step.host);
+  else if (step?.do === 'forget') await enrolment.forget(step.host);
+}

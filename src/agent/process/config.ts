@@ -1,0 +1,55 @@
+/**
+ * What an agent must know before it can reach any other agent. `pgorbit up` writes it into
+ * agent/agent.json (mode 0600), beside the agent's certificate; later the agent keeps the list of
+ * agents up to date.
+ */
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { PgorbitError } from '../../system/errors.ts';
+import type { AgentAddress } from '../../model/agents.ts';
+
+export interface AgentConfig {
+  format: 1;
+  cluster: string;
+  clusterId: string;
+  host: string;
+  /** All agents of the cluster, including this one. */
+  agents: AgentAddress[];
+  /**
+   * The hosts whose agents founded the cluster. The agent of any other host is added to the
+   * consensus by the agents that are already in it.
+   */
+  founders: string[];
+}
+
+export const agentConfigFile = (agentDir: string): string => join(agentDir, 'agent.json');
+
+export async function readAgentConfig(agentDir: string): Promise<AgentConfig> {
+  const file = agentConfigFile(agentDir);
+  try {
+    return JSON.parse(await readFile(file, 'utf8')) as AgentConfig;
+  } catch (cause) {
+    throw new PgorbitError(
+      'state-corrupt',
+      `the agent's configuration ${file} can't be read: ${(cause as Error).message}`,
+      {
+        hint: 'run `pgorbit up` again: it writes the file again',
+        cause,
+      },
+    );
+  }
+}
+
+/**
+ * @returns the address of the agent of `host`
+ * @throws `no-such-host`
+ */
+export function agentOf(
+  config: Pick<AgentConfig, 'agents' | 'cluster'>,
+  host: string,
+): AgentAddress {
+  const found = config.agents.find((agent) => agent.host === host);
+  if (found === undefined)
+    throw new PgorbitError('no-such-host', `cluster ${config.cluster} has no host ${host}`);
+  return found;
+}

@@ -1,0 +1,67 @@
+/**
+ * Distributes the cluster's status to all agents, for the topology feed and for the pgorbit views
+ * on every node. The leading agent sends the status to all agents, and each agent writes it into
+ * files in the data directories of its members. None of this passes through WAL.
+ */
+import type { StatusDocument } from '../../model/api.ts';
+import type { HostMembers } from '../host/members.ts';
+import type { Account } from '../../system/account.ts';
+import { ViewsFeed } from '../../members/postgres/views/feed.ts';
+import type { EventLog } from '../../system/event-log.ts';
+import type { Log } from '../../system/log.ts';
+
+/** An unchanged status is sent again after this time, because the views show its age. */
+const REPEAT_MS = 4_000;
+
+export interface BulletinOptions {
+  account: Account;
+  members: HostMembers;
+  events: EventLog;
+  announce: (document: StatusDocument) => void;
+  /** Called when `newest` has changed. */
+  onNews: () => void;
+  log: Log;
+  /** Monotonic time, in milliseconds. */
+  now: () => number;
+}
+
+export class Bulletin {
+  readonly #options: BulletinOptions;
+  readonly #feed: ViewsFeed;
+  /** The last status that the leading agent has sent; null if there is none yet. */
+  newest: StatusDocument | null = null;
+  #told = { text: '', at: -Infinity };
+
+  constructor(options: BulletinOptions) {
+    const { account, now, log } = options;
+    this.#options = options;
+    this.#feed = new ViewsFeed({
+      account,
+      now,
+      date: () => new Date(),
+      onError: (error, what) =>
+        log.warn({ err: error, what }, 'the views on this host could not be updated'),
+    });
+  }
+
+  /**
+   * Called on the leading agent: sends the status to all other agents and to the members of this
+   * host.
+   */
+  async publish(document: StatusDocument): Promise<void> {
+    const text = JSON.stringify(document);
+    const { now, announce } = this.#options;
+    if (text === this.#told.text && now() - this.#told.at < REPEAT_MS) return;
+    this.#told = { text, at: now() };
+    announce(document);
+    await this.take(document);
+  }
+
+  take(document: StatusDocument): Promise<void> {
+    const { events, members, onNews } = this.#options;
+    this.newest = document;
+    onNews();
+    members.archived(document);
+    return this.#feed.update(document, events.newest(), members.dataFolders());
+  }
+}

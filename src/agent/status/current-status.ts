@@ -1,0 +1,58 @@
+/** The status that `pgorbit status` shows. Only the leading agent has the reports for it. */
+import type { StatusDocument } from '../../model/api.ts';
+import { siteStatus } from '../../decide/site/status.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import type { Agent } from '../agent.ts';
+import { isAwaiting, isHeard, reportsHeard, type Hearing } from '../leading/heard.ts';
+import { leaderless } from '../leading/leader.ts';
+import { statusOf } from './status.ts';
+
+/** How long the status waits at most for reports that are about to arrive. */
+const PATIENCE_MS = 3_000;
+const POLL_MS = 20;
+
+/**
+ * Builds the status. Waits briefly for missing reports that are about to arrive.
+ * @throws `agent-unreachable` if this agent is not the leading agent any more
+ */
+export async function currentStatus(agent: Agent): Promise<StatusDocument> {
+  const { view, decider, volumes, config, keeper } = agent;
+  const measured = await volumes.glance();
+  const patient = agent.now() + PATIENCE_MS;
+  while (agent.isDecider && isAwaiting(hearingOf(agent)) && agent.now() < patient)
+    await sleep(POLL_MS);
+  if (!agent.isDecider) throw leaderless();
+  const hearing = hearingOf(agent);
+  const seen: Hearing['seen'] = (group) => reportsHeard(hearing, group);
+  const records = new Map([...view.groups].map(([name, { record }]) => [name, record]));
+  const site = keeper.site;
+  return statusOf({
+    cluster: config.cluster,
+    document: view.cluster?.document ?? null,
+    records,
+    site:
+      site === null
+        ? null
+        : siteStatus({ site, heard: keeper.heard, records, seen, now: hearing.now }),
+    seen,
+    archive: (group) => decider.archive(group),
+    router: (group, host) => decider.router(group, host),
+    agents: agent.agents(),
+    heard: new Map([...decider.agents].filter(([host]) => isHeard(hearing, host))),
+    leader: { host: config.host, pid: process.pid },
+    voters: agent.voters(),
+    settled: (group) => decider.settled(group),
+    volumes: measured,
+    engine: agent.members.engine,
+    now: hearing.now,
+  });
+}
+
+const hearingOf = ({ config, decider, now, transport, view }: Agent): Hearing => ({
+  connected: new Set([config.host, ...transport.connected()]),
+  agents: decider.agents,
+  records: [...view.groups.values()].map(({ record }) => record),
+  seen: (group) => decider.seen(group),
+  leaderFor: decider.leaderFor,
+  now: now(),
+});

@@ -1,0 +1,160 @@
+/**
+ * Sends this host's reports to the leading agent: at once when something has changed, otherwise
+ * every second.
+ */
+import type { Clock } from '../../system/clock.ts';
+import { identify } from '../../system/proc.ts';
+import { Bell, sleep, type Lifecycle } from '../../system/lifecycle.ts';
+import type { ArchiveReport, MemberReport, RouterReport } from '../../model/report.ts';
+import type { Log } from '../../system/log.ts';
+
+const HEARTBEAT_MS = 1_000;
+/**
+ * If other data are about to be sent to the leading agent, a report is sent with them when the last
+ * one is at least this old.
+ */
+const ALONG_MS = 700;
+/** The interval between reports while a primary here needs the lease, which reports renew. */
+const LEASED_MS = 400;
+/** The pause after a report was refused by an agent that has no mandate yet, or no longer leads. */
+const REFUSED_MS = 100;
+/** After this time without an answer, a warning is logged. */
+const PATIENCE_MS = 2_000;
+/** How many unanswered reports are remembered at most. */
+const OPEN_AT_MOST = 64;
+
+export interface ReportRequest {
+  host: string;
+  pid: number;
+  /**
+   * When the agent's process started, in clock ticks since the machine's start, and the sequence
+   * number of the report. With both, the receiver recognizes a report that arrives after a newer
+   * one.
+   */
+  started: number;
+  number: number;
+  reports: MemberReport[];
+  /** The reports about the archivers of this host. */
+  archives?: ArchiveReport[];
+  /** The reports about the routers of this host. */
+  routers?: RouterReport[];
+}
+
+const THIS_PROCESS = {
+  pid: process.pid,
+  started: Number(identify(process.pid)?.startTime ?? 0),
+};
+
+export interface ReporterOptions {
+  host: string;
+  reports: () => MemberReport[];
+  /** The reports about the archivers and routers of this host. */
+  services?: () => Pick<ReportRequest, 'archives' | 'routers'>;
+  /** True while a member of this host needs the lease. */
+  leases: () => boolean;
+  /**
+   * Sends a report to the leading agent, if there is one. The answer is passed to answered() with
+   * the same `id`.
+   */
+  send: (id: number, request: ReportRequest) => void;
+  clock: Clock;
+  /** Identifies the sending process in each report. The default is this process. */
+  process?: Pick<ReportRequest, 'pid' | 'started'>;
+  log: Log;
+  /** Called when a leading agent has acknowledged a report. */
+  onTaken?: () => void;
+}
+
+export class Reporter {
+  readonly #options: ReporterOptions;
+  readonly #bell: Bell;
+  #open: { id: number; at: number }[] = [];
+  #id = 0;
+  #takenAt = -Infinity;
+  #since = -Infinity;
+  #silent = false;
+  #refused = false;
+  #news = false;
+  #sentAt = -Infinity;
+
+  constructor(options: ReporterOptions) {
+    this.#options = options;
+    this.#bell = new Bell(options.clock);
+  }
+
+  start(life: Lifecycle): void {
+    life.run('reporting', async (signal) => {
+      this.#since = this.#options.clock.now();
+      while (!signal.aborted) {
+        if (this.#news || this.#due() <= 0) this.#once();
+        await this.#bell.wait(this.#due(), signal);
+        if (!this.#refused) continue;
+        this.#refused = false;
+        await sleep(REFUSED_MS, signal, this.#options.clock);
+      }
+    });
+  }
+
+  soon(): void {
+    this.#news = true;
+    this.#bell.ring();
+  }
+
+  /**
+   * Called when other data are about to be sent to the leading agent: sends the next report with
+   * them if it is due soon and no lease depends on it.
+   */
+  along(): void {
+    if (!this.#options.leases() && this.#options.clock.now() - this.#sentAt >= ALONG_MS)
+      this.#once();
+  }
+
+  /** Milliseconds until the next report is due. */
+  #due(): number {
+    return (
+      this.#sentAt + (this.#options.leases() ? LEASED_MS : HEARTBEAT_MS) - this.#options.clock.now()
+    );
+  }
+
+  /** @param known is true if the receiver was the leading agent and has accepted the report */
+  answered(id: number, known: boolean): void {
+    const sent = this.#open.find((one) => one.id === id);
+    this.#open = this.#open.filter((one) => one.id > id);
+    if (known) {
+      this.#takenAt = Math.max(this.#takenAt, sent?.at ?? -Infinity);
+      if (this.#silent) this.#options.log.info({}, 'the leading agent answers again');
+      this.#silent = false;
+      this.#options.onTaken?.();
+    } else {
+      this.#refused = true;
+      this.soon();
+    }
+  }
+
+  /** Milliseconds since the newest acknowledged report was sent; Infinity if there is none. */
+  acknowledgedMsAgo(): number {
+    return this.#options.clock.now() - this.#takenAt;
+  }
+
+  #once(): void {
+    const { clock, host, reports, services, send, log, process = THIS_PROCESS } = this.#options;
+    this.#news = false;
+    this.#sentAt = clock.now();
+    this.#id += 1;
+    this.#open.push({ id: this.#id, at: this.#sentAt });
+    if (this.#open.length > OPEN_AT_MOST) this.#open.shift();
+    send(this.#id, {
+      host,
+      pid: process.pid,
+      started: process.started,
+      number: this.#id,
+      reports: reports(),
+      ...services?.(),
+    });
+    // There may be no leading agent for a while: log that once, and once more when one answers
+    // again.
+    if (this.#silent || clock.now() - Math.max(this.#takenAt, this.#since) < PATIENCE_MS) return;
+    this.#silent = true;
+    log.warn({}, 'the leading agent does not accept reports, or there is none');
+  }
+}

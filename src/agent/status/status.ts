@@ -1,0 +1,501 @@
+/**
+ * Builds the document that `pgorbit status` shows from the cluster's documents and the agents'
+ * reports. Pure.
+ */
+import type {
+  AgentStatus,
+  ArchiveStatus,
+  ClusterDocument,
+  GroupStatus,
+  Endpoints,
+  MemberStatus,
+  RouterStatus,
+  StatusDocument,
+  VolumeStatus,
+} from '../../model/api.ts';
+import { progressOf } from '../../members/archiver/archiving.ts';
+import type { AgentAddress } from '../../model/agents.ts';
+import { FRESH_MS, type Seen } from '../../decide/group/context.ts';
+import { warnings } from '../../decide/cluster/health.ts';
+import { displayName, slotName } from '../../decide/group/goals.ts';
+import { acknowledgementsOf } from '../../decide/group/quorum.ts';
+import type { GroupRecord, MemberRecord } from '../../model/record.ts';
+import type { ArchiveReport, Follower, MemberReport, RouterReport } from '../../model/report.ts';
+import type { Engine } from '../../engine/find.ts';
+import { coordinatorId, coordinatorsOf, routerHosts } from '../../manifest/routers.ts';
+import type { GroupSpec, ClusterSpec, MemberSpec } from '../../model/spec.ts';
+import type { SiteStatus } from '../../model/site.ts';
+import { lsnDiff, parseLsn } from '../../system/lsn.ts';
+import { clientGroups } from '../../decide/cluster/names.ts';
+
+export interface StatusInput {
+  cluster: string;
+  document: ClusterDocument | null;
+  records: ReadonlyMap<string, GroupRecord>;
+  /** Null if the cluster has no other site. */
+  site: SiteStatus | null;
+  seen: (group: string) => Readonly<Record<string, Seen>>;
+  /** The last report about the group's archiver; null if it is missing or too old. */
+  archive?: (group: string) => ArchiveReport | null;
+  /** The last report about the group's router on a host; null if it is missing or too old. */
+  router?: (group: string, host: string) => RouterReport | null;
+  agents: readonly AgentAddress[];
+  /** When each agent last reported. */
+  heard: ReadonlyMap<string, { at: number; pid: number }>;
+  /** This agent, which is the leading agent. */
+  leader: { host: string; pid: number };
+  voters: readonly string[];
+  /**
+   * True if a decision with the manifest in force has found nothing to change in the group's
+   * record.
+   */
+  settled: (group: string) => boolean;
+  volumes: VolumeStatus[];
+  /** The PostgreSQL installation on the leading agent's host; null while it is not known. */
+  engine: Pick<Engine, 'version' | 'source'> | null;
+  /** Monotonic time, in milliseconds. */
+  now: number;
+}
+
+export const NO_ENDPOINTS: Endpoints = { rw: null, ro: null, split: null };
+
+export function statusOf(input: StatusInput): StatusDocument {
+  const groups = Object.values(input.document?.spec.groups ?? {}).map((spec) =>
+    groupStatus(input, spec),
+  );
+  const leaving = Object.keys(input.document?.leaving ?? {}).filter((name) =>
+    input.records.has(name),
+  );
+  const served = clientGroups(groups);
+  return {
+    cluster: input.cluster,
+    ...(input.site === null ? {} : { site: input.site }),
+    agents: input.agents.map((agent) => agentStatus(input, agent)),
+    groups,
+    ...(leaving.length === 0 ? {} : { leaving }),
+    volumes: input.volumes,
+    endpoints: served.length === 1 ? served[0]!.endpoints : NO_ENDPOINTS,
+  };
+}
+
+function agentStatus(input: StatusInput, agent: AgentAddress): AgentStatus {
+  const voter = input.voters.includes(agent.host);
+  if (agent.host === input.leader.host)
+    return { ...agent, pid: input.leader.pid, state: 'leader', voter };
+  const heard = input.heard.get(agent.host);
+  const alive = heard !== undefined && input.now - heard.at <= FRESH_MS;
+  return {
+    ...agent,
+    pid: alive ? heard.pid : null,
+    state: alive ? 'follower' : 'unreachable',
+    voter,
+  };
+}
+
+function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
+  const record = input.records.get(spec.name) ?? null;
+  const reportOf = (member: string): MemberReport | null => {
+    const seen = input.seen(spec.name)[member];
+    return seen !== undefined && input.now - seen.at <= FRESH_MS ? seen.report : null;
+  };
+  const primary = record?.primary == null ? null : reportOf(record.primary);
+  const members = Object.values(record?.members ?? {}).map((member) =>
+    memberStatus(member, record!, reportOf, primary),
+  );
+  for (const wanted of Object.values(spec.members)) {
+    if (record?.members[wanted.name] === undefined)
+      members.push(blankStatus(wanted, input.document!.spec));
+  }
+  const reports = new Map(Object.keys(record?.members ?? {}).map((name) => [name, reportOf(name)]));
+  const archive = archiveStatus(spec, record, input.archive?.(spec.name) ?? null, primary);
+  const routers = routersOf(input, spec);
+  const { state, reason } = health({
+    spec,
+    routers,
+    archive,
+    record,
+    members,
+    reports,
+    stopped: input.document?.stopped === true,
+    settled: input.settled(spec.name),
+    site: input.site,
+  });
+  return {
+    name: spec.name,
+    storage: spec.storage,
+    commit: spec.commit,
+    term: record?.term ?? 0,
+    primary: record?.standbySite === true ? null : (record?.primary ?? null),
+    state,
+    reason,
+    engine: engineOf(input.engine, members),
+    operation: operationOf(record),
+    results: record?.results ?? [],
+    ...(spec.sharding && { sharding: { datanodes: spec.sharding.datanodes } }),
+    archive,
+    routers,
+    endpoints: endpointsOf(members, routers),
+    members,
+  };
+}
+
+/** The release that the primary runs. Another release may have been installed since it started. */
+function engineOf(engine: StatusInput['engine'], members: readonly MemberStatus[]): string | null {
+  if (engine === null) return null;
+  const primary = members.find(({ role }) => role === 'primary');
+  return `PostgreSQL ${primary?.release?.runs ?? engine.version} (${engine.source})`;
+}
+
+function memberStatus(
+  member: MemberRecord,
+  record: GroupRecord,
+  reportOf: (member: string) => MemberReport | null,
+  primary: MemberReport | null,
+): MemberStatus {
+  const isPrimary = record.primary === member.name && record.standbySite !== true;
+  const report = reportOf(member.name);
+  const goal = member.goal.kind === 'follow' ? member.goal : null;
+  const followed = goal === null ? null : displayName(goal.upstream);
+  // This site has no reports of the other site's members.
+  const upstream =
+    goal === null
+      ? primary
+      : goal.upstream.site === undefined
+        ? reportOf(goal.upstream.member)
+        : null;
+  const follower = followerOf(upstream, member.name, record.term);
+  return {
+    name: member.name,
+    role: isPrimary ? 'primary' : member.role,
+    host: member.host,
+    address: member.address,
+    port: member.port,
+    pid: report?.pid ?? null,
+    // When the slot of a WAL receiver is lost, its server reports `streaming` between two failed
+    // attempts. Only the upstream shows that the member does not follow.
+    state:
+      report?.state === 'streaming' && upstream !== null && follower === undefined
+        ? 'catching-up'
+        : (report?.state ?? 'unknown'),
+    step: report?.step ?? null,
+    timeline: report?.timeline ?? null,
+    // A logger replays nothing: show the position that it has flushed.
+    lsn: report?.lsn ?? report?.received ?? null,
+    // For the leading member of a standby site, the lag is shown with the site.
+    lagBytes: isPrimary
+      ? 0
+      : record.primary === member.name
+        ? null
+        : lagBytes(
+            primary?.lsn ?? null,
+            member.role === 'logger'
+              ? (follower?.flush ?? report?.received ?? null)
+              : (follower?.replay ?? report?.lsn ?? null),
+          ),
+    lagMs: isPrimary ? 0 : (report?.lagMs ?? null),
+    upstream: followed,
+    retainedBytes: isPrimary ? null : (upstream?.retained[slotName(member.name)] ?? null),
+    // A standby site keeps its record of voters, but they count only when it is the primary site
+    // again.
+    voter: record.standbySite !== true && record.voters.includes(member.name),
+    synchronous: follower?.synchronous ?? false,
+    pendingRestart: report?.pendingRestart ?? [],
+    // An agent of an earlier version reports no release and no problems.
+    release: report?.release ?? null,
+    problems: report?.problems ?? [],
+    error: report?.error ?? null,
+  };
+}
+
+/** The status of a member about which nothing is known. */
+export function blankStatus(
+  { name, role, host, port }: MemberSpec,
+  spec: ClusterSpec,
+): MemberStatus {
+  return {
+    name,
+    role,
+    host,
+    address: spec.hosts[host]?.address ?? '',
+    port: port ?? 0,
+    pid: null,
+    state: 'waiting',
+    step: null,
+    timeline: null,
+    lsn: null,
+    lagBytes: null,
+    lagMs: null,
+    upstream: null,
+    retainedBytes: null,
+    voter: false,
+    synchronous: false,
+    pendingRestart: [],
+    release: null,
+    problems: [],
+    error: null,
+  };
+}
+
+function archiveStatus(
+  { archive }: GroupSpec,
+  record: GroupRecord | null,
+  report: ArchiveReport | null,
+  primary: MemberReport | null,
+): ArchiveStatus | null {
+  if (!archive) return null;
+  const assigned = record?.archive?.to === archive.to ? record.archive : null;
+  const own = report !== null && report.epoch === assigned?.epoch ? report : null;
+  const lag = lagBytes(primary?.lsn ?? null, own?.lsn ?? null);
+  return {
+    to: archive.to,
+    host: assigned?.host ?? null,
+    pid: own?.pid ?? null,
+    state: own?.state ?? 'unknown',
+    ...progressOf(own),
+    lagBytes: lag,
+    lagMs: lag === 0 ? 0 : (own?.behindMs ?? null),
+    error: own?.error ?? null,
+  };
+}
+
+function routersOf({ document, router }: StatusInput, group: GroupSpec): RouterStatus[] {
+  if (document === null || !group.router) return [];
+  const { ports } = group.router;
+  const stateOf = (id: string, host: string): Omit<RouterStatus, 'ports'> => {
+    const { pid = null, error = null } = router?.(id, host) ?? {};
+    return { host, address: document.spec.hosts[host]!.address, pid, error };
+  };
+  return [
+    ...routerHosts(document.spec, group).map(({ name }) => ({
+      ...stateOf(group.name, name),
+      ports,
+    })),
+    ...coordinatorsOf(group).map(({ name, host, port }) => ({
+      name,
+      ...stateOf(coordinatorId(group.name, name), host),
+      ports: { rw: port, ro: port, split: port },
+    })),
+  ];
+}
+
+function endpointsOf(members: MemberStatus[], [router]: RouterStatus[]): Endpoints {
+  if (router === undefined)
+    return {
+      rw: endpoint(members, 'read-write'),
+      ro: endpoint(members, 'prefer-standby'),
+      split: null,
+    };
+  const uri = (port: number | null): string | null =>
+    port === null ? null : `postgresql://${router.address}:${port}/postgres`;
+  const { rw, ro, split } = router.ports;
+  return { rw: uri(rw), ro: uri(ro), split: uri(split) };
+}
+
+function lagBytes(primary: string | null, member: string | null): number | null {
+  if (primary === null || member === null) return null;
+  return Math.max(0, lsnDiff(parseLsn(primary), parseLsn(member)));
+}
+
+/**
+ * What the upstream reports about the member. If the member streams under several terms, the
+ * current term is preferred.
+ */
+function followerOf(
+  upstream: MemberReport | null,
+  name: string,
+  term: number,
+): Follower | undefined {
+  const all = upstream?.followers.filter((one) => one.name === name) ?? [];
+  return all.find((one) => one.term === term) ?? all[0];
+}
+
+interface Look {
+  spec: GroupSpec;
+  routers: RouterStatus[];
+  record: GroupRecord | null;
+  members: MemberStatus[];
+  archive: ArchiveStatus | null;
+  /** The last report of each member; null if it is missing or too old. */
+  reports: ReadonlyMap<string, MemberReport | null>;
+  stopped: boolean;
+  settled: boolean;
+  site: SiteStatus | null;
+}
+
+type Health = Pick<GroupStatus, 'state' | 'reason'>;
+
+/** The health of a group. The worst situation is checked first. */
+function health(look: Look): Health {
+  const { record, members } = look;
+  if (look.stopped) return { state: 'down', reason: 'the cluster was stopped by `pgorbit down`' };
+  if (record === null) return { state: 'down', reason: 'the group is still being created' };
+  if (!look.settled && record.primary !== null)
+    return { state: 'degraded', reason: 'the manifest has just been changed' };
+  if (record.promotion !== null)
+    return { state: 'down', reason: promotionReason(record, look.reports) };
+  if (record.primary === null)
+    return { state: 'down', reason: 'the first member is being created' };
+  if (record.standbySite === true) return standbyHealth(look, record);
+  const primary = members.find((member) => member.name === record.primary);
+  if (primary?.state === 'unknown' && members.some((member) => member.state === 'streaming')) {
+    return {
+      state: 'degraded',
+      reason: `the agent of ${primary.host} does not report; its primary ${primary.name} is still running: replicas stream from it`,
+    };
+  }
+  if (look.site?.handOver === 'checkpoint' || look.site?.handOver === 'stop')
+    return { state: 'down', reason: `this site hands over to ${look.site.peer.cluster}` };
+  if (primary === undefined || primary.state !== 'running') {
+    const why =
+      primary?.error?.message ??
+      (primary?.state === 'unknown'
+        ? `the agent of ${primary.host} does not report`
+        : `it is ${primary?.state ?? 'missing'}`);
+    return {
+      state: 'down',
+      reason: `the primary ${record.primary} does not accept writes: ${why}`,
+    };
+  }
+  const waiting = quorumReason(record, look.reports.get(record.primary) ?? null);
+  if (waiting !== null) return { state: 'down', reason: waiting };
+  const sentences = troubles(look, record);
+  return sentences.length === 0
+    ? { state: 'healthy', reason: '' }
+    : { state: 'degraded', reason: sentences.join('; ') };
+}
+
+/**
+ * The health of a group on a standby site, where no server accepts writes: the group is healthy if
+ * all its members follow.
+ */
+function standbyHealth(look: Look, record: GroupRecord): Health {
+  const { members, site } = look;
+  const leader = members.find((member) => member.name === record.primary);
+  if (site === null || site.role === 'primary')
+    return {
+      state: 'down',
+      reason: `this site is the primary one, and the group gets a primary as soon as a member has all that was handed over`,
+    };
+  if (leader === undefined || (leader.pid === null && leader.state !== 'attaching'))
+    return {
+      state: 'down',
+      reason: `${record.primary}, which follows ${site.peer.cluster}, is ${leader?.step ?? leader?.state ?? 'missing'}${leader?.error == null ? '' : ` (${leader.error.message})`}`,
+    };
+  const sentences = [
+    ...(site.peer.answers ? [] : [`${site.peer.cluster} does not answer`]),
+    ...troubles(look, { ...record, primary: null }),
+  ];
+  return sentences.length === 0
+    ? { state: 'healthy', reason: '' }
+    : { state: 'degraded', reason: sentences.join('; ') };
+}
+
+function promotionReason(record: GroupRecord, reports: Look['reports']): string {
+  const { promotion, term, voters } = record;
+  if (promotion?.phase !== 'promise') {
+    const failed = promotion?.attempts ?? 0;
+    return `${promotion?.candidate} is being promoted in term ${term}${failed === 0 ? '' : `; ${failed === 1 ? 'one try has' : `${failed} tries have`} failed, as \`pgorbit events\` tells`}`;
+  }
+  const promised = [...reports]
+    .filter(([, report]) => report?.promised?.term === term)
+    .map(([name]) => name);
+  if (voters.length === 0)
+    return `a primary is being elected in term ${term}: the members report their WAL positions`;
+  const needed = voters.length - acknowledgementsOf(voters.length);
+  const answers = voters.filter((name) => reports.get(name) != null);
+  const missing = voters.filter((name) => !answers.includes(name));
+  const majority =
+    answers.length >= needed
+      ? ''
+      : `; ${missing.join(' and ')} ${missing.length === 1 ? 'does' : 'do'} not answer, and without a majority nobody may be promoted`;
+  return `a primary is being elected in term ${term}: ${needed} of the voters ${voters.join(', ')} must promise (so far: ${promised.join(', ') || 'none'})${majority}`;
+}
+
+/** Why no commit is acknowledged although the primary runs; null if commits are acknowledged. */
+function quorumReason(record: GroupRecord, primary: MemberReport | null): string | null {
+  const voters = (record.voterChange?.to ?? record.voters).filter(
+    (name) => name !== record.primary,
+  );
+  const needed = acknowledgementsOf(voters.length + 1);
+  const confirming = voters.filter((name) =>
+    primary?.followers.some(
+      (one) => one.name === name && one.term === record.term && one.flush !== null,
+    ),
+  );
+  if (confirming.length >= needed) return null;
+  const who =
+    confirming.length === 0
+      ? 'none streams'
+      : `${confirming.join(', ')} alone ${confirming.length === 1 ? 'streams' : 'stream'}`;
+  return `no commit is acknowledged: ${record.primary} waits for ${needed} of ${voters.join(', ')}, and ${who}; reads still work`;
+}
+
+/** What differs from the manifest although the group works, one sentence for each difference. */
+function troubles({ spec, members, archive, routers }: Look, record: GroupRecord): string[] {
+  const others = members.filter((member) => member.name !== record.primary);
+  const wanted = others.filter((member) => spec.members[member.name] !== undefined);
+  const troubled = wanted.filter((member) => member.state !== 'streaming');
+  const beingRemoved = others.filter((member) => spec.members[member.name] === undefined);
+  const voiceless =
+    spec.commit === 'quorum' && record.standbySite !== true
+      ? wanted.filter(
+          (member) => member.state === 'streaming' && member.role !== 'standby' && !member.voter,
+        )
+      : [];
+  // The voters have not changed yet, because the group is still being created or `commit` was just
+  // changed.
+  const begins =
+    record.standbySite !== true &&
+    (spec.commit === 'quorum') !== record.voters.length > 0 &&
+    troubled.length === 0 &&
+    voiceless.length === 0;
+  return [
+    ...troubled.map(
+      (member) =>
+        `${member.name} is ${member.step ?? member.state}${member.error === null ? '' : ` (${member.error.message})`}`,
+    ),
+    ...warnings(members),
+    ...voiceless.map(
+      (member) =>
+        `${member.name} does not vote yet${member.lagBytes === null ? '' : `: it lacks ${member.lagBytes} bytes of WAL`}`,
+    ),
+    ...beingRemoved.map((member) => `${member.name} is being removed`),
+    ...(record.voterChange === null
+      ? []
+      : [`the voters change to ${record.voterChange.to.join(', ') || 'none'}`]),
+    ...routers.flatMap(({ name = 'the router', host, pid, error }) =>
+      pid !== null && error === null
+        ? []
+        : [`${name} on ${host} accepts no clients${error === null ? '' : `: ${error.message}`}`],
+    ),
+    ...(archive?.error == null ? [] : [`WAL is not archived: ${archive.error.message}`]),
+    ...(begins && record.voterChange === null ? ['the voters are still being chosen'] : []),
+  ];
+}
+
+function operationOf(record: GroupRecord | null): string | null {
+  const operation = record?.operation ?? null;
+  if (operation === null) return null;
+  switch (operation.kind) {
+    case 'switchover':
+      return `switchover from ${operation.from} to ${operation.to}: ${operation.step}`;
+    case 'promote':
+      return `promotion of ${operation.to}`;
+    case 'restart':
+      return `restart: ${operation.current ?? 'next member'}${operation.left.length === 0 ? '' : `, then ${operation.left.join(', ')}`}`;
+    case 'reclone':
+      return `reclone: ${operation.current ?? 'next member'} (${operation.step})${operation.left.length === 0 ? '' : `, then ${operation.left.join(', ')}`}`;
+  }
+}
+
+/**
+ * A connection URI with several hosts ("Connection URIs" in the manual of libpq), without user and
+ * password.
+ */
+function endpoint(all: readonly MemberStatus[], target: string): string | null {
+  const members = all.filter(
+    (member) => member.port > 0 && (member.role === 'primary' || member.role === 'replica'),
+  );
+  if (members.length === 0) return null;
+  return `postgresql://${members.map((member) => `${member.address}:${member.port}`).join(',')}/postgres?target_session_attrs=${target}`;
+}

@@ -1,0 +1,112 @@
+/**
+ * The locks that let only one command change a cluster at a time. On its own machine, a command
+ * locks the cluster's folder and describes itself in `up.lock`. Commands on other machines are kept
+ * out by a lock in the cluster's state (agent/leading/change-lock.ts).
+ */
+import { mkdir, rm, rmdir } from 'node:fs/promises';
+import { hostname } from 'node:os';
+import { dirname, join } from 'node:path';
+import { LOCK_EXPIRY_MS } from '../../agent/leading/change-lock.ts';
+import { PgorbitError, hasCode } from '../../system/errors.ts';
+import { clusterDir } from '../../system/home.ts';
+import { Lifecycle, sleep } from '../../system/lifecycle.ts';
+import { lockFolder } from '../../system/process-lock.ts';
+import { isLeaderless, withNamedCluster } from '../cluster.ts';
+import type { Control } from '../control.ts';
+import { writeError } from '../machine/files.ts';
+
+const FILE = 'up.lock';
+const RENEW_MS = LOCK_EXPIRY_MS / 3;
+
+/**
+ * Calls `work` while holding both locks. Throws `locked`. If there is no leading agent, only the
+ * local lock is taken, because `work` may have to start the agents. Even then no change overwrites
+ * another one, because the manifest is replaced by compare-and-set.
+ */
+export function withClusterLock<T>(
+  control: Control,
+  name: string,
+  command: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  const { home, progress } = control;
+  // `holder` needs no process id: the local lock excludes other commands in this PGORBIT_HOME.
+  const holder = `${hostname()}:${home}`;
+  const setLock = (wanted: string | null): Promise<void> =>
+    withNamedCluster(control, name, async (cluster) => {
+      if (await isLeaderless(home, cluster.file)) return;
+      const signal = AbortSignal.timeout(RENEW_MS);
+      await cluster.call('POST /v1/lock', { holder, command: wanted }, { signal });
+    }).catch((error: unknown) => {
+      // Ignore other errors: `work` reports an unreachable cluster, and an unreleased lock expires.
+      if (wanted !== null && hasCode(error, 'locked')) throw error;
+    });
+  return withLock(home, name, command, async () => {
+    await setLock(command);
+    const renewals = new Lifecycle((error) => progress.warn((error as Error).message));
+    renewals.run('renewing the lock', async (signal) => {
+      for (;;) {
+        await sleep(RENEW_MS, signal);
+        if (signal.aborted) return;
+        await setLock(command);
+      }
+    });
+    try {
+      return await work();
+    } finally {
+      await renewals.stop();
+      await setLock(null);
+    }
+  });
+}
+
+/**
+ * Calls `work` while holding the lock of this machine. Throws `locked` if another process
+ * holds it. If the folder was created only for the lock, it is removed afterwards.
+ * @param command the running command, such as `add replica`, shown to other processes that find the
+ * cluster locked
+ */
+export async function withLock<T>(
+  home: string,
+  cluster: string,
+  command: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  const dir = clusterDir(home, cluster);
+  // PostgreSQL's OS user needs access to the folder.
+  const made = await mkdir(dir, { recursive: true, mode: 0o755 }).catch((cause: unknown) => {
+    throw writeError(dir, cause);
+  });
+  const lock = await lockFolder<{ command: string; since: string }>(dir, {
+    file: FILE,
+    details: { command, since: new Date().toISOString() },
+    mode: 0o755,
+    refusal: (owner) =>
+      new PgorbitError(
+        'locked',
+        `\`pgorbit ${owner.command}\` is changing this cluster just now (process ${owner.pid}, since ${owner.since})`,
+        { hint: `wait until it has ended and try again; ${dir}/${FILE} names it` },
+      ),
+  });
+  try {
+    return await work();
+  } finally {
+    // The folder is removed before the lock is released: a process that is waiting for the lock
+    // creates the folder again.
+    if (made !== undefined) await removeEmpty(dir, dirname(made));
+    await lock.release();
+  }
+}
+
+/**
+ * Removes `dir` and its parents below `end`, and stops at the first folder that is not empty. The
+ * lock file does not count.
+ */
+async function removeEmpty(dir: string, end: string): Promise<void> {
+  await rm(join(dir, FILE), { force: true });
+  for (let at = dir, removed = true; removed && at !== end; at = dirname(at))
+    removed = await rmdir(at).then(
+      () => true,
+      () => false,
+    );
+}

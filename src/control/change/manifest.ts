@@ -1,0 +1,107 @@
+/** The text of a manifest, and the file that it was read from. */
+import { randomBytes } from 'node:crypto';
+import { chmod, chown, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { isAbsolute, relative } from 'node:path';
+import { checkSetting } from '../../engine/settings.ts';
+import type { ClusterDocument } from '../../model/api.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { formatErrors } from '../../manifest/format.ts';
+import { loadManifest } from '../../manifest/load.ts';
+import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { type AppliedFile, sha256 } from '../machine/admin.ts';
+import { readText } from '../machine/files.ts';
+import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
+
+export interface ManifestInput {
+  text: string;
+  /** The name of the manifest in messages. */
+  shown: string;
+  /**
+   * Set if an operation has edited the manifest in force. Errors are then caused by the arguments
+   * of the operation.
+   */
+  edited?: true;
+  /** Set for this machine's possibly outdated copy of the manifest, which inForce() refreshes. */
+  copy?: true;
+  /** The absolute path of the user's file, or null if there is none. */
+  source: string | null;
+  /** The absolute path of the folder that relative paths in the manifest are resolved against. */
+  baseDir: string;
+}
+
+export interface Manifest extends ManifestInput {
+  spec: ClusterSpec;
+}
+
+/** Parses a manifest. Throws `manifest-invalid` with all errors and their positions. */
+export function parseManifest(input: ManifestInput): Manifest {
+  const loaded = loadManifest(input.text, {
+    file: input.shown,
+    baseDir: input.baseDir,
+    // Assume the default version if none is given: settings differ little between versions.
+    checkSetting: (name, value, major) => checkSetting(name, value, major ?? NEWEST_BY_DEFAULT),
+  });
+  if (loaded.ok) return { ...input, spec: loaded.spec };
+  const count = loaded.errors.length;
+  throw new PgorbitError(
+    'manifest-invalid',
+    `${input.shown} has ${count === 1 ? 'an error' : `${count} errors`}; nothing was changed\n\n${formatErrors(loaded.errors, input.text).trimEnd()}`,
+    {
+      hint:
+        input.edited === true
+          ? 'name another value, or see docs/manifest.md for the allowed values'
+          : `correct it and run \`pgorbit up${input.source === null ? '' : ` ${shellWord(input.shown)}`}\` again`,
+    },
+  );
+}
+
+/**
+ * If `manifest` is this machine's copy, returns the agents' version instead, because another
+ * machine may have changed the manifest. Returns any other manifest unchanged. Pure.
+ */
+export const inForce = (manifest: Manifest, document: ClusterDocument | null): Manifest =>
+  manifest.copy === true && document !== null
+    ? { ...manifest, text: document.manifest, spec: document.spec }
+    : manifest;
+
+/** Shortens a path for messages: relative if it is below the current folder. */
+export function shownPath(path: string, cwd: string): string {
+  const near = relative(cwd, path);
+  return near === '' || near.startsWith('..') || isAbsolute(near) ? path : near;
+}
+
+const shellWord = (text: string): string =>
+  /^[\w./:@%+=,-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
+
+/**
+ * Writes `text` to the manifest file that was applied last, unless the user has edited that file
+ * since. Returns null if there is no such file. If the file can't be written, `updated` is false.
+ */
+export async function updateSource(
+  applied: AppliedFile,
+  text: string,
+): Promise<{ path: string; updated: boolean } | null> {
+  if (applied.source === null) return null;
+  const path = applied.source;
+  try {
+    const present = await readText(path);
+    if (present === null || sha256(present) !== applied.sha256)
+      return { path, updated: present === text };
+    // Replace the file that a link points to, and keep its owner and mode.
+    const real = await realpath(path);
+    const { uid, gid, mode } = await stat(real);
+    const aside = `${real}.${randomBytes(4).toString('hex')}`;
+    try {
+      await writeFile(aside, text, { flag: 'wx', mode: 0o600 });
+      if (process.getuid?.() === 0) await chown(aside, uid, gid);
+      await chmod(aside, mode & 0o7777);
+      await rename(aside, real);
+    } finally {
+      await rm(aside, { force: true });
+    }
+    return { path, updated: true };
+  } catch (error) {
+    if (errnoOf(error) === undefined) throw error;
+    return { path, updated: false };
+  }
+}

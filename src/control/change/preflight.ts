@@ -1,0 +1,200 @@
+/** Checks this machine for everything that would make a change fail, before anything is changed. */
+import { postgresAccount } from '../../system/account.ts';
+import { findPort, isPortFree } from '../../agent/host/ports.ts';
+import { findEngine, type Engine } from '../../engine/find.ts';
+import { postgresOsUser, requireUserName } from '../../system/os-user.ts';
+import { PgorbitError, toReport, type ErrorReport, hasCode } from '../../system/errors.ts';
+import type { ClusterSpec, VolumeSpec } from '../../model/spec.ts';
+import { volumeOf } from '../../decide/group/on-volume.ts';
+import { volumeFacts } from '../../volume/facts.ts';
+import { isMounted, requireRoom } from '../../volume/image.ts';
+import { imageFileOf, readImageRecord } from '../../volume/image-record.ts';
+import { readOwnMarker } from '../../volume/marker.ts';
+import { judgeSpace, readSpace } from '../../volume/space.ts';
+import { openVolume } from '../../volume/volume.ts';
+import { refuseBadSettings } from '../../engine/refused-settings.ts';
+import { nearestFolder } from '../machine/files.ts';
+import { memoryFacts } from '../machine/machine.ts';
+import { chooseImageFs, imageObstacle } from '../plan/image.ts';
+import { judgeMemory } from '../plan/memory.ts';
+import { placeIn } from '../plan/storage.ts';
+import { FIRST_AGENT_PORT, newMembers } from '../../decide/cluster/ports.ts';
+import { volumesHere } from '../plan/agents.ts';
+
+export interface PreflightInput {
+  home: string;
+  /** Null for a new cluster. */
+  clusterId: string | null;
+  before: ClusterSpec | null;
+  after: ClusterSpec;
+  /** Hosts whose agent is running and has therefore already bound its port. */
+  running: readonly string[];
+  /** Hosts on other machines, which are not checked. */
+  remote: readonly string[];
+  /** Volumes that will be mounted when the change is applied. */
+  mountedLater: readonly string[];
+}
+
+export interface PreflightAnswer {
+  engine: Engine;
+  notes: string[];
+}
+
+/** Runs all checks. Throws one error that lists all problems. */
+export async function preflight(input: PreflightInput): Promise<PreflightAnswer> {
+  const notes: string[] = [];
+  const problems = await collect([
+    ...Object.values(input.after.hosts)
+      .filter((host) => !input.remote.includes(host.name))
+      .map((host) => () => checkHost(input, host.name)),
+    ...newMembers(input.before, input.after)
+      .filter((member) => !input.remote.includes(member.host))
+      .map((member) => () => checkMember(input, member)),
+    ...volumesHere(input.after, input.remote).map(
+      (volume) => () => checkVolume(input, volume, notes),
+    ),
+    () => checkMemory(input),
+    async () => void (await postgresOsUser()),
+    async () => requireUserName(),
+  ]);
+  if (problems.length > 0) throw together(problems);
+  // This check comes last, because it may copy the embedded PostgreSQL into PGORBIT_HOME.
+  const engine = await findEngine(input.after.engine, input.home);
+  await refuseBadSettings(engine, input.after);
+  return { engine, notes };
+}
+
+async function collect(checks: (() => Promise<void>)[]): Promise<ErrorReport[]> {
+  const problems: ErrorReport[] = [];
+  for (const check of checks) {
+    try {
+      await check();
+    } catch (error) {
+      const report = toReport(error);
+      if (report.code === 'internal') throw error;
+      if (!problems.some((known) => known.message === report.message)) problems.push(report);
+    }
+  }
+  return problems;
+}
+
+function together(problems: ErrorReport[]): PgorbitError {
+  const [first] = problems;
+  if (first !== undefined && problems.length === 1) return PgorbitError.fromReport(first);
+  const list = problems.map(
+    (problem) =>
+      `  - ${problem.message}${problem.hint === undefined ? '' : `\n    ${problem.hint}`}`,
+  );
+  return new PgorbitError(
+    first?.code ?? 'internal',
+    `${problems.length} things stand in the way; nothing was changed:\n${list.join('\n')}`,
+  );
+}
+
+async function checkHost({ after, running }: PreflightInput, name: string): Promise<void> {
+  const host = after.hosts[name];
+  if (host === undefined || running.includes(name)) return;
+  const exactly = host.port !== null;
+  const port = await findPort({
+    address: host.address,
+    from: host.port ?? FIRST_AGENT_PORT,
+    except: [],
+    exactly,
+  }).catch((error: unknown) => {
+    throw hasCode(error, 'host-unreachable') ? notHere(name, host.address) : error;
+  });
+  if (port === null)
+    throw inUse(`the agent of host ${name}`, host.address, host.port ?? FIRST_AGENT_PORT);
+}
+
+const notHere = (name: string, address: string): PgorbitError =>
+  new PgorbitError(
+    'host-unreachable',
+    `host ${name} has the address ${address}, which is not this machine's, and no agent answers there`,
+    {
+      hint: 'correct the address, or run the agent where that address is: `pgorbit host token` makes a token for it',
+    },
+  );
+
+const inUse = (what: string, address: string, port: number): PgorbitError =>
+  new PgorbitError(
+    'port-in-use',
+    `port ${port} of ${address}, meant for ${what}, is in use by another program`,
+    {
+      hint: `\`ss -ltnp sport = :${port}\` names it; stop it, name another port, or name none and let pgorbit choose`,
+    },
+  );
+
+async function checkMember(
+  input: PreflightInput,
+  member: { group: string; member: string; host: string; address: string; port: number | null },
+): Promise<void> {
+  const { home, after, clusterId } = input;
+  if (member.port !== null) {
+    if (!(await isPortFree(member.address, member.port)))
+      throw inUse(`member ${member.member}`, member.address, member.port);
+  }
+  const group = after.groups[member.group];
+  const wanted = group?.members[member.member];
+  if (group === undefined || wanted === undefined) return;
+  const { dir } = placeIn(home, clusterId ?? '', after, group, wanted);
+  // A new cluster has no id yet, so any existing marker file belongs to another cluster.
+  await readOwnMarker(dir, { clusterId: clusterId ?? '', group: group.name, member: wanted.name });
+  // The free space of volumes is checked by checkVolume().
+  if (volumeOf(group, wanted) !== null) return;
+  const there = await nearestFolder(dir);
+  const { level } = judgeSpace(await readSpace(there));
+  if (level !== 'refuse' && level !== 'critical') return;
+  throw new PgorbitError(
+    'volume-full',
+    `member ${wanted.name} cannot be made in ${dir}: the file system there is nearly full`,
+    { hint: `free space there (\`df -h ${there}\`), or give the member another \`path\`` },
+  );
+}
+
+async function checkVolume(
+  { before, after, mountedLater }: PreflightInput,
+  volume: VolumeSpec,
+  notes: string[],
+): Promise<void> {
+  if (mountedLater.includes(volume.path)) {
+    const image = await readImageRecord(imageFileOf(volume.path));
+    // An image volume that an earlier `up` has mounted can be checked already.
+    if (image === null || !(await isMounted(image))) return;
+  }
+  const there = await nearestFolder(volume.path);
+  if (volume.size !== null && there !== volume.path) {
+    const facts = await volumeFacts();
+    const obstacle = imageObstacle(chooseImageFs(volume.driver, facts), facts);
+    if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
+    if ((await readImageRecord(imageFileOf(volume.path))) === null)
+      await requireRoom(there, volume.size);
+    return;
+  }
+  const opened = await openVolume(there, volume.driver, await postgresAccount());
+  notes.push(`volume ${volume.name}: driver ${opened.driver}, because ${opened.why}`);
+  const grows = newMembers(before, after).some(({ group, member }) => {
+    const spec = after.groups[group]!;
+    return volumeOf(spec, spec.members[member]!) === volume.name;
+  });
+  if (!grows) return;
+  const { level, sentence } = judgeSpace(await readSpace(there));
+  if (level === 'refuse' || level === 'critical') {
+    throw new PgorbitError(
+      'volume-full',
+      `no member can be made on volume ${volume.name} (${there}): ${sentence ?? 'it is full'}`,
+      { hint: 'free space there, `pgorbit volume grow`, or name another path' },
+    );
+  }
+}
+
+async function checkMemory({ after, remote }: PreflightInput): Promise<void> {
+  const groups = Object.values(after.groups).map((group) => ({
+    group,
+    count: Object.values(group.members).filter(
+      (member) => member.role !== 'logger' && !remote.includes(member.host),
+    ).length,
+  }));
+  const problem = judgeMemory(groups, await memoryFacts());
+  if (problem !== null) throw PgorbitError.fromReport(problem);
+}

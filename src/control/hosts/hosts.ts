@@ -1,0 +1,73 @@
+/** Adds, lists and removes the hosts of a cluster, and issues tokens for other machines. */
+import { addHost as addToManifest, removeHost as removeFromManifest } from '../../manifest/edit.ts';
+import type { Change } from '../../manifest/diff.ts';
+import type { Outcome } from '../change/apply.ts';
+import { editManifest } from '../change/change.ts';
+import { withCluster } from '../cluster.ts';
+import { type HostRow, hostRows, refuseHostWithMembers, unreachableFrom } from '../plan/hosts.ts';
+import type { Control, Invitation } from '../control.ts';
+import { TOKEN_TTL_MS, invite } from './remote-hosts.ts';
+
+/** Creates a token that lets a host of the manifest join the cluster. */
+export function inviteHost(
+  control: Control,
+  host: string,
+  ttlMs = TOKEN_TTL_MS,
+): Promise<Invitation> {
+  return withCluster(control, (cluster) => invite(control, cluster, host, ttlMs));
+}
+
+/** Creates a token that lets another machine manage the cluster. */
+export function inviteAdmin(
+  control: Control,
+  ttlMs = TOKEN_TTL_MS,
+): Promise<Omit<Invitation, 'host'>> {
+  return withCluster(control, async (cluster) => {
+    const request = { kind: 'login' as const, host: null, ttlMs };
+    const { signal } = control;
+    const { token, expires } = await cluster.call('POST /v1/token', request, { signal });
+    return { token, expires, command: `pgorbit login ${token}` };
+  });
+}
+
+/** Adds a host on another machine to the manifest and creates its token. */
+export async function addHost(
+  control: Control,
+  host: { name: string; address: string; port: number | null },
+  ttlMs: number,
+): Promise<{ changes: Change[]; invitation: Invitation }> {
+  const { name, address } = host;
+  const { changes } = await editManifest(
+    control,
+    { command: `host add ${name}`, invited: [name] },
+    ({ text }) => addToManifest(text, host),
+  );
+  const invitation = await inviteHost(control, name, ttlMs);
+  const joined = (await listHosts(control)).filter((row) => row.state !== 'not joined');
+  const obstacle = unreachableFrom(
+    joined.map((row) => row.address),
+    address,
+  );
+  if (obstacle !== null) control.progress.warn(obstacle);
+  return { changes, invitation };
+}
+
+/**
+ * Removes a host from the manifest and stops its agent. Throws `unsafe` while the host has members.
+ */
+export function removeHost(control: Control, name: string): Promise<Outcome> {
+  const options = { command: `host remove ${name}` };
+  return editManifest(control, options, ({ text, spec, status }) => {
+    refuseHostWithMembers(spec, status, name);
+    return removeFromManifest(text, name);
+  });
+}
+
+export function listHosts(control: Control): Promise<HostRow[]> {
+  return withCluster(control, async (cluster) => {
+    const { spec } = await cluster.document();
+    const status = await cluster.status();
+    const hosts = await cluster.call('GET /v1/hosts', {}, { signal: control.signal });
+    return hostRows(spec, status, hosts, Date.now());
+  });
+}

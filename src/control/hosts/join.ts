@@ -1,0 +1,154 @@
+/**
+ * Uses a token to join a cluster as a host, or to get permission to manage it. The private key is
+ * generated on this machine and never leaves it.
+ */
+import { join } from 'node:path';
+import { agentConfigFile, type AgentConfig } from '../../agent/process/config.ts';
+import type { AgentAddress } from '../../model/agents.ts';
+import { makeHostFolders } from '../../agent/process/folders.ts';
+import { ADMIN } from '../../agent/identity/ca.ts';
+import { writeIdentity } from '../../agent/identity/files.ts';
+import { makeKey, makeRequest } from '../../agent/identity/request.ts';
+import { decodeToken } from '../../agent/identity/token.ts';
+import { findPort } from '../../agent/host/ports.ts';
+import { askAsGuest } from '../../agent/rpc/guest.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { adminDir, agentDir, clusterDir } from '../../system/home.ts';
+import {
+  readCluster,
+  sha256,
+  writeApplied,
+  writeCluster,
+  writeManifest,
+  type ClusterFile,
+} from '../machine/admin.ts';
+import { listAgents, promisedPorts } from '../machine/agents.ts';
+import { withNamedCluster } from '../cluster.ts';
+import type { Control } from '../control.ts';
+import { readJson, readText, writeJson, writeWhole } from '../machine/files.ts';
+import { removeOwnAuthority } from '../machine/identity.ts';
+import { FIRST_AGENT_PORT } from '../../decide/cluster/ports.ts';
+
+export interface Joined {
+  cluster: string;
+  agent: AgentAddress;
+}
+
+/**
+ * Requests a certificate for the host named in the token, and configures its agent. After an
+ * interruption the same token can be used again. Throws `token-invalid`, `agent-unreachable`,
+ * `host-unreachable`, `port-in-use`.
+ */
+export async function joinCluster(control: Control, text: string): Promise<Joined> {
+  const token = decodeToken(text, 'join');
+  const { cluster, name, address } = token;
+  const dir = agentDir(control.home, cluster, name);
+  if ((await readJson<AgentConfig>(agentConfigFile(dir))) !== null) {
+    throw new PgorbitError('usage', `this machine is host ${name} of cluster ${cluster} already`, {
+      hint: `\`pgorbit agent --cluster ${cluster} --host ${name} --background\` starts its agent`,
+    });
+  }
+  // Choose the port first, so that a port conflict does not use up the single-use token.
+  const port = await findPort({
+    address,
+    from: token.port ?? FIRST_AGENT_PORT,
+    except: token.port === null ? await promisedPorts(control.home, cluster, address) : [],
+    exactly: token.port !== null,
+  });
+  if (port === null)
+    throw new PgorbitError(
+      'port-in-use',
+      `port ${token.port} of ${address}, meant for the agent of host ${name}, is in use`,
+      { hint: `\`ss -ltnp sport = :${token.port}\` shows which program uses it` },
+    );
+  await makeHostFolders(control.home, cluster, name);
+  const key = await keyIn(dir);
+  control.progress.step(`ask cluster ${cluster} to let host ${name} in`);
+  const answer = await askAsGuest(token, 'POST /v1/join', {
+    name,
+    secret: token.secret,
+    port,
+    request: makeRequest(name, key),
+  });
+  await writeIdentity(dir, { ca: answer.ca, cert: answer.cert, key });
+  const { clusterId, agents, founders } = answer;
+  await writeJson(agentConfigFile(dir), {
+    format: 1,
+    cluster,
+    clusterId,
+    host: name,
+    agents,
+    founders,
+  } satisfies AgentConfig);
+  control.progress.done();
+  return { cluster, agent: { host: name, address, port } };
+}
+
+/**
+ * Requests an administrator's certificate for this machine, and records the addresses of the
+ * agents. Returns the name of the cluster.
+ */
+export async function logIn(control: Control, text: string): Promise<string> {
+  const token = decodeToken(text, 'login');
+  const { cluster } = token;
+  const before = await readCluster(control.home, cluster);
+  const key = await keyIn(adminDir(control.home, cluster));
+  control.progress.step(`ask cluster ${cluster} for a certificate`);
+  const answer = await askAsGuest(token, 'POST /v1/login', {
+    name: token.name,
+    secret: token.secret,
+    request: makeRequest(ADMIN, key),
+  });
+  if (before !== null && before.clusterId !== answer.clusterId) {
+    throw new PgorbitError(
+      'other-cluster',
+      `${clusterDir(control.home, cluster)} holds another cluster of that name (id ${before.clusterId})`,
+      { hint: 'set PGORBIT_HOME to another folder' },
+    );
+  }
+  await writeIdentity(adminDir(control.home, cluster), { ca: answer.ca, cert: answer.cert, key });
+  // The CA may have been replaced, so any copy of its key on this machine may be obsolete.
+  await removeOwnAuthority(adminDir(control.home, cluster));
+  const here = new Set(
+    (await listAgents(control.home))
+      .filter((one) => one.cluster === cluster)
+      .map((one) => one.host),
+  );
+  const file: ClusterFile = {
+    format: 1,
+    cluster,
+    clusterId: answer.clusterId,
+    founders: answer.founders,
+    agents: answer.agents.filter((agent) => here.has(agent.host)),
+    remote: answer.agents.filter((agent) => !here.has(agent.host)),
+  };
+  await writeCluster(control.home, file);
+  await takeOver(control, cluster);
+  control.progress.done();
+  return cluster;
+}
+
+/** Copies the manifest in force to this machine, for `up` without a manifest. */
+async function takeOver(control: Control, name: string): Promise<void> {
+  const { document } = await withNamedCluster(control, name, (cluster) =>
+    cluster.call('GET /v1/cluster', {}, { signal: control.signal }),
+  );
+  if (document === null) return;
+  await writeManifest(control.home, name, document.manifest);
+  await writeApplied(control.home, name, {
+    source: null,
+    baseDir: control.cwd,
+    sha256: sha256(document.manifest),
+    spec: document.spec,
+  });
+}
+
+/** Generates a private key, or reuses that of an interrupted attempt: the token is bound to it. */
+async function keyIn(dir: string): Promise<string> {
+  const file = join(dir, 'tls.key');
+  const earlier = await readText(file);
+  if (earlier !== null) return earlier;
+  const key = makeKey();
+  await writeWhole(file, key);
+  return key;
+}

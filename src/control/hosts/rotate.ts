@@ -1,0 +1,181 @@
+/** Renews certificates and replaces the cluster's CA while the agents are running. */
+import { X509Certificate } from 'node:crypto';
+import { ADMIN, certificatesIn, fingerprintOf } from '../../agent/identity/ca.ts';
+import type { RotationStep } from '../../model/agents.ts';
+import { readIdentity, writeIdentity } from '../../agent/identity/files.ts';
+import { makeKey, makeRequest } from '../../agent/identity/request.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { adminDir } from '../../system/home.ts';
+import { type Cluster, clusterName, withNamedCluster } from '../cluster.ts';
+import { type Control, Deadline } from '../control.ts';
+import { removeOwnAuthority } from '../machine/identity.ts';
+import { withClusterLock } from '../change/lock.ts';
+
+export interface Renewed {
+  /** The name of a host, or `admin` for the certificate of the command line. */
+  name: string;
+  validTo: string;
+}
+
+const TIMEOUT_MS = 60_000;
+const POLL_MS = 200;
+
+/** Renews the certificates of all agents and of this machine's administrator. */
+export function rotateCertificates(control: Control): Promise<Renewed[]> {
+  return locked(control, async (name) => [
+    ...(await renewAgents(control, name)),
+    await renewAdmin(control, name),
+  ]);
+}
+
+/**
+ * Replaces the CA in three steps: all agents trust the new CA, the new CA signs all certificates,
+ * and the old CA is no longer trusted. A repeated call resumes an interrupted replacement.
+ */
+export const rotateAuthority = (control: Control): Promise<Renewed[]> =>
+  locked(control, (name) => replaceAuthority(control, name));
+
+/** Like rotateAuthority(), for a caller that already holds the cluster's lock. */
+async function replaceAuthority(control: Control, name: string): Promise<Renewed[]> {
+  const deadline = new Deadline(control, TIMEOUT_MS);
+  await step(control, name, 'introduce', 'trust a new authority', deadline);
+  await step(control, name, 'switch', 'let the new authority sign', deadline);
+  const renewed = [...(await renewAgents(control, name)), await renewAdmin(control, name)];
+  await step(control, name, 'drop', 'stop trusting the old authority', deadline);
+  return renewed;
+}
+
+/**
+ * Replaces the CA after hosts on other machines have left the cluster: they had the CA key and
+ * could issue certificates to themselves. The caller must hold the cluster's lock.
+ */
+export async function forgetKeyHolders(
+  control: Control,
+  name: string,
+  hosts: readonly string[],
+): Promise<void> {
+  const who = hosts.join(', ');
+  const deadline = new Deadline(control, TIMEOUT_MS);
+  try {
+    await withNamedCluster(control, name, async (cluster) => {
+      for (;;) {
+        const { agents } = await cluster.call('GET /v1/hosts', {}, { signal: control.signal });
+        if (!agents.some(({ host }) => hosts.includes(host))) return;
+        await deadline.rest(POLL_MS, () => ({ message: `the agents still know ${who}` }));
+      }
+    });
+    await replaceAuthority(control, name);
+    control.progress.note(
+      `the certificate authority was replaced, because ${who} knew its key: command lines on other machines have to log in again (\`pgorbit host admin-token\`)`,
+    );
+  } catch (error) {
+    if (!(error instanceof PgorbitError)) throw error;
+    control.progress.warn(
+      `${who} knew the key of the certificate authority, which could not be replaced: ${error.message}. Run \`pgorbit rotate certificates --ca\``,
+    );
+  }
+}
+
+/**
+ * Performs one step of the CA replacement, unless it is already done. Returns when all agents and
+ * this machine trust exactly the CA certificates that are valid after the step.
+ */
+async function step(
+  control: Control,
+  name: string,
+  what: RotationStep,
+  shown: string,
+  deadline: Deadline,
+): Promise<void> {
+  control.progress.step(shown);
+  await withNamedCluster(control, name, async (cluster) => {
+    const hosts = await allHosts(cluster);
+    const { ca } = await cluster.call(
+      'POST /v1/rotate',
+      { step: what },
+      { signal: control.signal },
+    );
+    const wanted = certificatesIn(ca).map(fingerprintOf).sort();
+    for (;;) {
+      const behind: string[] = [];
+      for (const host of hosts) {
+        const { trusts } = await cluster.callHost(
+          host,
+          'GET /v1/trust',
+          {},
+          { signal: control.signal },
+        );
+        if (trusts.sort().join() !== wanted.join()) behind.push(host);
+      }
+      if (behind.length === 0) break;
+      await deadline.rest(POLL_MS, () => ({
+        message: `${behind.join(', ')} ${behind.length === 1 ? 'does' : 'do'} not trust the authorities yet`,
+        hint: 'run the same command again: it continues where this one stopped',
+      }));
+    }
+    const dir = adminDir(control.home, name);
+    const identity = await readIdentity(dir);
+    if (identity.ca !== ca) await writeIdentity(dir, { ...identity, ca });
+    // This machine's copy of the old CA key would sign certificates that no agent trusts.
+    await removeOwnAuthority(dir);
+  });
+  control.progress.done();
+}
+
+async function renewAgents(control: Control, name: string): Promise<Renewed[]> {
+  return withNamedCluster(control, name, async (cluster) => {
+    const renewed: Renewed[] = [];
+    for (const host of await allHosts(cluster)) {
+      control.progress.step(`renew the certificate of ${host}`);
+      const { validTo } = await cluster.callHost(
+        host,
+        'POST /v1/renew',
+        {},
+        { signal: control.signal },
+      );
+      renewed.push({ name: host, validTo });
+      control.progress.done();
+    }
+    return renewed;
+  });
+}
+
+async function renewAdmin(control: Control, name: string): Promise<Renewed> {
+  return withNamedCluster(control, name, async (cluster) => {
+    control.progress.step("renew the command line's certificate");
+    const key = makeKey();
+    const { ca, cert } = await cluster.call(
+      'POST /v1/certificate',
+      { request: makeRequest(ADMIN, key) },
+      { signal: control.signal },
+    );
+    await writeIdentity(adminDir(control.home, name), { ca, cert, key });
+    control.progress.done();
+    return { name: ADMIN, validTo: new Date(new X509Certificate(cert).validTo).toISOString() };
+  });
+}
+
+/**
+ * Returns all hosts. Throws `agent-unreachable` if an agent does not answer, because all agents
+ * must take part.
+ */
+async function allHosts(cluster: Cluster): Promise<string[]> {
+  const { spec } = await cluster.document();
+  const { agents: known } = await cluster.status();
+  cluster.learn(known);
+  // The agents may still know a host that has just been removed.
+  const agents = known.filter(({ host }) => spec.hosts[host] !== undefined);
+  const away = agents.filter((agent) => agent.state === 'unreachable').map((agent) => agent.host);
+  if (away.length > 0)
+    throw new PgorbitError(
+      'agent-unreachable',
+      `the agent of ${away.join(', ')} does not answer: it would be left behind`,
+      { hint: 'start it, or `pgorbit host remove` it; then run the command again' },
+    );
+  return agents.map((agent) => agent.host);
+}
+
+async function locked<T>(control: Control, work: (name: string) => Promise<T>): Promise<T> {
+  const name = await clusterName(control);
+  return withClusterLock(control, name, 'rotate certificates', () => work(name));
+}

@@ -1,0 +1,223 @@
+/** Manages the agents of this machine: lists them, chooses their ports, starts and stops them. */
+import { names } from './stop.ts';
+import { randomUUID } from 'node:crypto';
+import { rm } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { agentConfigFile, type AgentConfig } from '../../agent/process/config.ts';
+import { launchAgent, runningAgent, stopAgent } from '../../agent/process/launch.ts';
+import { findPort, isPortFree } from '../../agent/host/ports.ts';
+import type { AgentAddress } from '../../model/agents.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { agentDir, clusterDir, raftDir } from '../../system/home.ts';
+import { type ClusterFile, writeCluster } from './admin.ts';
+import type { Cluster } from '../cluster.ts';
+import type { Control, Deadline } from '../control.ts';
+import { readJson } from './files.ts';
+import { dismiss } from '../hosts/remote-hosts.ts';
+import { certifyAgents } from './identity.ts';
+import { planAgents } from '../plan/agents.ts';
+import { FIRST_AGENT_PORT, usedPorts } from '../../decide/cluster/ports.ts';
+
+/** How often the list of voting agents is polled. */
+const POLL_MS = 200;
+
+/**
+ * Returns the configurations of all agents in `home`, also of clusters that are managed from
+ * another machine.
+ */
+export async function listAgents(home: string): Promise<AgentConfig[]> {
+  const found: AgentConfig[] = [];
+  for (const cluster of await names(home)) {
+    for (const host of await names(clusterDir(home, cluster))) {
+      const config = await readJson<AgentConfig>(agentConfigFile(agentDir(home, cluster, host)));
+      if (config?.cluster === cluster && config.host === host) found.push(config);
+    }
+  }
+  return found;
+}
+
+/**
+ * Returns the ports on `address` that belong to agents of other clusters. The ports of stopped
+ * agents are included, because an agent needs the same port when it starts again.
+ */
+export async function promisedPorts(
+  home: string,
+  cluster: string,
+  address: string,
+): Promise<number[]> {
+  const others = (await listAgents(home)).filter((one) => one.cluster !== cluster);
+  return others.flatMap((one) =>
+    one.agents
+      .filter((agent) => agent.host === one.host && agent.address === address)
+      .map(({ port }) => port),
+  );
+}
+
+/**
+ * Returns the agents that match the given cluster and host; undefined matches all. Throws
+ * `no-such-host` if no agent matches.
+ */
+export async function findAgents(
+  home: string,
+  cluster: string | undefined,
+  host: string | undefined,
+): Promise<AgentConfig[]> {
+  const all = await listAgents(home);
+  const chosen = all.filter(
+    (one) =>
+      (cluster === undefined || one.cluster === cluster) &&
+      (host === undefined || one.host === host),
+  );
+  if (chosen.length > 0) return chosen;
+  const list = all.map((one) => `${one.host} of ${one.cluster}`).join(', ');
+  throw new PgorbitError(
+    'no-such-host',
+    `${home} has no ${host === undefined ? 'agent' : `agent of host ${host}`}${cluster === undefined ? '' : ` of cluster ${cluster}`}`,
+    {
+      hint:
+        list === ''
+          ? '`pgorbit up` makes a cluster; `pgorbit agent --join TOKEN` joins one'
+          : `it has those of: ${list}`,
+    },
+  );
+}
+
+/**
+ * Decides which agents the cluster has on this machine, and chooses a port for each.
+ * @param known the cluster file of an earlier attempt
+ * @param clusterId the id for a new cluster; default: a random one
+ */
+export async function chooseAgents(
+  home: string,
+  wanted: {
+    known: ClusterFile | null;
+    before: ClusterSpec | null;
+    spec: ClusterSpec;
+    remote: readonly string[];
+  },
+  clusterId: string = randomUUID(),
+): Promise<ClusterFile> {
+  const { known, before, spec, remote } = wanted;
+  const { cluster } = spec;
+  const planned = planAgents(known, before, spec, remote);
+  const agents: AgentAddress[] = [];
+  for (const { host, address, port: meant } of planned.agents) {
+    const lost =
+      before === null &&
+      spec.hosts[host]?.port === null &&
+      meant !== null &&
+      (await isTaken(home, cluster, { host, address, port: meant }));
+    const others = [...planned.agents, ...agents].flatMap((agent) =>
+      agent.address === address && agent.port !== null ? [agent.port] : [],
+    );
+    const port =
+      meant !== null && !lost
+        ? meant
+        : await findPort({
+            address,
+            from: FIRST_AGENT_PORT,
+            except: [
+              ...others,
+              ...usedPorts(spec, address),
+              ...(await promisedPorts(home, cluster, address)),
+            ],
+            exactly: false,
+          });
+    if (port === null)
+      throw new PgorbitError(
+        'port-in-use',
+        `no port of ${address} is free for the agent of ${host}`,
+      );
+    agents.push({ host, address, port });
+  }
+  const { founders } = planned;
+  if (known !== null && before === null) await forgetFounding(home, known, founders);
+  return {
+    format: 1,
+    cluster,
+    clusterId: known?.clusterId ?? clusterId,
+    agents,
+    remote: known?.remote ?? [],
+    founders,
+  };
+}
+
+/**
+ * Removes the consensus state of agents that were started before any manifest was in force, if the
+ * founding hosts have changed since then.
+ */
+async function forgetFounding(
+  home: string,
+  file: ClusterFile,
+  founders: readonly string[],
+): Promise<void> {
+  if (isDeepStrictEqual(file.founders, founders)) return;
+  for (const { host } of file.agents) {
+    const dir = agentDir(home, file.cluster, host);
+    await stopAgent(dir);
+    await rm(raftDir(dir), { recursive: true, force: true });
+  }
+}
+
+/** Returns whether another program uses the agent's port. */
+async function isTaken(home: string, cluster: string, agent: AgentAddress): Promise<boolean> {
+  const { host, address, port } = agent;
+  if ((await runningAgent(agentDir(home, cluster, host))) !== null) return false;
+  return !(await isPortFree(address, port));
+}
+
+/**
+ * Starts all agents that are not running. They are started in parallel, because each takes most of
+ * a second to load.
+ * @param changed hosts whose running agent must restart to read its new certificate and
+ * configuration
+ */
+export async function startAgents(
+  { home }: Control,
+  { agents, cluster }: ClusterFile,
+  changed: readonly string[],
+): Promise<void> {
+  await Promise.all(
+    agents.map(async ({ host }) => {
+      const dir = agentDir(home, cluster, host);
+      // The members of the host keep running while their agent restarts.
+      if (changed.includes(host) && (await runningAgent(dir)) !== null) await stopAgent(dir);
+      await launchAgent({ home, cluster, host });
+    }),
+  );
+}
+
+/**
+ * Stops the agents of hosts that are no longer in `spec`, after their members have been removed.
+ * Returns the names of those hosts that are on other machines.
+ */
+export async function retireAgents(
+  control: Control,
+  cluster: Cluster,
+  file: ClusterFile,
+  spec: ClusterSpec,
+  deadline: Deadline,
+): Promise<string[]> {
+  const { home, progress } = control;
+  const stays = ({ host }: { host: string }): boolean => spec.hosts[host] !== undefined;
+  const gone = [...file.agents, ...file.remote].filter((agent) => !stays(agent));
+  if (gone.length === 0) return [];
+  const hosts = gone.map((agent) => agent.host).join(', ');
+  progress.step(`end the agents of ${hosts}`);
+  // An agent that stopped while it still had a vote would count as a failed voter.
+  while ((await cluster.status()).agents.some((agent) => agent.voter && !stays(agent)))
+    await deadline.rest(POLL_MS, () => ({
+      message: `the agents of ${hosts} still have a vote`,
+      hint: 'run `pgorbit up` again',
+    }));
+  for (const agent of gone) {
+    if (file.remote.includes(agent)) await dismiss(control, cluster, agent.host);
+    else await stopAgent(agentDir(home, file.cluster, agent.host));
+  }
+  const left = { ...file, agents: file.agents.filter(stays), remote: file.remote.filter(stays) };
+  await writeCluster(home, left);
+  await startAgents(control, left, await certifyAgents(control, left));
+  progress.done();
+  return gone.filter((agent) => file.remote.includes(agent)).map((agent) => agent.host);
+}

@@ -1,0 +1,249 @@
+/**
+ * Destroys a cluster. A file is deleted only if it is marked with the cluster's id, or if pgorbit
+ * recorded that it created the file. All other files are kept and reported. The operation can be
+ * repeated after an interruption: cluster.json is removed last, and until then destroying.json
+ * marks the cluster as being destroyed.
+ */
+import { postgresAccount } from '../../system/account.ts';
+import { readdir, rm, rmdir } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { agentConfigFile, type AgentConfig } from '../../agent/process/config.ts';
+import { findCgroup } from '../../system/cgroup.ts';
+import { removeEngines } from '../../engine/embedded.ts';
+import { postgresOsUser, type OsUser } from '../../system/os-user.ts';
+import { reach, release } from '../../system/reach.ts';
+import { exists } from '../../system/durable.ts';
+import { removeTree } from '../../system/files.ts';
+import { routersDir } from '../../members/router/runner.ts';
+import { feedFolder } from '../../topology/lines.ts';
+import { errnoOf, PgorbitError, toReport } from '../../system/errors.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { adminDir, clusterDir, enginesDir, hostDir, manifestFile } from '../../system/home.ts';
+import { destroyImage } from '../../volume/image.ts';
+import { readImageRecord } from '../../volume/image-record.ts';
+import { readMarker } from '../../volume/marker.ts';
+import { folderOfLeftover } from '../../volume/member-folder.ts';
+import { releaseBallast } from '../../volume/space.ts';
+import { openVolume } from '../../volume/volume.ts';
+import { listClusters, readApplied, readCluster, readMade, type ClusterFile } from './admin.ts';
+import { clusterName } from '../cluster.ts';
+import { type Control, Deadline } from '../control.ts';
+import { readJson, readText, writeJson } from './files.ts';
+import { withLock } from '../change/lock.ts';
+import { placeIn, ownFolders } from '../plan/storage.ts';
+import { leaveSite } from '../sites/sites.ts';
+import { memberDirs, names, ownDirs, stopCluster } from './stop.ts';
+
+/** The checkpoint at shutdown can take minutes if there is much data to write. */
+const DEFAULT_TIMEOUT_MS = 300_000;
+
+const destroyMarkFile = (home: string, cluster: string): string =>
+  join(adminDir(home, cluster), 'destroying.json');
+
+/**
+ * Removes the mark of an interrupted `destroy` before a new cluster of the same name is created.
+ */
+export const clearDestroyMark = (home: string, cluster: string): Promise<void> =>
+  rm(destroyMarkFile(home, cluster), { force: true });
+
+/**
+ * Destroys the selected cluster while holding its lock. Returns a list of what was kept because
+ * pgorbit did not create it, one sentence each.
+ * @param confirm called with the cluster's name before anything is changed; throws an error to
+ * refuse
+ */
+export async function destroy(
+  control: Control,
+  confirm: (cluster: string) => Promise<void>,
+): Promise<{ destroyed: string; kept: string[] }> {
+  const name = await clusterName(control);
+  await confirm(name);
+  return withLock(control.home, name, 'destroy', async () => {
+    control.progress.background =
+      'What is left of the cluster is unusable: run `pgorbit destroy --yes` again to remove the rest, or `pgorbit up` to remove it and start again.';
+    await leaveSite(control, name);
+    return { destroyed: name, kept: await destroyCluster(control, name) };
+  });
+}
+
+/** Completes every interrupted `destroy`, because a partly destroyed cluster can't run. */
+export async function finishDestroys(control: Control): Promise<void> {
+  const { home, progress } = control;
+  for (const name of await listClusters(home)) {
+    if ((await readText(destroyMarkFile(home, name))) === null) continue;
+    await withLock(home, name, 'up', async () => {
+      progress.note(`the removal of cluster ${name} was interrupted, and is finished first`);
+      for (const sentence of await destroyCluster(control, name))
+        progress.note(`left as it is: ${sentence}`);
+    });
+  }
+}
+
+/** Like destroy(), for a caller that already holds the lock. */
+export async function destroyCluster(control: Control, cluster: string): Promise<string[]> {
+  const { home, progress } = control;
+  const file = await readCluster(home, cluster);
+  if (file === null)
+    throw new PgorbitError('no-such-cluster', `there is no cluster ${cluster} in ${home}`);
+  const spec = (await readApplied(home, cluster))?.spec ?? null;
+  const made = await readMade(home, cluster);
+  const kept: string[] = [];
+  await writeJson(destroyMarkFile(home, cluster), { since: new Date().toISOString() });
+  progress.step('stop members and agents');
+  await stopCluster(control, file, spec, new Deadline(control, DEFAULT_TIMEOUT_MS), true);
+  for (const { host } of file.remote)
+    kept.push(
+      `what the members on host ${host} stored there: delete PGORBIT_HOME/${cluster} on its machine, and the folders on its volumes`,
+    );
+  progress.step('remove data directories');
+  const volumes = [
+    ...new Set([
+      ...Object.values(spec?.volumes ?? {}).map((volume) => volume.path),
+      ...made.images.map((image) => image.path),
+    ]),
+  ];
+  for (const volume of volumes) await clearVolume(volume, file, kept);
+  for (const folder of spec === null ? [] : ownFolders(spec)) {
+    const dirs = await ownDirs(folder);
+    if (dirs.length > 0) await clearMembers(dirname(folder), dirs, file, kept);
+  }
+  if (spec !== null) await clearPlaces(home, file, spec);
+  const user = await postgresOsUser();
+  // Unmount the bind mounts for PostgreSQL's OS user before deleting their source folders.
+  const hosts = (await names(clusterDir(home, cluster))).flatMap((host) => [
+    join(hostDir(home, cluster, host), 'members'),
+    feedFolder(home, cluster, host),
+    routersDir(home, cluster, host),
+  ]);
+  for (const path of [...volumes, ...hosts, clusterDir(home, cluster)])
+    if (await exists(path)) await release(path, user);
+  for (const image of made.images) {
+    progress.step(`remove the image volume ${image.file}`);
+    await clearImage(image, kept);
+  }
+  progress.step('remove settings and certificates');
+  for (const folder of made.folders) await removeEmpty(folder, kept);
+  // Remove the copies of the embedded PostgreSQL first: once cluster.json is gone, an interrupted
+  // `destroy` can't be repeated, and the copies would remain.
+  await clearEngines(home, cluster, user);
+  await clearHome(home, file, kept);
+  // Check again: if the last two clusters are destroyed concurrently, each saw the other above.
+  await clearEngines(home, cluster, user);
+  progress.done();
+  return kept;
+}
+
+async function clearVolume(path: string, file: ClusterFile, kept: string[]): Promise<void> {
+  if (!(await exists(path))) return;
+  await clearMembers(path, await memberDirs(path, file.cluster), file, kept);
+  for (const group of await names(join(path, file.cluster)))
+    await removeEmpty(join(path, file.cluster, group), kept);
+  await removeEmpty(join(path, file.cluster), kept);
+  if ((await readdir(path)).every((name) => name === 'lost+found' || name.startsWith('.pgorbit-')))
+    await releaseBallast(path);
+}
+
+async function clearMembers(
+  volumePath: string,
+  dirs: readonly string[],
+  file: ClusterFile,
+  kept: string[],
+): Promise<void> {
+  const volume = await openVolume(volumePath, 'auto', await postgresAccount());
+  for (const dir of dirs) {
+    // A folder left by an interrupted clone or removal is deleted with its member's folder.
+    const own = folderOfLeftover(dir) ?? dir;
+    try {
+      const marker = own === dir ? await readMarker(dir) : null;
+      if (marker !== null && marker.clusterId !== file.clusterId)
+        kept.push(`${dir} belongs to another cluster (${marker.cluster}, id ${marker.clusterId})`);
+      else await volume.removeMember(own);
+    } catch (error) {
+      const report = toReport(error);
+      if (report.code !== 'not-ours') throw error;
+      kept.push(report.message);
+    }
+  }
+}
+
+/** Removes the members' cgroups, and their socket folders outside PGORBIT_HOME. */
+async function clearPlaces(home: string, file: ClusterFile, spec: ClusterSpec): Promise<void> {
+  const reached = await reach(home, await postgresOsUser());
+  for (const group of Object.values(spec.groups)) {
+    for (const member of Object.values(group.members)) {
+      const place = placeIn(reached, file.clusterId, spec, group, member);
+      if (!place.socketDir.startsWith(place.homeDir)) await removeTree(place.socketDir);
+      const cgroup = await findCgroup(place.cgroupOf(member.name));
+      if (cgroup !== null && !(await cgroup.populated())) await cgroup.remove();
+    }
+  }
+}
+
+async function clearImage(image: { path: string; file: string }, kept: string[]): Promise<void> {
+  if ((await readImageRecord(image.file)) === null) return;
+  const foreign = (await readdir(image.path).catch(() => [])).filter(
+    (name) => name !== 'lost+found' && !name.startsWith('.pgorbit-'),
+  );
+  if (foreign.length === 0) return destroyImage(image.file);
+  kept.push(
+    `${image.file}, mounted on ${image.path}, because it holds ${foreign.join(', ')}, which is not of this cluster`,
+  );
+}
+
+/**
+ * Removes the cluster's folder, except for host folders whose agent does not belong to this
+ * cluster.
+ */
+async function clearHome(home: string, file: ClusterFile, kept: string[]): Promise<void> {
+  const top = clusterDir(home, file.cluster);
+  for (const host of await names(top)) {
+    const dir = hostDir(home, file.cluster, host);
+    const config = await readJson<AgentConfig>(agentConfigFile(join(dir, 'agent'))).catch(
+      () => null,
+    );
+    if (dir === adminDir(home, file.cluster) || config?.clusterId !== file.clusterId) continue;
+    await removeTree(join(dir, 'members'));
+    await rm(feedFolder(home, file.cluster, host), { recursive: true, force: true });
+    await rm(join(dir, 'agent'), { recursive: true, force: true });
+    await removeEmpty(dir, kept);
+  }
+  await rm(manifestFile(home, file.cluster), { force: true });
+  const admin = adminDir(home, file.cluster);
+  for (const name of await readdir(admin))
+    if (name !== 'cluster.json' && name !== 'destroying.json')
+      await rm(join(admin, name), { recursive: true, force: true });
+  await rm(join(admin, 'cluster.json'), { force: true });
+  await clearDestroyMark(home, file.cluster);
+  await rmdir(admin);
+  await rm(join(top, 'up.lock'), { force: true });
+  await removeEmpty(top, kept);
+}
+
+/** Removes the copies of the embedded PostgreSQL if no other cluster is left. */
+async function clearEngines(home: string, cluster: string, user: OsUser | null): Promise<void> {
+  if (
+    (await listClusters(home)).some((name) => name !== cluster) ||
+    !(await exists(enginesDir(home)))
+  )
+    return;
+  await release(enginesDir(home), user);
+  await removeEngines(home);
+}
+
+async function removeEmpty(dir: string, kept: string[]): Promise<void> {
+  try {
+    await rmdir(dir);
+  } catch (error) {
+    if (errnoOf(error) === 'ENOENT') return;
+    if (errnoOf(error) === 'EBUSY') return void kept.push(`${dir}, on which something is mounted`);
+    if (errnoOf(error) !== 'ENOTEMPTY' && errnoOf(error) !== 'EEXIST') throw error;
+    // The reason has been reported already if a folder inside was kept.
+    if (
+      kept.some(
+        (sentence) => sentence.startsWith(`${dir}/`) || sentence.startsWith(`${dirname(dir)}/`),
+      )
+    )
+      return;
+    kept.push(`${dir}, because of ${(await readdir(dir)).join(', ')} in it`);
+  }
+}

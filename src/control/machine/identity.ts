@@ -1,0 +1,146 @@
+/** Issues the certificates of this machine and writes the configuration files of its agents. */
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import type { SecretsDocument } from '../../model/spec.ts';
+import { agentConfigFile, type AgentConfig } from '../../agent/process/config.ts';
+import type { AgentAddress } from '../../model/agents.ts';
+import { leftMs, RENEW_MS } from '../../agent/membership/credentials.ts';
+import { makeHostFolders } from '../../agent/process/folders.ts';
+import {
+  ADMIN,
+  authorityFrom,
+  createAuthority,
+  issueAdmin,
+  issueHost,
+  type Authority,
+  type Identity,
+  issuerOf,
+} from '../../agent/identity/ca.ts';
+import {
+  readAuthority,
+  readIdentity,
+  writeAuthority,
+  writeIdentity,
+  nullIfAbsent,
+} from '../../agent/identity/files.ts';
+import { makeKey, makeRequest } from '../../agent/identity/request.ts';
+import { drawPassword } from '../../engine/accounts.ts';
+import { adminDir, agentDir } from '../../system/home.ts';
+import type { ClusterFile } from './admin.ts';
+import { withNamedCluster } from '../cluster.ts';
+import type { Control } from '../control.ts';
+import { readJson, writeJson } from './files.ts';
+
+/**
+ * Creates the missing certificates and configuration files for the agents in `file` and for the
+ * administrator. If this machine does not have the CA key, the agents sign the certificates.
+ * Returns the hosts whose agent must be restarted to read the changes.
+ */
+export async function certifyAgents(control: Control, file: ClusterFile): Promise<string[]> {
+  const { home, signal } = control;
+  const admin = adminDir(home, file.cluster);
+  const issue = async (host: string, address: string): Promise<Identity> => {
+    const authority = await authorityOf(admin, file.clusterId);
+    if (authority !== null)
+      return host === ADMIN
+        ? issueAdmin(authority)
+        : issueHost(authority, { host, address, control: file.founders.includes(host) });
+    const key = makeKey();
+    const request = makeRequest(host, key);
+    const signed = await withNamedCluster(control, file.cluster, (cluster) =>
+      cluster.call('POST /v1/certificate', { request }, { signal }),
+    );
+    return { ...signed, key };
+  };
+  if (!(await isValid(admin, file.clusterId))) await writeIdentity(admin, await issue(ADMIN, ''));
+  const changed: string[] = [];
+  for (const agent of file.agents) {
+    const dir = agentDir(home, file.cluster, agent.host);
+    await makeHostFolders(home, file.cluster, agent.host);
+    const renew = !(await isValid(dir, file.clusterId));
+    if (renew) await writeIdentity(dir, await issue(agent.host, agent.address));
+    const config: AgentConfig = {
+      format: 1,
+      cluster: file.cluster,
+      clusterId: file.clusterId,
+      host: agent.host,
+      agents: [...file.agents, ...file.remote],
+      founders: file.founders,
+    };
+    const before = await readJson<AgentConfig>(agentConfigFile(dir));
+    const same = before !== null && saysAsMuch(before, config, file.agents);
+    if (!same) await writeJson(agentConfigFile(dir), config);
+    if (renew || !same) changed.push(agent.host);
+  }
+  return changed;
+}
+
+/**
+ * Returns whether the existing configuration `before` matches `wanted`. Only the agents of this
+ * machine (`own`) are compared, because a running agent updates its list of agents itself.
+ */
+function saysAsMuch(
+  before: AgentConfig,
+  wanted: AgentConfig,
+  own: readonly AgentAddress[],
+): boolean {
+  return (
+    isDeepStrictEqual({ ...before, agents: [] }, { ...wanted, agents: [] }) &&
+    own.every((agent) => before.agents.some((known) => isDeepStrictEqual(known, agent)))
+  );
+}
+
+/**
+ * Returns the cluster's CA, and creates it for a new cluster. Returns null if only the agents have
+ * the CA key.
+ */
+async function authorityOf(admin: string, clusterId: string): Promise<Authority | null> {
+  const existing = await readAuthority(admin).catch(nullIfAbsent);
+  if (existing !== null) return existing;
+  if ((await readIdentity(admin).catch(nullIfAbsent)) !== null) return null;
+  const authority = await createAuthority(clusterId);
+  await writeAuthority(admin, authority);
+  return authority;
+}
+
+/**
+ * Returns the CA certificate and key if this machine has them. The first `up` sends them to the
+ * agents.
+ */
+export async function ownAuthority(admin: string): Promise<{ cert: string; key: string } | null> {
+  const authority = await readAuthority(admin).catch(nullIfAbsent);
+  return authority === null ? null : { cert: authority.cert, key: authority.key };
+}
+
+/** Removes this machine's copy of the CA key. The agents keep theirs. */
+export const removeOwnAuthority = (admin: string): Promise<void> =>
+  rm(join(admin, 'ca.key'), { force: true });
+
+/**
+ * Returns whether the folder has a certificate with its key that was signed by this cluster's CA
+ * and is not yet due for renewal.
+ */
+async function isValid(dir: string, clusterId: string): Promise<boolean> {
+  const identity = await readIdentity(dir).catch(nullIfAbsent);
+  if (identity === null) return false;
+  const certificate = new X509Certificate(identity.cert);
+  const authority = issuerOf(identity);
+  if (authority === undefined || authorityFrom(authority, '').clusterId !== clusterId) return false;
+  return (
+    certificate.checkPrivateKey(createPrivateKey(identity.key)) &&
+    leftMs(identity.cert, Date.now()) > RENEW_MS
+  );
+}
+
+/** Generates the PostgreSQL accounts of a new cluster. */
+export function drawSecrets(): SecretsDocument {
+  const account = (user: string) => ({ user, password: drawPassword() });
+  return {
+    superuser: account('postgres'),
+    agent: account('pgorbit_agent'),
+    replication: account('pgorbit_replication'),
+    monitor: account('pgorbit_monitor'),
+  };
+}

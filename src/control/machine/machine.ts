@@ -1,0 +1,81 @@
+/** Reads properties of this machine: its memory, addresses and programs. */
+import { execFile } from 'node:child_process';
+import { readFile, statfs } from 'node:fs/promises';
+import { lookup } from 'node:dns/promises';
+import { isIP } from 'node:net';
+import { networkInterfaces, totalmem } from 'node:os';
+import { promisify } from 'node:util';
+import type { MemoryFacts } from '../plan/memory.ts';
+import { which } from '../../volume/command.ts';
+
+const run = promisify(execFile);
+
+export async function memoryFacts(): Promise<MemoryFacts> {
+  const limits = await Promise.all(
+    ['/sys/fs/cgroup/memory.max', '/sys/fs/cgroup/memory/memory.limit_in_bytes'].map(limitIn),
+  );
+  const shm = await statfs('/dev/shm').catch(() => null);
+  return {
+    memory: Math.min(totalmem(), ...limits.filter((limit) => limit !== null)),
+    devShm: shm === null ? null : shm.bavail * shm.bsize,
+  };
+}
+
+/**
+ * Returns a container's memory limit in bytes, or null if there is none. Without a limit, the file
+ * contains `max` (cgroup v2) or a huge number (v1).
+ */
+async function limitIn(file: string): Promise<number | null> {
+  const text = await readFile(file, 'utf8').catch(() => 'max');
+  const limit = Number(text.trim());
+  return Number.isFinite(limit) && limit > 0 && limit < 2 ** 60 ? limit : null;
+}
+
+/** This variable's comma-separated list overrides the detected addresses of this machine. */
+const LOCAL_ADDRESSES = 'PGORBIT_LOCAL_ADDRESSES';
+
+/**
+ * Returns a function that tells whether an address belongs to this machine. Host names are looked
+ * up once.
+ */
+export async function ownAddresses(
+  addresses: readonly string[],
+  env: NodeJS.ProcessEnv,
+): Promise<(address: string) => boolean> {
+  const own = new Set<string>();
+  for (const address of new Set(addresses)) if (await isOwn(address, env)) own.add(address);
+  return (address) => own.has(address);
+}
+
+async function isOwn(address: string, env: NodeJS.ProcessEnv): Promise<boolean> {
+  const said = env[LOCAL_ADDRESSES]?.split(',').map((one) => one.trim());
+  if (said !== undefined) return said.includes(address);
+  // A host name that can't be looked up here may be known to other machines only.
+  const found =
+    isIP(address) === 0
+      ? (await lookup(address, { all: true }).catch(() => [])).map((one) => one.address)
+      : [address];
+  const here = new Set(
+    Object.values(networkInterfaces()).flatMap((list) => (list ?? []).map((one) => one.address)),
+  );
+  return found.some(
+    (one) =>
+      here.has(one) || one === '::1' || one.startsWith('127.') || one === '0.0.0.0' || one === '::',
+  );
+}
+
+/** Returns the path of the first psql on the PATH, or null. */
+export const findPsql = (env: NodeJS.ProcessEnv): Promise<string | null> =>
+  which('psql', env['PATH'] ?? '');
+
+/**
+ * Returns the major version of the first psql on the PATH, or null if there is none. Other programs
+ * on this machine usually use the same version of libpq.
+ */
+export async function psqlMajor(env: NodeJS.ProcessEnv): Promise<number | null> {
+  const program = await findPsql(env);
+  if (program === null) return null;
+  const output = await run(program, ['--version'], { env }).catch(() => ({ stdout: '' }));
+  const major = /\(PostgreSQL\) (\d+)/.exec(output.stdout)?.[1];
+  return major === undefined ? null : Number(major);
+}

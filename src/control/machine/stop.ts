@@ -1,0 +1,275 @@
+/** Stops a cluster. Agents stop their members; processes without an agent are stopped directly. */
+import { postgresAccount } from '../../system/account.ts';
+import { readdir } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import { runningAgent, stopAgent } from '../../agent/process/launch.ts';
+import { endStarting } from '../../agent/process/starting.ts';
+import { adoptRouter, stopRouter } from '../../members/router/process.ts';
+import { routersDir } from '../../members/router/runner.ts';
+import { archivesDir } from '../../members/archiver/runner.ts';
+import { adoptArchiver, stopArchiver } from '../../backup/archive/process.ts';
+import { adoptPostgres, stopPostgres } from '../../engine/postmaster.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { adoptLogger, stopLogger } from '../../members/logger/process.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { agentDir, clusterDir } from '../../system/home.ts';
+import { type ClusterFile, readApplied, readCluster } from './admin.ts';
+import { Cluster, clusterName, runningHosts } from '../cluster.ts';
+import { type Control, Deadline } from '../control.ts';
+import { withLock } from '../change/lock.ts';
+import { dismiss } from '../hosts/remote-hosts.ts';
+import { ownFolders } from '../plan/storage.ts';
+import { CONTROL_HOSTS } from '../../model/agents.ts';
+
+const POLL_MS = 50;
+/** The shutdown checkpoint writes all dirty pages, which takes minutes on a slow disk. */
+const DEFAULT_TIMEOUT_MS = 300_000;
+
+/** Stops the selected cluster and keeps its data. Throws the errors of stopCluster(). */
+export async function down(control: Control): Promise<{ cluster: string; stopped: string[] }> {
+  const { home, progress } = control;
+  const cluster = await clusterName(control);
+  return withLock(home, cluster, 'down', async () => {
+    const file = await readCluster(home, cluster);
+    progress.background = 'Members continue to shut down; run `pgorbit down` again to finish.';
+    progress.step(`stop cluster ${cluster}`);
+    const spec = (await readApplied(home, cluster))?.spec ?? null;
+    if (file !== null)
+      await stopCluster(control, file, spec, new Deadline(control, DEFAULT_TIMEOUT_MS));
+    progress.done();
+    return { cluster, stopped: file?.agents.map((agent) => agent.host) ?? [] };
+  });
+}
+
+/**
+ * Stops all members and the agents of this machine. Agents on other machines keep running, unless
+ * `leave` is set. The operation can be repeated. Throws `timed-out`, `postgres-failed`.
+ * @param leave whether the agents on other machines leave the cluster and stop
+ */
+export async function stopCluster(
+  control: Control,
+  file: ClusterFile,
+  spec: ClusterSpec | null,
+  deadline: Deadline,
+  leave = false,
+): Promise<void> {
+  await endStarting(control.home, file.cluster);
+  const cluster = await Cluster.openWhole(control, file.cluster);
+  // The agents can't be called without the administrator's certificate.
+  if (!(cluster instanceof Cluster))
+    await Promise.all(
+      file.agents.map(({ host }) => stopAgent(agentDir(control.home, file.cluster, host))),
+    );
+  else {
+    try {
+      await markStopped(control, cluster);
+      if (file.remote.length > 0) await stopRemote(control, cluster, deadline, leave);
+      await Promise.all(file.agents.map(({ host }) => stopHost(control, cluster, host, deadline)));
+    } finally {
+      cluster.close();
+    }
+  }
+  await stopStrays(control, file, spec, deadline);
+  await stopStrayServices(control, file);
+}
+
+/** Marks the cluster as stopped, so that no replica is promoted when the primary stops. */
+async function markStopped(control: Control, cluster: Cluster): Promise<void> {
+  const { agents, remote } = cluster.file;
+  const running = await runningHosts(control.home, cluster.file);
+  // Without a majority of the agents no replica can be promoted anyway. Agents on other machines
+  // are assumed to be running.
+  const voters = Math.min(agents.length + remote.length, CONTROL_HOSTS);
+  if ((running.length + remote.length) * 2 <= voters) return;
+  try {
+    const { revision, document } = await cluster.call('GET /v1/cluster', {});
+    if (document !== null && !document.stopped)
+      await cluster.call('POST /v1/apply', { revision, document: { ...document, stopped: true } });
+  } catch (error) {
+    if (!(error instanceof PgorbitError)) throw error;
+    control.progress.note(
+      `the agents could not be told that the cluster goes down (${error.message}); they are stopped anyway`,
+    );
+  }
+}
+
+/**
+ * Waits for the members on other machines, which stop because the cluster is marked as stopped. The
+ * agents of this machine must keep running until then, because the members' reports pass through
+ * them.
+ */
+async function stopRemote(
+  control: Control,
+  cluster: Cluster,
+  deadline: Deadline,
+  leave: boolean,
+): Promise<void> {
+  const elsewhere = cluster.file.remote.map((agent) => agent.host);
+  for (;;) {
+    let running: string[];
+    try {
+      const { groups, agents } = await cluster.status();
+      const answering = new Set(
+        agents.filter((agent) => agent.state !== 'unreachable').map((agent) => agent.host),
+      );
+      running = groups
+        .flatMap((group) => group.members)
+        .filter(
+          (member) =>
+            elsewhere.includes(member.host) && answering.has(member.host) && member.pid !== null,
+        )
+        .map((member) => member.name);
+    } catch (error) {
+      if (!(error instanceof PgorbitError)) throw error;
+      control.progress.warn(
+        `the members on ${elsewhere.join(', ')} can't be watched as they stop: ${error.message}`,
+      );
+      return;
+    }
+    if (running.length === 0) break;
+    control.progress.detail(`${running.join(', ')} still run`);
+    await deadline.rest(POLL_MS * 4, () => ({
+      message: `${running.join(', ')} have not stopped within ${Math.round(deadline.limitMs / 1000)} s`,
+      hint: 'wait, and run the command again; --timeout waits longer',
+    }));
+  }
+  if (leave) for (const host of elsewhere) await dismiss(control, cluster, host);
+}
+
+async function stopHost(
+  control: Control,
+  cluster: Cluster,
+  host: string,
+  deadline: Deadline,
+): Promise<void> {
+  const dir = agentDir(control.home, cluster.name, host);
+  if ((await runningAgent(dir)) === null) return;
+  control.progress.note(`stopping the members of ${host}, then its agent`);
+  try {
+    await cluster.callHost(host, 'POST /v1/shutdown', { stopMembers: true });
+  } catch (error) {
+    if (!(error instanceof PgorbitError)) throw error;
+    // stopStrays() stops the members of an agent that no longer answers.
+    control.progress.warn(`${error.message} Its process is ended instead`);
+    await stopAgent(dir);
+    return;
+  }
+  while ((await runningAgent(dir)) !== null) {
+    await deadline.rest(POLL_MS, () => ({
+      message: `the members of ${host} have not stopped within ${Math.round(deadline.limitMs / 1000)} s`,
+      hint: 'a large checkpoint takes a long time: wait, and run the command again; --timeout waits longer',
+    }));
+  }
+}
+
+/** Stops PostgreSQL servers and loggers that have no running agent. */
+async function stopStrays(
+  control: Control,
+  file: ClusterFile,
+  spec: ClusterSpec | null,
+  deadline: Deadline,
+): Promise<void> {
+  const account = await postgresAccount();
+  for (const dataDir of await dataDirs(control, file, spec)) {
+    const logger = await adoptLogger(dataDir, account);
+    if (logger !== null) {
+      control.progress.note(
+        `stopping the logger in ${dataDir} (process ${logger.id.pid}), which has no agent`,
+      );
+      logger.release();
+      await stopLogger(logger);
+    }
+    const postmaster = await adoptPostgres(dataDir, account);
+    if (postmaster === null) continue;
+    control.progress.note(
+      `stopping the PostgreSQL in ${dataDir} (process ${postmaster.id.pid}), which has no agent`,
+    );
+    const stopped = await stopPostgres(postmaster, 'fast', deadline.leftMs, control.signal);
+    postmaster.release();
+    if (!stopped)
+      throw new PgorbitError(
+        'timed-out',
+        `the PostgreSQL in ${dataDir} (process ${postmaster.id.pid}) has not stopped`,
+        { hint: 'wait, and run the command again; --timeout waits longer' },
+      );
+  }
+}
+
+/** Stops archivers and routers that have no running agent. */
+async function stopStrayServices(
+  { home }: Control,
+  { agents, cluster }: ClusterFile,
+): Promise<void> {
+  const account = await postgresAccount();
+  for (const { host } of agents) {
+    const archives = archivesDir(home, cluster, host);
+    for (const group of await names(archives)) {
+      const archiver = adoptArchiver(join(archives, group));
+      archiver?.release();
+      if (archiver !== null) await stopArchiver(archiver);
+    }
+    const routers = routersDir(home, cluster, host);
+    for (const group of await names(routers)) {
+      const router = await adoptRouter({ dir: join(routers, group), account });
+      router?.release();
+      if (router !== null) await stopRouter(router);
+    }
+  }
+}
+
+/**
+ * Returns the data directories of the cluster's members: on its volumes, in PGORBIT_HOME and in the
+ * members' own folders, including copies that were set aside.
+ */
+async function dataDirs(
+  control: Control,
+  file: ClusterFile,
+  spec: ClusterSpec | null,
+): Promise<string[]> {
+  const dirs = (
+    await Promise.all(
+      Object.values(spec?.volumes ?? {}).map((volume) => memberDirs(volume.path, file.cluster)),
+    )
+  ).flat();
+  const local = (await Promise.all((spec === null ? [] : ownFolders(spec)).map(ownDirs))).flat();
+  for (const { host } of file.agents) {
+    const members = join(clusterDir(control.home, file.cluster), host, 'members');
+    for (const group of await names(members))
+      for (const member of await names(join(members, group)))
+        local.push(join(members, group, member, 'storage'));
+  }
+  return [...dirs, ...local].map((dir) => join(dir, 'data'));
+}
+
+/** Returns a member's own folder, and the set-aside or unfinished copies beside it. */
+export async function ownDirs(folder: string): Promise<string[]> {
+  const name = basename(folder);
+  const mine = (entry: string): boolean =>
+    entry === name ||
+    entry.startsWith(`${name}.aside-`) ||
+    entry === `${name}.drill` ||
+    entry === `.${name}.pgorbit-new` ||
+    entry === `.${name}.pgorbit-gone`;
+  return (await names(dirname(folder))).filter(mine).map((entry) => join(dirname(folder), entry));
+}
+
+export async function memberDirs(volume: string, cluster: string): Promise<string[]> {
+  const top = join(volume, cluster);
+  const groups = await names(top);
+  return (
+    await Promise.all(
+      groups.map(async (group) =>
+        (await names(join(top, group))).map((member) => join(top, group, member)),
+      ),
+    )
+  ).flat();
+}
+
+/** Returns the names of the subfolders of `dir`; empty if `dir` does not exist. */
+export async function names(dir: string): Promise<string[]> {
+  const entries = await readdir(dir, { withFileTypes: true }).catch(() => []);
+  return entries
+    .filter((entry) => entry.isDirectory())
+    .map((entry) => entry.name)
+    .sort();
+}

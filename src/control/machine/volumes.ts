@@ -1,0 +1,237 @@
+/** Manages the volumes of a cluster on this machine: folders, and image files on loop devices. */
+import { postgresAccount } from '../../system/account.ts';
+import { lstat, mkdir } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { volumeFacts } from '../../volume/facts.ts';
+import { createImage, growImage } from '../../volume/image.ts';
+import {
+  imageFileOf,
+  type ImageFs,
+  type ImageRecord,
+  readImageRecord,
+} from '../../volume/image-record.ts';
+import { checkImage, checkMounted, type CheckReport } from '../../volume/check.ts';
+import { openVolume } from '../../volume/volume.ts';
+import type { VolumeStatus } from '../../model/api.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { type Cluster, withCluster } from '../cluster.ts';
+import { runOperation } from '../operate/operate.ts';
+import { formatBytes } from '../units.ts';
+import { readMade, writeMade } from './admin.ts';
+import { type Control, Deadline } from '../control.ts';
+import type { DemoVolume } from '../change/demo.ts';
+import { chooseImageFs, imageObstacle } from '../plan/image.ts';
+import { volumesHere } from '../plan/agents.ts';
+
+/** Measuring a large volume takes long, because the extents of every file are read. */
+const MEASURE_MS = 600_000;
+/** The time to clone one replica, in addition to the time for its clients to disconnect. */
+const CLONE_MS = 120_000;
+
+/**
+ * Records the folders and images that the cluster needs outside PGORBIT_HOME, before makeVolumes()
+ * creates them. After an interrupted `up`, `destroy` can therefore find all of them.
+ */
+export async function noteVolumes(
+  home: string,
+  spec: ClusterSpec,
+  remote: readonly string[],
+  demo: DemoVolume | null,
+): Promise<void> {
+  const made = await readMade(home, spec.cluster);
+  const images = [...made.images];
+  const folders = [...made.folders];
+  for (const volume of volumesHere(spec, remote)) {
+    const known = images.find((image) => image.path === volume.path);
+    if (known !== undefined) {
+      if (volume.size !== null && volume.size > known.size)
+        images.splice(images.indexOf(known), 1, { ...known, size: volume.size });
+    } else if (demo?.path === volume.path && demo.image !== null)
+      images.push({ path: volume.path, ...demo.image });
+    else if (volume.size !== null) {
+      const fs = chooseImageFs(volume.driver, await volumeFacts());
+      images.push({ path: volume.path, file: imageFileOf(volume.path), size: volume.size, fs });
+    } else if (!folders.includes(volume.path) && (await isAbsent(volume.path)))
+      folders.push(volume.path);
+  }
+  if (!isDeepStrictEqual({ images, folders }, made))
+    await writeMade(home, spec.cluster, { images, folders });
+}
+
+/**
+ * Creates and mounts the recorded volumes that are missing, and grows images that are too small.
+ */
+export async function makeVolumes(control: Control, cluster: string): Promise<void> {
+  const { images, folders } = await readMade(control.home, cluster);
+  for (const { path, file, size, fs } of images) {
+    const record = await createImage({
+      imageFile: file,
+      mountPoint: path,
+      size,
+      fs,
+      signal: control.signal,
+    });
+    if (record.size < size) await growImage(file, size);
+  }
+  // PostgreSQL's OS user needs access to the folder.
+  for (const path of folders)
+    if (await isAbsent(path)) await mkdir(path, { recursive: true, mode: 0o755 });
+}
+
+const isAbsent = async (path: string): Promise<boolean> =>
+  (await lstat(path).catch(() => null)) === null;
+
+/**
+ * Creates a volume in an image file and mounts it, which requires root. Throws `permission`,
+ * `volume-failed`.
+ */
+export async function createVolume(
+  { progress, signal }: Control,
+  wanted: { mountPoint: string; imageFile: string; size: number; fs: ImageFs | undefined },
+): Promise<ImageRecord> {
+  const facts = await volumeFacts();
+  const fs = wanted.fs ?? chooseImageFs('auto', facts);
+  const obstacle = imageObstacle(fs, facts);
+  if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
+  const { mountPoint, imageFile, size } = wanted;
+  progress.step(`make ${imageFile} (${formatBytes(size)}, ${fs}) and mount it on ${mountPoint}`);
+  const record = await createImage({ ...wanted, fs, signal });
+  progress.done();
+  return record;
+}
+
+/**
+ * Measures one or all volumes of the cluster: the space that each member uses alone, and the space
+ * that they share.
+ */
+export function measureVolumes(
+  control: Control,
+  wanted: string | undefined,
+): Promise<VolumeStatus[]> {
+  const { progress, signal, timeoutMs = MEASURE_MS } = control;
+  return withCluster(control, async (cluster) => {
+    const measured: VolumeStatus[] = [];
+    for (const volume of await volumeNames(cluster, wanted)) {
+      progress.step(`measure volume ${volume}`);
+      measured.push(await cluster.call('POST /v1/volume/usage', { volume }, { timeoutMs, signal }));
+    }
+    progress.done();
+    return measured;
+  });
+}
+
+export interface Reclaimed {
+  shared: { volume: string; freed: number; segments: number }[];
+  /** Groups whose replicas were recloned. */
+  recloned: string[];
+}
+
+/**
+ * Frees disk space by sharing identical WAL segments between the members again.
+ * @param drainMs if not null, also reclone all replicas one after the other, each as soon as it has
+ * no clients or after this time
+ * @returns the freed space by volume, and the recloned groups
+ */
+export function reclaimVolumes(
+  control: Control,
+  wanted: string | undefined,
+  drainMs: number | null,
+): Promise<Reclaimed> {
+  const { progress, signal, timeoutMs = MEASURE_MS } = control;
+  return withCluster(control, async (cluster) => {
+    const names = await volumeNames(cluster, wanted);
+    const shared: Reclaimed['shared'] = [];
+    for (const volume of names) {
+      progress.step(`share closed WAL segments on ${volume} again`);
+      const answer = await cluster.call(
+        'POST /v1/volume/reclaim',
+        { volume },
+        { timeoutMs, signal },
+      );
+      progress.done(`${answer.segments} segments, ${formatBytes(answer.freed)} freed`);
+      shared.push({ volume, ...answer });
+    }
+    if (drainMs === null) return { shared, recloned: [] };
+    const groups = Object.values((await cluster.document()).spec.groups).filter(
+      (group) => group.volume !== null && names.includes(group.volume),
+    );
+    for (const { name, members } of groups) {
+      progress.step(`reclone the replicas of ${name}, one at a time`);
+      await runOperation(
+        control,
+        cluster,
+        { kind: 'reclone', group: name, members: null, drainMs },
+        new Deadline(control, Object.keys(members).length * (drainMs + CLONE_MS)),
+      );
+      progress.done();
+    }
+    return { shared, recloned: groups.map((group) => group.name) };
+  });
+}
+
+/** Grows an image volume while it is in use. Throws `not-ours` for any other volume. */
+export async function growVolume(
+  { progress }: Control,
+  path: string,
+  size: number,
+): Promise<ImageRecord> {
+  const image = await findImage(path);
+  if (image === null)
+    throw new PgorbitError(
+      'not-ours',
+      `${path} can't be grown, because it is not an image volume that pgorbit created`,
+      {
+        hint: "grow the file system with the machine's own tools; pgorbit sees the new size by itself",
+      },
+    );
+  progress.step(`grow ${image} to ${formatBytes(size)}`);
+  const record = await growImage(image, size);
+  progress.done();
+  return record;
+}
+
+/** Checks a volume or an image file for damage; by default, all volumes of the cluster. */
+export async function checkVolumes(
+  control: Control,
+  path: string | undefined,
+): Promise<({ path: string } & CheckReport)[]> {
+  const paths =
+    path === undefined
+      ? await withCluster(control, async (cluster) =>
+          Object.values((await cluster.document()).spec.volumes).map((volume) => volume.path),
+        )
+      : [path];
+  const reports: ({ path: string } & CheckReport)[] = [];
+  for (const each of paths) {
+    control.progress.step(`check ${each}`);
+    const image = await findImage(each);
+    const report =
+      image === null
+        ? await checkMounted((await openVolume(each, 'auto', await postgresAccount())).path)
+        : await checkImage(image);
+    control.progress.done();
+    reports.push({ path: each, ...report });
+  }
+  return reports;
+}
+
+/**
+ * Returns the image file for `path`, which may be the file itself or its mount point; null if there
+ * is none.
+ */
+async function findImage(path: string): Promise<string | null> {
+  for (const file of [path, imageFileOf(path)])
+    if ((await readImageRecord(file)) !== null) return file;
+  return null;
+}
+
+/** Returns the name of the given volume, or of all volumes. Throws `no-such-volume`. */
+async function volumeNames(cluster: Cluster, wanted: string | undefined): Promise<string[]> {
+  const names = Object.keys((await cluster.document()).spec.volumes);
+  if (wanted === undefined) return names;
+  if (names.includes(wanted)) return [wanted];
+  throw new PgorbitError('no-such-volume', `there is no volume ${JSON.stringify(wanted)}`, {
+    hint: `the volumes are: ${names.join(', ')}`,
+  });
+}

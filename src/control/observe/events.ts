@@ -1,0 +1,49 @@
+/** Merges the events of a cluster's agents, each of which keeps its own list. */
+import { CONNECT_MS, type Cluster } from '../cluster.ts';
+import { isSilence } from '../../agent/site/peer-line.ts';
+import type { OrbitEvent } from '../../system/event.ts';
+
+/**
+ * Reads the events that were added since the last call. If an agent does not answer, its events are
+ * read by a later call.
+ */
+export class EventReader {
+  readonly #cluster: Cluster;
+  readonly #after = new Map<string, number>();
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  /** Returns the new events of all agents, ordered by time. */
+  async next(): Promise<OrbitEvent[]> {
+    return mergeEvents(await Promise.all(this.#cluster.hosts.map((host) => this.#ask(host))));
+  }
+
+  async #ask(host: string): Promise<OrbitEvent[]> {
+    const after = this.#after.get(host) ?? 0;
+    try {
+      const answer = await this.#cluster.callHost(
+        host,
+        'GET /v1/events',
+        { after: String(after), waitMs: '0' },
+        { connectMs: CONNECT_MS },
+      );
+      this.#after.set(host, answer.sequence);
+      return answer.events;
+    } catch (error) {
+      if (isSilence(error)) return [];
+      throw error;
+    }
+  }
+}
+
+/** Orders events by time, then by host and sequence number. Pure. */
+export function mergeEvents(lists: readonly (readonly OrbitEvent[])[]): OrbitEvent[] {
+  return lists
+    .flat()
+    .sort(
+      (a, b) =>
+        a.time.localeCompare(b.time) || a.host.localeCompare(b.host) || a.sequence - b.sequence,
+    );
+}

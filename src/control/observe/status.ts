@@ -1,0 +1,139 @@
+/**
+ * Reads the status of a cluster from its agents, or from the processes of this machine if no agent
+ * answers.
+ */
+import { isStandby } from '../../engine/data-directory.ts';
+import { postgresAccount } from '../../system/account.ts';
+import type { AgentStatus, GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
+import { runningAgent } from '../../agent/process/launch.ts';
+import { blankStatus, NO_ENDPOINTS } from '../../agent/status/status.ts';
+import { adoptPostgres } from '../../engine/postmaster.ts';
+import { adoptLogger } from '../../members/logger/process.ts';
+import type { ClusterSpec, GroupSpec, MemberSpec, Role } from '../../model/spec.ts';
+import { agentDir } from '../../system/home.ts';
+import { CONTROL_HOSTS } from '../../model/agents.ts';
+import { hasCode } from '../../system/errors.ts';
+import { readApplied, type ClusterFile } from '../machine/admin.ts';
+import { type Cluster, isLeaderless } from '../cluster.ts';
+import type { Control } from '../control.ts';
+import { placeIn } from '../plan/storage.ts';
+
+/** Throws the errors of Cluster.call(), except `agent-unreachable`. */
+export async function readStatus(control: Control, cluster: Cluster): Promise<StatusDocument> {
+  const { home, signal, timeoutMs } = control;
+  if (await isLeaderless(home, cluster.file)) return readLocalStatus(home, cluster.file);
+  const options = timeoutMs === undefined ? { signal } : { signal, timeoutMs };
+  return cluster.call('GET /v1/status', {}, options).catch((error: unknown) => {
+    if (!hasCode(error, 'agent-unreachable')) throw error;
+    return readLocalStatus(home, cluster.file);
+  });
+}
+
+async function readLocalStatus(home: string, file: ClusterFile): Promise<StatusDocument> {
+  const applied = await readApplied(home, file.cluster);
+  // In a small cluster all hosts vote. Otherwise assume that the founding hosts are still voters.
+  const allVote = file.agents.length + file.remote.length <= CONTROL_HOSTS;
+  const isVoter = (host: string): boolean => allVote || file.founders.includes(host);
+  const agents = await Promise.all(
+    file.agents.map(async (agent): Promise<AgentStatus> => {
+      const pid = (await runningAgent(agentDir(home, file.cluster, agent.host)))?.pid ?? null;
+      return {
+        ...agent,
+        pid,
+        state: pid === null ? 'unreachable' : 'follower',
+        voter: isVoter(agent.host),
+      };
+    }),
+  );
+  for (const agent of file.remote)
+    agents.push({ ...agent, pid: null, state: 'unreachable', voter: isVoter(agent.host) });
+  const spec = applied?.spec ?? null;
+  const groups =
+    spec === null
+      ? []
+      : await Promise.all(
+          Object.values(spec.groups).map((group) => readGroup(home, file, spec, group, agents)),
+        );
+  return {
+    cluster: file.cluster,
+    agents,
+    groups,
+    volumes: [],
+    endpoints: NO_ENDPOINTS,
+  };
+}
+
+async function readGroup(
+  home: string,
+  file: ClusterFile,
+  spec: ClusterSpec,
+  group: GroupSpec,
+  agents: readonly AgentStatus[],
+): Promise<GroupStatus> {
+  const members = await Promise.all(
+    Object.values(group.members).map((member) => readMember(home, file, spec, group, member)),
+  );
+  const primary =
+    members.find((member) => member.role === 'primary' && member.pid !== null) ?? null;
+  const alive = agents.filter((agent) => agent.pid !== null).length;
+  const deciding =
+    alive === 0
+      ? 'no agent runs'
+      : `${alive} of ${agents.length} agents ${alive === 1 ? 'runs' : 'run'}, and none leads`;
+  const alone = primary === null && group.storage === 'local' && group.withoutMajority === 'stop';
+  const watched = !members.some((member) => member.pid !== null)
+    ? 'no member runs on this machine'
+    : alone
+      ? 'the primary has stopped, because another might take over where it cannot see it; the others still serve reads'
+      : 'PostgreSQL keeps running, but nothing is repaired';
+  return {
+    name: group.name,
+    storage: group.storage,
+    commit: group.commit,
+    term: 0,
+    primary: primary?.name ?? null,
+    state: primary === null ? 'down' : 'degraded',
+    reason: `${deciding}: ${watched}; \`pgorbit up\` starts the agents`,
+    engine: null,
+    operation: null,
+    results: [],
+    archive: null,
+    routers: [],
+    endpoints: NO_ENDPOINTS,
+    members,
+  };
+}
+
+async function readMember(
+  home: string,
+  file: ClusterFile,
+  spec: ClusterSpec,
+  group: GroupSpec,
+  member: MemberSpec,
+): Promise<MemberStatus> {
+  const { dataDir } = placeIn(home, file.clusterId, spec, group, member);
+  const account = await postgresAccount();
+  const postmaster = await (member.role === 'logger' ? adoptLogger : adoptPostgres)(
+    dataDir,
+    account,
+  );
+  postmaster?.release();
+  const standby =
+    postmaster !== null && member.role !== 'logger' && (await isStandby(dataDir, account));
+  // The manifest may still name an earlier primary. The absence of standby.signal, which a
+  // promotion removes, is reliable.
+  const role: Role =
+    postmaster === null || member.role === 'logger'
+      ? member.role
+      : !standby
+        ? 'primary'
+        : member.role === 'primary'
+          ? 'replica'
+          : member.role;
+  return {
+    ...blankStatus(member, spec),
+    role,
+    pid: postmaster?.id.pid ?? null,
+    state: postmaster === null ? 'stopped' : 'running',
+  };
+}

@@ -1,0 +1,108 @@
+import { describe, expect, it } from 'vitest';
+import { libpqEnvironment } from '../../cli/libpq.ts';
+import { answering, endpointUri, memberUri, withoutPassword, type Place } from './uri.ts';
+
+const account = { user: 'postgres', password: 'p@:/ß' };
+const options = { account, database: 'my db' };
+const place = (name: string, role: string, port: number, address = '127.0.0.1'): Place => ({
+  name,
+  role,
+  address,
+  port,
+});
+const members = [
+  place('n1', 'replica', 5433),
+  place('n2', 'primary', 5434),
+  place('n3', 'replica', 5435),
+  place('n4', 'replica', 0),
+];
+const login = 'postgresql://postgres:p%40%3A%2F%C3%9F@';
+
+describe('uri', () => {
+  it('names one member, with special characters percent-encoded', () => {
+    expect(memberUri(place('n1', 'primary', 5433), options)).toBe(`${login}127.0.0.1:5433/my%20db`);
+    expect(memberUri(place('n1', 'primary', 5433, '::1'), options)).toBe(
+      `${login}[::1]:5433/my%20db`,
+    );
+  });
+
+  it('lists every member that has a port, those with the wanted role first', () => {
+    expect(endpointUri('rw', { members }, options)).toBe(
+      `${login}127.0.0.1:5434,127.0.0.1:5433,127.0.0.1:5435/my%20db?target_session_attrs=read-write`,
+    );
+    expect(endpointUri('ro', { members }, options)).toBe(
+      `${login}127.0.0.1:5433,127.0.0.1:5435,127.0.0.1:5434/my%20db?target_session_attrs=prefer-standby`,
+    );
+  });
+
+  it('adds load_balance_hosts only on request, because libpq before 16 refuses it', () => {
+    expect(endpointUri('ro', { members }, options)).not.toContain('load_balance_hosts');
+    expect(endpointUri('ro', { members }, { ...options, balance: true })).toContain(
+      '&load_balance_hosts=random',
+    );
+  });
+
+  it('adds require_auth, so that libpq 16 and later authenticates only by SCRAM', () => {
+    const uri = memberUri(place('n1', 'primary', 5433), { ...options, requireAuth: true });
+    expect(uri).toMatch(/\/my%20db\?require_auth=scram-sha-256$/);
+  });
+
+  it('makes clients verify the certificates of servers on other machines', () => {
+    const libpqTls = { sslmode: 'verify-full', sslrootcert: '/h/ca.crt' };
+    const far = place('n1', 'primary', 5433, '10.0.0.1');
+    const checked = { ...options, account: { ...account, libpqTls } };
+    expect(memberUri(far, checked)).toMatch(/\?sslmode=verify-full&sslrootcert=%2Fh%2Fca.crt$/);
+    expect(libpqEnvironment([far], checked.account, {})).toMatchObject({
+      PGSSLMODE: 'verify-full',
+      PGSSLROOTCERT: '/h/ca.crt',
+    });
+    expect(memberUri(place('n1', 'primary', 5433), checked)).not.toContain('ssl');
+  });
+
+  it('needs no parameter for one host', () => {
+    expect(endpointUri('ro', { members: [place('n1', 'primary', 5433)] }, options)).toBe(
+      `${login}127.0.0.1:5433/my%20db`,
+    );
+  });
+
+  it('refuses the endpoint split without a router, and a group without data', () => {
+    expect(() => endpointUri('split', { members }, options)).toThrow('router');
+    expect(() => endpointUri('rw', { members: [] }, options)).toThrow('no member with data');
+  });
+
+  it('hides the password', () => {
+    expect(withoutPassword(endpointUri('rw', { members }, options))).toMatch(
+      /^postgresql:\/\/postgres@127/,
+    );
+  });
+
+  it('omits loggers, and refuses a connection to a logger', () => {
+    const logger = place('n5', 'logger', 5436);
+    expect(endpointUri('ro', { members: [...members, logger] }, options)).not.toContain('5436');
+    expect(libpqEnvironment([...members.slice(0, 2), logger], account, {})['PGPORT']).toBe(
+      '5434,5433',
+    );
+    expect(() => answering(logger)).toThrow('n5 is a logger: it stores WAL and answers no SQL');
+    expect(answering(members[0]!)).toBe(members[0]);
+  });
+
+  it('sets the equivalent libpq variables, and removes conflicting ones', () => {
+    const env = libpqEnvironment(members.slice(0, 2), account, {
+      PATH: '/bin',
+      PGHOST: 'else',
+      PGSERVICE: 'else',
+      PGOPTIONS: '-c x=1',
+    });
+    expect(env).toEqual({
+      PATH: '/bin',
+      PGOPTIONS: '-c x=1',
+      PGHOST: '127.0.0.1,127.0.0.1',
+      PGPORT: '5434,5433',
+      PGUSER: 'postgres',
+      PGPASSWORD: 'p@:/ß',
+      PGREQUIREAUTH: 'scram-sha-256',
+      PGDATABASE: 'postgres',
+      PGTARGETSESSIONATTRS: 'read-write',
+    });
+  });
+});

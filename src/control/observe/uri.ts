@@ -1,0 +1,144 @@
+/**
+ * Connection URIs
+ * (https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-CONNSTRING-URIS) with several
+ * hosts and target_session_attrs, whose value prefer-standby requires libpq 14. libpq rejects
+ * parameters that it does not know. Therefore load_balance_hosts and require_auth, which require
+ * libpq 16, are only added on request.
+ */
+import type { GroupStatus, RouterStatus } from '../../model/api.ts';
+import type { Account, RouterEndpoint } from '../../model/spec.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { isLocal } from '../../wire/remote-tls.ts';
+
+/** The properties of a member that a URI needs. */
+export interface Place {
+  name: string;
+  role: string;
+  address: string;
+  port: number;
+}
+
+export interface UriOptions {
+  account: Account & { libpqTls?: Record<string, string> };
+  database: string;
+  /** Adds load_balance_hosts=random to the read-only URI, for libpq 16 and later. */
+  balance?: boolean;
+  /**
+   * Adds require_auth, for libpq 16 and later. Another program that listens on the server's port
+   * then can't obtain the password.
+   */
+  requireAuth?: boolean;
+}
+
+/** Returns the member if it accepts SQL. Throws `usage` for a logger. */
+export function answering<P extends { name: string; role: string }>(member: P): P {
+  if (member.role !== 'logger') return member;
+  throw new PgorbitError('usage', `${member.name} is a logger: it stores WAL and answers no SQL`, {
+    hint: `name a member with data; \`pgorbit wal ls --member ${member.name}\` shows what a logger has`,
+  });
+}
+
+export function memberUri(member: Place, options: UriOptions): string {
+  return render([member], {}, options);
+}
+
+/**
+ * Returns the coordinator named `wanted`, or by default the first one that accepts clients. Returns
+ * null if the group has no coordinators. Throws `usage` if `wanted` does not exist.
+ */
+export function coordinatorOf(
+  { routers = [] }: Pick<GroupStatus, 'routers'>,
+  wanted?: string,
+): Place | null {
+  const all = routers.filter(({ name }) => name !== undefined);
+  const found =
+    wanted === undefined
+      ? (all.find(({ pid, error }) => pid !== null && error === null) ?? all[0])
+      : all.find(({ name }) => name === wanted);
+  if (found !== undefined)
+    return {
+      name: found.name!,
+      role: 'coordinator',
+      address: found.address,
+      port: found.ports.rw!,
+    };
+  if (wanted === undefined) return null;
+  throw new PgorbitError('usage', `there is no endpoint ${JSON.stringify(wanted)}`, {
+    hint:
+      all.length === 0
+        ? 'the group has no coordinators; use `pgorbit uri --endpoint` with rw, ro or split'
+        : `the coordinators are: ${all.map(({ name }) => name).join(', ')}`,
+  });
+}
+
+/** The part of a group's status that a URI needs. */
+export interface Reachable {
+  members: readonly Place[];
+  /** Absent if the agent runs an older version of pgorbit. */
+  routers?: readonly Pick<RouterStatus, 'address' | 'ports'>[];
+}
+
+/**
+ * Returns the URI of an endpoint: the address of the group's router if it has one. Without a router,
+ * the URI for `rw` lists the primary and the replicas, and the client chooses the one that accepts
+ * writes; for `ro` it lists the replicas first, then the primary.
+ * @throws `usage` for `split` without a router, and `operation-failed` if no member has data
+ */
+export function endpointUri(
+  endpoint: RouterEndpoint,
+  { members, routers = [] }: Reachable,
+  options: UriOptions,
+): string {
+  const [router] = routers;
+  const port = router?.ports[endpoint] ?? null;
+  if (router !== undefined && port !== null)
+    return render([{ address: router.address, port }], {}, options);
+  if (endpoint === 'split') {
+    throw new PgorbitError('usage', 'the endpoint split needs a router, and this group has none', {
+      hint: 'add `router: true` to the group in the manifest, or use --endpoint rw and --endpoint ro',
+    });
+  }
+  // A member that is still being created may have no port yet.
+  const primaries = members.filter((member) => member.role === 'primary' && member.port > 0);
+  const replicas = members.filter((member) => member.role === 'replica' && member.port > 0);
+  const hosts = endpoint === 'rw' ? [...primaries, ...replicas] : [...replicas, ...primaries];
+  if (hosts.length === 0)
+    throw new PgorbitError('operation-failed', 'the group has no member with data yet', {
+      hint: 'see `pgorbit status`',
+    });
+  if (hosts.length === 1) return render(hosts, {}, options);
+  if (endpoint === 'rw') return render(hosts, { target_session_attrs: 'read-write' }, options);
+  return render(
+    hosts,
+    {
+      target_session_attrs: 'prefer-standby',
+      ...(options.balance === true ? { load_balance_hosts: 'random' } : {}),
+    },
+    options,
+  );
+}
+
+export function withoutPassword(uri: string): string {
+  return uri.replace(/^(postgresql:\/\/[^:@/]*):[^@]*@/, '$1@');
+}
+
+function render(
+  hosts: readonly Pick<Place, 'address' | 'port'>[],
+  parameters: Record<string, string>,
+  options: UriOptions,
+): string {
+  const login = `${encodeURIComponent(options.account.user)}:${encodeURIComponent(options.account.password)}`;
+  const list = hosts
+    .map(
+      (host) => `${host.address.includes(':') ? `[${host.address}]` : host.address}:${host.port}`,
+    )
+    .join(',');
+  const query = Object.entries({
+    ...parameters,
+    ...(hosts.every(({ address }) => isLocal(address)) ? {} : options.account.libpqTls),
+    ...(options.requireAuth === true ? { require_auth: 'scram-sha-256' } : {}),
+  })
+    .map(([name, value]) => `${name}=${encodeURIComponent(value)}`)
+    .join('&');
+  return `postgresql://${login}@${list}/${encodeURIComponent(options.database)}${query === '' ? '' : `?${query}`}`;
+}

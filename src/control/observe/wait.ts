@@ -1,0 +1,93 @@
+/** Waits for a cluster to reach a given state, and reports its events and errors meanwhile. */
+import { isSilence } from '../../agent/site/peer-line.ts';
+import type { OperationResult } from '../../model/record.ts';
+import type { StatusDocument } from '../../model/api.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import type { Cluster } from '../cluster.ts';
+import type { Control, Deadline } from '../control.ts';
+import { EventReader } from './events.ts';
+import { complaints, missing } from '../../decide/cluster/health.ts';
+
+/** How often the status is polled. An agent answers within a few milliseconds. */
+const POLL_MS = 200;
+
+/**
+ * Waits until every member of `spec` is healthy and all other members are gone. Throws `timed-out`
+ * with a list of the unmet conditions.
+ * @param despiteProblems whether to accept members that are up but report warnings
+ */
+export function waitHealthy(
+  control: Control,
+  cluster: Cluster,
+  spec: ClusterSpec,
+  deadline: Deadline,
+  despiteProblems = false,
+): Promise<StatusDocument> {
+  const what = `for cluster ${cluster.name} to be healthy`;
+  return waitFor(control, cluster, deadline, what, (status) =>
+    missing(status, spec, despiteProblems),
+  );
+}
+
+/** Waits until the operation has succeeded. Throws `operation-failed` or `timed-out`. */
+export async function waitOperation(
+  control: Control,
+  cluster: Cluster,
+  group: string,
+  id: string,
+  deadline: Deadline,
+): Promise<OperationResult> {
+  const groupIn = ({ groups }: StatusDocument) => groups.find(({ name }) => name === group);
+  const resultIn = (status: StatusDocument) =>
+    groupIn(status)?.results.find((one) => one.id === id);
+  const what = `for operation ${id} of group ${group}`;
+  const ended = await waitFor(control, cluster, deadline, what, (status) =>
+    resultIn(status) === undefined ? [groupIn(status)?.operation ?? 'it has not begun'] : [],
+  );
+  const result = resultIn(ended)!;
+  if (!result.ok)
+    throw new PgorbitError('operation-failed', result.message, {
+      hint: 'see `pgorbit events` and `pgorbit status`',
+    });
+  return result;
+}
+
+/**
+ * Polls the status until `missingIn` returns no unmet condition, and returns that status. Meanwhile
+ * reports new events, and new errors of members.
+ */
+export async function waitFor(
+  control: Control,
+  cluster: Cluster,
+  deadline: Deadline,
+  what: string,
+  missingIn: (status: StatusDocument) => string[],
+): Promise<StatusDocument> {
+  const events = new EventReader(cluster);
+  // Skip all earlier events.
+  await events.next();
+  const told = new Set<string>();
+  let waiting: string[] = ['no agent has answered yet'];
+  for (;;) {
+    try {
+      const status = await cluster.status();
+      for (const event of await events.next()) control.progress.report({ kind: 'event', event });
+      for (const complaint of complaints(status)) {
+        if (!told.has(complaint)) control.progress.warn(complaint);
+        told.add(complaint);
+      }
+      waiting = missingIn(status);
+      if (waiting.length === 0) return status;
+      control.progress.detail(waiting.join(', '));
+    } catch (error) {
+      // An agent that is still starting is asked again. Any other error is final.
+      if (!isSilence(error)) throw error;
+      waiting = [error.message];
+    }
+    await deadline.rest(POLL_MS, () => ({
+      message: `gave up after ${Math.round(deadline.limitMs / 1000)} s of waiting ${what}: ${waiting.join(', ')}`,
+      hint: 'it may still happen: see `pgorbit status` and `pgorbit events`; --timeout waits longer',
+    }));
+  }
+}

@@ -1,0 +1,205 @@
+/**
+ * Detaches a standby from its cluster and makes it a cluster of its own. In the same way, the last
+ * copy of a cluster that has lost its majority can be saved.
+ *
+ * First, the member's agent promotes the member and marks its data with the id of the new cluster,
+ * so that the old cluster can no longer use them. Then the new cluster is created with these data,
+ * and the member is removed from the manifest of the old cluster. After an interruption the
+ * operation can be repeated: each step detects what is already done.
+ */
+import { randomUUID } from 'node:crypto';
+import { chmod, mkdir, rename } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { makeHostFolders } from '../../agent/process/folders.ts';
+import { removeMember } from '../../manifest/edit.ts';
+import type { StatusDocument } from '../../model/api.ts';
+import type { RecoveryPoint } from '../../model/report.ts';
+import { exists } from '../../system/durable.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { memberDir } from '../../system/home.ts';
+import { readCluster } from '../machine/admin.ts';
+import { applyManifest, editManifest } from '../change/change.ts';
+import type { Control } from '../control.ts';
+import { type Detachable, findDetachable } from './detachable.ts';
+import { parseManifest } from '../change/manifest.ts';
+import { archiveSettings, detachedManifest } from '../plan/first-manifest.ts';
+import { requireName } from '../../manifest/names.ts';
+import { refuseForeign } from '../change/present.ts';
+import { formatBytes } from '../units.ts';
+
+/** Allows for the replay of the remaining WAL and the checkpoint of a large cache. */
+const PROMOTE_MS = 3_600_000;
+/** The time limit for removing the member from the old cluster, which only has to drop a slot. */
+const FORGET_MS = 60_000;
+
+export interface Detached {
+  /** The name of the new cluster. */
+  cluster: string;
+  member: string;
+  /** The position up to which the member had WAL when it was promoted. */
+  point: RecoveryPoint;
+  status: StatusDocument | null;
+  /** Whether the member was removed from the manifest of the old cluster. */
+  forgotten: boolean;
+}
+
+/**
+ * @param name the name of the new cluster; for a standby, the default is CLUSTER-MEMBER
+ * @param force regard the old cluster as lost if none of its agents answers
+ * @throws `unsafe` if no agent answers and `force` is not set; the errors of findDetachable()
+ */
+export async function detachMember(
+  control: Control,
+  wanted: string,
+  { name: named, force }: { name: string | undefined; force: boolean },
+): Promise<Detached> {
+  const { home, progress, signal } = control;
+  const found = await findDetachable(control, wanted);
+  try {
+    const { spec, group, member, status, agent } = found;
+    const name = named ?? `${spec.cluster}-${member.name}`;
+    if (member.role !== 'standby' && named === undefined)
+      throw new PgorbitError(
+        'unsafe',
+        `cluster ${spec.cluster} has no leading agent: too few of its agents answer, so no member can be promoted`,
+        {
+          hint: `\`pgorbit up\` starts the agents of this machine; if the other hosts are lost for good: pgorbit promote ${member.name} --as NAME --force makes ${member.name} a cluster of its own`,
+        },
+      );
+    await check(control, found, name, force);
+    progress.background = `Run the same command again: it continues where it stopped. \`pgorbit status --cluster ${name}\` shows how far the new cluster is.`;
+    progress.step(`promote ${member.name}, and detach it from ${spec.cluster}`);
+    const {
+      detached: { owner, point },
+      major,
+      dir,
+      inHome,
+      secrets,
+    } = await agent.call(
+      'POST /v1/detach',
+      {
+        group: group.name,
+        member: member.name,
+        owner: { cluster: name, clusterId: found.owner?.clusterId ?? randomUUID() },
+      },
+      { signal, timeoutMs: control.timeoutMs ?? PROMOTE_MS },
+    );
+    progress.done(`up to ${point.lsn} of timeline ${point.timeline}`);
+    for (const setting of archiveSettings(group))
+      progress.warn(`${setting} is not taken over: two clusters can't share an archive`);
+    const target = storageIn(home, name, member.host, group.name, member.name);
+    if (inHome && !(await exists(target))) {
+      await makeHostFolders(home, name, member.host);
+      await moveStorage(dir, target);
+    }
+    const manifest = parseManifest({
+      text: detachedManifest({
+        cluster: name,
+        from: spec,
+        group,
+        member,
+        major,
+        path: inHome ? null : dir,
+      }),
+      shown: `the manifest of cluster ${name}`,
+      source: null,
+      baseDir: home,
+    });
+    const outcome = await applyManifest(control, manifest, {
+      command: `promote ${member.name}`,
+      restart: false,
+      seed: { clusterId: owner.clusterId, secrets },
+    });
+    const forgotten =
+      status !== null && (await forget(control, spec.cluster, group.name, member.name));
+    return { cluster: name, member: member.name, point, status: outcome.status, forgotten };
+  } finally {
+    found.agent.close();
+  }
+}
+
+async function check(
+  { home, progress }: Control,
+  { spec, group, member, status, owner }: Detachable,
+  name: string,
+  force: boolean,
+): Promise<void> {
+  requireName(name, 'cluster', '--as');
+  if (name === spec.cluster)
+    throw new PgorbitError('usage', `${name} is the cluster that it leaves`, {
+      hint: 'another name: `--as NAME`',
+    });
+  if (owner !== null && owner.cluster !== name)
+    throw new PgorbitError('unsafe', `${member.name} became the cluster ${owner.cluster} before`, {
+      hint: `to finish that: pgorbit promote ${member.name} --as ${owner.cluster}`,
+    });
+  const existing = await readCluster(home, name);
+  if (existing !== null && existing.clusterId !== owner?.clusterId)
+    throw new PgorbitError('other-cluster', `there is a cluster ${name} already`, {
+      hint: 'another name: `--as NAME`',
+    });
+  // An earlier, interrupted attempt may already have put data into the folder of the new cluster.
+  if (owner !== null) return;
+  await refuseForeign(home, name);
+  if (status === null) {
+    const missing = `what ${member.name} has not received${group.commit === 'quorum' && member.role !== 'standby' ? ', acknowledged or not,' : ''}`;
+    if (!force)
+      throw new PgorbitError(
+        'unsafe',
+        `cluster ${spec.cluster} does not answer: it may be running although it is unreachable, and ${missing} would be lost`,
+        { hint: `if ${spec.cluster} is lost: pgorbit promote ${member.name} --as ${name} --force` },
+      );
+    progress.warn(
+      `cluster ${spec.cluster} does not answer: ${missing} is lost; make sure that ${spec.cluster} accepts no more writes`,
+    );
+    return;
+  }
+  const lag = status.groups
+    .find((one) => one.name === group.name)
+    ?.members.find((one) => one.name === member.name)?.lagBytes;
+  if (lag) progress.note(`${member.name} lacks ${formatBytes(lag)} of WAL at the moment`);
+}
+
+/** Returns the storage folder of a member whose data are in PGORBIT_HOME. */
+export const storageIn = (
+  home: string,
+  cluster: string,
+  host: string,
+  group: string,
+  member: string,
+): string => join(memberDir(home, cluster, host, group, member), 'storage');
+
+/** Moves a member's storage to the folder of another cluster on the same file system. */
+export async function moveStorage(from: string, to: string): Promise<void> {
+  const own = dirname(to);
+  await mkdir(own, { recursive: true, mode: 0o755 });
+  // PostgreSQL's OS user needs access to these folders, whatever the umask is.
+  for (const folder of [own, dirname(own), dirname(dirname(own))]) await chmod(folder, 0o755);
+  await rename(from, to);
+}
+
+/**
+ * Removes the member from the manifest of the old cluster. On failure, prints a warning and returns
+ * false.
+ */
+async function forget(
+  control: Control,
+  cluster: string,
+  group: string,
+  member: string,
+): Promise<boolean> {
+  try {
+    await editManifest(
+      control,
+      { command: `promote ${member}`, timeoutMs: FORGET_MS },
+      ({ text }) => removeMember(text, group, member),
+      cluster,
+    );
+    return true;
+  } catch (error) {
+    if (!(error instanceof PgorbitError)) throw error;
+    if (error.code === 'no-such-member') return true;
+    control.progress.warn(`${cluster} could not be told that ${member} has left: ${error.message}`);
+    return false;
+  }
+}
