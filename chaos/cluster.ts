@@ -13,7 +13,7 @@ import type {
 } from '../src/model/api.ts';
 import { readIdentity } from '../src/agent/identity/files.ts';
 import { RpcClient } from '../src/agent/rpc/client.ts';
-import { placeOf } from '../src/members/postgres/place.ts';
+import { placeOf } from '../src/members/place.ts';
 import { adminDir } from '../src/system/home.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { BIN } from '../test/support/built.ts';

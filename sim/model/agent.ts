@@ -10,9 +10,9 @@ import { Reporter, type ReportRequest } from '../../src/agent/status/reporter.ts
 import type { Engine } from '../../src/engine/find.ts';
 import type { Step as LoggerStep } from '../../src/members/logger/next-step.ts';
 import { LoggerRunner } from '../../src/members/logger/runner.ts';
-import type { MemberEnvironment, Orders } from '../../src/members/postgres/member.ts';
+import type { MemberEnvironment, Orders } from '../../src/members/base.ts';
 import type { Step as MemberStep } from '../../src/members/postgres/next-step.ts';
-import { placeOf } from '../../src/members/postgres/place.ts';
+import { placeOf } from '../../src/members/place.ts';
 import { MemberRunner } from '../../src/members/postgres/runner.ts';
 import type { ClusterDocument } from '../../src/model/api.ts';
 import type { Goal, GroupRecord, MemberRecord, OperateRequest } from '../../src/model/record.ts';
@@ -318,8 +318,8 @@ export class ModelAgent {
       world.trace(() => `${name}: ${Object.values(step).join(' ')} (${goal.kind}, term ${term})`);
       world.hazard(this.process, name, step);
     };
-    if (!world.rules.removeOnce)
-      Object.defineProperty(runner.member, 'removed', { get: () => false, set() {} });
+    if (!world.rules.removeOnce && runner instanceof MemberRunner)
+      Object.defineProperty(runner.member.memory, 'removed', { value: false });
     const life = this.#newLife();
     this.runners.set(name, runner);
     this.#lives.set(name, life);

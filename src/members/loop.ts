@@ -6,28 +6,17 @@
 import { toReport, type ErrorReport } from '../system/errors.ts';
 import type { Clock } from '../system/clock.ts';
 import { Bell, sleep, type Lifecycle } from '../system/lifecycle.ts';
-import type { EventDraft } from '../system/event.ts';
-import type { Log } from '../system/log.ts';
 import { same } from '../system/same.ts';
 import type { MemberReport } from '../model/report.ts';
 import { isNews } from '../decide/group/report-filter.ts';
-import type { Orders } from './postgres/member.ts';
-import type { Place } from './postgres/place.ts';
+import type { SecretsDocument } from '../model/spec.ts';
+import type { MemberBase, MemberEnvironment, Orders } from './base.ts';
 
 /** There is no step to take: the goal is reached (`reached`), or the member has to wait. */
 export interface Rest {
   do: 'nothing';
   reached: boolean;
   error?: ErrorReport;
-}
-
-/** What the loop needs of the member that it runs. */
-interface Controlled<F> {
-  readonly place: Place;
-  readonly environment: { readonly log: Log };
-  orders: Orders;
-  facts(): Promise<F>;
-  tell(event: EventDraft): void;
 }
 
 /**
@@ -57,7 +46,7 @@ const otherGoal = (before: Orders, after: Orders): boolean =>
 
 /** `F` are the facts about the member, `S` the steps that change something. */
 export abstract class MemberLoop<F, S extends { do: string }> {
-  abstract readonly member: Controlled<F>;
+  abstract readonly member: MemberBase<Pick<MemberEnvironment, 'secrets' | 'log' | 'tell'>>;
   protected facts: F | null = null;
   /**
    * The orders that were in force when `facts` and `step` were determined. A report must not
@@ -84,6 +73,8 @@ export abstract class MemberLoop<F, S extends { do: string }> {
   abstract report(): MemberReport;
   /** The last facts if they are enough for the first step under new orders; otherwise null. */
   protected knownFacts?(orders: Orders): F | null;
+  /** Takes charge of a process that runs already, and gathers the facts. */
+  protected abstract examine(): Promise<F>;
   protected abstract decide(orders: Orders, facts: F): S | Rest;
   /** @param signal aborts when newer orders, or the agent's shutdown, make the step pointless */
   protected abstract take(step: S, signal: AbortSignal): Promise<void>;
@@ -102,13 +93,20 @@ export abstract class MemberLoop<F, S extends { do: string }> {
   obey(orders: Orders): void {
     const before = this.member.orders;
     if (same(before, orders)) return;
-    this.member.orders = orders;
+    this.member.obey(orders);
     if (otherGoal(before, orders)) {
       this.failures = 0;
       this.error = null;
       this.arrived();
       this.breakOff();
     }
+    this.look();
+  }
+
+  /** Gives the member the current passwords. */
+  useSecrets(secrets: SecretsDocument): void {
+    if (this.member.environment.secrets === secrets) return;
+    this.member.useSecrets(secrets);
     this.look();
   }
 
@@ -179,7 +177,7 @@ export abstract class MemberLoop<F, S extends { do: string }> {
     try {
       const { orders } = member;
       const known = this.knownFacts?.(orders) ?? null;
-      const facts = known ?? (await member.facts());
+      const facts = known ?? (await this.examine());
       // There are newer orders, or the loop is being stopped: begin no step.
       if (member.orders !== orders || signal.aborted) return 0;
       this.facts = facts;

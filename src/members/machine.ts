@@ -43,7 +43,7 @@ import {
 } from './logger/process.ts';
 import { SqlClient, type PostgresClient } from './postgres/client.ts';
 import { writeCredentials } from './postgres/credentials.ts';
-import type { Place } from './postgres/place.ts';
+import type { Place } from './place.ts';
 import { promiseFile, readPromise, savePromise, type PromiseFile } from './postgres/promises.ts';
 import {
   changeRestored,

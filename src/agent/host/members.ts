@@ -14,12 +14,12 @@ import { MACHINE } from '../../members/machine.ts';
 import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/record.ts';
 import type { MemberReport, DrillCheck, DrillResult, ClusterRef } from '../../model/report.ts';
 import type { ClusterSpec, GroupSpec, Role } from '../../model/spec.ts';
-import type { MemberTls } from '../../members/postgres/credentials.ts';
-import type { Orders } from '../../members/postgres/member.ts';
+import type { MemberTls } from '../../members/base.ts';
+import type { Orders } from '../../members/base.ts';
 import { clearDrill, drill } from '../../members/postgres/drill.ts';
 import { detachmentFrom } from '../../members/postgres/detachment.ts';
 import { detach } from '../../members/postgres/steps/detach.ts';
-import { placeOf, type Place } from '../../members/postgres/place.ts';
+import { placeOf, type Place } from '../../members/place.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import type { LocalMember } from '../../members/postgres/views/feed.ts';
 import { volumeMemberDir } from '../../system/home.ts';
@@ -109,7 +109,7 @@ export class HostMembers {
    */
   dataFolders(): LocalMember[] {
     return [...this.#running.values()]
-      .filter(({ postgres }) => postgres !== null && postgres.postmaster !== null)
+      .filter(({ postgres }) => postgres !== null && postgres.server.postmaster !== null)
       .map(({ place }) => ({ group: place.group, member: place.member, dataDir: place.dataDir }));
   }
 
@@ -319,11 +319,9 @@ export class HostMembers {
   }
 
   /** Passes changed passwords to the runner. They change when a host is removed. */
-  #tellSecrets({ environment, runner }: Running): void {
+  #tellSecrets({ runner }: Running): void {
     const { secrets } = this.#options.view;
-    if (environment === null || secrets === null || environment.secrets === secrets) return;
-    environment.secrets = secrets;
-    runner.look();
+    if (secrets !== null) runner.useSecrets?.(secrets);
   }
 
   #tlsOf(group: GroupSpec, address: string, major: number): MemberTls {

@@ -2,9 +2,10 @@
  * How a host runs a member of each role. A new role needs one more row in ROLES. A process that
  * serves a group without being a member belongs in services.ts.
  */
-import type { Member, MemberEnvironment, Orders } from '../../members/postgres/member.ts';
+import type { MemberEnvironment, Orders } from '../../members/base.ts';
+import type { Member } from '../../members/postgres/member.ts';
 import { DetachedRunner } from '../../members/postgres/detached-runner.ts';
-import type { Place } from '../../members/postgres/place.ts';
+import type { Place } from '../../members/place.ts';
 import { MemberRunner } from '../../members/postgres/runner.ts';
 import { LoggerRunner } from '../../members/logger/runner.ts';
 import type { WalPosition } from '../../model/record.ts';
@@ -17,6 +18,8 @@ import { holdWal, rehearsePromise, releaseArchived, showViews, type Upkeep } fro
 interface Runner {
   start(life: Lifecycle): void;
   obey(orders: Orders): void;
+  /** Omitted if the runner uses no passwords. */
+  useSecrets?(secrets: SecretsDocument): void;
   /** Wakes the runner after an external change that may affect its next step. */
   look(): void;
   halt(): Promise<void>;
@@ -38,8 +41,6 @@ export interface HostedMember {
   upkeep: Upkeep;
   /** The member's PostgreSQL server; null for other roles. */
   postgres: Member | null;
-  /** The passwords that the runner uses; they can be replaced. Null if it uses none. */
-  environment: { secrets: SecretsDocument } | null;
   /** The cluster to which the member's data belong since it was detached; otherwise null. */
   owner: ClusterRef | null;
 }
@@ -58,7 +59,6 @@ const runPostgres: Run = ({ place, environment, orders, onReport, archived }) =>
       await rehearse();
     },
     postgres: runner.member,
-    environment: runner.member.environment,
     owner: null,
   };
 };
@@ -66,7 +66,7 @@ const runPostgres: Run = ({ place, environment, orders, onReport, archived }) =>
 const runLogger: Run = ({ place, environment, orders, onReport }) => {
   const runner = new LoggerRunner(place, environment, orders, onReport);
   const upkeep = holdWal(runner);
-  return { runner, upkeep, postgres: null, environment: runner.member.environment, owner: null };
+  return { runner, upkeep, postgres: null, owner: null };
 };
 
 export const ROLES: Readonly<Record<Role, Run>> = {
@@ -84,6 +84,5 @@ export const runDetached = (
   runner: new DetachedRunner(place, owner, orders, onReport),
   upkeep: async () => undefined,
   postgres: null,
-  environment: null,
   owner,
 });

@@ -27,7 +27,7 @@ export function showViews({ member }: MemberRunner): Upkeep {
   return async () => {
     if (member.orders.goal.kind !== 'primary' || member.observation?.inRecovery !== false) return;
     const connect = (name: string): Sql =>
-      name === 'postgres' ? lent(member.sql()) : member.connectToSelf(name);
+      name === 'postgres' ? lent(member.sql()) : member.connections.toSelf(name);
     for (const { database, error } of await installViews(connect, known, member.orders.spec)) {
       if (told.has(database)) continue;
       told.add(database);

@@ -5,13 +5,12 @@
  */
 import { join } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
-import type { EventDraft } from '../../system/event.ts';
 import type { LoggerClient } from '../../wal/logger/client.ts';
 import type { LoggerStatus } from '../../wal/logger/logger.ts';
 import type { LoggerFile } from '../../wal/logger/main.ts';
-import type { MemberEnvironment, Orders } from '../postgres/member.ts';
-import { holdingOf, type Place } from '../postgres/place.ts';
-import { asides, dropAside, removeFolders, setAside } from '../postgres/steps/clear.ts';
+import { MemberBase, type MemberEnvironment, type Orders } from '../base.ts';
+import { holdingOf, type Place } from '../place.ts';
+import { asides, dropAside, removeFolders, setAside } from '../clear.ts';
 import type { MemberReport } from '../../model/report.ts';
 import type { Facts, Step } from './next-step.ts';
 import type { LoggerProcess } from './process.ts';
@@ -34,10 +33,7 @@ export type LoggerRequests = Pick<
   'status' | 'holds' | 'configure' | 'follow' | 'promise'
 >;
 
-export class LoggerMember {
-  readonly place: Place;
-  readonly environment: LoggerEnvironment;
-  orders: Orders;
+export class LoggerMember extends MemberBase<LoggerEnvironment> {
   process: LoggerProcess | null = null;
   status: LoggerStatus | null = null;
   promised: MemberReport['promised'] = null;
@@ -63,15 +59,9 @@ export class LoggerMember {
   #told: string | null = null;
 
   constructor(place: Place, environment: LoggerEnvironment, orders: Orders) {
-    this.place = place;
-    this.environment = environment;
-    this.orders = orders;
+    super(place, environment, orders);
     this.#client = environment.machine.connectLogger(this.#control);
     this.#quick = environment.machine.connectLogger(this.#control, STATUS_MS);
-  }
-
-  tell(event: EventDraft): void {
-    this.environment.tell({ group: this.place.group, member: this.place.member, ...event });
   }
 
   get #control(): string {
@@ -93,7 +83,7 @@ export class LoggerMember {
     this.#watch(found);
   }
 
-  async facts(): Promise<Facts> {
+  async examine(): Promise<Facts> {
     const { place, orders } = this;
     const { account, machine } = this.environment;
     await this.adopt();

@@ -1,8 +1,8 @@
 /** The report about a logger. Pure. */
 import type { ErrorReport } from '../../system/errors.ts';
 import type { LoggerStatus } from '../../wal/logger/logger.ts';
-import type { Orders } from '../postgres/member.ts';
-import type { Place } from '../postgres/place.ts';
+import type { Orders } from '../base.ts';
+import type { Place } from '../place.ts';
 import type { MemberReport, MemberState } from '../../model/report.ts';
 import type { Facts, Step } from './next-step.ts';
 import { followerOf } from '../postgres/report.ts';

@@ -1,8 +1,8 @@
 /** The loop of a logger, a member that stores only WAL. */
 import { inStep, sleep } from '../../system/lifecycle.ts';
 import { backOff, MemberLoop, UNREACHED_MS, type Rest } from '../loop.ts';
-import type { Orders } from '../postgres/member.ts';
-import type { Place } from '../postgres/place.ts';
+import type { Orders } from '../base.ts';
+import type { Place } from '../place.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { LoggerMember, type LoggerEnvironment } from './member.ts';
 import { nextStep, type Facts, type Step } from './next-step.ts';
@@ -68,6 +68,10 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
       error: this.error,
       failures: this.failures,
     });
+  }
+
+  protected examine(): Promise<Facts> {
+    return this.member.examine();
   }
 
   protected decide(orders: Orders, facts: Facts): Step {

@@ -8,7 +8,7 @@ import type { LoggerFile } from '../../wal/logger/main.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import type { Account, LoggerSettings } from '../../model/spec.ts';
-import type { MemberTls } from '../postgres/credentials.ts';
+import type { MemberTls } from '../base.ts';
 
 /** Maximum interval between keepalive messages to a follower. */
 const KEEPALIVE_MS = 2_000;

@@ -8,21 +8,8 @@ import { join } from 'node:path';
 import { nodeCertificate } from '../../engine/node-certificate.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
 import type { OsUser } from '../../system/os-user.ts';
-import type { RemoteTls } from '../../wire/remote-tls.ts';
 import type { CredentialFiles } from './configuration.ts';
 import type { Member } from './member.ts';
-
-/** Certificates and keys for the member's connections to and from other machines, in PEM format. */
-export interface MemberTls {
-  /** The certificate authorities of the servers that this member follows. */
-  ca: string;
-  /** What clients require of the group's servers; undefined if those do not use TLS. */
-  remote: RemoteTls | undefined;
-  /** The certificate and key of this member's server; null if pgorbit has issued none for it. */
-  server: { cert: string; key: string } | null;
-  /** Whether the member's server refuses connections from other machines without TLS. */
-  required: boolean;
-}
 
 /** @param home the path of the member's home folder, as seen by the process that reads the files */
 export const credentialFiles = (home: string): CredentialFiles => ({

@@ -154,7 +154,7 @@ async function copyAside(member: Member, signal: AbortSignal): Promise<DrillResu
   const { volume } = environment;
   const dir = folderOf(member);
   const data = openDataDirectory(environment.account, join(dir, 'data'));
-  const marker = member.marker(0, 0);
+  const marker = member.folder.marker(0, 0);
   let how: DrillResult['how'];
   let label: string | null = null;
   if (volume.atomicClone) {
@@ -203,7 +203,7 @@ async function copyAside(member: Member, signal: AbortSignal): Promise<DrillResu
  * @returns the contents of backup_label, which must be written into the copy only
  */
 async function underBackup(member: Member, work: () => Promise<void>): Promise<string> {
-  const session = member.connectToSelf();
+  const session = member.connections.toSelf();
   try {
     await session.query("select pg_backup_start('pgorbit drill', fast => true)", [], {
       timeoutMs: CHECKPOINT_MS,

@@ -27,7 +27,7 @@ export function mustStop(member: Member): boolean {
   const { goal, leaves } = member.orders;
   return (
     member.observation?.inRecovery === false &&
-    !member.stopping &&
+    !member.server.stopping &&
     goal.kind !== 'create' &&
     leaves !== true &&
     !mayKeepWriting(member)

@@ -3,11 +3,14 @@ import { mkdir } from 'node:fs/promises';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { silentLog } from '../../system/log.ts';
 import { MACHINE, type Machine } from '../machine.ts';
-import { Member, type MemberEnvironment } from './member.ts';
-import type { Place } from './place.ts';
+import type { MemberEnvironment } from '../base.ts';
+import { Member } from './member.ts';
+import type { Place } from '../place.ts';
 import { temporaryFolder } from '../../system/testing/fixtures.ts';
 import { createData, GOAL, ordersFor, placeOn } from '../testing/build.ts';
 import { markerOf } from '../../volume/testing/marker.ts';
+import { examine } from './examine.ts';
+import { startServer } from './steps/start.ts';
 import { takeOver } from './steps/take-over.ts';
 
 let place: Place;
@@ -51,9 +54,12 @@ it('reports no process for a server that exits while the agent queries it', asyn
     { ...environment, machine },
     ordersFor('n2', { kind: 'remove' }),
   );
-  expect(await member.facts()).toMatchObject({ process: 'none' });
+  expect(await examine(member)).toMatchObject({ process: 'none' });
   expect(fence).toHaveBeenCalled();
-  expect(member.pid, 'the member counts as running until its processes have ended').toBeNull();
+  expect(
+    member.server.pid,
+    'the member counts as running until its processes have ended',
+  ).toBeNull();
 });
 
 it('does not start a replica whose data were declared outdated during the start', async () => {
@@ -62,11 +68,11 @@ it('does not start a replica whose data were declared outdated during the start'
   const machine = { ...MACHINE, startPostgres, openCgroup: async () => null };
   const member = new Member(place, { ...environment, machine }, ordersFor('n2', GOAL.follow));
   vi.spyOn(member.data, 'forgetReserved').mockResolvedValue();
-  vi.spyOn(member, 'writeConfiguration').mockImplementation(async () => {
-    member.orders = { ...member.orders, record: { ...member.orders.record, incarnation: 2 } };
+  vi.spyOn(member.configurator, 'write').mockImplementation(async () => {
+    member.obey({ ...member.orders, record: { ...member.orders.record, incarnation: 2 } });
     return '';
   });
-  await expect(member.start('standby')).rejects.toThrow('it needs new data');
+  await expect(startServer(member, 'standby')).rejects.toThrow('it needs new data');
   expect(startPostgres).not.toHaveBeenCalled();
 });
 
@@ -99,8 +105,8 @@ it.each([
     data: { newestTimeline: async () => timeline },
     now: () => 0,
     nowDoing: () => undefined,
-    reload: async () => undefined,
-    facts: async () => ({}),
+    configurator: { reload: async () => undefined },
+    observer: { observe: async () => undefined },
     // Because the server is not in recovery, the take-over returns before the promotion.
     sql: () => ({
       resumeReplay() {},
@@ -116,29 +122,29 @@ it.each([
 
 it('needs a new checkpoint after a switchover was cancelled', async () => {
   const member = new Member(place, environment, ordersFor('n2', GOAL.checkpoint));
-  member.checkpointedFor = member.checkpointKey();
-  expect(await member.facts()).toMatchObject({ checkpointed: true });
-  member.orders = ordersFor('n2', GOAL.primary);
-  expect(await member.facts()).toMatchObject({ checkpointed: false });
+  member.memory.noteCheckpoint();
+  expect(await examine(member)).toMatchObject({ checkpointed: true });
+  member.obey(ordersFor('n2', GOAL.primary));
+  expect(await examine(member)).toMatchObject({ checkpointed: false });
 });
 
 describe('a member that is being removed', () => {
   it('ignores data that a new member of the same name creates after the removal', async () => {
     const member = new Member(place, environment, ordersFor('n2', { kind: 'remove' }));
-    expect(await member.facts()).toMatchObject({ data: null, debris: false, aside: false });
+    expect(await examine(member)).toMatchObject({ data: null, debris: false, aside: false });
     await createData(place);
-    expect(await member.facts()).toMatchObject({ data: null, debris: false, aside: false });
-    member.orders = ordersFor('n2', GOAL.follow);
-    expect(await member.facts()).toMatchObject({ data: { incarnation: 1 } });
+    expect(await examine(member)).toMatchObject({ data: null, debris: false, aside: false });
+    member.obey(ordersFor('n2', GOAL.follow));
+    expect(await examine(member)).toMatchObject({ data: { incarnation: 1 } });
     // Having had orders for the new member, the agent applies a further removal to the new data.
-    member.orders = ordersFor('n2', { kind: 'remove' });
-    expect(await member.facts()).toMatchObject({ data: { incarnation: 1 } });
+    member.obey(ordersFor('n2', { kind: 'remove' }));
+    expect(await examine(member)).toMatchObject({ data: { incarnation: 1 } });
   });
 
   it('still reports data that were set aside', async () => {
     await mkdir(`${place.dir}.aside-1`, { recursive: true });
     const member = new Member(place, environment, ordersFor('n2', { kind: 'remove' }));
-    expect(await member.facts()).toMatchObject({ data: null, aside: true });
-    expect(await member.facts()).toMatchObject({ data: null, aside: true });
+    expect(await examine(member)).toMatchObject({ data: null, aside: true });
+    expect(await examine(member)).toMatchObject({ data: null, aside: true });
   });
 });

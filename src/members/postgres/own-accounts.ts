@@ -20,13 +20,22 @@ export class OwnAccounts {
   readonly #clock: Clock;
   /** The secrets that the accounts were last found to match. */
   #setFor: SecretsDocument | null = null;
-  /** Why the running server refuses the agent's login. */
-  refusal: ErrorReport | null = null;
+  #refusal: ErrorReport | null = null;
   #lookedAt = -Infinity;
   #triedAt = -Infinity;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+  }
+
+  /** Why the running server refuses the agent's login. */
+  get refusal(): ErrorReport | null {
+    return this.#refusal;
+  }
+
+  /** Called when the server has answered the agent. */
+  admitted(): void {
+    this.#refusal = null;
   }
 
   areSetFor(secrets: SecretsDocument): boolean {
@@ -77,7 +86,7 @@ export class OwnAccounts {
         await sql.close();
       }
     }
-    this.refusal = {
+    this.#refusal = {
       code: 'permission',
       message: `the server does not let pgorbit in: ${error.message}`,
       hint: `as a superuser, give ${superuser.user} the password that \`pgorbit uri\` shows; pgorbit then restores its own accounts`,

@@ -9,11 +9,12 @@ import type { Member } from './member.ts';
 import type { Step } from './next-step.ts';
 import { attach, type AttachTimes } from './steps/attach.ts';
 import { attachByCopy } from './steps/attach-copy.ts';
-import { removeFolders, setAside } from './steps/clear.ts';
+import { removeFolders, setAside } from '../clear.ts';
 import { createSystem } from './steps/create.ts';
 import { awaitStatements } from './steps/drain.ts';
 import { rewindMember } from './steps/rewind.ts';
 import { start } from './steps/start.ts';
+import { stopServer } from './steps/stop.ts';
 import { takeOverElected } from './steps/take-over-elected.ts';
 import { takeOver } from './steps/take-over.ts';
 import { installViews } from './views/install.ts';
@@ -42,7 +43,7 @@ export async function perform(
     case 'set-up-accounts':
       for (const { role, settings } of withSettings(
         environment.secrets,
-        member.settings.value?.sessionSettings ?? [],
+        member.observer.settings.value?.sessionSettings ?? [],
       ))
         member.tell({
           level: 'warning',
@@ -52,9 +53,12 @@ export async function perform(
       await member.sql().setUpAccounts(environment.secrets);
       // Coordinators need their SQL objects at once. agent/host/upkeep.ts retries and reports failures.
       if (orders.goal.kind === 'create' && (orders.spec.sharding || orders.spec.isDatanode))
-        await installViews((database) => member.connectToSelf(database), new Set(), orders.spec);
-      // Make the next round read the settings again.
-      member.settings.value = null;
+        await installViews(
+          (database) => member.connections.toSelf(database),
+          new Set(),
+          orders.spec,
+        );
+      member.observer.settings.forget();
       return null;
     case 'attach': {
       if (orders.goal.kind !== 'follow')
@@ -91,7 +95,7 @@ export async function perform(
       if (step.astray) await noteAstray(member);
       const why = step.mode === 'immediate' && mustStop(member) ? whyNoWrites(member) : null;
       // An adopted server's exit is noticed with a delay. Wait for it, or the step would repeat.
-      if (await member.stop(step.mode, signal)) await member.postmaster?.exited;
+      if (await stopServer(member, step.mode, signal)) await member.server.postmaster?.exited;
       // Write the event last, so that a slow disk can't delay the shutdown.
       if (why !== null)
         member.tell({
@@ -103,13 +107,13 @@ export async function perform(
     }
     case 'configure':
       await holdAtLogger(member);
-      await member.reload();
+      await member.configurator.reload();
       return null;
     case 'sync-slots':
       await member.sql().syncSlots('slots' in orders.goal ? (orders.goal.slots ?? []) : []);
       return null;
     case 'mark-term':
-      await member.markTerm(orders.term);
+      await member.folder.markTerm(orders.term);
       return null;
     case 'checkpoint':
       if (orders.spec.router != null && member.observation?.inRecovery === false) {
@@ -119,7 +123,7 @@ export async function perform(
       }
       member.nowDoing('checkpoint');
       await member.sql().checkpoint();
-      member.checkpointedFor = member.checkpointKey();
+      member.memory.noteCheckpoint();
       return null;
     case 'take-over': {
       if (orders.goal.kind !== 'promote')
@@ -142,11 +146,11 @@ export async function perform(
     }
     case 'remove':
       member.nowDoing('removing its files');
-      if (member.postmaster !== null)
+      if (member.server.postmaster !== null)
         throw new PgorbitError('internal', `${member.place.member} still runs: its files stay`);
       await removeFolders(member.place, environment);
       await environment.machine.removeHome(member.place);
-      member.removed = true;
+      member.memory.noteRemoval();
       return null;
   }
 }

@@ -5,20 +5,22 @@ import { inStep } from '../../system/lifecycle.ts';
 import type { Goal } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { MemberLoop, UNREACHED_MS, type Rest } from '../loop.ts';
-import { Member, type MemberEnvironment, type Orders } from './member.ts';
-import { dataProven, nextStep, type Facts, type Step } from './next-step.ts';
+import type { MemberEnvironment, Orders } from '../base.ts';
+import { Member } from './member.ts';
+import { examine, type Examined } from './examine.ts';
+import { dataProven, nextStep, type Step } from './next-step.ts';
 import { perform, type Attached } from './perform.ts';
 import { Reach } from './reach.ts';
 import { reportOf } from './report.ts';
-import type { Place } from './place.ts';
+import type { Place } from '../place.ts';
 import { IDLE_MS, restAsFollower, restAsPrimary } from './rest.ts';
-import { dropAside } from './steps/clear.ts';
+import { dropAside } from '../clear.ts';
 import { promise } from './steps/promise.ts';
+import { stopServer } from './steps/stop.ts';
 
-type Looked = Facts & { systemIdentifier: string | null };
 type Doing = Exclude<Step, { do: 'nothing' }>;
 
-export class MemberRunner extends MemberLoop<Looked, Doing> {
+export class MemberRunner extends MemberLoop<Examined, Doing> {
   readonly member: Member;
   #attached: Attached | null = null;
   /**
@@ -50,8 +52,8 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
   async halt(): Promise<void> {
     this.halted = true;
     this.breakOff();
-    await this.member.adopt();
-    await this.member.stop('fast');
+    await this.member.server.adopt();
+    await stopServer(this.member, 'fast');
   }
 
   report(): MemberReport {
@@ -61,23 +63,20 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
       orders: this.seenUnder ?? member.orders,
       facts: this.facts,
       observation: member.observation,
-      pid: member.pid,
-      crashed: member.crashed,
+      pid: member.server.pid,
+      crashed: member.server.crashed,
       step: this.step,
-      doing: member.step,
+      doing: member.doing,
       error:
         this.error ??
         (member.orders.goal.kind === 'primary'
-          ? (member.accounts.refusal ?? member.unanswered)
+          ? (member.accounts.refusal ?? member.observer.unanswered)
           : null),
       failures: this.failures,
       systemIdentifier: this.facts?.systemIdentifier ?? member.orders.systemIdentifier,
-      pendingRestart: member.settings.value?.pendingRestart ?? [],
-      problems: member.problems.present,
-      history:
-        member.history !== null && member.history.timeline === member.observation?.timeline
-          ? member.history.begins
-          : null,
+      pendingRestart: member.observer.settings.value?.pendingRestart ?? [],
+      problems: member.observer.problems.present,
+      history: member.observer.history,
     });
   }
 
@@ -87,7 +86,7 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
    * a switchover, from following to its promotion. It is safe because both steps ask the server
    * whether it is still a standby, and the promotion checks the lease.
    */
-  protected override knownFacts({ goal, term }: Orders): Looked | null {
+  protected override knownFacts({ goal, term }: Orders): Examined | null {
     const { facts, member } = this;
     if (facts?.inRecovery !== true || !facts.current || member.observation?.inRecovery !== true)
       return null;
@@ -98,7 +97,11 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
     return elected || (followed && (goal.kind === 'promise' || switchover)) ? facts : null;
   }
 
-  protected decide(orders: Orders, facts: Looked): Step {
+  protected examine(): Promise<Examined> {
+    return examine(this.member);
+  }
+
+  protected decide(orders: Orders, facts: Examined): Step {
     return nextStep({ goal: orders.goal, member: orders.record, term: orders.term, facts });
   }
 
@@ -107,14 +110,14 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
       if (step.do === 'promise') await this.#promise(signal);
       else this.#attached = (await perform(this.member, step, signal)) ?? this.#attached;
     } finally {
-      this.member.step = null;
+      this.member.nowDoing(null, { publish: false });
     }
   }
 
   /** Promises the term and updates the facts directly, so that the promise is reported at once. */
   async #promise(signal: AbortSignal): Promise<void> {
     const { term } = this.member.orders;
-    this.member.step = 'promising';
+    this.member.nowDoing('promising', { publish: false });
     await promise(this.member, term, signal, (position) => {
       if (this.facts === null) return;
       this.facts = { ...this.facts, promisedTerm: term, promised: { term, ...position } };
@@ -124,7 +127,7 @@ export class MemberRunner extends MemberLoop<Looked, Doing> {
 
   protected async rest(step: Rest): Promise<number> {
     const { member } = this;
-    member.step = null;
+    member.nowDoing(null, { publish: false });
     if (!step.reached) {
       if (step.error !== undefined) this.complain(step.error);
       return step.error === undefined ? this.pause() : IDLE_MS;

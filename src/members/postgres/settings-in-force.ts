@@ -19,8 +19,9 @@ interface Environment {
 }
 
 export class SettingsInForce {
-  /** Null until the running server has been asked. */
-  value: InForce | null = null;
+  #value: InForce | null = null;
+  /** The settings that were read last, until storeFormer() has stored them. */
+  #unstored: InForce | null = null;
   readonly #environment: Environment;
   readonly #homeDir: string;
   /** When the settings were read last, and `loadedAt` (see Observation) at that time. */
@@ -34,6 +35,16 @@ export class SettingsInForce {
   constructor(environment: Environment, homeDir: string) {
     this.#environment = environment;
     this.#homeDir = homeDir;
+  }
+
+  /** Null until the running server has been asked. */
+  get value(): InForce | null {
+    return this.#value;
+  }
+
+  /** Makes the next round read the settings again. */
+  forget(): void {
+    this.#value = null;
   }
 
   /** Reads the settings if they are unknown, were reloaded, or were last read EVERY_MS ago. */
@@ -50,9 +61,9 @@ export class SettingsInForce {
   ): Promise<void> {
     const { machine, log } = this.#environment;
     try {
-      this.value = await sql.settingsInForce(superuser);
+      this.#value = await sql.settingsInForce(superuser);
       this.#read = { at: machine.clock.now(), loadedAt };
-      await this.#rememberFormer(this.value);
+      this.#unstored = this.#value;
     } catch (error) {
       // This does not make the member count as down. The next round reads the settings again.
       log.warn({ err: error }, 'the settings in force could not be read');
@@ -63,12 +74,19 @@ export class SettingsInForce {
    * Stores the current values of the settings that wait for a restart. If the server does not start
    * with the new ones, it is started with the stored ones.
    */
-  async #rememberFormer(inForce: InForce): Promise<void> {
-    const { machine } = this.#environment;
-    const runtime = await machine.readRuntime(this.#homeDir);
-    const former = { ...runtime.refused?.settings, ...inForce.former };
-    if (!same(former, runtime.former ?? {}))
-      await machine.writeRuntime(this.#homeDir, { ...runtime, former });
+  async storeFormer(): Promise<void> {
+    const { machine, log } = this.#environment;
+    const inForce = this.#unstored;
+    this.#unstored = null;
+    if (inForce === null) return;
+    try {
+      const runtime = await machine.readRuntime(this.#homeDir);
+      const former = { ...runtime.refused?.settings, ...inForce.former };
+      if (!same(former, runtime.former ?? {}))
+        await machine.writeRuntime(this.#homeDir, { ...runtime, former });
+    } catch (error) {
+      log.warn({ err: error }, 'the former settings could not be stored');
+    }
   }
 
   /** Called after the agent has written the configuration and had the server reload it. */

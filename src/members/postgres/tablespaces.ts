@@ -7,11 +7,11 @@ import type { Member } from './member.ts';
  * @returns whether a missing tablespace folder caused the exit
  */
 export async function placeTablespaces(member: Member): Promise<boolean> {
-  if (!member.endedInRecovery) return false;
+  if (!member.server.endedInRecovery) return false;
   const { machine } = member.environment;
   const { logFile, homeDir, member: name } = member.place;
   const edits = await member.data.placeTablespaces(await machine.readTail(logFile));
-  member.endedInRecovery = false;
+  member.server.noteEndHandled();
   if (edits === null) return false;
   await machine.changeRestored(homeDir, edits);
   member.tell({

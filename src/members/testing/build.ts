@@ -5,9 +5,9 @@ import { memberRecord, specOf } from '../../decide/group/testing/build.ts';
 import type { Goal } from '../../model/record.ts';
 import { writeMarker } from '../../volume/marker.ts';
 import { markerOf } from '../../volume/testing/marker.ts';
-import type { Orders } from '../postgres/member.ts';
+import type { Orders } from '../base.ts';
 import type { Facts } from '../postgres/next-step.ts';
-import { placeOf, type Place } from '../postgres/place.ts';
+import { placeOf, type Place } from '../place.ts';
 
 /** One goal of each kind. */
 export const GOAL = {

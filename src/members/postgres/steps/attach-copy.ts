@@ -19,11 +19,11 @@ export async function attachByCopy(
   const remoteTls = member.orders.tls?.remote;
   const { upstream, slot, name } = order.goal;
   const source = order.goal.base ?? upstream;
-  await member.prepareHome();
+  await member.folder.prepareHome();
   if (order.goal.makesSlot === true)
     await machine.makeLoggerSlot(upstream, slot, environment.secrets.replication, remoteTls);
   else await makeSlotOn(member, upstream, slot);
-  await volume.createMember(place.dir, member.marker(0, order.term));
+  await volume.createMember(place.dir, member.folder.marker(0, order.term));
   member.nowDoing(`waiting for a ${order.checkpoint} checkpoint of ${source.member}`);
   const { user, password } = environment.secrets.replication;
   // The last restartpoint of another member may be older than the slot at the upstream, so the
@@ -50,13 +50,13 @@ export async function attachByCopy(
     signal,
   );
   await machine.closeRestore(place.homeDir);
-  await member.becomeStandby();
-  await member.writeMarker(order.incarnation, order.term);
+  await member.configurator.becomeStandby();
+  await member.folder.writeMarker(order.incarnation, order.term);
   return { checkpoint: durations.checkpoint, clone: durations.copy + durations.sync };
 }
 
 async function makeSlotOn(member: Member, upstream: Endpoint, slot: string): Promise<void> {
-  const session = member.connect(upstream);
+  const session = member.connections.to(upstream);
   try {
     await session.makeSlot(slot);
   } finally {

@@ -47,9 +47,9 @@ export async function attach(
       },
     );
   }
-  await member.prepareHome();
+  await member.folder.prepareHome();
   const source = place.dirOf(order.goal.upstream.member);
-  const upstream = member.connect(order.goal.upstream);
+  const upstream = member.connections.to(order.goal.upstream);
   const started = member.now();
   try {
     await upstream.makeSlot(order.goal.slot);
@@ -63,7 +63,7 @@ export async function attach(
       member.nowDoing(`cloning ${order.goal.upstream.member}`);
       const { notes, tablespaces } = await volume.cloneMember(source, place.dir, {
         signal,
-        marker: member.marker(0, order.term),
+        marker: member.folder.marker(0, order.term),
       });
       if (atomic && tablespaces.length > 0)
         throw new PgorbitError(
@@ -88,7 +88,7 @@ export async function attach(
       if (atomic) label = null;
     }
     await makeStandby(member, label);
-    await member.writeMarker(order.incarnation, order.term);
+    await member.folder.writeMarker(order.incarnation, order.term);
     return { checkpoint: member.now() - started - duration, clone: duration };
   } finally {
     await upstream.close();
@@ -127,5 +127,5 @@ async function underBackup(
 async function makeStandby(member: Member, label: string | null): Promise<void> {
   await member.data.finishClone(label);
   await member.environment.machine.closeRestore(member.place.homeDir);
-  await member.becomeStandby();
+  await member.configurator.becomeStandby();
 }

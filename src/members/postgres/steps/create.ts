@@ -13,23 +13,26 @@ export async function createSystem(
 ): Promise<void> {
   const { place, environment } = member;
   const { machine, volume } = environment;
-  const holding = await member.holding();
+  const holding = await member.folder.holding();
   if (holding.kind === 'data' && holding.marker.incarnation > 0)
     throw new PgorbitError('unsafe', `${place.dir} holds a database system already`);
   member.nowDoing('initdb');
   await volume.removeMember(place.dir);
-  await volume.createMember(place.dir, member.marker(0, 0));
+  await volume.createMember(place.dir, member.folder.marker(0, 0));
   await volume.makeData(place.dir);
   if (member.orders.origin !== undefined) {
     await copyGtm(member, signal);
-    return member.writeMarker(incarnation, 0);
+    return member.folder.writeMarker(incarnation, 0);
   }
   const systemIdentifier = await member.data.initdb({
     engine: member.orders.engine,
     superuser: environment.secrets.agent.user,
     password: environment.secrets.agent.password,
   });
-  await machine.writeMarker(place.dir, { ...member.marker(incarnation, 0), systemIdentifier });
+  await machine.writeMarker(place.dir, {
+    ...member.folder.marker(incarnation, 0),
+    systemIdentifier,
+  });
 }
 
 /**

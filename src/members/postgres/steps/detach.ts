@@ -11,10 +11,13 @@ import type { Account } from '../../../model/spec.ts';
 import { setPassword } from '../../../engine/accounts.ts';
 import { detachmentFrom, writeDetachment } from '../detachment.ts';
 import type { ClusterRef, Detachment } from '../../../model/report.ts';
+import { examine } from '../examine.ts';
 import { replayedBy } from '../recovery-point.ts';
 import { cutUpstream } from './promise.ts';
 import { notePromotion, promote } from './promote.ts';
 import { positionOfStandby, replayTo } from './replay.ts';
+import { startServer } from './start.ts';
+import { stopServer } from './stop.ts';
 
 const POLL_MS = 20;
 /** How long a standby may take to answer after its start. It may have much WAL to replay. */
@@ -46,7 +49,7 @@ export async function detach(
   const { place, orders } = member;
   const earlier = await detachmentFrom(place);
   if (earlier?.done) return earlier;
-  const holding = await member.holding();
+  const holding = await member.folder.holding();
   if (holding.kind !== 'data' || holding.marker.incarnation === 0) {
     throw new PgorbitError(
       'unsafe',
@@ -64,12 +67,12 @@ export async function detach(
     max_standby_streaming_delay: '0',
   };
   // The configuration for this goal has no upstream.
-  member.orders = {
+  member.obey({
     ...orders,
     goal: { kind: 'promise' },
     spec: { ...orders.spec, settings },
     leaves: true,
-  };
+  });
   // The data do not belong to a new cluster yet, so this attempt may name a different owner than an
   // earlier attempt that was interrupted.
   let detached = earlier === null ? null : { ...earlier, owner };
@@ -116,8 +119,8 @@ export async function detach(
  * @throws `unsafe` if the data accepted writes although the member is not the primary
  */
 async function stepDown(member: Member, primary: boolean, signal: AbortSignal): Promise<void> {
-  await member.adopt();
-  if ((await member.facts()).data?.standbySignal !== false) return;
+  await member.server.adopt();
+  if ((await examine(member)).data?.standbySignal !== false) return;
   if (!primary) {
     throw new PgorbitError(
       'unsafe',
@@ -127,11 +130,11 @@ async function stepDown(member: Member, primary: boolean, signal: AbortSignal): 
   }
   member.nowDoing('stopping');
   await stopped(member, signal);
-  await member.becomeStandby();
+  await member.configurator.becomeStandby();
 }
 
 async function stopped(member: Member, signal?: AbortSignal): Promise<void> {
-  if (!(await member.stop('fast', signal)))
+  if (!(await stopServer(member, 'fast', signal)))
     throw new PgorbitError('timed-out', `${member.place.member} does not stop`, {
       hint: `pgorbit logs ${member.place.member}`,
     });
@@ -144,19 +147,19 @@ async function stopped(member: Member, signal?: AbortSignal): Promise<void> {
  */
 async function serves(member: Member, signal: AbortSignal): Promise<boolean> {
   const started = member.now();
-  await member.adopt();
-  const found = member.postmaster;
+  await member.server.adopt();
+  const found = member.server.postmaster;
   for (;;) {
     signal.throwIfAborted();
-    if (member.postmaster === null)
-      await member.start(
-        (await member.facts()).data?.standbySignal === false ? 'primary' : 'standby',
+    if (member.server.postmaster === null)
+      await startServer(
+        member,
+        (await examine(member)).data?.standbySignal === false ? 'primary' : 'standby',
       );
     try {
-      member.observation = await member.sql().observe();
-      return member.observation.inRecovery;
+      return (await member.observer.ask()).inRecovery;
     } catch (error) {
-      const ended = member.postmaster === null && found === null;
+      const ended = member.server.postmaster === null && found === null;
       if (ended || member.now() - started > START_MS) throw error;
       await member.sleep(POLL_MS, signal);
     }

@@ -36,7 +36,7 @@ export async function awaitClients(
 ): Promise<void> {
   const { goal, spec } = member.orders;
   if (goal.kind !== 'stop' || spec.router == null) return;
-  const drainMs = member.checkpointedFor === member.checkpointKey() ? spec.router.drainMs : 0;
+  const drainMs = member.memory.checkpointed ? spec.router.drainMs : 0;
   await refuseClients();
   let ranAt = member.now();
   await watch(member, drainMs, LEAVE_MS, signal, ({ sessions, running }) => {

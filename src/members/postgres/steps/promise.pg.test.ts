@@ -49,7 +49,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
       now: () => performance.now(),
       sleep,
       sql: () => client,
-      reload: () => client.reload(),
+      configurator: { reload: () => client.reload() },
     } as unknown as Member;
     const { signal } = new AbortController();
     for (let round = 0; round < 12; round += 1) {

@@ -46,22 +46,22 @@ export async function promise(
     await savePromise(homeDir, { term, position });
     report(position);
   };
-  const holding = await member.holding();
+  const holding = await member.folder.holding();
   // A member without complete data can't have acknowledged anything, and has no WAL position.
   if (holding.kind !== 'data' || holding.marker.incarnation === 0)
     return complete({ timeline: 0, lsn: '0/0' });
   const saved = savePromise(homeDir, { term, position: null });
-  if (member.postmaster === null) {
+  if (member.server.postmaster === null) {
     await saved;
     await member.sleep(SPARE_MS, signal);
     signal.throwIfAborted();
-    const data = await member.lookAtData();
+    const data = await member.folder.look();
     const { control } = data;
     // The settings of a standby must not be lower than the limits in its pg_control. This does not
     // apply to the data of a primary.
     const primary =
       'state' in control && (control.state === 'shut down' || control.state === 'in production');
-    await member.writeConfiguration(!primary);
+    await member.configurator.write(!primary);
     const position = await member.data.walEnd(null, signal);
     const runtime = await member.environment.machine.readRuntime(homeDir);
     if (isAstray(runtime, member.orders.record, data)) position.astray = true;
@@ -69,7 +69,7 @@ export async function promise(
   }
   await cutUpstream(member, goal, signal, saved);
   const end = positionOfStandby(member, signal);
-  const observed = member.observe();
+  const observed = member.observer.observe();
   const isStandby = (): boolean => member.observation?.inRecovery === true;
   await allEnded([
     allEnded([end, observed]).then(([position]) => (isStandby() ? complete(position) : null)),
@@ -86,7 +86,7 @@ async function prepareSlots(member: Member, goal: Goal): Promise<void> {
   if (goal.kind !== 'promise' || goal.slots === undefined || present === undefined) return;
   try {
     for (const slot of goal.slots) if (!present.includes(slot)) await member.sql().makeSlot(slot);
-    await member.observe();
+    await member.observer.observe();
   } catch (error) {
     member.environment.log.warn({ err: error }, 'a replication slot could not be created');
   }
@@ -105,7 +105,7 @@ export async function cutUpstream(
   first?: Promise<void>,
 ): Promise<void> {
   const started = member.now();
-  await member.reload(goal, first);
+  await member.configurator.reload(goal, first);
   let quietSince: number | null = null;
   for (;;) {
     signal.throwIfAborted();

@@ -12,7 +12,8 @@ const PROMOTE_MS = 20_000;
  * is asked, because the request can't be withdrawn and the promotion may complete at any time.
  */
 export async function notePromotion(member: Member): Promise<void> {
-  const { postmaster, place, environment } = member;
+  const { place, environment } = member;
+  const { postmaster } = member.server;
   const { machine } = environment;
   const runtime = await machine.readRuntime(place.homeDir);
   await allEnded([

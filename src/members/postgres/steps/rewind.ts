@@ -33,7 +33,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   signal.throwIfAborted();
   const started = member.now();
   let begun = false;
-  const source = member.connect(from);
+  const source = member.connections.to(from);
   try {
     if (from === goal.upstream) await source.makeSlot(goal.slot);
     const { how, fork, bytes, files } = await member.data.rewind({
@@ -46,15 +46,15 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
         ),
       beforeWriting: async () => {
         begun = true;
-        const holding = await member.holding();
+        const holding = await member.folder.holding();
         const rewinding = holding.kind === 'data' ? holding.marker.incarnation : 0;
-        await machine.writeMarker(place.dir, { ...member.marker(0, term), rewinding });
+        await machine.writeMarker(place.dir, { ...member.folder.marker(0, term), rewinding });
         await ownTablespaces(member);
       },
     });
     await machine.closeRestore(place.homeDir);
-    await member.becomeStandby();
-    await member.writeMarker(record.incarnation, term);
+    await member.configurator.becomeStandby();
+    await member.folder.writeMarker(record.incarnation, term);
     const what = {
       rewound: `rewound to ${fork}, ${files} files, ${(bytes / 1e6).toFixed(1)} MB`,
       cut: `the beginning of a record is cut off at ${fork}`,
@@ -74,7 +74,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
         `${place.member} cannot be rewound while ${displayName(from)} is unavailable: ${toReport(error).message}`,
         { cause: error },
       );
-    member.rewindFailedFor = record.incarnation;
+    member.memory.noteFailedRewind(record.incarnation);
     member.tell({
       level: 'warning',
       kind: 'rewind-impossible',

@@ -2,11 +2,15 @@
  * Starts a member's server. If changed settings prevent it from starting, it is started with their
  * former values.
  */
+import type { Postmaster } from '../../../engine/postmaster.ts';
 import { toReport } from '../../../system/errors.ts';
+import { refuseFenced } from '../../../volume/fencemark.ts';
 import { formerSettings } from '../former-settings.ts';
+import { refuseOutdated, refuseUnleased } from '../may-write.ts';
 import type { Member } from '../member.ts';
 import type { RefusedSettings } from '../runtime.ts';
-import { placeTablespaces } from '../tablespaces.ts';
+import { ownTablespaces, placeTablespaces } from '../tablespaces.ts';
+import { FAST_STOP_MS } from './stop.ts';
 
 /** @throws `fenced`, `locked`, `unsafe`, and the errors of startPostgres() */
 export async function start(member: Member, as: 'primary' | 'standby'): Promise<void> {
@@ -14,17 +18,17 @@ export async function start(member: Member, as: 'primary' | 'standby'): Promise<
   // A crash directly after a promotion leaves restore_command pointing at the predecessor, whose
   // WAL may have diverged since.
   const takesOver = orders.goal.kind === 'promote' && orders.spec.storage === 'shared';
-  if (takesOver && !(await member.lookAtData()).standbySignal)
+  if (takesOver && !(await member.folder.look()).standbySignal)
     await environment.machine.closeRestore(place.homeDir);
-  const failure = await member.log.failedStart();
+  const failure = await member.server.log.failedStart();
   if (failure !== null && !(await placeTablespaces(member)))
-    return member.start(as, await refusedFor(member, as, failure));
+    return startServer(member, as, await refusedFor(member, as, failure));
   try {
-    await member.start(as);
+    await startServer(member, as);
   } catch (error) {
     const refused = await refusedFor(member, as, error);
     if (refused === undefined) throw error;
-    await member.start(as, refused);
+    await startServer(member, as, refused);
   }
 }
 
@@ -35,9 +39,82 @@ async function refusedFor(
   failure: unknown,
 ): Promise<RefusedSettings | undefined> {
   const { former = {} } = await member.environment.machine.readRuntime(member.place.homeDir);
-  const { control } = await member.lookAtData();
+  const { control } = await member.folder.look();
   const why = toReport(failure);
   const limits = as === 'standby' && 'limits' in control ? control.limits : null;
   const settings = formerSettings(why, former, limits);
   return settings === null ? undefined : { settings, why: why.message };
+}
+
+/**
+ * Starts the server. The order of the steps matters, because a new primary may be fencing this
+ * folder at the same time: open the cgroup, take the lock, check that the folder is not fenced,
+ * start the server, and check again.
+ * @param refused the former settings to start with, and why the new ones were refused
+ * @throws `fenced`, `locked`, `unsafe`, and the errors of startPostgres()
+ */
+export async function startServer(
+  member: Member,
+  as: 'primary' | 'standby',
+  refused?: RefusedSettings,
+): Promise<void> {
+  const { place, environment, orders, server, folder, configurator } = member;
+  const { machine } = environment;
+  await folder.prepareHome();
+  await placeTablespaces(member);
+  const logFrom = await machine.logSize(place.logFile);
+  if (as === 'standby') {
+    await ownTablespaces(member);
+    await member.data.forgetReserved();
+  }
+  const standby = as === 'standby';
+  const configured = await configurator.write(standby, orders.goal, standby);
+  const cgroup = await machine.openCgroup(place.cgroupOf(place.member));
+  const me = await machine.lockOwner(place.host, machine.pid, orders.term);
+  await machine.acquireLock(place.dir, me);
+  let postmaster: Postmaster;
+  try {
+    if (as === 'primary') await refuseFenced(place.dir, orders.term, machine.readFenced);
+    refuseUnleased(member, as, orders.goal);
+    const holding = await folder.holding();
+    const incarnation = holding.kind === 'data' ? holding.marker.incarnation : 0;
+    const { former = {} } = await machine.readRuntime(place.homeDir);
+    await machine.writeRuntime(place.homeDir, {
+      restarts: orders.record.restarts,
+      incarnation,
+      former,
+      standby: as === 'standby',
+      ...(refused === undefined ? {} : { refused }),
+    });
+    refuseOutdated(member, incarnation);
+    postmaster = await machine.startPostgres({
+      engine: orders.engine,
+      dataDir: place.dataDir,
+      port: orders.record.port,
+      listen: [orders.record.address],
+      socketDir: place.socketDir,
+      logFile: place.logFile,
+      account: environment.account,
+      cgroup,
+      settings: refused?.settings ?? {},
+    });
+  } catch (error) {
+    server.noteFailedStart();
+    await machine.releaseLock(place.dir, me);
+    throw error;
+  }
+  server.noteStart(postmaster, orders.record.port, logFrom);
+  await machine.transferLock(
+    place.dir,
+    me,
+    await machine.lockOwner(place.host, postmaster.id.pid, orders.term),
+  );
+  try {
+    if (as === 'primary') await refuseFenced(place.dir, orders.term, machine.readFenced);
+    refuseUnleased(member, as, orders.goal);
+  } catch (error) {
+    await machine.stopPostgres(postmaster, 'immediate', FAST_STOP_MS);
+    throw error;
+  }
+  configurator.noteLoaded(configured, orders.record.reloads);
 }

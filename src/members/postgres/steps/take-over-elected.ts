@@ -37,7 +37,7 @@ export async function takeOverElected(
       `fetched WAL up to ${goal.catchUp.lsn} from ${goal.catchUp.upstream.member} in ${ms(member.now() - started)}`,
     );
   }
-  member.step = PREPARING;
+  member.nowDoing(PREPARING, { publish: false });
   // The observation from just before this step is still valid, unless the member had to catch up.
   const seen = goal.catchUp === null ? member.observation : null;
   const [end] = await allEnded([
@@ -53,13 +53,13 @@ export async function takeOverElected(
     // Somebody may have paused replay since the last observation.
     await member.sql().resumeReplay();
     await replayTo(member, parseLsn(end.lsn), signal);
-    member.step = PREPARING;
+    member.nowDoing(PREPARING, { publish: false });
   }
   // The server may have been promoted by hand before it had all WAL. The next round handles that.
   if (!(await member.sql().isInRecovery())) return;
   const promoting = member.now();
   signal.throwIfAborted();
-  await allEnded([member.markTerm(term), notePromotion(member)]);
+  await allEnded([member.folder.markTerm(term), notePromotion(member)]);
   // This is the last moment at which newer orders can cancel the promotion.
   signal.throwIfAborted();
   if (!member.environment.leased() || member.environment.superseded()) {
@@ -99,7 +99,7 @@ async function disconnect(
     atLeast === null
   ) {
     // The member disconnected before it promised this term, and has received nothing since.
-    if (!(await member.isConfiguredFor(goal))) await member.reload(goal);
+    if (!(await member.configurator.isInForce(goal))) await member.configurator.reload(goal);
     return promised.position;
   }
   // If the old primary was shut down, there is nothing to disconnect from.
@@ -130,7 +130,7 @@ async function catchUp(
   term: number,
   signal: AbortSignal,
 ): Promise<void> {
-  await member.reload({
+  await member.configurator.reload({
     kind: 'follow',
     upstream: target.upstream,
     slot: '',

@@ -77,7 +77,7 @@ export async function takeOver(
   await reserveTimelines(member, goal.timeline);
   // The term is written before the promotion. So if a member has left recovery and its marker file
   // holds this term, it finished replay before it was promoted.
-  await allEnded([member.markTerm(term), notePromotion(member)]);
+  await allEnded([member.folder.markTerm(term), notePromotion(member)]);
   await promote(member, signal);
   await member.environment.machine.closeRestore(member.place.homeDir);
   member.tell({
@@ -209,7 +209,7 @@ async function replayAll(
   const started = member.now();
   const { account, machine } = member.environment;
   // With the reloaded settings, replay does not wait for queries.
-  await member.reload();
+  await member.configurator.reload();
   await member.sql().resumeReplay();
   const successor = await asSuccessor(member);
   const left = await machine
@@ -256,9 +256,9 @@ async function replayAll(
 
 async function asSuccessor(member: Member): Promise<Successor> {
   // This also updates the observed timeline, from which reserveTimelines() continues later.
-  const { systemIdentifier } = await member.facts();
+  await member.observer.observe();
   return {
-    systemIdentifier,
+    systemIdentifier: member.observation?.systemIdentifier ?? null,
     replayed: formatLsn(await replayed(member)),
     timeline: await member.data.newestTimeline(),
   };

@@ -3,10 +3,10 @@
  * member is removed.
  */
 import { basename, dirname, join } from 'node:path';
-import { lockedError } from '../../../volume/lock.ts';
-import type { Machine } from '../../machine.ts';
-import type { MemberEnvironment } from '../member.ts';
-import { holdingOf, type Place } from '../place.ts';
+import { lockedError } from '../volume/lock.ts';
+import type { Machine } from './machine.ts';
+import type { MemberEnvironment } from './base.ts';
+import { holdingOf, type Place } from './place.ts';
 
 type Storage = Pick<MemberEnvironment, 'machine' | 'volume'>;
 

@@ -1,10 +1,10 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
-import { writeMarker, type Marker } from '../../volume/marker.ts';
+import { writeMarker, type Marker } from '../volume/marker.ts';
 import { holdingOf, placeOf, type PlaceInput } from './place.ts';
-import { temporaryFolder } from '../../system/testing/fixtures.ts';
-import { markerOf } from '../../volume/testing/marker.ts';
+import { temporaryFolder } from '../system/testing/fixtures.ts';
+import { markerOf } from '../volume/testing/marker.ts';
 
 const input = (patch: Partial<PlaceInput> = {}): PlaceInput => ({
   home: '/h',

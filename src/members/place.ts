@@ -1,10 +1,10 @@
 /** Where a member's files are on its host, and which cluster and group the member belongs to. */
 import { join } from 'node:path';
-import { memberDir, volumeMemberDir } from '../../system/home.ts';
-import { PgorbitError } from '../../system/errors.ts';
-import type { Machine } from '../machine.ts';
-import { socketFolder } from '../../system/socket-folder.ts';
-import { readMarker, type Marker } from '../../volume/marker.ts';
+import { memberDir, volumeMemberDir } from '../system/home.ts';
+import { PgorbitError } from '../system/errors.ts';
+import type { Machine } from './machine.ts';
+import { socketFolder } from '../system/socket-folder.ts';
+import { readMarker, type Marker } from '../volume/marker.ts';
 
 export interface Place {
   cluster: string;

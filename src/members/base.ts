@@ -1,0 +1,115 @@
+/** What every member has, whatever its role: its place, its agent's services, and its orders. */
+import type { Engine } from '../engine/find.ts';
+import type { Goal, MemberRecord } from '../model/record.ts';
+import type { GroupSpec, SecretsDocument } from '../model/spec.ts';
+import type { Account } from '../system/account.ts';
+import type { EventDraft } from '../system/event.ts';
+import type { Log } from '../system/log.ts';
+import type { Volume } from '../volume/volume.ts';
+import type { RemoteTls } from '../wire/remote-tls.ts';
+import type { Machine } from './machine.ts';
+import type { Place } from './place.ts';
+
+export interface MemberEnvironment {
+  machine: Machine;
+  /** The operating-system account that owns the member's data and runs its server. */
+  account: Account;
+  /** The volume that contains the member's folder. */
+  volume: Volume;
+  secrets: SecretsDocument;
+  log: Log;
+  tell: (event: EventDraft) => void;
+  /**
+   * Whether the agent holds the lease: the leading agent has accepted one of its recent reports, so
+   * no other member can have been promoted.
+   */
+  leased: () => boolean;
+  /**
+   * Whether the agent started less than one lease duration ago and no leading agent has accepted a
+   * report from it yet.
+   */
+  justStarted: () => boolean;
+  /** Whether the agent knows that the other site has become the primary site. */
+  superseded: () => boolean;
+  /**
+   * Whether the agent has the current documents of the cluster, not only those that it had stored
+   * before it was restarted.
+   */
+  current: () => boolean;
+  /** Makes the member's loop start its next round at once. */
+  wake: () => void;
+  /** Publishes the report if it has changed, without gathering the facts again. */
+  progressed: () => void;
+}
+
+/** What the group's record and the manifest currently require of this member. */
+export interface Orders {
+  goal: Goal;
+  term: number;
+  record: MemberRecord;
+  spec: GroupSpec;
+  systemIdentifier: string | null;
+  /**
+   * The PostgreSQL installation that the manifest asks for. A running server keeps the one that it
+   * was started with.
+   */
+  engine: Engine;
+  /** The addresses of the group's members and agents. */
+  addresses: string[];
+  /** Omitted if connections are not encrypted. */
+  tls?: MemberTls;
+  /**
+   * Present if the member creates its group as a copy of a gtm: the gtm's primary, or null while
+   * there is none.
+   */
+  origin?: Pick<MemberRecord, 'name' | 'address' | 'port'> | null;
+  /**
+   * Present while the member is being detached: the agents of this cluster no longer decide whether
+   * it may accept writes.
+   */
+  leaves?: true;
+}
+
+/** Certificates and keys for the member's connections to and from other machines, in PEM format. */
+export interface MemberTls {
+  /** The certificate authorities of the servers that this member follows. */
+  ca: string;
+  /** What clients require of the group's servers; undefined if those do not use TLS. */
+  remote: RemoteTls | undefined;
+  /** The certificate and key of this member's server; null if pgorbit has issued none for it. */
+  server: { cert: string; key: string } | null;
+  /** Whether the member's server refuses connections from other machines without TLS. */
+  required: boolean;
+}
+
+export class MemberBase<E extends Pick<MemberEnvironment, 'secrets' | 'log' | 'tell'>> {
+  readonly place: Place;
+  readonly #environment: E;
+  #orders: Orders;
+
+  constructor(place: Place, environment: E, orders: Orders) {
+    this.place = place;
+    this.#environment = environment;
+    this.#orders = orders;
+  }
+
+  get environment(): Readonly<E> {
+    return this.#environment;
+  }
+
+  get orders(): Orders {
+    return this.#orders;
+  }
+
+  obey(orders: Orders): void {
+    this.#orders = orders;
+  }
+
+  useSecrets(secrets: SecretsDocument): void {
+    this.#environment.secrets = secrets;
+  }
+
+  tell(event: EventDraft): void {
+    this.#environment.tell({ group: this.place.group, member: this.place.member, ...event });
+  }
+}

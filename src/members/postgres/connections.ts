@@ -1,0 +1,120 @@
+/** The agent's connections to a member's server, and to other members on its behalf. */
+import { superuserSettings } from '../../engine/sql.ts';
+import type { Endpoint } from '../../model/record.ts';
+import type { Account } from '../../model/spec.ts';
+import { errnoOf } from '../../system/errors.ts';
+import type { PostgresClient } from './client.ts';
+import type { Member } from './member.ts';
+
+/** SQLSTATE invalid_password ("PostgreSQL Error Codes"). */
+const WRONG_PASSWORD = '28P01';
+
+type Parts = Pick<Member, 'place' | 'environment' | 'orders'>;
+
+export class Connections {
+  readonly #member: Parts;
+  #own: { client: PostgresClient; target: string } | null = null;
+  /** The port of the running server, which is part of the name of its Unix socket. */
+  #listening: number | null = null;
+  /**
+   * Which password the server accepts from the agent. 0 is the current one, n is entry n
+   * - 1 of `secrets.former`.
+   */
+  #passwordsBack = 0;
+  /** Whether the agent connects to the server's address, because its Unix socket is missing. */
+  #byAddress = false;
+
+  constructor(member: Parts) {
+    this.#member = member;
+  }
+
+  /**
+   * The agent's own connection to this member. It uses the Unix socket, whose folder no other user
+   * can write to. Otherwise another process could take the port of a stopped member and receive the
+   * agent's login. Connecting by Unix socket also takes half as long.
+   */
+  own(): PostgresClient {
+    const target = `${this.#port} ${this.#passwordsBack} ${this.#byAddress}`;
+    if (this.#own?.target !== target) {
+      void this.#own?.client.close();
+      this.#own = { client: this.toSelf(), target };
+    }
+    return this.#own.client;
+  }
+
+  /**
+   * Opens another connection to this member. The caller closes it.
+   * @param account the agent's account if it is omitted
+   */
+  toSelf(database = 'postgres', account = this.#agent): PostgresClient {
+    const socket = this.#socket;
+    const { address } = this.#byAddress ? this.#member.orders.record : socket;
+    return this.#connect({ ...socket, address }, database, account, false);
+  }
+
+  /** Opens a connection to this member like an ordinary client, without the agent's settings. */
+  asClient(): PostgresClient {
+    return this.#connect(this.#socket, 'postgres', this.#member.environment.secrets.monitor, true);
+  }
+
+  /** Opens a connection to any member. The caller closes it. */
+  to(endpoint: Endpoint): PostgresClient {
+    return this.#connect(endpoint, 'postgres', this.#member.environment.secrets.agent, false);
+  }
+
+  /**
+   * Called when a server has been started or adopted.
+   * @param port null if it is not known
+   */
+  serverListensOn(port: number | null): void {
+    this.#listening = port;
+    this.#byAddress = false;
+  }
+
+  /** Changes the way of connecting, if another way may avoid this error. */
+  adaptTo(error: unknown): void {
+    // If passwords were changed while this server was down, or if the server has not replayed the
+    // change yet, it still accepts a former password.
+    if (errnoOf(error) === WRONG_PASSWORD) {
+      const { former = [] } = this.#member.environment.secrets;
+      this.#passwordsBack = (this.#passwordsBack + 1) % (former.length + 1);
+    }
+    // Somebody may have removed the socket, for example by cleaning up temporary folders.
+    if (errnoOf(error) === 'ENOENT') this.#byAddress = !this.#byAddress;
+  }
+
+  /** Closes the agent's own connection. */
+  async close(): Promise<void> {
+    const own = this.#own;
+    this.#own = null;
+    await own?.client.close();
+  }
+
+  get #agent(): Account {
+    const { agent, former } = this.#member.environment.secrets;
+    return { ...agent, password: former?.[this.#passwordsBack - 1]?.agent ?? agent.password };
+  }
+
+  /** This member's Unix socket as an endpoint. The address is the socket's folder. */
+  get #socket(): Endpoint {
+    const { member, socketDir } = this.#member.place;
+    return { member, address: socketDir, port: this.#port };
+  }
+
+  get #port(): number {
+    return this.#listening ?? this.#member.orders.record.port;
+  }
+
+  #connect(endpoint: Endpoint, database: string, account: Account, plain: boolean): PostgresClient {
+    const { environment, orders } = this.#member;
+    return environment.machine.connect({
+      host: endpoint.address,
+      port: endpoint.port,
+      ...account,
+      database,
+      settings: superuserSettings(orders.engine.major),
+      remoteTls: orders.tls?.remote,
+      plain,
+    });
+  }
+}

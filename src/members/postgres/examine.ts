@@ -1,0 +1,192 @@
+/**
+ * The beginning of each round of a member's loop. It has two kinds of work, which are kept apart
+ * here: chores that are due under every goal and therefore are not steps, and the reading of the
+ * facts from which next-step.ts decides.
+ */
+import { withSettings } from '../../engine/accounts.ts';
+import type { DataLook } from '../../engine/data-directory.ts';
+import { allEnded } from '../../system/all-ended.ts';
+import { ifMissing } from '../../system/errors.ts';
+import type { Marker } from '../../volume/marker.ts';
+import { asides } from '../clear.ts';
+import type { Holding } from '../place.ts';
+import { mayKeepWriting, mayWrite, mustStop } from './may-write.ts';
+import type { Member } from './member.ts';
+import type { Facts } from './next-step.ts';
+import type { PromiseFile } from './promises.ts';
+import { isAstray, processKey, type Runtime } from './runtime.ts';
+import { sameSlots } from './slots.ts';
+import { howItStopped, type Stopped } from './stopped.ts';
+
+export type Examined = Facts & { systemIdentifier: string | null };
+
+/** What the member's files and its server say. */
+interface Readings {
+  /** The marker of complete data; null if there are none. */
+  whole: Marker | null;
+  /** Whether the folder has contents that are not complete data. */
+  debris: boolean;
+  process: Facts['process'];
+  /** Why the server did not answer. */
+  error?: unknown;
+  data: DataLook | null;
+  stopped: Stopped | null;
+  runtime: Runtime;
+  promise: PromiseFile;
+  fencedTerm: number | null;
+  /** The key of the postmaster that was last asked to promote. */
+  asked: string | null;
+  /** The free space of a running server, in bytes. */
+  free: number | null;
+}
+
+/**
+ * Does the chores and returns the facts. The chores: adopt a running server, kill what a dead one
+ * has left behind, restore pgorbit's accounts, store the settings that a restart would replace, and
+ * allow tablespaces on a primary.
+ */
+export async function examine(member: Member): Promise<Examined> {
+  const { server, observer, configurator, memory } = member;
+  memory.forgetOutdated();
+  const holding: Holding = memory.removed ? { kind: 'nothing' } : await member.folder.holding();
+  const looked = await adoptOrSweep(member, holding);
+  const { postmaster } = server;
+  const found = await read(member, holding, looked);
+  // No chore may delay a shutdown.
+  if (!mustStop(member)) {
+    await regainAccess(member, found);
+    await observer.settings.storeFormer();
+    await configurator.allowTablespaces();
+  }
+  // The server exited in the meantime, so some of the readings may be outdated.
+  if (server.postmaster !== postmaster) return examine(member);
+  const { observation } = observer;
+  const { goal } = member.orders;
+  await observer.updateHistory();
+  const configured =
+    found.process === 'ready' && found.data !== null && (await configurator.isInForce(goal));
+  await checkAccounts(member);
+  observer.updateProblems(found.data, found.runtime, found.free);
+  const nothingLeft = holding.kind === 'nothing' && found.process === 'none';
+  const aside =
+    goal.kind === 'remove' &&
+    !memory.removed &&
+    (await asides(member.place, member.environment.machine)).length > 0;
+  if (goal.kind === 'remove' && nothingLeft && !aside) memory.noteRemoval();
+  return factsOf(member, found, { configured, aside, observation });
+}
+
+/**
+ * Ensures that the server is either watched or has no process left.
+ * @returns the state of the data directory, if it was read and no process can have changed it since
+ */
+async function adoptOrSweep(
+  { server, folder, memory }: Member,
+  holding: Holding,
+): Promise<DataLook | null> {
+  if (server.postmaster !== null) return null;
+  const there = holding.kind !== 'nothing';
+  if (there) await server.adopt();
+  const looked = there && server.swept ? folder.lastLook : null;
+  if (!memory.removed) await server.sweep();
+  return looked;
+}
+
+async function read(member: Member, holding: Holding, looked: DataLook | null): Promise<Readings> {
+  const { place, observer, folder } = member;
+  const { machine, log } = member.environment;
+  const there = holding.kind !== 'nothing';
+  const runs = member.server.postmaster !== null;
+  const whole = holding.kind === 'data' && holding.marker.incarnation > 0 ? holding.marker : null;
+  const [answer, runtime, promise, fencedTerm, data, asked, space] = await allEnded([
+    whole !== null && mustStop(member) ? { process: 'ready' as const } : observer.observe(),
+    machine.readRuntime(place.homeDir),
+    machine.readPromise(place.homeDir),
+    there ? machine.readFenced(place.dir) : null,
+    there ? (looked ?? folder.look()) : null,
+    runs ? machine.readPromotionAsked(place.homeDir) : null,
+    runs ? machine.readSpace(place.dir).catch(ifMissing(null)) : null,
+  ]);
+  const stopped =
+    !runs && whole !== null && data !== null
+      ? await howItStopped(member.data, data.control, member.orders.goal.kind === 'stop', log)
+      : null;
+  const debris = there && whole === null;
+  const free = space?.free ?? null;
+  return { ...answer, whole, debris, data, stopped, runtime, promise, fencedTerm, asked, free };
+}
+
+/** Restores pgorbit's accounts if the server has refused the agent. */
+async function regainAccess(member: Member, { process, error }: Readings): Promise<void> {
+  const { accounts, connections, environment } = member;
+  if (process === 'ready') accounts.admitted();
+  else
+    await accounts.regain(error, environment.secrets, (account, database) =>
+      connections.toSelf(database, account),
+    );
+}
+
+/** Checks the accounts of a primary. The step `set-up-accounts` restores them. */
+async function checkAccounts(member: Member): Promise<void> {
+  const { accounts, observation, orders, environment, place } = member;
+  // Skip the check if it would delay a shutdown or the report of a promotion.
+  if (observation?.inRecovery !== false || orders.goal.kind === 'promote' || mustStop(member))
+    accounts.forget();
+  else if (await accounts.look(member.sql(), environment.secrets))
+    member.tell({
+      level: 'warning',
+      kind: 'accounts-restored',
+      message: `${place.member}: somebody has changed pgorbit's accounts or their access to the database postgres; pgorbit restores them`,
+    });
+}
+
+/** Has no effects. */
+function factsOf(
+  member: Member,
+  { whole, debris, process, data, stopped, runtime, promise, fencedTerm, asked }: Readings,
+  {
+    configured,
+    aside,
+    observation,
+  }: Pick<Facts, 'configured' | 'aside'> & Pick<Member, 'observation'>,
+): Examined {
+  const { observer, memory, environment } = member;
+  const { goal, record } = member.orders;
+  const { postmaster } = member.server;
+  const { secrets } = environment;
+  const slots = goal.kind === 'primary' || goal.kind === 'follow' ? (goal.slots ?? []) : [];
+  return {
+    data:
+      whole === null
+        ? null
+        : {
+            incarnation: whole.incarnation,
+            term: whole.term,
+            standbySignal: data?.standbySignal ?? false,
+            cleanStop: stopped?.clean ?? null,
+          },
+    stoppedAt: stopped?.end ?? null,
+    debris,
+    aside,
+    fencedTerm,
+    process,
+    inRecovery: observation?.inRecovery ?? null,
+    startedFor: runtime.incarnation === whole?.incarnation ? runtime.restarts : 0,
+    configured,
+    accounts:
+      member.accounts.areSetFor(secrets) &&
+      withSettings(secrets, observer.settings.value?.sessionSettings ?? []).length === 0,
+    slots: observation !== null && sameSlots(observation.slots, slots),
+    sessions: observation?.sessions ?? null,
+    checkpointed: memory.checkpointed,
+    promisedTerm: promise.term,
+    promised: promise.position === null ? null : { term: promise.term, ...promise.position },
+    current: environment.current(),
+    leased: mayWrite(member),
+    mayKeepWriting: mayKeepWriting(member),
+    promotionAsked: postmaster !== null && asked === processKey(postmaster.id),
+    rewindFailed: memory.rewindFailed,
+    astray: isAstray(runtime, record, postmaster === null && whole ? data : null),
+    systemIdentifier: observation?.systemIdentifier ?? null,
+  };
+}

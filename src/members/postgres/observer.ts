@@ -1,0 +1,139 @@
+/**
+ * Asks a member's server about its state, keeps the answers, and reports what is new in them. It
+ * changes neither the server nor its files.
+ */
+import type { DataLook } from '../../engine/data-directory.ts';
+import { whyUnanswered } from '../../engine/sql.ts';
+import type { TimelineFork } from '../../model/record.ts';
+import type { ErrorReport } from '../../system/errors.ts';
+import type { Member } from './member.ts';
+import type { Facts } from './next-step.ts';
+import type { Observation } from './observe.ts';
+import { ProblemList } from './problem-list.ts';
+import type { Runtime } from './runtime.ts';
+import { SettingsInForce } from './settings-in-force.ts';
+
+export class Observer {
+  /** The settings of the running server, as they were read last. */
+  readonly settings: SettingsInForce;
+  readonly problems: ProblemList;
+  readonly #member: Member;
+  #observation: Observation | null = null;
+  #unanswered: ErrorReport | null = null;
+  #history: { timeline: number; begins: TimelineFork[] } | null = null;
+
+  constructor(member: Member) {
+    const { environment, place } = member;
+    this.#member = member;
+    this.settings = new SettingsInForce(environment, place.homeDir);
+    this.problems = new ProblemList(
+      () => member.connections.asClient(),
+      environment.machine.clock,
+      environment.wake,
+    );
+  }
+
+  get observation(): Observation | null {
+    return this.#observation;
+  }
+
+  /** Why the running server does not answer the agent; null if it does, or is only starting. */
+  get unanswered(): ErrorReport | null {
+    return this.#unanswered;
+  }
+
+  /** The timeline history of a running primary. */
+  get history(): TimelineFork[] | null {
+    const history = this.#history;
+    return history !== null && history.timeline === this.#observation?.timeline
+      ? history.begins
+      : null;
+  }
+
+  /**
+   * Asks the server about its state and its settings, and keeps the answers.
+   * @returns the state of the process, and the error if the server did not answer
+   */
+  async observe(): Promise<{ process: Facts['process']; error?: unknown }> {
+    const member = this.#member;
+    const { server, environment } = member;
+    if (server.postmaster === null) {
+      this.#observation = null;
+      return { process: 'none' };
+    }
+    if (server.stopping) return { process: 'stopping' };
+    try {
+      const seen = await member.sql().observe();
+      // Under other goals the settings are not read, so that a promotion does not wait for the
+      // query.
+      const { kind } = member.orders.goal;
+      if (kind === 'primary' || kind === 'follow')
+        await this.settings.look(member.sql(), environment.secrets.superuser, seen.loadedAt);
+      await this.#reportCrash(true);
+      this.#unanswered = null;
+      this.#observation = seen;
+      return { process: 'ready' };
+    } catch (error) {
+      environment.log.debug({ err: error }, 'postgres does not answer yet');
+      member.connections.adaptTo(error);
+      await this.#reportCrash(false);
+      this.#unanswered = whyUnanswered(error);
+      this.#observation = null;
+      return { process: server.postmaster === null ? 'none' : 'starting', error };
+    }
+  }
+
+  /** Asks the server about its state only. @throws if it does not answer */
+  async ask(): Promise<Observation> {
+    this.#observation = await this.#member.sql().observe();
+    return this.#observation;
+  }
+
+  /** Reads the history if the server is a primary on another timeline than before. */
+  async updateHistory(): Promise<void> {
+    const observation = this.#observation;
+    // Cache the history only on a primary: a later promotion may reuse the timeline number.
+    if (observation?.inRecovery !== false) this.#history = null;
+    else if (this.#history?.timeline !== observation.timeline) {
+      const { timeline } = observation;
+      this.#history = { timeline, begins: await this.#member.data.history(timeline) };
+    }
+  }
+
+  /** Updates the list of problems, and reports an event when a problem begins and when it ends. */
+  updateProblems(data: DataLook | null, { refused }: Runtime, free: number | null): void {
+    const member = this.#member;
+    const { server, place } = member;
+    const observation = this.#observation;
+    const inForce = this.settings.value;
+    if (server.postmaster === null) this.problems.forget();
+    // A server that stops, or does not answer for a moment, keeps its problems.
+    if (observation === null || inForce === null || server.stopping) return;
+    const { quorum, written } = member.configurator.expected;
+    const limits = data !== null && 'limits' in data.control ? data.control.limits : null;
+    const changes = this.problems.look(
+      { member: place.member, quorum, observation, inForce, free, refused, limits },
+      written,
+    );
+    for (const event of changes)
+      member.tell({ ...event, message: `${place.member}: ${event.message}` });
+  }
+
+  /** Called when the server has exited. */
+  forget(): void {
+    this.#observation = null;
+    this.settings.forget();
+  }
+
+  /** @param answers whether the server has just answered */
+  async #reportCrash(answers: boolean): Promise<void> {
+    const member = this.#member;
+    const crash = await member.server.log.crash(answers);
+    if (crash !== null)
+      member.tell({
+        level: 'warning',
+        kind: 'server-crashed',
+        message: `${member.place.member}: ${crash}; PostgreSQL ends all sessions and recovers`,
+      });
+  }
+}

@@ -1,0 +1,58 @@
+/** The outcomes of steps that can't be read from the member's files or from its server. */
+import type { Member } from './member.ts';
+
+export class StepMemory {
+  readonly #member: Pick<Member, 'orders'>;
+  /** The value of #checkpointKey at the last checkpoint. */
+  #checkpointedFor: string | null = null;
+  /** The incarnation for which a rewind failed. */
+  #rewindFailedFor = 0;
+  #removed = false;
+
+  constructor(member: Pick<Member, 'orders'>) {
+    this.#member = member;
+  }
+
+  /** Identifies the requested checkpoint, so that a second switchover runs another one. */
+  get #checkpointKey(): string {
+    const { term, record } = this.#member.orders;
+    return `${term}:${record.restarts}`;
+  }
+
+  get checkpointed(): boolean {
+    return this.#checkpointedFor === this.#checkpointKey;
+  }
+
+  /** If so, the member gets a new copy of the data. */
+  get rewindFailed(): boolean {
+    return this.#rewindFailedFor === this.#member.orders.record.incarnation;
+  }
+
+  /**
+   * Whether the member's files have been removed, or never existed. Data that appear in its folder
+   * afterwards belong to a new member of the same name, of which this host has not been informed
+   * yet.
+   */
+  get removed(): boolean {
+    return this.#removed;
+  }
+
+  noteCheckpoint(): void {
+    this.#checkpointedFor = this.#checkpointKey;
+  }
+
+  noteFailedRewind(incarnation: number): void {
+    this.#rewindFailedFor = incarnation;
+  }
+
+  noteRemoval(): void {
+    this.#removed = true;
+  }
+
+  /** Forgets the outcomes that belong to an earlier goal. */
+  forgetOutdated(): void {
+    const { kind } = this.#member.orders.goal;
+    if (kind === 'primary' || kind === 'follow') this.#checkpointedFor = null;
+    if (kind !== 'remove') this.#removed = false;
+  }
+}
