@@ -8,6 +8,7 @@ import { renderInvitation } from './print/hosts.ts';
 import { PLAIN, styleFor, type Style } from './print/style.ts';
 import { everyTenth, type Sink, TerminalProgress } from './progress.ts';
 import { parseSpan } from './quantities.ts';
+import type { Watchdog } from './watchdog.ts';
 
 export interface CommonOptions {
   json?: boolean;
@@ -36,20 +37,23 @@ export class Context implements Control {
   readonly style: Style;
   /** The stream for warnings and questions. */
   readonly stderr: Sink;
+  readonly watchdog: Watchdog;
+  /** Aborted by Ctrl-C, by SIGTERM, and when the time of `--timeout` is up. */
   readonly signal: AbortSignal;
   /** The value of `--cluster`, else PGORBIT_CLUSTER. */
   readonly wantedCluster: string | undefined;
   /** The value of `--timeout` in milliseconds. */
   readonly timeoutMs: number | undefined;
 
-  constructor(surroundings: Surroundings, options: CommonOptions) {
+  constructor(surroundings: Surroundings, options: CommonOptions, watchdog: Watchdog) {
     const { env, stdout, stderr } = surroundings;
     this.env = env;
     this.cwd = surroundings.cwd;
     this.home = homeDir(env);
     this.stdin = surroundings.stdin;
     this.stderr = stderr;
-    this.signal = surroundings.signal;
+    this.watchdog = watchdog;
+    this.signal = watchdog.signal;
     this.out = new Output(stdout, options.json === true);
     this.style = options.json === true ? PLAIN : styleFor(stdout, env);
     this.progress = new TerminalProgress({
@@ -62,6 +66,7 @@ export class Context implements Control {
     this.wantedCluster = options.cluster || env['PGORBIT_CLUSTER'] || undefined;
     this.timeoutMs =
       options.timeout === undefined ? undefined : parseSpan(options.timeout, '--timeout');
+    if (this.timeoutMs !== undefined) watchdog.limit(this.timeoutMs, () => this.progress);
   }
 
   /** Whether the user can be asked a question: only at a terminal, and not with `--json`. */

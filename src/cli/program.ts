@@ -10,6 +10,7 @@ import { Interrupted } from '../control/control.ts';
 import { type Surroundings, Context, type CommonOptions } from './context.ts';
 import { Output, renderError } from './output.ts';
 import { styleFor } from './print/style.ts';
+import { Watchdog } from './watchdog.ts';
 import { version } from '../system/version.ts';
 
 /** The exit code after Ctrl-C: 128 plus the number of SIGINT, as in shells. */
@@ -39,10 +40,15 @@ export async function runCommandLine(
   surroundings: Surroundings,
 ): Promise<number> {
   let context: Context | undefined;
-  const begin = (options: CommonOptions): Context => (context = new Context(surroundings, options));
+  const watchdog = new Watchdog(surroundings.signal);
+  const begin = (options: CommonOptions): Context =>
+    (context = new Context(surroundings, options, watchdog));
   try {
-    const program = await buildProgram(argv, surroundings, begin);
-    await program.parseAsync([...argv], { from: 'user' });
+    await watchdog.watch(
+      buildProgram(argv, surroundings, begin).then((program) =>
+        program.parseAsync([...argv], { from: 'user' }),
+      ),
+    );
     return surroundings.signal.aborted ? INTERRUPTED : 0;
   } catch (error) {
     return report(error, argv, surroundings, context);

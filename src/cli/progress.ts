@@ -50,6 +50,12 @@ export class TerminalProgress implements Progress {
     this.#live = options.sink.isTTY === true && options.tick !== undefined;
   }
 
+  /** The current step, with what it is waiting for. */
+  get doing(): string | undefined {
+    const step = this.#step;
+    return step && (step.detail === '' ? step.text : `${step.text}: ${step.detail}`);
+  }
+
   step(text: string): void {
     this.done();
     this.#step = { text, detail: '', from: this.#options.now(), told: this.#options.now() };

@@ -112,7 +112,8 @@ async function routerPort(spec: ClusterSpec, hosts: HostSpec[], ask: AskForPort)
     if (found.includes(null)) break;
     const next = Math.max(from, ...found.filter((port) => port !== null));
     if (found.every((port) => port === next)) return next;
-    from = next;
+    // Advance even if a host has answered with a lower port than it was asked for.
+    from = Math.max(next, from + 1);
   }
   throw new PgorbitError('port-in-use', 'no port is free for a router');
 }

@@ -258,14 +258,15 @@ function archiveStatus(
   };
 }
 
-function routersOf({ document, router }: StatusInput, group: GroupSpec): RouterStatus[] {
+/** A host that has not joined has no router yet. It is listed only if no other host has one. */
+function routersOf({ document, router, agents }: StatusInput, group: GroupSpec): RouterStatus[] {
   if (document === null || !group.router) return [];
   const { ports } = group.router;
   const stateOf = (id: string, host: string): Omit<RouterStatus, 'ports'> => {
     const { pid = null, error = null } = router?.(id, host) ?? {};
     return { host, address: document.spec.hosts[host]!.address, pid, error };
   };
-  return [
+  const all = [
     ...routerHosts(document.spec, group).map(({ name }) => ({
       ...stateOf(group.name, name),
       ports,
@@ -276,6 +277,8 @@ function routersOf({ document, router }: StatusInput, group: GroupSpec): RouterS
       ports: { rw: port, ro: port, split: port },
     })),
   ];
+  const joined = all.filter(({ host }) => agents.some((agent) => agent.host === host));
+  return joined.length > 0 ? joined : all;
 }
 
 function endpointsOf(members: MemberStatus[], [router]: RouterStatus[]): Endpoints {

@@ -40,14 +40,14 @@ export const define: Define = (command) => {
       throw new PgorbitError('usage', `${home} has several agents`, {
         hint: `name one with --cluster and --host, or start all: \`pgorbit agent --background\`; they are: ${agents.map((one) => `${one.host} of ${one.cluster}`).join(', ')}`,
       });
-    await run(home, only);
+    await run(context, home, only);
   });
   installService(command.sub('install-service', 'have systemd run the agents of this machine'));
 };
 
 async function join(context: Context, token: string, foreground: boolean): Promise<void> {
   const { cluster, agent } = await joinCluster(context, await readToken(context, token));
-  if (foreground) return run(context.home, { cluster, host: agent.host });
+  if (foreground) return run(context, context.home, { cluster, host: agent.host });
   context.progress.step('start the agent');
   const pid = await launchAgent({ home: context.home, cluster, host: agent.host });
   context.progress.done(`${agent.host} on ${agent.address}:${agent.port}`);
@@ -78,9 +78,11 @@ async function startAll(
 
 /** Runs the agent in this process until it is asked to stop. */
 async function run(
+  context: Context,
   home: string,
   { cluster, host }: { cluster: string; host: string },
 ): Promise<void> {
+  context.watchdog.release();
   await runAgent({ home, cluster, host, log: createLog({ fields: { host } }) });
 }
 

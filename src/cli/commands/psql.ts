@@ -55,10 +55,11 @@ export const define: Define = (command) => {
       return libpqEnvironment(places, superuser, context.env);
     });
     // psql handles Ctrl-C itself, by canceling the statement.
-    const ignore = (): void => undefined;
-    process.on('SIGINT', ignore);
+    process.removeAllListeners('SIGINT').on('SIGINT', () => undefined);
     const child = spawn(program, operands.flat() as string[], { stdio: 'inherit', env });
+    context.signal.addEventListener('abort', () => child.kill());
     const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
+    context.signal.throwIfAborted();
     process.exit(code ?? 128 + (signal === null ? 0 : constants.signals[signal]));
   });
 };

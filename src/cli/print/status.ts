@@ -27,6 +27,7 @@ export function renderStatus(status: StatusDocument, style: Style): string {
 
 function overall(status: StatusDocument, style: Style): string {
   const states = new Set(status.groups.map((group) => group.state));
+  if (states.size === 0) return style.yellow('not set up yet');
   if (states.has('down')) return style.red('down');
   if (states.has('degraded') || status.agents.some((agent) => agent.state === 'unreachable'))
     return style.yellow('degraded');

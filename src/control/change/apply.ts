@@ -163,6 +163,9 @@ export async function applyPlan(
       deadline = new Deadline(control, deadline.limitMs);
     }
     const source = await handOver(control, cluster, { ...latest, spec: settled }, current, seed);
+    // An invited host gets its token from the caller, so nothing may wait for that host here.
+    if (options.invited !== undefined)
+      return { changes, status: await cluster.status(), file: source };
     if (options.awaitHosts === true) await awaitHosts(control, cluster, remote, deadline);
     progress.background =
       'The agents continue in the background: `pgorbit status` shows how far they are, and `pgorbit up` waits for them again.';
@@ -246,7 +249,7 @@ async function settlePorts(
       .map((name) => readApplied(home, name).catch(() => null)),
   );
   await choosePorts(spec, async (host, wish) => {
-    if (!cluster.hosts.includes(host)) return unaskedPort(spec, wish.address);
+    if (!cluster.hosts.includes(host)) return unaskedPort(wish);
     const taken = others.flatMap((other) =>
       other?.spec ? usedPorts(other.spec, wish.address) : [],
     );

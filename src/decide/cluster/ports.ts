@@ -53,14 +53,10 @@ export function withAgentPorts(
   return { ...spec, hosts: Object.fromEntries(hosts) };
 }
 
-/**
- * A port for a member on a host that has not joined yet: the first that the cluster does not use on
- * that address.
- */
-export function unaskedPort(spec: ClusterSpec, address: string): number {
-  const used = usedPorts(spec, address);
-  let port = FIRST_MEMBER_PORT;
-  while (used.includes(port)) port += 1;
+/** A port on a host that has not joined yet, and so can't be asked: the first that is not taken. */
+export function unaskedPort(wish: { from: number; except: readonly number[] }): number {
+  let port = wish.from;
+  while (wish.except.includes(port)) port += 1;
   return port;
 }
 
