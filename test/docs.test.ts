@@ -10,6 +10,8 @@ import { loadManifest } from '../src/manifest/load.ts';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const text = (path: string): string => readFileSync(join(root, path), 'utf8');
+/** A page without its code blocks. */
+const prose = (page: string): string => text(page).replaceAll(/```[\s\S]*?```/g, '');
 
 function markdownIn(folder: string): string[] {
   return readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' })
@@ -77,15 +79,14 @@ describe('docs/cli.md', () => {
   });
 });
 
-describe('docs/architecture.md', () => {
+describe('the architecture', () => {
+  const decider = 'docs/architecture/decider.md';
   const named = new Set(
-    rows('docs/architecture.md').flatMap(([first]) =>
-      [...(first ?? '').matchAll(/`([^`]+)`/g)].map((match) => match[1]),
-    ),
+    ['docs/architecture.md', decider]
+      .flatMap(rows)
+      .flatMap(([first]) => [...(first ?? '').matchAll(/`([^`]+)`/g)].map((match) => match[1])),
   );
-  const steps = new Set(
-    [...text('docs/architecture.md').matchAll(/`([a-z-]+)`/g)].map((match) => match[1]),
-  );
+  const steps = new Set([...text(decider).matchAll(/`([a-z-]+)`/g)].map((match) => match[1]));
 
   it('has a row for every rule', () => {
     expect(RULES.map((rule) => rule.name).filter((name) => !named.has(name))).toEqual([]);
@@ -161,15 +162,46 @@ describe('source files', () => {
     const named = [...text(page).matchAll(/`([\w./-]+\.ts)`/g)].map((match) => match[1]!);
     expect(named.filter((name) => !files.some((file) => file.endsWith(`/${name}`)))).toEqual([]);
   });
+
+  it.each(PAGES.filter((page) => page.startsWith('docs/')))('folders in %s exist', (page) => {
+    const layers = readdirSync(join(root, 'src')).join('|');
+    const folder = new RegExp(`\`(?:src/)?((?:${layers})(?:/[a-z-]+)+)/?\``, 'g');
+    const named = [...text(page).matchAll(folder)].map((match) => match[1]!);
+    expect(named.filter((name) => !existsSync(join(root, 'src', name)))).toEqual([]);
+  });
+
+  it('have the subfolders that the map of the architecture names', () => {
+    const named = rows('docs/architecture.md').flatMap(([first, purpose]) => {
+      const parent = /`(src\/[a-z]+)`/.exec(first ?? '')?.[1] ?? '';
+      return [...(purpose ?? '').matchAll(/`([a-z-]+)\/`/g)].map(([, sub]) => join(parent, sub!));
+    });
+    expect(named).toContain('src/agent/host');
+    expect(named.filter((folder) => !existsSync(join(root, folder)))).toEqual([]);
+  });
 });
 
+/** The anchors that GitHub gives to the headings of a page. */
+const anchorsOf = (page: string): string[] =>
+  [...prose(page).matchAll(/^#+ (.*)$/gm)].map(([, heading]) =>
+    heading!
+      .toLowerCase()
+      .replaceAll(/[^\p{L}\p{N} _-]/gu, '')
+      .replaceAll(' ', '-'),
+  );
+
 describe('links', () => {
+  it.each(PAGES)('of %s lead to headings that exist', (page) => {
+    const broken = [...prose(page).matchAll(/\]\(([^):#\s]*)#([^)]+)\)/g)].filter(
+      ([, file, anchor]) =>
+        !anchorsOf(file === '' ? page : join(dirname(page), file!)).includes(anchor!),
+    );
+    expect(broken.map(([link]) => link)).toEqual([]);
+  });
+
   it.each(PAGES)('of %s lead to files that exist', (page) => {
-    const targets = [
-      ...text(page)
-        .replaceAll(/```[\s\S]*?```/g, '')
-        .matchAll(/\]\(([^)#\s]+)(?:#[^)]*)?\)/g),
-    ].map((match) => match[1]!);
+    const targets = [...prose(page).matchAll(/\]\(([^)#\s]+)(?:#[^)]*)?\)/g)].map(
+      (match) => match[1]!,
+    );
     const local = targets
       .filter((target) => !/^[a-z]+:/.test(target))
       .map((target) => join(dirname(page), target));
