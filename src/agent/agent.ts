@@ -48,6 +48,7 @@ import { EventLog } from '../system/event-log.ts';
 import type { EventDraft } from '../system/event.ts';
 import type { Log } from '../system/log.ts';
 import { rotateLog } from '../system/rotate.ts';
+import { recordReleases } from './leading/releases.ts';
 
 /**
  * An election begins after one to two election timeouts. When the leading agent fails, its
@@ -381,6 +382,9 @@ export class Agent {
     );
     this.#life.every(VOTERS_EVERY_MS, "giving the leading agent the authority's key", () =>
       this.enrolment.shareWithLeader(this.store.leadership().leader),
+    );
+    this.#everyAsLeader(VOTERS_EVERY_MS, 'recording the releases', () =>
+      recordReleases(this.store, this.view.agents, this.decider.agents),
     );
     this.#everyAsLeader(VOTERS_EVERY_MS, 'settling the voters', () =>
       settleVoters({

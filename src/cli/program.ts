@@ -11,7 +11,7 @@ import { type Surroundings, Context, type CommonOptions } from './context.ts';
 import { Output, renderError } from './output.ts';
 import { styleFor } from './print/style.ts';
 import { Watchdog } from './watchdog.ts';
-import { version } from '../system/version.ts';
+import { RELEASE } from '../contract/release.ts';
 
 /** The exit code after Ctrl-C: 128 plus the number of SIGINT, as in shells. */
 export const INTERRUPTED = 130;
@@ -65,7 +65,7 @@ async function buildProgram(
       'Shared-storage clusters of ordinary PostgreSQL: one writer, many readers, one command each.',
     )
     .usage('COMMAND [options]')
-    .version(version(), '-V, --version', 'the version of pgorbit')
+    .version(RELEASE, '-V, --version', 'the version of pgorbit')
     .helpOption('-h, --help', 'this help')
     .addHelpCommand(
       new Command('help', begin)

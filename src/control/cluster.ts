@@ -2,7 +2,13 @@
  * The client for a cluster's agents. A call goes to any agent that answers, or to the agent of a
  * given host.
  */
-import type { CallName, Calls, ClusterDocument, StatusDocument } from '../model/api.ts';
+import type {
+  AgentStatus,
+  CallName,
+  Calls,
+  ClusterDocument,
+  StatusDocument,
+} from '../model/api.ts';
 import { CONTROL_HOSTS, type AgentAddress } from '../model/agents.ts';
 import type { Identity } from '../agent/identity/ca.ts';
 import { readIdentity } from '../agent/identity/files.ts';
@@ -14,6 +20,7 @@ import { adminDir, agentDir } from '../system/home.ts';
 import type { SecretsDocument } from '../model/spec.ts';
 import { listClusters, readCluster, type ClusterFile } from './machine/admin.ts';
 import type { Control } from './control.ts';
+import { FIRST_RELEASE } from '../contract/release.ts';
 
 /** The time limit for connecting to an agent while there are other agents to try. */
 export const CONNECT_MS = 3_000;
@@ -95,8 +102,26 @@ export class Cluster {
   }
 
   /** Throws the errors of call(). */
-  status(): Promise<StatusDocument> {
-    return this.call('GET /v1/status', {}, { signal: this.#signal });
+  async status(options: CallOptions = {}): Promise<StatusDocument> {
+    const status = await this.call('GET /v1/status', {}, { signal: this.#signal, ...options });
+    // A leading agent of 0.1.0 does not know the releases, so the agents are asked.
+    const agents = await Promise.all(
+      status.agents.map(async (agent) =>
+        agent.release === undefined ? { ...agent, release: await this.#releaseOf(agent) } : agent,
+      ),
+    );
+    return { ...status, agents };
+  }
+
+  async #releaseOf(agent: AgentStatus): Promise<string | null> {
+    if (agent.state === 'leader') return FIRST_RELEASE;
+    if (agent.state === 'unreachable') return null;
+    this.learn([agent]);
+    const options = { signal: this.#signal, timeoutMs: CONNECT_MS };
+    return this.callHost(agent.host, 'GET /v1/ping', {}, options).then(
+      ({ release = FIRST_RELEASE }) => release,
+      () => null,
+    );
   }
 
   /**

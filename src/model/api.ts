@@ -56,7 +56,10 @@ export interface PingAnswer {
   clusterId: string;
   host: string;
   pid: number;
+  /** Agents of 0.1.0 answer with the version that is installed, which need not be their own. */
   version: string;
+  /** The release that the agent runs. Absent if that is 0.1.0. */
+  release?: string;
 }
 
 /**
@@ -93,6 +96,8 @@ export interface AgentStatus {
    * Whether the agent votes in the agents' consensus. False while it joins or leaves the cluster.
    */
   voter: boolean;
+  /** The release of pgorbit that the agent runs, or ran when it last reported; null if not known. */
+  release: string | null;
 }
 export interface GroupStatus {
   name: string;

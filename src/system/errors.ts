@@ -27,6 +27,7 @@ export const ERROR_CODES = {
   'fence-failed': 3,
   'backup-damaged': 3,
   'target-unreachable': 3,
+  'older-release': 3,
   // A step failed, or the environment lacks something.
   'engine-missing': 1,
   'engine-failed': 1,

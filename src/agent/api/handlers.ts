@@ -22,7 +22,7 @@ import { withPassword } from '../../engine/accounts.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { changeDocument } from '../../consensus/change.ts';
 import { SECRETS_KEY, SITE_KEY, SPEC_KEY } from '../../consensus/store.ts';
-import { version } from '../../system/version.ts';
+import { RELEASE } from '../../contract/release.ts';
 import { announceDatanodes, recallDatanodes } from '../host/distributed.ts';
 import { datanodeChanges } from '../../decide/cluster/shards.ts';
 import { backupHandler } from './backups.ts';
@@ -48,7 +48,8 @@ function ownHandlers(agent: Agent): Handlers {
       clusterId: agent.config.clusterId,
       host: agent.config.host,
       pid: process.pid,
-      version: version(),
+      version: RELEASE,
+      release: RELEASE,
     }),
     'GET /v1/events': async ({ after, waitMs }, { signal }) => {
       const events = await agent.events.wait(Number(after), Number(waitMs), signal);

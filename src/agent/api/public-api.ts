@@ -67,6 +67,7 @@ const status = z.object({
       pid: number,
       state: z.enum(['leader', 'follower', 'unreachable']),
       voter: z.boolean(),
+      release: text.describe('of pgorbit; null if it is not known'),
     }),
   ),
   groups: z.array(

@@ -20,13 +20,10 @@ import { ifMissing } from '../../system/errors.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
-import { version } from '../../system/version.ts';
+import { RELEASE } from '../../contract/release.ts';
 import { feedFolder } from '../../topology/lines.ts';
 import type { ClusterView } from '../documents.ts';
 import { coordinatorId, coordinatorsOf } from '../../manifest/routers.ts';
-
-/** The version of pgorbit that was installed when this agent started. */
-const VERSION = version();
 
 /** Runs the process of one group. `O` is the type of its orders (its configuration). */
 interface ServiceRunner<O> {
@@ -207,7 +204,7 @@ export const servicesOf = ({
             (record.copyOf === undefined || record.systemIdentifier !== null)
           );
         },
-        version: VERSION,
+        version: RELEASE,
       }),
     runner: (group, dir) =>
       new RouterRunner({

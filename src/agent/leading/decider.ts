@@ -27,6 +27,7 @@ import type { Log } from '../../system/log.ts';
 import { same } from '../../system/same.ts';
 import { groupKey, type StateStore } from '../../consensus/store.ts';
 import { leaveCluster } from '../../decide/group/leave.ts';
+import { FIRST_RELEASE } from '../../contract/release.ts';
 
 /** The number of attempts to write an operation into a record that changes concurrently. */
 const TRIES = 5;
@@ -55,6 +56,7 @@ export interface Heard {
   pid: number;
   started: number;
   number: number;
+  release: string;
 }
 
 /**
@@ -162,6 +164,7 @@ export class Decider {
       pid: request.pid,
       started: request.started,
       number: request.number,
+      release: request.release ?? FIRST_RELEASE,
     });
     this.#routers.set(request.host, { reports: request.routers ?? [], at });
     let news = false;

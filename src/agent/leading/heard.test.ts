@@ -19,7 +19,7 @@ function hearing(
   other: Partial<Hearing> & { ago?: number; since?: number; patch?: Partial<MemberReport> } = {},
 ): Hearing {
   const { ago = 0, since = 50_000, patch = {}, ...rest } = other;
-  const process = { pid: 1, started: 1, number: 1 };
+  const process = { pid: 1, started: 1, number: 1, release: '0.2.0' };
   return {
     connected: new Set(['h1', 'h2']),
     agents: new Map([
@@ -38,7 +38,7 @@ function hearing(
 }
 const shown = (of: Hearing): string[] => Object.keys(reportsHeard(of, 'main'));
 const only = (host: string, at: number): Hearing['agents'] =>
-  new Map([[host, { pid: 1, started: 1, number: 1, at, since: 50_000 }]]);
+  new Map([[host, { pid: 1, started: 1, number: 1, release: '0.2.0', at, since: 50_000 }]]);
 
 it('does not delay the status while all agents report', () => {
   expect(isAwaiting(hearing())).toBe(false);

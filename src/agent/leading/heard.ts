@@ -49,15 +49,16 @@ export function reportsHeard(hearing: Hearing, group: string): Readonly<Record<s
 /** Whether a report that the status needs will arrive in a moment. */
 export function isAwaiting(hearing: Hearing): boolean {
   const { connected, agents, leaderFor, now } = hearing;
+  // The status shows the release of a host without members, too.
+  if (leaderFor < FRESH_MS && [...connected].some((host) => !agents.has(host))) return true;
   for (const record of hearing.records) {
     const reports = reportsHeard(hearing, record.group);
     for (const { name, host } of Object.values(record.members)) {
       const heard = agents.get(host);
       if (!connected.has(host)) {
         if (isHeard(hearing, host)) return true;
-      } else if (heard === undefined) {
-        if (leaderFor < FRESH_MS) return true;
-      } else if (!isHeard(hearing, host)) return true;
+      } else if (heard === undefined) continue;
+      else if (!isHeard(hearing, host)) return true;
       else if (now - heard.since < FRESH_MS && !hasLooked(reports[name]?.report)) return true;
     }
   }

@@ -26,6 +26,8 @@ export interface AgentEntry {
    * Whether the host was chosen as a control host, and so can read the certificate authority's key.
    */
   control?: boolean;
+  /** The release in the agent's last report (leading/releases.ts). */
+  release?: string;
 }
 
 export const addressesIn = (document: AgentsDocument | null): AgentAddress[] =>

@@ -12,3 +12,7 @@ it('refuses a report about a member of another host', () => {
   expect(itemsIn(frame('h2'), 'h2')).toHaveLength(1);
   expect(() => itemsIn(frame('h1'), 'h2')).toThrow('a report of host h1');
 });
+
+it('ignores an item that only a newer release knows', () => {
+  expect(itemsIn([{ kind: 'metrics' }, { kind: 'alive' }], 'h2')).toEqual([{ kind: 'alive' }]);
+});

@@ -33,34 +33,33 @@ export type Item =
 export const FROM_CONTROL_HOSTS: ReadonlySet<Item['kind']> = new Set(['report-ack', 'status']);
 
 /**
- * Checks and returns the items of a frame.
+ * Checks and returns the items of a frame, without those that only a newer release knows.
  * @param from the authenticated name of the sender
  * @throws Error that describes an invalid item
  */
 export function itemsIn(frame: unknown, from: string): Item[] {
   if (!Array.isArray(frame)) throw new Error('a frame is not a list');
-  for (const item of frame) checkItem(item, from);
-  return frame as Item[];
+  return frame.filter((item) => isKnownItem(item, from));
 }
 
-function checkItem(value: unknown, from: string): void {
+function isKnownItem(value: unknown, from: string): value is Item {
   if (typeof value !== 'object' || value === null) throw new Error('an item is not an object');
   const item = value as Record<string, unknown>;
   switch (item['kind']) {
     case 'raft':
       if (typeof item['message'] !== 'object' || item['message'] === null)
         throw new Error('a raft item without a message');
-      return;
+      return true;
     case 'report':
       if (!isCount(item['id']) || !isRequest(item['request']))
         throw new Error('a report of another shape');
       for (const { host } of [item['request'], ...item['request'].reports])
         if (host !== from) throw new Error(`a report of host ${host}`);
-      return;
+      return true;
     case 'report-ack':
       if (!isCount(item['id']) || typeof item['known'] !== 'boolean')
         throw new Error('an answer to a report of another shape');
-      return;
+      return true;
     case 'status': {
       const document = item['document'];
       if (
@@ -69,12 +68,12 @@ function checkItem(value: unknown, from: string): void {
         !Array.isArray((document as Record<string, unknown>)['groups'])
       )
         throw new Error('a status of another shape');
-      return;
+      return true;
     }
     case 'alive':
-      return;
+      return true;
     default:
-      throw new Error(`an item of the unknown kind ${JSON.stringify(item['kind'])}`);
+      return false;
   }
 }
 

@@ -380,7 +380,6 @@ it.each([
   ['a frame beyond the limit', Buffer.from([0xff, 0xff, 0xff, 0xff]), /larger/],
   ['no JSON', Buffer.from([0, 0, 0, 1, 0x7b]), /not valid JSON/],
   ['no list', Buffer.concat([Buffer.from([0, 0, 0, 2]), Buffer.from('{}')]), /not a list/],
-  ['an unknown kind', frameOf(['{"kind":"other"}']), /unknown kind "other"/],
   ['a raft item without a message', frameOf(['{"kind":"raft","message":1}']), /without a message/],
   [
     "another host's report",

@@ -6,6 +6,7 @@ import type { Agent } from '../agent.ts';
 import { isAwaiting, isHeard, reportsHeard, type Hearing } from '../leading/heard.ts';
 import { leaderless } from '../leading/leader.ts';
 import { statusOf } from './status.ts';
+import { releaseOf } from '../leading/releases.ts';
 
 /** How long the status waits at most for reports that are about to arrive. */
 const PATIENCE_MS = 3_000;
@@ -41,6 +42,12 @@ export async function currentStatus(agent: Agent): Promise<StatusDocument> {
     heard: new Map([...decider.agents].filter(([host]) => isHeard(hearing, host))),
     leader: { host: config.host, pid: process.pid },
     voters: agent.voters(),
+    release: (host) =>
+      releaseOf(host, {
+        agents: view.agents,
+        reported: decider.agents,
+        connected: hearing.connected,
+      }),
     settled: (group) => decider.settled(group),
     volumes: measured,
     engine: agent.members.engine,

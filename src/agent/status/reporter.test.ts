@@ -3,6 +3,7 @@ import { CLOCK } from '../../system/clock.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import { silentLog } from '../../system/log.ts';
 import { Reporter, type ReportRequest } from './reporter.ts';
+import { RELEASE } from '../../contract/release.ts';
 
 let life: Lifecycle;
 afterEach(() => life.stop());
@@ -59,6 +60,7 @@ it('measures the age of an acknowledged report from the time when it was sent', 
       id: 1,
       request: {
         host: 'h1',
+        release: RELEASE,
         pid: process.pid,
         started: expect.any(Number),
         number: 1,

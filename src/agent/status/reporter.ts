@@ -7,6 +7,7 @@ import { identify } from '../../system/proc.ts';
 import { Bell, sleep, type Lifecycle } from '../../system/lifecycle.ts';
 import type { ArchiveReport, MemberReport, RouterReport } from '../../model/report.ts';
 import type { Log } from '../../system/log.ts';
+import { RELEASE } from '../../contract/release.ts';
 
 const HEARTBEAT_MS = 1_000;
 /**
@@ -25,6 +26,8 @@ const OPEN_AT_MOST = 64;
 
 export interface ReportRequest {
   host: string;
+  /** The agent's release. Absent if that is 0.1.0. */
+  release?: string;
   pid: number;
   /**
    * When the agent's process started, in clock ticks since the machine's start, and the sequence
@@ -145,6 +148,7 @@ export class Reporter {
     if (this.#open.length > OPEN_AT_MOST) this.#open.shift();
     send(this.#id, {
       host,
+      release: RELEASE,
       pid: process.pid,
       started: process.started,
       number: this.#id,

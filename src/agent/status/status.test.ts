@@ -28,6 +28,7 @@ function statusAt(
     heard: new Map([['h2', { at: scene.now, pid: 22 }]]),
     leader: { host: 'h1', pid: 11 },
     voters: ['h1', 'h2'],
+    release: () => '0.1.0',
     settled: () => true,
     volumes: [],
     engine: { version: '18.4', source: 'embedded' },
@@ -48,7 +49,7 @@ describe('the status of a group', () => {
     ]);
     expect(status.agents).toMatchObject([
       { host: 'h1', state: 'leader', pid: 11 },
-      { host: 'h2', state: 'follower', pid: 22 },
+      { host: 'h2', state: 'follower', pid: 22, release: '0.1.0' },
     ]);
   });
 

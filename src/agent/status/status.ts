@@ -27,6 +27,7 @@ import type { GroupSpec, ClusterSpec, MemberSpec } from '../../model/spec.ts';
 import type { SiteStatus } from '../../model/site.ts';
 import { lsnDiff, parseLsn } from '../../system/lsn.ts';
 import { clientGroups } from '../../decide/cluster/names.ts';
+import { RELEASE } from '../../contract/release.ts';
 
 export interface StatusInput {
   cluster: string;
@@ -45,6 +46,8 @@ export interface StatusInput {
   /** This agent, which is the leading agent. */
   leader: { host: string; pid: number };
   voters: readonly string[];
+  /** The release of another host's agent; null if it is not known. */
+  release: (host: string) => string | null;
   /**
    * True if a decision with the manifest in force has found nothing to change in the group's
    * record.
@@ -81,7 +84,7 @@ export function statusOf(input: StatusInput): StatusDocument {
 function agentStatus(input: StatusInput, agent: AgentAddress): AgentStatus {
   const voter = input.voters.includes(agent.host);
   if (agent.host === input.leader.host)
-    return { ...agent, pid: input.leader.pid, state: 'leader', voter };
+    return { ...agent, pid: input.leader.pid, state: 'leader', voter, release: RELEASE };
   const heard = input.heard.get(agent.host);
   const alive = heard !== undefined && input.now - heard.at <= FRESH_MS;
   return {
@@ -89,6 +92,7 @@ function agentStatus(input: StatusInput, agent: AgentAddress): AgentStatus {
     pid: alive ? heard.pid : null,
     state: alive ? 'follower' : 'unreachable',
     voter,
+    release: input.release(agent.host),
   };
 }
 

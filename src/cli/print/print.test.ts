@@ -308,11 +308,13 @@ describe('renderStatus', () => {
           pid: null,
           state: 'unreachable',
           voter: true,
+          release: '0.1.0',
         },
       ],
     });
     expect(renderStatus(lost, PLAIN)).toContain('the agent of h2 (10.0.0.2:7400) does not answer');
     expect(renderStatus(lost, PLAIN)).toContain('Cluster shop: degraded');
+    expect(renderStatus(lost, PLAIN)).toContain('! the older release 0.1.0 of pgorbit runs on h2');
   });
 });
 

@@ -13,12 +13,14 @@ import { localTime } from './events.ts';
 import type { Style } from './style.ts';
 import { renderTable, type Cells } from './table.ts';
 import { formatBytes, formatMs } from '../../control/units.ts';
+import { isOlder, RELEASE } from '../../contract/release.ts';
 
 export function renderStatus(status: StatusDocument, style: Style): string {
+  const releases = releasesOf(status).join(' and ');
   const parts = [
-    `Cluster ${style.bold(status.cluster)}: ${overall(status, style)}\n`,
+    `Cluster ${style.bold(status.cluster)}: ${overall(status, style)}${releases === '' ? '' : ` (pgorbit ${releases})`}\n`,
     siteLines(status, style),
-    agentLines(status, style),
+    releaseLines(status, style) + agentLines(status, style),
     ...status.groups.map((group) => renderGroup(group, style, status.site?.role === 'standby')),
     ...status.volumes.map((volume) => renderVolume(volume, style)),
   ];
@@ -59,6 +61,22 @@ function siteLines({ site }: StatusDocument, style: Style): string {
     if (lagBytes !== null)
       lines.push(`  group ${name}: the standby site lacks ${formatBytes(lagBytes)}\n`);
   return lines.join('');
+}
+
+const releasesOf = ({ agents }: StatusDocument): string[] =>
+  [...new Set(agents.flatMap(({ release }) => release ?? []))].sort();
+
+/** Names the hosts that run an older release than another host or this command line. */
+function releaseLines(status: StatusDocument, style: Style): string {
+  const releases = releasesOf(status);
+  const newest = releases.reduce((one, other) => (isOlder(one, other) ? other : one), RELEASE);
+  return releases
+    .filter((release) => release !== newest)
+    .map((release) => {
+      const hosts = status.agents.filter((agent) => agent.release === release);
+      return `${style.yellow('!')} the older release ${release} of pgorbit runs on ${hosts.map(({ host }) => host).join(', ')}: install ${newest} there, and run \`pgorbit up\`\n`;
+    })
+    .join('');
 }
 
 /** Returns a line for each agent that does not answer. */

@@ -23,7 +23,7 @@ export async function readStatus(control: Control, cluster: Cluster): Promise<St
   const { home, signal, timeoutMs } = control;
   if (await isLeaderless(home, cluster.file)) return readLocalStatus(home, cluster.file);
   const options = timeoutMs === undefined ? { signal } : { signal, timeoutMs };
-  return cluster.call('GET /v1/status', {}, options).catch((error: unknown) => {
+  return cluster.status(options).catch((error: unknown) => {
     if (!hasCode(error, 'agent-unreachable')) throw error;
     return readLocalStatus(home, cluster.file);
   });
@@ -42,11 +42,18 @@ async function readLocalStatus(home: string, file: ClusterFile): Promise<StatusD
         pid,
         state: pid === null ? 'unreachable' : 'follower',
         voter: isVoter(agent.host),
+        release: null,
       };
     }),
   );
   for (const agent of file.remote)
-    agents.push({ ...agent, pid: null, state: 'unreachable', voter: isVoter(agent.host) });
+    agents.push({
+      ...agent,
+      pid: null,
+      state: 'unreachable',
+      voter: isVoter(agent.host),
+      release: null,
+    });
   const spec = applied?.spec ?? null;
   const groups =
     spec === null

@@ -6,6 +6,7 @@
 import type { ErrorReport } from '../../system/errors.ts';
 import type { Goal, MemberRecord } from '../../model/record.ts';
 import { same } from '../../system/same.ts';
+import { unknownGoal } from '../../contract/release.ts';
 
 /** The upstream that the process follows, and how. */
 export interface Following {
@@ -107,6 +108,8 @@ export function nextStep(input: StepInput): Step {
         `${member.name} is a logger: it holds WAL and no data, and can never be the primary`,
         'name a replica',
       );
+    default:
+      return { do: 'nothing', reached: false, error: unknownGoal(member.name, goal) };
   }
 }
 

@@ -5,6 +5,7 @@
  */
 import type { ErrorReport } from '../../system/errors.ts';
 import type { Goal, MemberRecord, PromisedPosition, WalPosition } from '../../model/record.ts';
+import { unknownGoal } from '../../contract/release.ts';
 
 /** The state of the member's data directory and of its server. */
 export interface Facts {
@@ -174,6 +175,8 @@ export function nextStep(input: StepInput): Step {
     case 'remove':
       if (facts.process !== 'none') return { do: 'stop', mode: 'fast' };
       return facts.data !== null || facts.debris || facts.aside ? { do: 'remove' } : reached;
+    default:
+      return { do: 'nothing', reached: false, error: unknownGoal(input.member.name, goal) };
   }
 }
 

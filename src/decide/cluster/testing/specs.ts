@@ -3,6 +3,7 @@ import type { GroupStatus, MemberStatus, StatusDocument } from '../../../model/a
 import type { ClusterSpec, GroupSpec } from '../../../model/spec.ts';
 import { GROUP } from '../../../manifest/defaults.ts';
 import { memberSpec } from '../../group/testing/build.ts';
+import { RELEASE } from '../../../contract/release.ts';
 
 export function groupSpec(
   name: string,
@@ -92,7 +93,15 @@ export function statusDocument(
   return {
     cluster: 'shop',
     agents: [
-      { host: 'h1', address: '127.0.0.1', port: 7400, pid: 7, state: 'leader', voter: true },
+      {
+        host: 'h1',
+        address: '127.0.0.1',
+        port: 7400,
+        pid: 7,
+        state: 'leader',
+        voter: true,
+        release: RELEASE,
+      },
     ],
     groups,
     volumes: [],

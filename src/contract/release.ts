@@ -1,0 +1,50 @@
+/** The releases of pgorbit, and what may be used while the agents of a cluster run several. */
+import { PgorbitError, type ErrorReport } from '../system/errors.ts';
+
+/**
+ * The release of this program. It is not read from package.json, which an installation replaces
+ * while agents are running.
+ */
+export const RELEASE = '0.2.0';
+
+/** The release of an agent that reports none. */
+export const FIRST_RELEASE = '0.1.0';
+
+/** A host and the release of its agent; null if that is not known. */
+export interface HostRelease {
+  host: string;
+  release: string | null;
+}
+
+/** Whether `release` came before `other`. Both have the form MAJOR.MINOR.PATCH. */
+export const isOlder = (release: string, other: string): boolean =>
+  release.localeCompare(other, 'en', { numeric: true }) < 0;
+
+/** The agents that are not known to run at least the release `needed`. */
+export const lacking = <T extends HostRelease>(agents: readonly T[], needed: string): T[] =>
+  agents.filter(({ release }) => release === null || isOlder(release, needed));
+
+/**
+ * Refuses what older agents would not understand. Call it before anything is changed.
+ * @param agents `agents` of the status, or those of them that are concerned
+ * @param what the subject of the message, such as "changing the password"
+ * @throws PgorbitError `older-release`, which names the hosts
+ */
+export function requireRelease(agents: readonly HostRelease[], needed: string, what: string): void {
+  const hosts = lacking(agents, needed).map(({ host, release }) =>
+    release === null ? `the release of ${host} is not known` : `${host} runs ${release}`,
+  );
+  if (hosts.length > 0)
+    throw new PgorbitError(
+      'older-release',
+      `${what} needs agents of pgorbit ${needed} or later, but ${hosts.join(', ')}`,
+      { hint: `install pgorbit ${RELEASE} on these hosts, and run \`pgorbit up\` on each of them` },
+    );
+}
+
+/** The error of a member that is left as it is, because only a newer release knows its goal. */
+export const unknownGoal = (member: string, goal: never): ErrorReport => ({
+  code: 'older-release',
+  message: `${member} has the goal ${(goal as { kind: string }).kind}, which pgorbit ${RELEASE} does not know`,
+  hint: 'install the release of the leading agent on its host, and run `pgorbit up` there',
+});
