@@ -1,7 +1,7 @@
 /** Restores a backup as a new cluster. */
 import { postgresAccount } from '../../system/account.ts';
 import { chmod, mkdir } from 'node:fs/promises';
-import { placeIn } from '../plan/storage.ts';
+import { placeIn } from '../../agent/host/storage.ts';
 import { dirname, join } from 'node:path';
 import { checkRestorable, restoreData } from '../../backup/restore/restore.ts';
 import { settleCopy } from '../../backup/restore/settle.ts';

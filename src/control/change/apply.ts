@@ -30,7 +30,7 @@ import { foundSite } from '../sites/found-site.ts';
 import { awaitHosts, noteRemote } from '../hosts/remote-hosts.ts';
 import { certifyAgents, drawSecrets, ownAuthority } from '../machine/identity.ts';
 import { inForce, type Manifest, updateSource } from './manifest.ts';
-import { runOperation } from '../operate/operate.ts';
+import { COPY_TIMEOUT_MS, runOperation } from '../operate/operate.ts';
 import { type Plan, primaryFirst } from '../plan/change.ts';
 import { pendingRestarts } from '../../decide/cluster/health.ts';
 import { unaskedPort, usedPorts } from '../../decide/cluster/ports.ts';
@@ -38,7 +38,8 @@ import { makeVolumes, noteVolumes } from '../machine/volumes.ts';
 import { waitHealthy } from '../observe/wait.ts';
 import { datanodeChanges } from '../../decide/cluster/shards.ts';
 import { awaitCitus } from '../shards/citus.ts';
-import { drainDatanodes } from '../shards/rebalance.ts';
+import { drainDatanodes } from '../../agent/shards/drain.ts';
+import { reachShards } from '../shards/servers.ts';
 
 const PORT_TRIES = 3;
 /** Allows the leading agent to check in every database that a removed datanode is unused. */
@@ -159,7 +160,13 @@ export async function applyPlan(
     const latest = inForce(manifest, current.document);
     const settled = await settlePorts(control.home, cluster, latest.spec, file);
     if (current.document !== null && datanodeChanges(current.document.spec, settled).length > 0) {
-      await drainDatanodes(control, cluster, current.document.spec, settled);
+      const mover = { progress, signal, timeoutMs: control.timeoutMs ?? COPY_TIMEOUT_MS };
+      await drainDatanodes(
+        mover,
+        await reachShards(control, cluster),
+        current.document.spec,
+        settled,
+      );
       deadline = new Deadline(control, deadline.limitMs);
     }
     const source = await handOver(control, cluster, { ...latest, spec: settled }, current, seed);

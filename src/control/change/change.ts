@@ -21,7 +21,7 @@ import { withClusterLock } from './lock.ts';
 import { ownAddresses } from '../machine/machine.ts';
 import { inForce, type Manifest, parseManifest, shownPath } from './manifest.ts';
 import { type Plan, planChange } from '../plan/change.ts';
-import { preflight } from './preflight.ts';
+import { preflight } from '../../agent/checks/machine.ts';
 import { type Present, readInForce, readPresent, refuseForeign, specInForce } from './present.ts';
 
 /** Enough for every operation except the copying of a large database. */

@@ -5,9 +5,9 @@ import { demoManifest } from '../../manifest/demo.ts';
 import type { ImageFs } from '../../volume/image-record.ts';
 import { volumeFacts } from '../../volume/facts.ts';
 import { chooseDriver } from '../../volume/probe.ts';
-import { nearestFolder } from '../machine/files.ts';
+import { nearestFolder } from '../../system/nearest-folder.ts';
 import type { ManifestInput } from './manifest.ts';
-import { chooseImageFs, demoSize, imageObstacle } from '../plan/image.ts';
+import { chooseImageFs, demoSize, imageObstacle } from '../../agent/checks/image.ts';
 
 export const DEMO = 'demo';
 

@@ -30,7 +30,7 @@ import { clusterName } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
 import { readJson, readText, writeJson } from './files.ts';
 import { withLock } from '../change/lock.ts';
-import { placeIn, ownFolders } from '../plan/storage.ts';
+import { placeIn, ownFolders } from '../../agent/host/storage.ts';
 import { leaveSite } from '../sites/sites.ts';
 import { memberDirs, names, ownDirs, stopCluster } from './stop.ts';
 

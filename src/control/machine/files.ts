@@ -1,6 +1,6 @@
 /** Reads and writes the administrator's small files, with error messages for the user. */
-import { lstat, mkdir, readFile, stat } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { mkdir, readFile, stat } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { writeDurably } from '../../system/durable.ts';
 
@@ -45,23 +45,6 @@ export async function readJson<T>(file: string): Promise<T | null> {
         cause,
       },
     );
-  }
-}
-
-/**
- * Returns the deepest existing folder on the way to `path`. Throws `volume-failed` if a part of the
- * path exists but is not a folder.
- */
-export async function nearestFolder(path: string): Promise<string> {
-  let at = resolve(path);
-  for (;;) {
-    const found = await lstat(at).catch(() => null);
-    if (found !== null && !found.isDirectory() && !found.isSymbolicLink())
-      throw new PgorbitError('volume-failed', `${path} can't be a folder: ${at} is a file`, {
-        hint: 'name another path',
-      });
-    if (found !== null || at === '/') return at;
-    at = dirname(at);
   }
 }
 

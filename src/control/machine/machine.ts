@@ -1,35 +1,12 @@
-/** Reads properties of this machine: its memory, addresses and programs. */
+/** Reads properties of this machine: its addresses and programs. */
 import { execFile } from 'node:child_process';
-import { readFile, statfs } from 'node:fs/promises';
 import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
-import { networkInterfaces, totalmem } from 'node:os';
+import { networkInterfaces } from 'node:os';
 import { promisify } from 'node:util';
-import type { MemoryFacts } from '../plan/memory.ts';
 import { which } from '../../volume/command.ts';
 
 const run = promisify(execFile);
-
-export async function memoryFacts(): Promise<MemoryFacts> {
-  const limits = await Promise.all(
-    ['/sys/fs/cgroup/memory.max', '/sys/fs/cgroup/memory/memory.limit_in_bytes'].map(limitIn),
-  );
-  const shm = await statfs('/dev/shm').catch(() => null);
-  return {
-    memory: Math.min(totalmem(), ...limits.filter((limit) => limit !== null)),
-    devShm: shm === null ? null : shm.bavail * shm.bsize,
-  };
-}
-
-/**
- * Returns a container's memory limit in bytes, or null if there is none. Without a limit, the file
- * contains `max` (cgroup v2) or a huge number (v1).
- */
-async function limitIn(file: string): Promise<number | null> {
-  const text = await readFile(file, 'utf8').catch(() => 'max');
-  const limit = Number(text.trim());
-  return Number.isFinite(limit) && limit > 0 && limit < 2 ** 60 ? limit : null;
-}
 
 /** This variable's comma-separated list overrides the detected addresses of this machine. */
 const LOCAL_ADDRESSES = 'PGORBIT_LOCAL_ADDRESSES';

@@ -18,7 +18,7 @@ import { Cluster, clusterName, runningHosts } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
 import { withLock } from '../change/lock.ts';
 import { dismiss } from '../hosts/remote-hosts.ts';
-import { ownFolders } from '../plan/storage.ts';
+import { ownFolders } from '../../agent/host/storage.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
 
 const POLL_MS = 50;

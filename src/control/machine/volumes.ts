@@ -21,8 +21,8 @@ import { formatBytes } from '../units.ts';
 import { readMade, writeMade } from './admin.ts';
 import { type Control, Deadline } from '../control.ts';
 import type { DemoVolume } from '../change/demo.ts';
-import { chooseImageFs, imageObstacle } from '../plan/image.ts';
-import { volumesHere } from '../plan/agents.ts';
+import { chooseImageFs, imageObstacle } from '../../agent/checks/image.ts';
+import { volumesHere } from '../../agent/host/storage.ts';
 
 /** Measuring a large volume takes long, because the extents of every file are read. */
 const MEASURE_MS = 600_000;

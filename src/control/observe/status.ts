@@ -16,7 +16,7 @@ import { hasCode } from '../../system/errors.ts';
 import { readApplied, type ClusterFile } from '../machine/admin.ts';
 import { type Cluster, isLeaderless } from '../cluster.ts';
 import type { Control } from '../control.ts';
-import { placeIn } from '../plan/storage.ts';
+import { placeIn } from '../../agent/host/storage.ts';
 
 /** Throws the errors of Cluster.call(), except `agent-unreachable`. */
 export async function readStatus(control: Control, cluster: Cluster): Promise<StatusDocument> {

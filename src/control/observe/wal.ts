@@ -14,7 +14,7 @@ import {
 import { clusterName, notSetUp } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { isFolder } from '../machine/files.ts';
-import { placeIn } from '../plan/storage.ts';
+import { placeIn } from '../../agent/host/storage.ts';
 import { readPresent, specInForce } from '../change/present.ts';
 
 /** Selects WAL by a member's name or a path (`pg_wal`, a data directory or a member's folder). */

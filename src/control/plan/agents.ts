@@ -4,7 +4,7 @@
  */
 import { CONTROL_HOSTS, type AgentAddress } from '../../model/agents.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import type { ClusterSpec, VolumeSpec } from '../../model/spec.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
 import type { ClusterFile } from '../machine/admin.ts';
 
 export interface AgentPlan {
@@ -81,21 +81,4 @@ export function remoteHosts(spec: ClusterSpec, { file, invited, own }: Whereabou
       );
     })
     .map((host) => host.name);
-}
-
-/**
- * Returns the volumes that are used by members on this machine, and the volumes that no member
- * uses.
- */
-export function volumesHere(spec: ClusterSpec, remote: readonly string[]): VolumeSpec[] {
-  const members = Object.values(spec.groups).flatMap((group) =>
-    Object.values(group.members).map((member) => ({
-      host: member.host,
-      volume: member.volume ?? group.volume,
-    })),
-  );
-  return Object.values(spec.volumes).filter((volume) => {
-    const users = members.filter((member) => member.volume === volume.name);
-    return users.length === 0 || users.some((member) => !remote.includes(member.host));
-  });
 }

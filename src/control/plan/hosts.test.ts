@@ -6,7 +6,8 @@ import {
   memberStatus,
   statusDocument,
 } from '../../decide/cluster/testing/specs.ts';
-import { planAgents, remoteHosts, volumesHere } from './agents.ts';
+import { volumesHere } from '../../agent/host/storage.ts';
+import { planAgents, remoteHosts } from './agents.ts';
 import { hostRows, refuseHostWithMembers, unreachableFrom } from './hosts.ts';
 
 const agent = (host: string): { host: string; address: string; port: number } => ({

@@ -17,7 +17,8 @@ import type { StoredBackup } from '../backup/stored.ts';
 import { takeOf, type TakeRequest } from '../backup/take.ts';
 import type { ClusterState } from '../cluster.ts';
 import { Interrupted, type Control, type Progress } from '../control.ts';
-import { reachShards, type ShardServers } from './servers.ts';
+import type { ShardServers } from '../../agent/shards/servers.ts';
+import { reachShards } from './servers.ts';
 
 const ATTEMPTS = 20;
 const BACKUP_ATTEMPTS = 3;

@@ -23,7 +23,7 @@ import { editManifest } from '../change/change.ts';
 import { moveStorage, storageIn } from './detach.ts';
 import { COPY_TIMEOUT_MS } from '../operate/operate.ts';
 import { chooseGroup, nextHost, nextName } from '../../decide/cluster/names.ts';
-import { placeIn } from '../plan/storage.ts';
+import { placeIn } from '../../agent/host/storage.ts';
 import type { Outcome } from '../change/apply.ts';
 import { requireName } from '../../manifest/names.ts';
 

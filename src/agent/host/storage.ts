@@ -1,5 +1,5 @@
 /** Determines where a member's data are stored. Pure. */
-import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
+import type { ClusterSpec, GroupSpec, MemberSpec, VolumeSpec } from '../../model/spec.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import { type Place, placeOf } from '../../members/place.ts';
 import { volumeMemberDir } from '../../system/home.ts';
@@ -46,4 +46,21 @@ export function ownFolders(spec: ClusterSpec): string[] {
       .map((member) => member.path)
       .filter((path) => path !== null),
   );
+}
+
+/**
+ * Returns the volumes that are used by members on this machine, and the volumes that no member
+ * uses.
+ */
+export function volumesHere(spec: ClusterSpec, remote: readonly string[]): VolumeSpec[] {
+  const members = Object.values(spec.groups).flatMap((group) =>
+    Object.values(group.members).map((member) => ({
+      host: member.host,
+      volume: member.volume ?? group.volume,
+    })),
+  );
+  return Object.values(spec.volumes).filter((volume) => {
+    const users = members.filter((member) => member.volume === volume.name);
+    return users.length === 0 || users.some((member) => !remote.includes(member.host));
+  });
 }

@@ -1,6 +1,6 @@
 /** Checks this machine for everything that would make a change fail, before anything is changed. */
 import { postgresAccount } from '../../system/account.ts';
-import { findPort, isPortFree } from '../../agent/host/ports.ts';
+import { findPort, isPortFree } from '../host/ports.ts';
 import { findEngine, type Engine } from '../../engine/find.ts';
 import { postgresOsUser, requireUserName } from '../../system/os-user.ts';
 import { PgorbitError, toReport, type ErrorReport, hasCode } from '../../system/errors.ts';
@@ -13,13 +13,11 @@ import { readOwnMarker } from '../../volume/marker.ts';
 import { judgeSpace, readSpace } from '../../volume/space.ts';
 import { openVolume } from '../../volume/volume.ts';
 import { refuseBadSettings } from '../../engine/refused-settings.ts';
-import { nearestFolder } from '../machine/files.ts';
-import { memoryFacts } from '../machine/machine.ts';
-import { chooseImageFs, imageObstacle } from '../plan/image.ts';
-import { judgeMemory } from '../plan/memory.ts';
-import { placeIn } from '../plan/storage.ts';
+import { nearestFolder } from '../../system/nearest-folder.ts';
+import { chooseImageFs, imageObstacle } from './image.ts';
+import { judgeMemory, memoryFacts } from './memory.ts';
+import { placeIn, volumesHere } from '../host/storage.ts';
 import { FIRST_AGENT_PORT, newMembers } from '../../decide/cluster/ports.ts';
-import { volumesHere } from '../plan/agents.ts';
 
 export interface PreflightInput {
   home: string;

@@ -1,4 +1,6 @@
-/** Checks whether a machine has the shared memory that the members need. Pure. */
+/** Checks whether a machine has the shared memory that the members need. */
+import { readFile, statfs } from 'node:fs/promises';
+import { totalmem } from 'node:os';
 import type { ErrorReport } from '../../system/errors.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 
@@ -7,6 +9,27 @@ export interface MemoryFacts {
   memory: number;
   /** The free space in /dev/shm in bytes; null if /dev/shm does not exist. */
   devShm: number | null;
+}
+
+export async function memoryFacts(): Promise<MemoryFacts> {
+  const limits = await Promise.all(
+    ['/sys/fs/cgroup/memory.max', '/sys/fs/cgroup/memory/memory.limit_in_bytes'].map(limitIn),
+  );
+  const shm = await statfs('/dev/shm').catch(() => null);
+  return {
+    memory: Math.min(totalmem(), ...limits.filter((limit) => limit !== null)),
+    devShm: shm === null ? null : shm.bavail * shm.bsize,
+  };
+}
+
+/**
+ * Returns a container's memory limit in bytes, or null if there is none. Without a limit, the file
+ * contains `max` (cgroup v2) or a huge number (v1).
+ */
+async function limitIn(file: string): Promise<number | null> {
+  const text = await readFile(file, 'utf8').catch(() => 'max');
+  const limit = Number(text.trim());
+  return Number.isFinite(limit) && limit > 0 && limit < 2 ** 60 ? limit : null;
 }
 
 /** PostgreSQL's default value (config.sgml, runtime-config-resource). */

@@ -1,0 +1,56 @@
+/** Empties the datanodes that a change removes. Every step can be repeated. */
+import { datanodeChanges } from '../../decide/cluster/shards.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { hasCitus } from '../../sharding/citus/membership.ts';
+import { tablesOf, type PlacedTable } from '../../sharding/membership.ts';
+import { databasesOf, within } from '../../sharding/servers.ts';
+import { moveShards, planShards } from './move-shards.ts';
+import { movesOf, moveTables } from './move-tables.ts';
+import type { Move, Mover, ShardServers } from './servers.ts';
+
+/** Moves all rows away from the datanodes that `after` no longer has. */
+export async function drainDatanodes(
+  mover: Mover,
+  servers: ShardServers,
+  before: ClusterSpec,
+  after: ClusterSpec,
+): Promise<void> {
+  for (const { gtm, added, removed } of datanodeChanges(before, after)) {
+    if (removed.length === 0) continue;
+    const primary = servers.primary(gtm.name);
+    const staying = gtm.sharding.datanodes.filter((name) => !added.includes(name));
+    const databases = await databasesOf(primary, true);
+    if (gtm.usesCitus) {
+      const moves: Move[] = [];
+      for (const database of databases) {
+        const used = (await tablesOf(primary, database, hasCitus)).flatMap(({ nodes }) => nodes);
+        // Citus needs all of these datanodes for a move. This throws if one of them is down.
+        for (const node of new Set(used)) servers.primary(node);
+        if (used.length > 0) moves.push(...(await planShards(primary, database, [], removed)));
+      }
+      await moveShards(mover, servers, gtm.name, moves);
+      continue;
+    }
+    // Replicated tables go last: moving a table can add datanodes to those that it references.
+    for (const replicated of [false, true]) {
+      const tables: PlacedTable[] = [];
+      for (const database of databases) tables.push(...(await tablesOf(primary, database)));
+      const moves = movesOf(
+        tables.filter(({ isReplicated }) => isReplicated === replicated),
+        (nodes) => {
+          const rest = nodes.filter((name) => !removed.includes(name));
+          return rest.length === 0 ? staying : rest;
+        },
+      );
+      await moveTables(mover, servers, gtm.name, moves);
+    }
+    for (const database of databases)
+      await within(primary(database), async (sql) => {
+        for (const name of removed)
+          await sql.query(
+            'update pg_catalog.pgxc_group set group_members = array_remove(group_members, $1::name)',
+            [name],
+          );
+      });
+  }
+}
