@@ -3,12 +3,14 @@
  * docs/cli.md.
  */
 import { existsSync, readdirSync, statSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { GroupStatus, StatusDocument, VolumeStatus } from '../src/model/api.ts';
 import { findPort } from '../src/agent/host/ports.ts';
 import type { OrbitEvent } from '../src/system/event.ts';
 import { askMember } from './support/ask.ts';
+import { BIN } from './support/built.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { describeLeftovers } from './support/leftovers.ts';
@@ -184,6 +186,29 @@ function life(scene: Scene): void {
       .ended;
     expect(JSON.parse(piped.stdout)).toMatchObject({
       results: [{ rows: [['a;b']] }, { rows: [['2']] }],
+    });
+  });
+
+  test('sql runs files and statements in order, and nothing if one is not valid text', async () => {
+    const work = join(cluster.folder, 'work');
+    await writeFile(join(work, 'utf16.sql'), "\uFEFFselect 'café';\r\nselect 3", 'utf16le');
+    await writeFile(join(work, 'latin1.sql'), "select 1;\nselect 'café'", 'latin1');
+    expect(
+      await cluster.must('sql', '-c', 'select 1', '-f', 'utf16.sql', '-c', 'select 4'),
+    ).toMatchObject({ results: ['1', 'café', '3', '4'].map((value) => ({ rows: [[value]] })) });
+    for (const [file, message] of [
+      ['latin1.sql', 'latin1.sql is not valid UTF-8 in line 2'],
+      ['none.sql', "none.sql can't be read: there is no such file"],
+    ] as const)
+      expect(await cluster.cli('sql', '-c', 'create table never ()', '-f', file)).toMatchObject({
+        code: 2,
+        stderr: expect.stringContaining(message),
+      });
+    expect(await ask("select to_regclass('never')")).toBeNull();
+    const latin1Argument = String.raw`"$0" sql -c "$(printf "select 'caf\351'")"`;
+    expect(await runProgram('sh', ['-c', latin1Argument, BIN])).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('argument 3 is not valid UTF-8'),
     });
   });
 

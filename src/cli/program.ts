@@ -2,6 +2,8 @@
  * Parses and runs the command line. Only the file of the given command is loaded, so that the
  * program starts quickly.
  */
+import { isUtf8 } from 'node:buffer';
+import { readFileSync } from 'node:fs';
 import { CommanderError } from 'commander';
 import { PgorbitError, toReport, hasCode } from '../system/errors.ts';
 import { Command } from './command.ts';
@@ -44,6 +46,7 @@ export async function runCommandLine(
   const begin = (options: CommonOptions): Context =>
     (context = new Context(surroundings, options, watchdog));
   try {
+    refuseUndecodable(argv);
     await watchdog.watch(
       buildProgram(argv, surroundings, begin).then((program) =>
         program.parseAsync([...argv], { from: 'user' }),
@@ -53,6 +56,15 @@ export async function runCommandLine(
   } catch (error) {
     return report(error, argv, surroundings, context);
   }
+}
+
+/** Node replaces bytes of an argument that are not UTF-8. The kernel still has the original ones. */
+function refuseUndecodable(argv: readonly string[]): void {
+  const suspect = argv.findIndex((word) => word.includes('\uFFFD'));
+  if (suspect !== -1 && !isUtf8(readFileSync('/proc/self/cmdline')))
+    throw new PgorbitError('usage', `argument ${suspect + 1} is not valid UTF-8`, {
+      hint: 'set the terminal, or the script that runs this command, to UTF-8',
+    });
 }
 
 async function buildProgram(

@@ -1,7 +1,7 @@
 /** Parses sizes, time spans and counts on the command line. */
 import { PgorbitError } from '../system/errors.ts';
 
-const SIZE = /^(\d+(?:\.\d+)?)\s*(b|kb|mb|gb|tb|k|m|g|t)?$/i;
+const SIZE = /^(\d+(?:\.\d+)?)\s*(b|[kmgt](?:i?b|i)?)?$/i;
 
 const EXPONENT: Record<string, number> = { b: 0, k: 1, m: 2, g: 3, t: 4 };
 

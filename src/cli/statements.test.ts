@@ -17,6 +17,11 @@ describe('splitStatements', () => {
       [String.raw`select E'\';', e'\\'`, String.raw`select '\'`, 'select 3'],
     ],
     [
+      'a doubled quote in an escape string',
+      String.raw`select E'it''s \'; ok'; select 2`,
+      [String.raw`select E'it''s \'; ok'`, 'select 2'],
+    ],
+    [
       'a name that ends in e before a string',
       String.raw`select date '\'; select 2`,
       [String.raw`select date '\'`, 'select 2'],

@@ -80,7 +80,7 @@ function atomicDepth(depth: number, words: readonly string[]): number {
 function endOfQuote(text: string, from: number, quote: string, backslash: boolean): number {
   for (let at = from; at < text.length; at += 1) {
     if (backslash && text[at] === '\\') at += 1;
-    else if (text[at] === quote) return at + 1;
+    else if (text[at] === quote && text[(at += 1)] !== quote) return at;
   }
   return text.length;
 }

@@ -62,8 +62,8 @@ test.each([['Work_Mem'], ['a b'], ["x'"], ['1a'], ['a..b'], [''], ['a\nport']])(
   },
 );
 
-test('refuses an empty value if it has no meaning', () => {
-  expect(checkSetting('work_mem', '', 18)).toMatchObject({ ok: false });
+test('leaves it to PostgreSQL whether a setting may be empty', () => {
+  expect(checkSetting('search_path', '', 18)).toEqual({ ok: true });
 });
 
 test('refuses a removed setting only for versions without it', () => {

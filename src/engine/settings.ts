@@ -328,13 +328,6 @@ export function checkSetting(name: string, value: string, major: number): Settin
       instead: name.toLowerCase(),
     };
   }
-  if (value === '' && !EMPTY_IS_A_VALUE.has(name)) {
-    return {
-      ok: false,
-      reason: 'its value is empty',
-      instead: 'Give it a value, or omit it to use the default.',
-    };
-  }
   const gone = REMOVED.find((row) => row.name === name && major >= row.in);
   if (gone !== undefined)
     return { ok: false, reason: `PostgreSQL ${gone.in} removed it`, instead: gone.instead };
@@ -342,22 +335,6 @@ export function checkSetting(name: string, value: string, major: number): Settin
   const refusal = refusalOf(name, value, false);
   return refusal === null ? { ok: true } : { ok: false, ...refusal };
 }
-
-/** Settings for which an empty string means "none". */
-const EMPTY_IS_A_VALUE = new Set([
-  'shared_preload_libraries',
-  'session_preload_libraries',
-  'local_preload_libraries',
-  'archive_command',
-  'archive_library',
-  'temp_tablespaces',
-  'default_tablespace',
-  'log_connections',
-  'ssl_ca_file',
-  'ssl_crl_file',
-  'ssl_crl_dir',
-  'log_line_prefix',
-]);
 
 /**
  * Settings that a supported version has removed. A server whose configuration contains one does not

@@ -20,6 +20,7 @@ import {
 import { PgorbitError } from '../system/errors.ts';
 import type { MemberSpec, Role } from '../model/spec.ts';
 import { asWritten } from './parse.ts';
+import { booleanOf } from './spelling.ts';
 import { formatSize } from './units.ts';
 import { appendPair, fillPair, pairOf, removePair, replaceNode } from './splice.ts';
 
@@ -104,7 +105,7 @@ export function setSetting(
       return removePair(text, settings.value, pair);
     }
     const plain = yamlText(value);
-    const isShort = data[section] === true;
+    const isShort = booleanOf(data[section]) === true;
     if (isShort || data[section] === undefined || data[section] === null) data[section] = {};
     child(data, section)[written ?? name] = parseDocument(plain).toJS() as unknown;
     if (isShort && isScalar(settings?.value))

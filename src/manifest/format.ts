@@ -2,6 +2,9 @@
 import type { ManifestError } from './problem.ts';
 import { displayWidth } from '../system/width.ts';
 
+/** A longer line of the manifest is not shown. */
+const LONGEST_LINE = 300;
+
 /**
  * For each error, prints `file:line:column`, the message and the key, the line of the manifest with
  * the place marked, and what is expected instead. The number of errors follows at the end. `text`
@@ -15,7 +18,7 @@ export function formatErrors(errors: readonly ManifestError[], text: string): st
       `${error.file}:${error.line}:${error.column}: ${error.message}${error.key === '' ? '' : `  [${error.key}]`}`,
     ];
     const line = lines[error.line - 1];
-    if (line !== undefined && line.trim() !== '') {
+    if (line !== undefined && line.trim() !== '' && line.length <= LONGEST_LINE) {
       const before = line.slice(0, error.column - 1);
       out.push(`  ${String(error.line).padStart(gutter)} | ${line}`);
       out.push(

@@ -3,11 +3,12 @@ import type { ClusterSpec } from '../model/spec.ts';
 import { checkConsistency } from './check.ts';
 import { locate, type Range } from './locate.ts';
 import { normalise } from './normalise.ts';
-import { parse, type Parsed } from './parse.ts';
+import { type Flaw, parse, type Parsed } from './parse.ts';
 import type { ManifestError, Problem } from './problem.ts';
 import type { Manifest } from './schema.ts';
 import { ENGINE_CHECK } from './settings.ts';
 import type { CheckSetting } from './check-input.ts';
+import { canonical } from './spelling.ts';
 import { checkStructure } from './structure.ts';
 
 export type { Manifest } from './schema.ts';
@@ -34,7 +35,7 @@ export type Loaded =
 export function loadManifest(text: string, options: LoadOptions): Loaded {
   const parsed = parse(text);
   const at = errorAt.bind(null, text, parsed, options.file);
-  const errors = parsed.flaws.map((flaw) => at(flaw, flaw.path, flaw.message, flaw.expected));
+  const errors = errorsOf(text, parsed, options.file, parsed.flaws);
   if (!parsed.usable) return { ok: false, errors };
   if (parsed.doc.contents === null) {
     const message = 'the manifest is empty';
@@ -76,7 +77,7 @@ export function loadManifest(text: string, options: LoadOptions): Loaded {
  */
 function plainData({ doc }: Parsed): { raw: unknown } | { flaw: string } {
   try {
-    return { raw: doc.toJS() as unknown };
+    return { raw: canonical(doc.toJS()) };
   } catch (error) {
     return {
       flaw: `the anchors and aliases cannot be resolved: ${error instanceof Error ? error.message : String(error)}`,
@@ -94,6 +95,14 @@ function validityOf(structure: readonly Problem[]): (...path: string[]) => boole
   );
   return (...path) => !bad.some((b) => b.every((step, i) => String(step) === path[i]));
 }
+
+export const errorsOf = (
+  text: string,
+  parsed: Parsed,
+  file: string,
+  flaws: readonly Flaw[],
+): ManifestError[] =>
+  flaws.map((flaw) => errorAt(text, parsed, file, flaw, flaw.path, flaw.message, flaw.expected));
 
 function errorAt(
   text: string,

@@ -48,6 +48,14 @@ export function locate(doc: Document.Parsed, path: readonly Key[], at: 'key' | '
   return key ? rangeOf(key) : { start: 0, end: 1 };
 }
 
+/** Returns the node at a path of keys, through aliases and merge keys; undefined if there is none. */
+export function nodeAt(doc: Document.Parsed, path: readonly string[]): Node | undefined {
+  let node = resolve(doc, doc.contents);
+  for (const key of path)
+    node = isMap(node) ? resolve(doc, findPair(doc, node, key)?.value as Node | null) : undefined;
+  return (node ?? undefined) as Node | undefined;
+}
+
 const rangeOf = (node: Node): Range => ({
   start: node.range![0],
   end: Math.max(node.range![1], node.range![0] + 1),
@@ -58,14 +66,25 @@ const resolve = (doc: Document.Parsed, node: Node | null): unknown =>
 
 /** Finds the pair with this key. The last duplicate wins; merge keys (`<<`) are searched next. */
 function findPair(doc: Document.Parsed, map: YAMLMap, key: string): Pair | undefined {
-  const own = map.items.findLast((p) => isScalar(p.key) && String(p.key.value) === key);
-  if (own) return own;
-  for (const pair of map.items) {
-    if (!isScalar(pair.key) || (pair.key.value !== '<<' && typeof pair.key.value !== 'symbol'))
-      continue;
-    const merged = resolve(doc, pair.value as Node | null);
-    const found = isMap(merged) ? findPair(doc, merged, key) : undefined;
-    if (found) return found;
+  for (const { items } of withMerged(doc, map)) {
+    const pair = items.findLast((p) => isScalar(p.key) && String(p.key.value) === key);
+    if (pair) return pair;
   }
   return undefined;
+}
+
+/** The mapping and all that `<<` merges into it, in the order of precedence. */
+export function withMerged(
+  doc: Document.Parsed,
+  node: unknown,
+  found = new Set<YAMLMap>(),
+): Set<YAMLMap> {
+  const map = resolve(doc, node as Node | null);
+  if (!isMap(map) || found.has(map)) return found;
+  found.add(map);
+  for (const { key, value } of map.items) {
+    if (!isScalar(key) || (key.value !== '<<' && typeof key.value !== 'symbol')) continue;
+    for (const merged of isSeq(value) ? value.items : [value]) withMerged(doc, merged, found);
+  }
+  return found;
 }

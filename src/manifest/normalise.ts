@@ -21,6 +21,7 @@ import type {
 import { ARCHIVE, ENGINE, GROUP, MEMBER, ROUTER, VOLUME } from './defaults.ts';
 import { parseDuration, parseRatio, parseSize } from './units.ts';
 import { OBJECT_STORE, roleOf } from './words.ts';
+import { settingValue } from './spelling.ts';
 import { hostsOf } from './routers.ts';
 import { withCitus } from '../engine/settings.ts';
 
@@ -227,7 +228,7 @@ function memberOf(name: string, value: unknown, onlyHost: string, baseDir: strin
 function settings(value: unknown): Record<string, string> {
   const found: Record<string, string> = {};
   for (const [name, v] of Object.entries(mapping(value)))
-    found[name.toLowerCase()] = String(v ?? '');
+    found[name.toLowerCase()] = settingValue(name.toLowerCase(), String(v ?? ''));
   return found;
 }
 

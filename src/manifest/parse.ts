@@ -1,5 +1,6 @@
 /** Parses the YAML text of a manifest, and rewrites the errors of the parser. */
 import {
+  isAlias,
   isMap,
   isScalar,
   LineCounter,
@@ -11,6 +12,7 @@ import {
   type Scalar,
   type YAMLError,
 } from 'yaml';
+import { withMerged } from './locate.ts';
 
 /** An error at a range of the text. */
 export interface Flaw {
@@ -29,7 +31,12 @@ export interface Parsed {
   flaws: Flaw[];
   /** False if the text is not valid YAML. Further checks would only report follow-on errors. */
   usable: boolean;
+  /** True if the text is nested so deeply that `doc` must not be walked. */
+  tooDeep: boolean;
 }
+
+/** A manifest has six levels. The limit keeps recursive code far from the end of the stack. */
+const DEEPEST = 32;
 
 /** What is expected instead, by error code of the `yaml` package. */
 const EXPECTED: Partial<Record<ErrorCode, string>> = {
@@ -54,11 +61,12 @@ export function parse(text: string): Parsed {
   const lines = new LineCounter();
   lines.addNewLine(0);
   for (const { index } of text.matchAll(/\n/g)) lines.addNewLine(index + 1);
-  const doc = parseDocument(text, {
-    prettyErrors: false,
-    merge: true,
-    logLevel: 'error',
-  });
+  const doc = parseShallow(text);
+  if (doc === null) {
+    const message = `the manifest is nested more than ${DEEPEST} levels deep`;
+    const flaws = [{ start: 0, end: 1, path: [], message, expected: '' }];
+    return { doc: parseDocument(''), lines, flaws, usable: false, tooDeep: true };
+  }
   const flaws: Flaw[] = [];
   const flawed = new Set<number>();
   let usable = true;
@@ -78,7 +86,26 @@ export function parse(text: string): Parsed {
     flaws.push({ start: from, end: Math.max(end, from + 1), path: [], ...explain(problem) });
   }
   if (usable) keepSettingsAsWritten(doc);
-  return { doc, lines, flaws, usable };
+  return { doc, lines, flaws, usable, tooDeep: false };
+}
+
+/** Returns null if the document has more than DEEPEST levels. */
+function parseShallow(text: string): Document.Parsed | null {
+  let doc: Document.Parsed;
+  try {
+    doc = parseDocument(text, { prettyErrors: false, merge: true, logLevel: 'error' });
+  } catch (error) {
+    if (error instanceof RangeError) return null;
+    throw error;
+  }
+  let tooDeep = doc.errors.some(({ code }) => code === 'RESOURCE_EXHAUSTION');
+  visit(doc, {
+    Collection(_, __, ancestors) {
+      tooDeep ||= ancestors.filter((node) => !('key' in node)).length > DEEPEST;
+      return tooDeep ? visit.BREAK : undefined;
+    },
+  });
+  return tooDeep ? null : doc;
 }
 
 function explain({ code, message }: YAMLError): { message: string; expected: string } {
@@ -132,10 +159,12 @@ function duplicate(doc: Document.Parsed, lines: LineCounter, start: number): Fla
 function keepSettingsAsWritten(doc: Document.Parsed): void {
   visit(doc, {
     Pair(_, pair) {
-      if (!isScalar(pair.key) || pair.key.value !== 'settings' || !isMap(pair.value)) return;
-      for (const { value } of pair.value.items) {
-        if (isScalar(value)) value.value = asWritten(value);
-      }
+      if (!isScalar(pair.key) || pair.key.value !== 'settings') return;
+      for (const { items } of withMerged(doc, pair.value))
+        for (const { value } of items) {
+          const scalar = isAlias(value) ? value.resolve(doc) : value;
+          if (isScalar(scalar)) scalar.value = asWritten(scalar);
+        }
     },
   });
 }

@@ -24,10 +24,12 @@ import { NEWEST, OLDEST, SUPPORTED } from '../model/versions.ts';
  * from which structure.ts suggests the nearest.
  */
 function mapping<S extends z.core.$ZodLooseShape>(expected: string, shape: S) {
-  return z.strictObject(shape, {
-    error: (issue) =>
-      issue.code === 'unrecognized_keys' ? Object.keys(shape).join(' ') : expected,
-  });
+  return z
+    .strictObject(shape, {
+      error: (issue) =>
+        issue.code === 'unrecognized_keys' ? Object.keys(shape).join(' ') : expected,
+    })
+    .meta({ patternProperties: { '^x-': {} } });
 }
 
 const name = (of: string) =>
@@ -67,7 +69,7 @@ const path = (expected: string, of: string) =>
     .string({ error: expected })
     .min(1, { error: expected })
     .refine((p) => !p.startsWith('~'), {
-      error: 'the full path, since only a shell expands `~`',
+      error: 'the full path; `~/` stands for your home folder, but only in a manifest file',
     })
     .describe(of);
 

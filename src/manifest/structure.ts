@@ -39,8 +39,7 @@ function problemsOf(issue: Issue, base: (string | number)[], raw: unknown): Prob
         : value === null
           ? 'is empty'
           : `cannot be ${describe(value)}`;
-    const isQuoted = typeof value === 'string' && /^\d+$/.test(value) && expected.includes('port');
-    return [inValue(path, `${name} ${wrong}`, isQuoted ? `${expected}, without quotes` : expected)];
+    return [inValue(path, `${name} ${wrong}`, expected)];
   };
   switch (issue.code) {
     case 'invalid_union': {

@@ -6,7 +6,7 @@ describe('times and sizes', () => {
     expect(['2s', '500ms', '15min', '1.5 h', '2d', '0s'].map(parseDuration)).toEqual([
       2000, 500, 900_000, 5_400_000, 172_800_000, 0,
     ]);
-    for (const text of ['2', '', 's', '-1s', '2 S', '1m', '1e3s', '99999999999d', '2s3'])
+    for (const text of ['2', '', 's', '-1s', '2 x', '1w', '1e3s', '99999999999d', '2s3'])
       expect(parseDuration(text), text).toBeNull();
   });
 

@@ -17,15 +17,17 @@ const UNITS: Readonly<Record<string, number>> = {
 };
 
 /**
- * Converts a size with a unit of PostgreSQL (kB, MB, GB, TB; case-sensitive, in steps of 1024) to
- * bytes. Returns null if the text is not valid.
+ * Converts a size with a unit of PostgreSQL (kB, MB, GB, TB, in steps of 1024) to bytes. The unit
+ * may have any letter case, and may be written as `G` or `GiB`. Returns null if the text is not valid.
  *
  * https://www.postgresql.org/docs/current/config-setting.html#CONFIG-SETTING-NAMES-VALUES
  */
 export function parseSize(text: string): number | null {
-  const found = /^(\d+(?:\.\d+)?) ?(kB|MB|GB|TB)$/.exec(text.trim());
+  const found = /^(\d+(?:\.\d+)?) ?([kmgt])(?:i?b|i)?$/i.exec(text.trim());
   if (!found) return null;
-  const bytes = Math.round(Number(found[1]) * UNITS[found[2]!]!);
+  const bytes = Math.round(
+    Number(found[1]) * 1024 ** ('kmgt'.indexOf(found[2]!.toLowerCase()) + 1),
+  );
   return Number.isSafeInteger(bytes) ? bytes : null;
 }
 
@@ -41,16 +43,17 @@ const TIMES: Readonly<Record<string, number>> = {
   ms: 1,
   s: 1000,
   min: 60_000,
+  m: 60_000,
   h: 3_600_000,
   d: 86_400_000,
 };
 
 /**
- * Converts a time with a unit of PostgreSQL (ms, s, min, h, d; case-sensitive) to milliseconds.
- * Returns null if the text is not valid.
+ * Converts a time with a unit of PostgreSQL (ms, s, min, h, d) to milliseconds. The unit may have
+ * any letter case, and `m` means minutes. Returns null if the text is not valid.
  */
 export function parseDuration(text: string): number | null {
-  const found = /^(\d+(?:\.\d+)?) ?(ms|s|min|h|d)$/.exec(text.trim());
+  const found = /^(\d+(?:\.\d+)?) ?(ms|s|min|m|h|d)$/.exec(text.trim().toLowerCase());
   if (!found) return null;
   const ms = Math.round(Number(found[1]) * TIMES[found[2]!]!);
   return Number.isSafeInteger(ms) ? ms : null;

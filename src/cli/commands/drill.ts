@@ -1,10 +1,9 @@
-import { readFile } from 'node:fs/promises';
-import { resolve } from 'node:path';
 import { drill } from '../../control/sites/drill.ts';
 import type { DrillCheck } from '../../model/report.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { collect, type Define } from '../command.ts';
 import type { Context } from '../context.ts';
+import { readSql } from '../sql-input.ts';
 
 interface Options {
   sql?: string[];
@@ -57,14 +56,7 @@ export const define: Define = (command) => {
 
 async function checksOf(context: Context, options: Options): Promise<DrillCheck[]> {
   const files = await Promise.all(
-    (options.sql ?? []).map(async (file) => {
-      const sql = await readFile(resolve(context.cwd, file), 'utf8').catch((cause: unknown) => {
-        throw new PgorbitError('usage', `${file} can't be read: ${(cause as Error).message}`, {
-          cause,
-        });
-      });
-      return { name: file, sql };
-    }),
+    (options.sql ?? []).map(async (file) => ({ name: file, sql: await readSql(context, file) })),
   );
   return [...files, ...(options.command ?? []).map((sql) => ({ name: sql, sql }))];
 }

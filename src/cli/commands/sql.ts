@@ -1,7 +1,6 @@
-import { text as readAll } from 'node:stream/consumers';
 import { PgorbitError } from '../../system/errors.ts';
 import { fetchLogins } from '../../control/observe/access.ts';
-import { collect, type Define } from '../command.ts';
+import type { Define } from '../command.ts';
 import { withCluster } from '../../control/cluster.ts';
 import { Interrupted } from '../../control/control.ts';
 import type { Context } from '../context.ts';
@@ -12,33 +11,42 @@ import { renderRows, type ResultTable } from '../print/rows.ts';
 import { renderServerError } from '../print/sql-error.ts';
 import { isServerError, openSql, type SqlSession } from '../sql.ts';
 import type { GroupStatus } from '../../model/api.ts';
+import { readSql } from '../sql-input.ts';
 import { refuseBoth } from '../connect.ts';
 
 interface Options {
-  command?: string[];
   member?: string;
   endpoint?: string;
   group?: string;
   db?: string;
 }
 
+type Source = { sql: string } | { file: string };
+
 export const define: Define = (command) => {
+  // As in psql, statements and files run in the order in which they are given.
+  const sources: Source[] = [];
   command
     .option(
       '-c, --command <sql>',
       'the statement; may be given several times (default: statements from standard input)',
-      collect,
+      (sql) => sources.push({ sql }),
+    )
+    .option(
+      '-f, --file <file>',
+      'a file with statements, or `-` for standard input; may be given several times',
+      (file) => sources.push({ file }),
     )
     .option('-m, --member <name>', 'the member that runs it (default: the primary)')
     .option('-e, --endpoint <name>', 'in a sharded cluster, the coordinator (default: any)')
     .option('-g, --group <name>', 'the group, where the cluster has several')
     .option('-d, --db <name>', 'the database', 'postgres');
   command.example(
-    "pgorbit sql -c 'select * from pg_stat_replication'\npgorbit sql --member n2 < report.sql",
+    "pgorbit sql -c 'select * from pg_stat_replication'\npgorbit sql --member n2 -f report.sql",
   );
   command.run<Options>(async (context, _operands, options) => {
     refuseBoth(options);
-    const texts = options.command ?? splitStatements(await readInput(context));
+    const texts = await statementsOf(context, sources);
     await withCluster(context, async (cluster) => {
       const { groups, site } = await cluster.status();
       const session = await openSql({
@@ -73,6 +81,7 @@ async function runAll(
 ): Promise<ResultTable[]> {
   const all: ResultTable[] = [];
   for (const text of texts) {
+    context.signal.throwIfAborted();
     try {
       for (const result of await session.run(text)) {
         all.push(result);
@@ -138,10 +147,16 @@ function writerOf(
   });
 }
 
-async function readInput(context: Context): Promise<string> {
-  if (context.stdin.isTTY)
+/** Reads all input before anything runs, so that a missing or undecodable file changes nothing. */
+async function statementsOf(context: Context, sources: readonly Source[]): Promise<string[]> {
+  if (sources.length === 0 && context.stdin.isTTY)
     throw new PgorbitError('usage', 'no statement was given', {
-      hint: "pgorbit sql -c 'select 1', or pipe statements into it; `pgorbit psql` is the interactive way",
+      hint: "pgorbit sql -c 'select 1', or -f FILE; `pgorbit psql` is the interactive way",
     });
-  return readAll(context.stdin);
+  const statements: string[][] = [];
+  for (const source of sources.length === 0 ? [{ file: '-' }] : sources)
+    statements.push(
+      'sql' in source ? [source.sql] : splitStatements(await readSql(context, source.file)),
+    );
+  return statements.flat();
 }

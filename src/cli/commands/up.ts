@@ -9,7 +9,12 @@ import {
 import { applyManifest } from '../../control/change/change.ts';
 import { chooseDemoVolume, DEMO, demoInput } from '../../control/change/demo.ts';
 import { finishDestroys } from '../../control/machine/destroy.ts';
-import { parseManifest, shownPath, type ManifestInput } from '../../control/change/manifest.ts';
+import {
+  decodeInput,
+  parseManifest,
+  shownPath,
+  type ManifestInput,
+} from '../../control/change/manifest.ts';
 import { chooseCluster } from '../../control/cluster.ts';
 import { formatMs } from '../../control/units.ts';
 import { endpointUri, withoutPassword } from '../../control/observe/uri.ts';
@@ -145,12 +150,11 @@ async function readManifestFile(context: Context, file: string): Promise<Manifes
         'manifest-unreadable',
         `${file} has ${found.size} bytes: that is too large for a manifest`,
       );
-    return {
-      text: await readFile(path, 'utf8'),
+    return decodeInput(await readFile(path), {
       shown: shownPath(path, context.cwd),
       source: path,
       baseDir: dirname(path),
-    };
+    });
   } catch (cause) {
     if (cause instanceof PgorbitError) throw cause;
     const why = errnoOf(cause) === 'ENOENT' ? 'there is no such file' : (cause as Error).message;

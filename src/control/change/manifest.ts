@@ -1,15 +1,16 @@
 /** The text of a manifest, and the file that it was read from. */
 import { randomBytes } from 'node:crypto';
-import { chmod, chown, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { chmod, chown, readFile, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { homedir } from 'node:os';
 import { isAbsolute, relative } from 'node:path';
 import { checkSetting } from '../../engine/settings.ts';
 import type { ClusterDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { formatErrors } from '../../manifest/format.ts';
-import { loadManifest } from '../../manifest/load.ts';
+import { decodeManifest } from '../../manifest/file.ts';
+import { loadManifest, type ManifestError } from '../../manifest/load.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { type AppliedFile, sha256 } from '../machine/admin.ts';
-import { readText } from '../machine/files.ts';
 import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
 
 export interface ManifestInput {
@@ -42,10 +43,25 @@ export function parseManifest(input: ManifestInput): Manifest {
     checkSetting: (name, value, major) => checkSetting(name, value, major ?? NEWEST_BY_DEFAULT),
   });
   if (loaded.ok) return { ...input, spec: loaded.spec };
-  const count = loaded.errors.length;
-  throw new PgorbitError(
+  throw invalid(input, loaded.errors);
+}
+
+/**
+ * Decodes the user's manifest file. Throws `manifest-unreadable` or `manifest-invalid` if it would
+ * be misread.
+ */
+export function decodeInput(bytes: Buffer, place: Omit<ManifestInput, 'text'>): ManifestInput {
+  const { text, errors } = decodeManifest(bytes, place.shown, homedir());
+  const input = { ...place, text };
+  if (errors.length > 0) throw invalid(input, errors);
+  return input;
+}
+
+function invalid(input: ManifestInput, errors: readonly ManifestError[]): PgorbitError {
+  const count = errors.length;
+  return new PgorbitError(
     'manifest-invalid',
-    `${input.shown} has ${count === 1 ? 'an error' : `${count} errors`}; nothing was changed\n\n${formatErrors(loaded.errors, input.text).trimEnd()}`,
+    `${input.shown} has ${count === 1 ? 'an error' : `${count} errors`}; nothing was changed\n\n${formatErrors(errors, input.text).trimEnd()}`,
     {
       hint:
         input.edited === true
@@ -84,15 +100,19 @@ export async function updateSource(
   if (applied.source === null) return null;
   const path = applied.source;
   try {
-    const present = await readText(path);
-    if (present === null || sha256(present) !== applied.sha256)
-      return { path, updated: present === text };
+    const present = decodeManifest(await readFile(path), path, homedir());
+    // Release 0.1.0 kept a byte order mark in the text.
+    if (![present.text, `\uFEFF${present.text}`].map(sha256).includes(applied.sha256))
+      return { path, updated: present.text === text };
     // Replace the file that a link points to, and keep its owner and mode.
     const real = await realpath(path);
     const { uid, gid, mode } = await stat(real);
     const aside = `${real}.${randomBytes(4).toString('hex')}`;
     try {
-      await writeFile(aside, text, { flag: 'wx', mode: 0o600 });
+      await writeFile(aside, present.encode(text.replace(/^\uFEFF/, '')), {
+        flag: 'wx',
+        mode: 0o600,
+      });
       if (process.getuid?.() === 0) await chown(aside, uid, gid);
       await chmod(aside, mode & 0o7777);
       await rename(aside, real);
@@ -101,7 +121,7 @@ export async function updateSource(
     }
     return { path, updated: true };
   } catch (error) {
-    if (errnoOf(error) === undefined) throw error;
+    if (errnoOf(error) === undefined && !(error instanceof PgorbitError)) throw error;
     return { path, updated: false };
   }
 }

@@ -33,7 +33,7 @@ groups:
     join_lag: 16
     membership_timeout: soon
     without_majority: wait
-    logger: { keep: 9GB, purge: yes, packet: 4kB, kep_for: 1h }
+    logger: { keep: 9GB, purge: yep, packet: 4kB, kep_for: 1h }
     members: { m1: { host: h1, role: primary } }
   full:
     volume: main

@@ -8,5 +8,5 @@ groups:
     settings: [shared_buffers]
     members:
       n1: [h1, primary]
-      n2: { host: 2, role: true, port: "5433" }
+      n2: { host: 2, role: true, port: "54e3" }
       n3:
