@@ -4,13 +4,7 @@
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join as joinPath } from 'node:path';
-import type {
-  CallName,
-  Calls,
-  GroupStatus,
-  MemberStatus,
-  StatusDocument,
-} from '../src/model/api.ts';
+import type { GroupStatus, MemberStatus, StatusDocument } from '../src/model/api.ts';
 import { readIdentity } from '../src/agent/identity/files.ts';
 import { RpcClient } from '../src/agent/rpc/client.ts';
 import { placeOf } from '../src/members/place.ts';
@@ -22,6 +16,7 @@ import type { Place } from './clients/protocol.ts';
 import { ChaosHost } from './host.ts';
 import type { Network } from './net/network.ts';
 import { manifestOf, type Topology } from './topologies.ts';
+import type { CallName, Calls } from '../src/agent/api/calls.ts';
 
 const CLUSTER = 'chaos';
 const LOOK_MS = 100;

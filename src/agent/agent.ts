@@ -14,7 +14,8 @@ import { Decider } from './leading/decider.ts';
 import { ClusterView } from './documents.ts';
 import { lookAfterShards } from './host/distributed.ts';
 import { Enrolment } from './membership/enrolment.ts';
-import { handlersOf } from './api/handlers.ts';
+import { routesOf, type CallName, type Calls } from './api/calls.ts';
+import { checkRequest } from './rpc/check-request.ts';
 import type { Identity } from './identity/ca.ts';
 import { Seal } from './identity/seal.ts';
 import { HostMembers } from './host/members.ts';
@@ -22,7 +23,7 @@ import { carryOutRequest } from './api/member-request.ts';
 import { reclaimWal } from './host/reclaim.ts';
 import { Reporter, type ReportRequest } from './status/reporter.ts';
 import type { RpcClient } from './rpc/client.ts';
-import { startRpcServer, type RpcServer } from './rpc/server.ts';
+import { startRpcServer, type CallContext, type RpcServer } from './rpc/server.ts';
 import { AgentStreams } from './rpc/streams.ts';
 import type { Ending } from './process/run.ts';
 import { SiteGate } from './site/gate.ts';
@@ -122,6 +123,7 @@ export class Agent {
   readonly #leaderBells: Bell[] = [];
   /** The host of the leading agent, as of the last change of the leadership. */
   #leader: string | null = null;
+  readonly #routes = routesOf(this);
   #server: RpcServer | null = null;
   #unwatch: () => void = () => undefined;
 
@@ -323,7 +325,7 @@ export class Agent {
       address,
       port,
       identity: this.#options.identity,
-      handlers: handlersOf(this),
+      routes: this.#routes,
       accept: (caller, upgraded) => this.transport.accept(caller, upgraded),
       trust: {
         isRevoked: (fingerprint) => Object.hasOwn(this.view.revoked ?? {}, fingerprint),
@@ -441,6 +443,17 @@ export class Agent {
     await this.#topology.close();
     await this.#server?.close();
     this.#standing.directory.close();
+  }
+
+  /** Answers a call that was made within this agent. The caller's rights are not checked. */
+  async call<K extends CallName>(
+    name: K,
+    request: Calls[K]['request'],
+    context: CallContext,
+  ): Promise<Calls[K]['answer']> {
+    const route = this.#routes.get(name)!;
+    checkRequest(name, route.request, request);
+    return (await route.handle(request, context)) as Calls[K]['answer'];
   }
 
   shutDown(ending: Omit<Ending, 'asked'>): void {

@@ -2,13 +2,7 @@
  * The client for a cluster's agents. A call goes to any agent that answers, or to the agent of a
  * given host.
  */
-import type {
-  AgentStatus,
-  CallName,
-  Calls,
-  ClusterDocument,
-  StatusDocument,
-} from '../model/api.ts';
+import type { AgentStatus, ClusterDocument, StatusDocument } from '../model/api.ts';
 import { CONTROL_HOSTS, type AgentAddress } from '../model/agents.ts';
 import type { Identity } from '../agent/identity/ca.ts';
 import { readIdentity } from '../agent/identity/files.ts';
@@ -21,6 +15,7 @@ import type { SecretsDocument } from '../model/spec.ts';
 import { listClusters, readCluster, type ClusterFile } from './machine/admin.ts';
 import type { Control } from './control.ts';
 import { FIRST_RELEASE } from '../contract/release.ts';
+import type { CallName, Calls } from '../agent/api/calls.ts';
 
 /** The time limit for connecting to an agent while there are other agents to try. */
 export const CONNECT_MS = 3_000;

@@ -5,13 +5,7 @@
  */
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type {
-  CallName,
-  Calls,
-  GroupStatus,
-  MemberStatus,
-  StatusDocument,
-} from '../../src/model/api.ts';
+import type { GroupStatus, MemberStatus, StatusDocument } from '../../src/model/api.ts';
 import { readIdentity } from '../../src/agent/identity/files.ts';
 import { runningAgent } from '../../src/agent/process/pid-file.ts';
 import { reservePort } from '../../src/agent/host/ports.ts';
@@ -33,6 +27,7 @@ import {
 import { makeFolder, sweepStale } from './stale.ts';
 import { listClusters, readApplied } from '../../src/control/machine/admin.ts';
 import { usedPorts } from '../../src/decide/cluster/ports.ts';
+import type { CallName, Calls } from '../../src/agent/api/calls.ts';
 
 export interface CliResult extends Ended {
   /** The parsed standard output, or undefined if it is not JSON. */

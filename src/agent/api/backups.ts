@@ -3,14 +3,13 @@
  * (control/backup/main.ts), so that copying never delays a heartbeat of the agent.
  */
 import { fork } from 'node:child_process';
-import type { Calls, ClusterDocument, StatusDocument } from '../../model/api.ts';
+import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { programFile } from '../../system/programs.ts';
 import type { Agent } from '../agent.ts';
-import { currentStatus } from '../status/current-status.ts';
-import { byLeader, type Handler } from '../leading/leader.ts';
-import { checkRequest } from './public-api.ts';
+import type { CallContext } from '../rpc/server.ts';
+import type { Calls } from './calls.ts';
 
 type BackupCall = 'POST /v1/backup' | 'GET /v1/backups';
 
@@ -25,18 +24,19 @@ export interface BackupJob {
   secrets: SecretsDocument;
 }
 
-export function backupHandler<K extends BackupCall>(agent: Agent, call: K): Handler<K> {
-  const fetchStatus = byLeader(agent, 'GET /v1/status', () => currentStatus(agent));
-  return async (request, context) => {
-    checkRequest(call, request);
-    const status = await fetchStatus({}, context);
-    const { cluster, secrets } = agent.view;
-    if (cluster === null || secrets === null)
-      throw new PgorbitError('operation-failed', `cluster ${status.cluster} is not set up yet`);
-    const known = { status, document: cluster.document, secrets };
-    const authorities = agent.credentials.identity.ca;
-    return run({ call, request, home: agent.home, authorities, ...known }, context.signal);
-  };
+export async function runBackupCall<K extends BackupCall>(
+  agent: Agent,
+  call: K,
+  request: BackupJob['request'],
+  context: CallContext,
+): Promise<Calls[K]['answer']> {
+  const status = await agent.call('GET /v1/status', {}, context);
+  const { cluster, secrets } = agent.view;
+  if (cluster === null || secrets === null)
+    throw new PgorbitError('operation-failed', `cluster ${status.cluster} is not set up yet`);
+  const known = { status, document: cluster.document, secrets };
+  const authorities = agent.credentials.identity.ca;
+  return run({ call, request, home: agent.home, authorities, ...known }, context.signal);
 }
 
 function run<Answer>(job: BackupJob, signal: AbortSignal): Promise<Answer> {

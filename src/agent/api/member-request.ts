@@ -11,7 +11,6 @@ import { sleep } from '../../system/lifecycle.ts';
 import type { MemberRequest } from '../../topology/member-operation.ts';
 import { ClientConnection, UpstreamError } from '../../wire/client.ts';
 import type { Agent } from '../agent.ts';
-import { handlersOf } from './handlers.ts';
 import { ADMIN } from '../identity/ca.ts';
 import type { CallContext } from '../rpc/server.ts';
 
@@ -42,10 +41,9 @@ export async function carryOutRequest(
   signal: AbortSignal,
 ): Promise<void> {
   const { operation, ...asked } = REQUEST.parse(JSON.parse(request));
-  const handlers = handlersOf(agent);
   const context: CallContext = { caller: ADMIN, via: null, certificate: null, signal };
   const groupNow = async (): Promise<GroupStatus> => {
-    const { groups } = await handlers['GET /v1/status']!({}, context);
+    const { groups } = await agent.call('GET /v1/status', {}, context);
     const group = groups.find(({ name }) => name === asked.group);
     if (group !== undefined) return group;
     throw new PgorbitError('no-such-group', `the cluster has no group ${asked.group}`);
@@ -54,8 +52,8 @@ export async function carryOutRequest(
   await requireSuperuser(agent, group, asked);
   const call = callFor(operation, group, agent.view.cluster!.document.spec);
   agent.log.info({ user: asked.user, ...call }, 'a superuser changes the cluster by SQL');
-  if ('edit' in call) return void (await handlers['POST /v1/edit']!(call.edit, context));
-  const { id } = await handlers['POST /v1/operate']!(call.operate, context);
+  if ('edit' in call) return void (await agent.call('POST /v1/edit', call.edit, context));
+  const { id } = await agent.call('POST /v1/operate', call.operate, context);
   for (;;) {
     const result = (await groupNow()).results.find((one) => one.id === id);
     if (result?.ok === true) return;

@@ -140,7 +140,7 @@ export const certifyAdmin = (authority: Authority, publicKey: string): Promise<s
 
 /**
  * Issues the certificate with which the other site's agents call this site. It is valid for TLS
- * clients only, and no host can have its name. rpc/rights.ts lists the calls that it allows.
+ * clients only, and no host can have its name. It allows the calls that name `SITES`.
  */
 export const certifySite = (
   authority: Authority,

@@ -3,9 +3,9 @@
  * machine it runs. The command renews the lock, so the lock of a command that was killed expires.
  */
 import { LOCK_KEY, type StateStore } from '../../consensus/store.ts';
-import type { Calls } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterView } from '../documents.ts';
+import type { Calls } from '../api/calls.ts';
 
 /** The lock expires when the leading agent has seen no renewal for this long. */
 export const LOCK_EXPIRY_MS = 15_000;

@@ -26,13 +26,13 @@ const cluster = { revision: 7, document: null };
 it('handles a call itself as the leader, and forwards it otherwise', async () => {
   const here = byLeader(
     agent([self], async () => 'never'),
-    'GET /v1/cluster',
+    { name: 'GET /v1/cluster' },
     async () => cluster,
   );
   expect(await here({}, asked('admin'))).toEqual(cluster);
   const there = byLeader(
     agent([other], async (host) => ({ ...cluster, revision: host === 'h2' ? 8 : 0 })),
-    'GET /v1/cluster',
+    { name: 'GET /v1/cluster' },
     async () => cluster,
   );
   expect(await there({}, asked('admin'))).toEqual({ ...cluster, revision: 8 });
@@ -46,7 +46,7 @@ it('waits for a new leader during an election, or if the leader is gone', async 
   };
   const handler = byLeader(
     agent([nobody, other, nobody, self], gone),
-    'GET /v1/cluster',
+    { name: 'GET /v1/cluster' },
     async () => cluster,
   );
   expect(await handler({}, asked('admin'))).toEqual(cluster);
@@ -56,7 +56,7 @@ it('waits for a new leader during an election, or if the leader is gone', async 
 it('does not forward a call that came from another agent, and relays errors of the leader', async () => {
   const handler = byLeader(
     agent([other], async () => cluster),
-    'GET /v1/cluster',
+    { name: 'GET /v1/cluster' },
     async () => cluster,
   );
   await expect(handler({}, asked('h3'))).rejects.toMatchObject({ code: 'agent-unreachable' });
@@ -64,7 +64,7 @@ it('does not forward a call that came from another agent, and relays errors of t
     agent([other], async () => {
       throw new PgorbitError('unsafe', 'no');
     }),
-    'GET /v1/cluster',
+    { name: 'GET /v1/cluster' },
     async () => cluster,
   );
   await expect(refused({}, asked('admin'))).rejects.toMatchObject({ code: 'unsafe' });
@@ -75,9 +75,9 @@ it('forwards a read-only call to the next leader after losing leadership', async
     throw new PgorbitError('agent-unreachable', 'another agent leads');
   };
   const next = async (): Promise<unknown> => cluster;
-  const read = byLeader(agent([self, other], next), 'GET /v1/cluster', lost);
+  const read = byLeader(agent([self, other], next), { name: 'GET /v1/cluster' }, lost);
   expect(await read({}, asked('admin'))).toEqual(cluster);
-  const write = byLeader(agent([self, other], next), 'POST /v1/shutdown', lost);
+  const write = byLeader(agent([self, other], next), { name: 'POST /v1/shutdown' }, lost);
   await expect(write({ stopMembers: false }, asked('admin'))).rejects.toThrow('another agent');
 });
 
@@ -85,7 +85,7 @@ it('does not repeat an edit that the former leader may have received', async () 
   const editAfter = (code: string): Promise<unknown> => {
     const cause = Object.assign(new Error(code), { code });
     const lost = () => Promise.reject(new PgorbitError('agent-unreachable', 'gone', { cause }));
-    const edit = byLeader(agent([other, self], lost), 'POST /v1/edit', () =>
+    const edit = byLeader(agent([other, self], lost), { name: 'POST /v1/edit', once: true }, () =>
       Promise.reject(new Error('repeated')),
     );
     return edit({ kind: 'remove', members: ['n2'] }, asked('admin'));

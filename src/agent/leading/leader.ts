@@ -2,26 +2,26 @@
  * Forwards calls to the leading agent. A call that only the leading agent can answer may reach any
  * agent, which forwards it and waits if an election is under way.
  */
-import type { CallName, Calls } from '../../model/api.ts';
 import type { RpcClient } from '../rpc/client.ts';
 import { kindOf } from '../rpc/rights.ts';
-import type { CallContext, Handlers } from '../rpc/server.ts';
+import type { Route } from '../rpc/server.ts';
 import { errnoOf, PgorbitError, hasCode } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { StateStore } from '../../consensus/store.ts';
+import type { CallName } from '../api/calls.ts';
 
 /** How long a call waits for a leading agent: longer than two elections in a row. */
 const PATIENCE_MS = 8_000;
 const POLL_MS = 50;
-/** The timeouts for forwarding calls that take longer than usual, in milliseconds. */
-const SLOW_CALLS: Partial<Record<CallName, number>> = {
-  'POST /v1/apply': 60_000,
-  'POST /v1/edit': 60_000,
-  'POST /v1/volume/usage': 600_000,
-  'POST /v1/volume/reclaim': 600_000,
-  'POST /v1/site/promote': 60_000,
-  'POST /v1/site/detach': 15_000,
-};
+
+/** How a call is forwarded. */
+export interface Forwarding<Name extends string> {
+  name: Name;
+  /** The time limit for the leading agent's answer; default 10 s. */
+  forwardMs?: number;
+  /** The call must not be sent to the next leading agent if the former one may have received it. */
+  once?: true;
+}
 
 export interface LeaderCalls {
   store: Pick<StateStore, 'leadership'>;
@@ -33,22 +33,18 @@ export interface LeaderCalls {
   clientOf: (host: string) => RpcClient;
 }
 
-export type Handler<K extends CallName> = (
-  request: Calls[K]['request'],
-  context: CallContext,
-) => Promise<Calls[K]['answer']>;
+type Handler = Route['handle'];
 
 /**
  * Wraps `handler` so that it runs on the leading agent. Other agents forward the call there.
  * @throws `agent-unreachable` if there is no leading agent, or if this host does not vote and the
  * caller has to ask another agent
  */
-export function byLeader<K extends CallName>(
+export function byLeader(
   agent: LeaderCalls,
-  name: K,
-  handler: Handler<K>,
-): Handler<K> {
-  const timeoutMs = SLOW_CALLS[name] ?? 10_000;
+  { name, forwardMs: timeoutMs = 10_000, once }: Forwarding<CallName>,
+  handler: Handler,
+): Handler {
   return async (request, context) => {
     const deadline = performance.now() + PATIENCE_MS;
     for (;;) {
@@ -69,7 +65,7 @@ export function byLeader<K extends CallName>(
       if (!final && !agent.mayForward()) throw withoutVote();
       if (leader !== null && !final) {
         try {
-          return await agent.clientOf(leader).call(name, request, {
+          return await agent.clientOf(leader).call(name, request as never, {
             timeoutMs,
             signal: context.signal,
             onBehalfOf: context.caller,
@@ -77,11 +73,11 @@ export function byLeader<K extends CallName>(
         } catch (error) {
           // The leading agent has just exited or lost its leadership: wait for the next one.
           if (!hasCode(error, 'agent-unreachable')) throw error;
-          // The edit may have been committed, and a second one would add a second member.
-          if (name === 'POST /v1/edit' && errnoOf(error.cause) === 'ECONNRESET')
+          // An edit may have been committed, and a second one would add a second member.
+          if (once && errnoOf(error.cause) === 'ECONNRESET')
             throw new PgorbitError(
               'operation-failed',
-              'the connection to the leading agent was lost, and the edit may have been applied',
+              'the connection to the leading agent was lost, and the change may have been applied',
               { hint: 'check `pgorbit status` before you repeat the request', cause: error },
             );
         }
@@ -91,15 +87,6 @@ export function byLeader<K extends CallName>(
     }
   };
 }
-
-/** Applies byLeader() to each handler. */
-export const allByLeader = (agent: LeaderCalls, handlers: Handlers): Handlers =>
-  Object.fromEntries(
-    Object.entries(handlers).map(([name, handler]) => [
-      name,
-      byLeader(agent, name as CallName, handler as Handler<CallName>),
-    ]),
-  );
 
 /** The message of an agent that answers, but knows of no leading agent. */
 export const NO_LEADER =

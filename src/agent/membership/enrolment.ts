@@ -4,7 +4,6 @@
  * state store before the call returns.
  */
 import { randomBytes } from 'node:crypto';
-import type { Calls } from '../../model/api.ts';
 import { agentOf, type AgentConfig } from '../process/config.ts';
 import { type AgentEntry, type AgentsDocument, addressesIn } from './directory.ts';
 import type { ClusterView } from '../documents.ts';
@@ -54,6 +53,7 @@ import {
   type StateStore,
 } from '../../consensus/store.ts';
 import type { PresentedCertificate } from '../rpc/server.ts';
+import type { Calls } from '../api/calls.ts';
 
 export interface EnrolmentOptions {
   config: AgentConfig;
@@ -256,9 +256,14 @@ export class Enrolment {
       const same =
         before?.address === address &&
         before.port === port &&
-        before.seal === key &&
+        (key === undefined || before.seal === key) &&
         Object.keys(shown).every((one) => Object.hasOwn(before.certificates ?? {}, one));
-      return same ? before : this.#holding({ ...before, address, port, seal: key }, shown);
+      return same
+        ? before
+        : this.#holding(
+            { ...before, address, port, ...(key === undefined ? {} : { seal: key }) },
+            shown,
+          );
     });
     return true;
   }

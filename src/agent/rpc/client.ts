@@ -8,9 +8,10 @@ import type { Socket } from 'node:net';
 import { createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { errnoOf, PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { LastResult } from '../../system/same.ts';
-import type { CallName, Calls } from '../../model/api.ts';
 import { checkAgent, type Identity } from '../identity/ca.ts';
 import { BODY_LIMIT, CALLER_HEADER, tooLarge } from './http.ts';
+import type { CallName, Calls } from '../api/calls.ts';
+import { RELEASE } from '../../contract/release.ts';
 
 export interface RpcTarget {
   address: string;
@@ -192,7 +193,10 @@ export class RpcClient {
       if (connectMs !== undefined)
         outgoing.on('socket', (socket) => giveUpUnlessConnected(outgoing, socket, connectMs));
       outgoing.on('response', (response) => {
-        readAnswer(response).then(resolve, reject);
+        // Agents of every release answer an unknown call with this status.
+        readAnswer(response).then(resolve, (error: unknown) =>
+          reject(response.statusCode === 404 ? this.#tooOld(name, error) : error),
+        );
       });
       outgoing.end(body);
     });
@@ -208,6 +212,15 @@ export class RpcClient {
         hint: hintFor(cause, host),
         cause,
       },
+    );
+  }
+
+  #tooOld(name: CallName, cause: unknown): unknown {
+    if (!(cause instanceof PgorbitError)) return cause;
+    return new PgorbitError(
+      'older-release',
+      `the agent of host ${this.target.host} runs an older release, which lacks the call "${name}"`,
+      { hint: `install pgorbit ${RELEASE} on that host, and run \`pgorbit up\` there`, cause },
     );
   }
 

@@ -6,10 +6,10 @@
 import { request as httpsRequest, type RequestOptions } from 'node:https';
 import type { PeerCertificate } from 'node:tls';
 import { PgorbitError } from '../../system/errors.ts';
-import type { Calls } from '../../model/api.ts';
 import { certificatesIn, fingerprintOf, hostOfServers } from '../identity/ca.ts';
 import type { Token } from '../identity/token.ts';
 import { readAnswer } from './client.ts';
+import type { Calls } from '../api/calls.ts';
 
 const TIMEOUT_MS = 15_000;
 

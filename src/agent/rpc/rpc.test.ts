@@ -19,12 +19,19 @@ import { testCluster } from '../testing/identities.ts';
 import { RpcClient } from './client.ts';
 import { askAsGuest } from './guest.ts';
 import { BODY_LIMIT } from './http.ts';
-import { type Handlers, type RpcServer, type RpcServerOptions, startRpcServer } from './server.ts';
+import {
+  type CallContext,
+  type Route,
+  type RpcServer,
+  type RpcServerOptions,
+  startRpcServer,
+} from './server.ts';
 import { kindOf } from './rights.ts';
 import { openStream } from './stream-upgrade.ts';
 import { errorWith, listenOnLoopback } from '../../system/testing/fixtures.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { rawCall } from '../testing/raw-call.ts';
+import { CALLS, type CallName, type Calls } from '../api/calls.ts';
 
 let h1: Identity;
 let h2: Identity;
@@ -54,6 +61,14 @@ const UNREACHABLE = { code: 'agent-unreachable' };
 const FORBIDDEN = { code: 'permission' };
 const OPERATE = { method: 'POST', path: '/v1/operate' };
 
+type Handlers = {
+  [K in CallName]?: (
+    request: Calls[K]['request'],
+    context: CallContext,
+  ) => Promise<Calls[K]['answer']>;
+};
+
+/** Serves calls with their real rights and schemas, but with other handlers. */
 async function serve(
   handlers: Handlers,
   options: Partial<RpcServerOptions> = {},
@@ -64,7 +79,13 @@ async function serve(
     identity: h1,
     log: silentLog(),
     ...options,
-    handlers,
+    routes: new Map(
+      CALLS.flatMap(({ name, callers, request }) =>
+        handlers[name] === undefined
+          ? []
+          : [[name, { callers, request, handle: handlers[name] } as Route]],
+      ),
+    ),
   });
   onTestFinished(() => server.close());
   return server;
@@ -240,7 +261,10 @@ it('answers an unexpected error with "internal", logs its stack, and keeps runni
 it('refuses unknown calls, whatever their names', async () => {
   const { port } = await serve({});
   await expect(client(port).call('GET /v1/status', {})).rejects.toEqual(
-    errorWith('usage', 'GET /v1/status'),
+    errorWith(
+      'older-release',
+      'host h1 runs an older release, which lacks the call "GET /v1/status"',
+    ),
   );
   await expect(client(port).call('GET constructor' as 'GET /v1/status', {})).rejects.toMatchObject({
     code: expect.any(String),
@@ -407,7 +431,7 @@ it('fails calls in progress when the client is closed', async () => {
 it('cannot listen on a port that is in use, or on an address of another machine', async () => {
   const port = await listenOnLoopback(createTcpServer());
   const start = (address: string): Promise<RpcServer> =>
-    startRpcServer({ address, port, identity: h1, handlers: {}, log: silentLog() });
+    startRpcServer({ address, port, identity: h1, routes: new Map(), log: silentLog() });
   await expect(start('127.0.0.1')).rejects.toEqual(errorWith('port-in-use', String(port)));
   await expect(start('192.0.2.1')).rejects.toMatchObject({ code: 'host-unreachable' });
 });
@@ -648,7 +672,7 @@ it('reports invalid requests to unauthenticated callers, but hides details of th
       call.end(body);
     });
   for (const body of ['{}', '{"name":1}', '{"name":"a","secret":"b","request":null}'])
-    expect(JSON.parse(await post(body))).toEqual(errorWith('usage', 'malformed'));
+    expect(JSON.parse(await post(body))).toEqual(errorWith('usage', 'is wrong at'));
   const sound = JSON.stringify({
     name: 'a',
     secret: 'b',

@@ -1,22 +1,22 @@
 /**
  * The server for calls to an agent, over HTTPS. The caller is identified by a certificate of the
- * cluster's own authority; rights.ts defines which calls the caller may make.
+ * cluster's own authority; each route names the callers that may use it.
  */
 import { createHash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer, type Server } from 'node:https';
 import type { AddressInfo, Socket } from 'node:net';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
+import type * as z from 'zod';
 import { PgorbitError, toReport, hasCode } from '../../system/errors.ts';
 import type { Log } from '../../system/log.ts';
-import type { CallName, Calls } from '../../model/api.ts';
 import { commonName, type Identity } from '../identity/ca.ts';
 import { listenError } from '../host/ports.ts';
 import { Connections, DEFAULT_LIMITS, type ConnectionLimits } from './connections.ts';
 import { CALLER_HEADER, readRequest, sendAnswer, sendError } from './http.ts';
-import { checkShape } from './request-shapes.ts';
-import { GUEST, kindOf, mayCall } from './rights.ts';
+import { ADMINISTRATOR, GUEST, kindOf, type CallerKind } from './rights.ts';
 import { answerUpgrade, type AcceptStream } from './stream-upgrade.ts';
+import { checkRequest } from './check-request.ts';
 
 export interface CallContext {
   /**
@@ -53,12 +53,13 @@ export interface Trust {
 /** The maximum size of a guest's request, in bytes. */
 const GUEST_LIMIT = 64 * 1024;
 
-export type Handlers = {
-  [K in CallName]?: (
-    request: Calls[K]['request'],
-    context: CallContext,
-  ) => Promise<Calls[K]['answer']>;
-};
+/** How the server answers a call. */
+export interface Route {
+  callers: readonly CallerKind[];
+  /** The handler gets only requests that match this schema. */
+  request: z.core.$ZodType;
+  handle: (request: object, context: CallContext) => Promise<object>;
+}
 
 export interface RpcServer {
   /**
@@ -77,7 +78,8 @@ export interface RpcServerOptions {
   /** 0: any free port. */
   port: number;
   identity: Identity;
-  handlers: Handlers;
+  /** By the name of the call, such as `GET /v1/ping`. */
+  routes: ReadonlyMap<string, Route>;
   /** Accepts streams from other agents; without this option they are refused. */
   accept?: AcceptStream;
   /** Default: no certificate is revoked, and no host may forward calls. */
@@ -239,23 +241,23 @@ async function answer(
   if (context === null) return void request.socket.destroy();
   const { caller } = context;
   const guest = caller === GUEST;
+  const route = options.routes.get(name);
+  // Only administrators learn that a call is unknown.
+  const callers = route?.callers ?? ADMINISTRATOR;
   if (guest && context.via === null) {
     // A guest may send one request per connection, because several requests sent at once would all
     // be held in memory.
-    if (answered.has(request.socket) || !mayCall('guest', name))
+    if (answered.has(request.socket) || !callers.includes('guest'))
       return void request.socket.destroy();
     answered.add(request.socket);
     response.shouldKeepAlive = false;
   }
   try {
-    if (!mayCall(kindOf(caller, self), name))
+    if (!callers.includes(kindOf(caller, self)))
       throw new PgorbitError('permission', `${caller || 'a guest'} may not call "${name}"`, {
         hint: 'docs/security.md lists the calls that each caller may make.',
       });
-    const handler = Object.hasOwn(options.handlers, name)
-      ? options.handlers[name as CallName]
-      : undefined;
-    if (handler === undefined) {
+    if (route === undefined) {
       sendError(response, 404, {
         code: 'usage',
         message: `this agent does not know the call "${name}"`,
@@ -264,14 +266,8 @@ async function answer(
       return;
     }
     const value = await readRequest(request, guest ? GUEST_LIMIT : undefined);
-    checkShape(name as CallName, value);
-    sendAnswer(
-      response,
-      await (handler as (request: unknown, context: CallContext) => Promise<unknown>)(
-        value,
-        context,
-      ),
-    );
+    checkRequest(name, route.request, value);
+    sendAnswer(response, await route.handle(value, context));
   } catch (error) {
     if (response.destroyed) return;
     // When the agent stops, an aborted long poll may throw any error. The caller gets the reason

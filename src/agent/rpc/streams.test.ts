@@ -138,7 +138,7 @@ async function node(
       address: '127.0.0.1',
       port: options.port ?? 0,
       identity: identities[self]!,
-      handlers: {},
+      routes: new Map(),
       accept: (caller, upgraded) => streams.accept(caller, upgraded),
       log,
     }),

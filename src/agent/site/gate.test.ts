@@ -10,6 +10,7 @@ import { startRpcServer } from '../rpc/server.ts';
 import { testCluster } from '../testing/identities.ts';
 import { SiteGate } from './gate.ts';
 import { answer as answerOf } from '../../decide/site/testing/build.ts';
+import { siteState } from '../api/calls/sites.ts';
 
 /** This site is the primary one in epoch 1. Tests can change the other site's answer. */
 async function setUp(): Promise<{
@@ -27,12 +28,18 @@ async function setUp(): Promise<{
     port: 0,
     identity: await there.host('h1'),
     log: silentLog(),
-    handlers: {
-      'GET /v1/site': async ({ from }, { caller }) => {
-        asked.push(`${caller} ${from}`);
-        return answer;
-      },
-    },
+    routes: new Map([
+      [
+        siteState.name,
+        {
+          ...siteState,
+          handle: async (request, { caller }) => {
+            asked.push(`${caller} ${(request as { from: string }).from}`);
+            return answer;
+          },
+        },
+      ],
+    ]),
   });
   const key = makeKey();
   const peer = {

@@ -1,7 +1,7 @@
 /**
  * Runs in the leading agent and keeps this cluster's site document up to date: polls the other
  * site, decides what follows from the answers, and writes the decisions by compare-and-set. Apart
- * from this module, only the calls about sites (handlers.ts) change the document.
+ * from this module, only the calls about sites (api/calls/sites.ts) change the document.
  */
 import type { AgentConfig } from '../process/config.ts';
 import type { AgentAddress } from '../../model/agents.ts';
@@ -202,7 +202,7 @@ export class SiteKeeper {
   }
 
   /**
-   * Writes the site document for a handler in handlers.ts.
+   * Writes the site document for a call in api/calls/sites.ts.
    * @throws PgorbitError `state-conflict` when the document has changed since `revision`
    */
   async write(revision: number, document: SiteDocument | null): Promise<void> {

@@ -1,8 +1,8 @@
 /** Calls to the other site. Any of its agents can answer. */
-import type { CallName, Calls } from '../../model/api.ts';
 import { RpcClient, type CallOptions } from '../rpc/client.ts';
 import { PgorbitError, hasCode } from '../../system/errors.ts';
 import type { PeerSite } from '../../model/site.ts';
+import type { CallName, Calls } from '../api/calls.ts';
 
 /** The time limit for one agent's complete answer. */
 const CALL_MS = 2_000;

@@ -1,10 +1,12 @@
 /** A minimal agent for tests: it locks its folder, answers pings, and exits on SIGTERM. */
 import { parseArgs } from 'node:util';
+import * as z from 'zod';
 import { agentDir } from '../../system/home.ts';
 import { createLog } from '../../system/log.ts';
 import { readIdentity } from '../identity/files.ts';
 import { claimAgentDir } from '../process/pid-file.ts';
 import { startRpcServer } from '../rpc/server.ts';
+import { EVERYBODY } from '../rpc/rights.ts';
 
 const { values } = parseArgs({
   options: { home: { type: 'string' }, cluster: { type: 'string' }, host: { type: 'string' } },
@@ -22,15 +24,22 @@ const server = await startRpcServer({
   address: '127.0.0.1',
   port: 0,
   identity: await readIdentity(dir),
-  handlers: {
-    'GET /v1/ping': async () => ({
-      cluster,
-      clusterId: 'c',
-      host,
-      pid: process.pid,
-      version: JSON.stringify(process.env),
-    }),
-  },
+  routes: new Map([
+    [
+      'GET /v1/ping',
+      {
+        callers: EVERYBODY,
+        request: z.object({}),
+        handle: async () => ({
+          cluster,
+          clusterId: 'c',
+          host,
+          pid: process.pid,
+          version: JSON.stringify(process.env),
+        }),
+      },
+    ],
+  ]),
   log,
 });
 await claim.publish({ listens: { address: '127.0.0.1', port: server.port } });

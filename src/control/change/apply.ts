@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { stopAgent } from '../../agent/process/launch.ts';
 import { choosePorts } from '../../agent/host/ports.ts';
-import type { Calls, StatusDocument } from '../../model/api.ts';
+import type { StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
 import type { Change } from '../../manifest/diff.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -40,6 +40,7 @@ import { datanodeChanges } from '../../decide/cluster/shards.ts';
 import { awaitCitus } from '../shards/citus.ts';
 import { drainDatanodes } from '../../agent/shards/drain.ts';
 import { reachShards } from '../shards/servers.ts';
+import type { Calls } from '../../agent/api/calls.ts';
 
 const PORT_TRIES = 3;
 /** Allows the leading agent to check in every database that a removed datanode is unused. */

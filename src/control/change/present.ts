@@ -1,7 +1,7 @@
 /** Reads the current state of a cluster, from this machine's files and from the agents. */
 import { isSilence } from '../../agent/site/peer-line.ts';
 import { readdir } from 'node:fs/promises';
-import type { Calls, ClusterDocument, StatusDocument } from '../../model/api.ts';
+import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
 import { agentConfigFile, type AgentConfig } from '../../agent/process/config.ts';
 import { runningAgent } from '../../agent/process/launch.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
@@ -18,6 +18,7 @@ import {
 import { isLeaderless, notSetUp, withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { readJson } from '../machine/files.ts';
+import type { Calls } from '../../agent/api/calls.ts';
 
 export interface Present {
   /** Null for a new cluster. */

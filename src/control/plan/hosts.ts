@@ -1,7 +1,8 @@
 /** Prepares the list of hosts that `pgorbit host` prints. Pure. */
-import type { Calls, StatusDocument } from '../../model/api.ts';
+import type { StatusDocument } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
+import type { Calls } from '../../agent/api/calls.ts';
 
 export interface HostRow {
   host: string;

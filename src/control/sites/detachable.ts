@@ -5,7 +5,7 @@ import { isSilence } from '../../agent/site/peer-line.ts';
 import { launchAgent, runningAgent } from '../../agent/process/launch.ts';
 import { readIdentity } from '../../agent/identity/files.ts';
 import { RpcClient } from '../../agent/rpc/client.ts';
-import type { Calls, StatusDocument } from '../../model/api.ts';
+import type { StatusDocument } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterRef } from '../../model/report.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
@@ -15,6 +15,7 @@ import { listAgents } from '../machine/agents.ts';
 import { listClusters, readCluster } from '../machine/admin.ts';
 import { isLeaderless, chooseCluster, withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
+import type { Calls } from '../../agent/api/calls.ts';
 
 /** The time that a newly started agent may take to load the cluster's state. */
 const LOAD_MS = 10_000;

@@ -1,10 +1,10 @@
 /** Rehearses the promotion of a standby on a copy of its data, which is deleted afterwards. */
-import type { Calls } from '../../model/api.ts';
 import type { DrillCheck } from '../../model/report.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { withCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { chooseMember } from '../../decide/cluster/names.ts';
+import type { Calls } from '../../agent/api/calls.ts';
 
 /** Copying a large database takes hours if the file system can't clone files. */
 const DEFAULT_TIMEOUT_MS = 24 * 3_600_000;

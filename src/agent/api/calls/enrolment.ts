@@ -1,0 +1,152 @@
+/** The calls about joining the cluster and about certificates. */
+import * as z from 'zod';
+import { call, certificateRequest, certified, name, nothing, port } from '../define.ts';
+import { certificatesIn, fingerprintOf } from '../../identity/ca.ts';
+import { ADMINISTRATOR, EVERYBODY, HOSTS } from '../../rpc/rights.ts';
+
+const agentAddress = z.object({ host: name, address: z.string(), port });
+const withToken = z.object({ name, secret: name, request: certificateRequest });
+const admission = certified.extend({
+  clusterId: name,
+  founders: z.array(name),
+  agents: z.array(agentAddress),
+});
+const rotationStep = z.enum(['introduce', 'switch', 'drop']);
+
+export const hosts = call({
+  name: 'GET /v1/hosts',
+  summary: 'The agents that have joined, and the hosts for which a join token exists',
+  since: '0.1.0',
+  callers: ADMINISTRATOR,
+  leader: true,
+  request: nothing,
+  answer: z.object({
+    agents: z.array(
+      agentAddress.extend({ control: z.boolean().describe("it has the authority's key") }),
+    ),
+    tokens: z.array(z.object({ host: name, expires: z.string(), used: z.boolean() })),
+  }),
+}).handledBy(async (agent) => ({
+  agents: Object.entries(agent.view.agents ?? {}).map(([host, entry]) => ({
+    host,
+    address: entry.address,
+    port: entry.port,
+    control: entry.control === true || agent.voters().includes(host),
+  })),
+  tokens: Object.entries(agent.view.tokens ?? {}).flatMap(([key, { expires, used }]) =>
+    key.startsWith('join/')
+      ? [
+          {
+            host: key.slice('join/'.length),
+            expires: new Date(expires).toISOString(),
+            used: used !== null,
+          },
+        ]
+      : [],
+  ),
+}));
+
+export const token = call({
+  name: 'POST /v1/token',
+  summary: 'Creates a one-time token, for a host to join or for an administrator to log in',
+  since: '0.1.0',
+  callers: ADMINISTRATOR,
+  leader: true,
+  request: z.object({ kind: z.enum(['join', 'login']), host: name.nullable(), ttlMs: z.number() }),
+  answer: z.object({ token: z.string(), expires: z.string() }),
+}).handledBy((agent, request) => agent.enrolment.token(request));
+
+export const authorities = call({
+  name: 'GET /v1/ca',
+  summary: "The cluster's CA certificates, in PEM format",
+  since: '0.1.0',
+  callers: EVERYBODY,
+  request: nothing,
+  answer: z.object({ ca: z.string() }),
+}).handledBy(async (agent) => ({ ca: agent.credentials.identity.ca }));
+
+export const joinCluster = call({
+  name: 'POST /v1/join',
+  summary: 'A host joins with a token; its agent will listen on `port`',
+  since: '0.1.0',
+  callers: EVERYBODY,
+  leader: true,
+  request: withToken.extend({ port }),
+  answer: admission,
+}).handledBy((agent, request) => agent.enrolment.join(request));
+
+export const login = call({
+  name: 'POST /v1/login',
+  summary: "An administrator's CLI logs in with a token",
+  since: '0.1.0',
+  callers: EVERYBODY,
+  leader: true,
+  request: withToken,
+  answer: admission,
+}).handledBy((agent, request) => agent.enrolment.login(request));
+
+/** Enrolment.certify() gives a host certificates only for itself and its servers. */
+export const certificate = call({
+  name: 'POST /v1/certificate',
+  summary: 'Issues a new certificate to the holder of a valid one',
+  since: '0.1.0',
+  callers: [...HOSTS, 'administrator'],
+  leader: true,
+  request: z.object({ request: certificateRequest }),
+  answer: certified,
+}).handledBy((agent, { request }, { caller }) => agent.enrolment.certify(request, caller));
+
+export const announce = call({
+  name: 'POST /v1/announce',
+  summary: 'The calling agent announces where it listens',
+  since: '0.1.0',
+  callers: HOSTS,
+  leader: true,
+  request: z.object({
+    address: name,
+    port,
+    seal: z
+      .string()
+      .max(100)
+      .exactOptional()
+      .describe('the public key with which secrets are encrypted for the host'),
+  }),
+  answer: z.object({
+    known: z.boolean().describe('false while the manifest does not name the host'),
+  }),
+}).handledBy(async (agent, request, context) => ({
+  known: await agent.enrolment.announce(context.caller, request, context.certificate),
+}));
+
+export const renew = call({
+  name: 'POST /v1/renew',
+  summary: 'The asked agent creates a new key and has it certified',
+  since: '0.1.0',
+  callers: ADMINISTRATOR,
+  request: nothing,
+  answer: z.object({
+    validTo: z.string(),
+    issuer: z.string().describe('the SHA-256 of the CA certificate that has signed'),
+  }),
+}).handledBy(async (agent) => agent.renewCertificate());
+
+export const trust = call({
+  name: 'GET /v1/trust',
+  summary: 'The SHA-256 of each CA certificate that the asked agent trusts',
+  since: '0.1.0',
+  callers: ADMINISTRATOR,
+  request: nothing,
+  answer: z.object({ trusts: z.array(z.string()) }),
+}).handledBy(async (agent) => ({
+  trusts: certificatesIn(agent.credentials.identity.ca).map(fingerprintOf),
+}));
+
+export const rotate = call({
+  name: 'POST /v1/rotate',
+  summary: 'Carries out one step of replacing the CA, unless it was done already',
+  since: '0.1.0',
+  callers: ADMINISTRATOR,
+  leader: true,
+  request: z.object({ step: rotationStep }),
+  answer: z.object({ next: rotationStep, ca: z.string() }),
+}).handledBy((agent, { step }) => agent.enrolment.rotateAuthority(step));

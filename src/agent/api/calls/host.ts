@@ -1,0 +1,129 @@
+/** The calls about the asked agent's own host. They are answered without a leading agent, too. */
+import * as z from 'zod';
+import { RELEASE } from '../../../contract/release.ts';
+import type { ClusterDocument, DetachedStandby } from '../../../model/api.ts';
+import { call, name, nothing, opaque, port, recoveryPoint } from '../define.ts';
+import { findPort } from '../../host/ports.ts';
+import { ADMINISTRATOR, HOSTS } from '../../rpc/rights.ts';
+
+/** On an agent's machine the CLI may have no other certificate than the agent's. */
+const OWN_HOST = ['own-host', 'administrator'] as const;
+
+const standby = z.object({
+  group: name,
+  member: name,
+  owner: z.object({ cluster: name, clusterId: name }),
+});
+
+export const ping = call({
+  name: 'GET /v1/ping',
+  summary: 'Who the agent is',
+  since: '0.1.0',
+  callers: [...HOSTS, 'administrator'],
+  request: nothing,
+  answer: z.object({
+    cluster: name,
+    clusterId: name,
+    host: name,
+    pid: z.int(),
+    version: z.string().describe('agents of 0.1.0 give the installed version, not their own'),
+    release: z.string().exactOptional().describe('the release that the agent runs; absent: 0.1.0'),
+  }),
+}).handledBy(async (agent) => ({
+  cluster: agent.config.cluster,
+  clusterId: agent.config.clusterId,
+  host: agent.config.host,
+  pid: process.pid,
+  version: RELEASE,
+  release: RELEASE,
+}));
+
+export const here = call({
+  name: 'GET /v1/here',
+  summary: 'What this agent knows about its cluster',
+  since: '0.1.0',
+  callers: OWN_HOST,
+  request: nothing,
+  answer: z.object({
+    document: opaque<ClusterDocument | null>('the document'),
+    detached: z.array(standby),
+    parted: z.array(standby).exactOptional().describe('the earlier name of `detached`'),
+  }),
+}).handledBy(async ({ view, members }) => ({
+  document: view.cluster?.document ?? null,
+  detached: members.detached(),
+  parted: members.detached(),
+}));
+
+export const freePort = call({
+  name: 'POST /v1/port',
+  summary: 'The first free TCP port on an address of this host',
+  since: '0.1.0',
+  callers: ADMINISTRATOR,
+  request: z.object({
+    address: z.string(),
+    from: port,
+    except: z.array(z.int()).readonly(),
+    exactly: z.boolean().describe('try only `from` itself'),
+  }),
+  answer: z.object({ port: port.nullable() }),
+}).handledBy(async (_agent, wish) => ({ port: await findPort(wish) }));
+
+export const detach = call({
+  name: 'POST /v1/detach',
+  summary: 'Promotes and stops a standby, and marks its data as those of another cluster',
+  since: '0.1.0',
+  callers: OWN_HOST,
+  request: standby,
+  answer: opaque<DetachedStandby>('what the other cluster begins with'),
+}).handledBy(async (agent, { group, member, owner }) => agent.members.detach(group, member, owner));
+
+export const part = call({
+  name: 'POST /v1/part',
+  summary: 'The earlier name of POST /v1/detach',
+  since: '0.1.0',
+  callers: OWN_HOST,
+  request: standby,
+  answer: opaque<DetachedStandby & { parted: DetachedStandby['detached'] }>('as for that call'),
+}).handledBy(async (agent, request, context) => {
+  const answer = await detach.handle(agent, request, context);
+  return { ...answer, parted: answer.detached };
+});
+
+export const drill = call({
+  name: 'POST /v1/drill',
+  summary:
+    "Promotes a temporary copy of a standby on the asked agent's host, and runs checks on it",
+  since: '0.1.0',
+  callers: ADMINISTRATOR,
+  public: true,
+  request: z.strictObject({
+    group: name,
+    member: name,
+    database: z.string(),
+    checks: z.array(z.object({ name: z.string(), sql: z.string() })),
+  }),
+  answer: z.object({
+    how: z.enum(['snapshot', 'clone', 'copy']),
+    point: recoveryPoint,
+    seconds: z.object({ data: z.number(), answered: z.number() }),
+    checks: z.array(z.object({ name: z.string(), ok: z.boolean(), message: z.string() })),
+  }),
+}).handledBy((agent, { group, member, checks, database }, { signal }) =>
+  agent.members.drill(group, member, checks, database, signal),
+);
+
+export const shutdown = call({
+  name: 'POST /v1/shutdown',
+  summary: 'Stops the agent',
+  since: '0.1.0',
+  callers: ADMINISTRATOR,
+  request: z.object({
+    stopMembers: z.boolean(),
+    leave: z.boolean().exactOptional().describe('also remove the agent from the cluster'),
+  }),
+  answer: nothing,
+}).handledBy(async (agent, { stopMembers, leave }) => {
+  agent.shutDown({ stopMembers, leave: leave === true });
+  return {};
+});

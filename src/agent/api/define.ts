@@ -1,0 +1,68 @@
+/**
+ * How a call of the agents' API is defined. The server's checks, the forwarding to the leading
+ * agent, the types of the client and schema/openapi.json all derive from the definitions in calls/.
+ */
+import * as z from 'zod';
+import type { Agent } from '../agent.ts';
+import type { Forwarding } from '../leading/leader.ts';
+import type { Route, CallContext } from '../rpc/server.ts';
+
+export interface CallSpec<Name extends string, Request, Answer>
+  extends Forwarding<Name>, Pick<Route, 'callers'> {
+  summary: string;
+  /** The release that introduced the call. An older agent answers with `older-release`. */
+  since: string;
+  /** Scripts may rely on the call, and schema/openapi.json describes it. */
+  public?: true;
+  /** Only the leading agent runs the handler. The others forward the call to it. */
+  leader?: true;
+  /** The body of a POST, or the query of a GET, in which all values are strings. */
+  request: z.core.$ZodType<Request>;
+  answer: z.core.$ZodType<Answer>;
+}
+
+type Handle<Request, Answer> = (
+  agent: Agent,
+  request: Request,
+  context: CallContext,
+) => Promise<Answer>;
+
+export interface Call<Name extends string, Request, Answer> extends CallSpec<
+  Name,
+  Request,
+  Answer
+> {
+  handle: Handle<Request, Answer>;
+}
+
+/**
+ * Use it as `export const x = call({ … }).handledBy(…)`. The handler comes in a second step so that
+ * the type of the call does not depend on it: handlers use the types of all calls themselves.
+ */
+export const call = <
+  const Name extends `${'GET' | 'POST'} /v1/${string}`,
+  Request extends object,
+  Answer extends object,
+>(
+  spec: CallSpec<Name, Request, Answer>,
+): { handledBy: (handle: Handle<Request, Answer>) => Call<Name, Request, Answer> } => ({
+  handledBy: (handle) => ({ ...spec, handle }),
+});
+
+/** Schemas that many calls use. */
+export const nothing = z.object({});
+export const name = z.string().min(1).max(256);
+export const port = z.int().min(1).max(65_535);
+export const text = z.string().nullable();
+export const onlyGroup = name.exactOptional().describe('default: the only group');
+export const recoveryPoint = z.object({ timeline: z.int(), lsn: z.string(), time: text });
+export const certificateRequest = z.object({
+  name,
+  publicKey: z.string().max(4096),
+  signature: z.string().max(1024),
+});
+/** Certificates in PEM format: those of the authority, and the issued one. */
+export const certified = z.object({ ca: z.string(), cert: z.string() });
+
+/** A part of an answer whose structure the OpenAPI document does not describe. */
+export const opaque = <T>(description: string): z.ZodType<T> => z.custom<T>().describe(description);
