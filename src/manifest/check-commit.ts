@@ -4,6 +4,7 @@
  */
 import { waitsForOthers } from '../engine/settings.ts';
 import type { GroupSpec } from '../model/spec.ts';
+import { traitsOf } from '../model/storage.ts';
 import { inKey, inValue, type Problems } from './problem.ts';
 import type { GroupInput } from './check-input.ts';
 import { formatSize } from './units.ts';
@@ -37,7 +38,7 @@ export function* checkCommit({ group, at, isValid }: GroupInput): Problems {
   // it can't acknowledge commits then, but with asynchronous commit it would.
   if (
     areValid('storage', 'commit', 'failover', 'without_majority') &&
-    group.storage === 'local' &&
+    traitsOf(group).needsLease &&
     group.commit === 'async' &&
     group.failover === 'automatic' &&
     group.withoutMajority === 'run'

@@ -1,4 +1,4 @@
-/** What every member has, whatever its role: its place, its agent's services, and its orders. */
+/** What every member has, whatever its role: its place, its storage, its agent's services, and its orders. */
 import type { Engine } from '../engine/find.ts';
 import type { Goal, MemberRecord } from '../model/record.ts';
 import type { GroupSpec, SecretsDocument } from '../model/spec.ts';
@@ -9,12 +9,14 @@ import type { Volume } from '../volume/volume.ts';
 import type { RemoteTls } from '../wire/remote-tls.ts';
 import type { Machine } from './machine.ts';
 import type { Place } from './place.ts';
+import { openStorage } from './storage/open.ts';
+import type { MemberStorage } from './storage/storage.ts';
 
 export interface MemberEnvironment {
   machine: Machine;
   /** The operating-system account that owns the member's data and runs its server. */
   account: Account;
-  /** The volume that contains the member's folder. */
+  /** The file system on this host that contains the member's folder. */
   volume: Volume;
   secrets: SecretsDocument;
   log: Log;
@@ -82,13 +84,20 @@ export interface MemberTls {
   required: boolean;
 }
 
-export class MemberBase<E extends Pick<MemberEnvironment, 'secrets' | 'log' | 'tell'>> {
+export type BaseEnvironment = Pick<
+  MemberEnvironment,
+  'machine' | 'account' | 'volume' | 'secrets' | 'log' | 'tell'
+>;
+
+export class MemberBase<E extends BaseEnvironment = BaseEnvironment> {
   readonly place: Place;
+  readonly storage: MemberStorage;
   readonly #environment: E;
   #orders: Orders;
 
   constructor(place: Place, environment: E, orders: Orders) {
     this.place = place;
+    this.storage = openStorage(place, environment);
     this.#environment = environment;
     this.#orders = orders;
   }

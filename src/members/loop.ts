@@ -10,7 +10,7 @@ import { same } from '../system/same.ts';
 import type { MemberReport } from '../model/report.ts';
 import { isNews } from '../decide/group/report-filter.ts';
 import type { SecretsDocument } from '../model/spec.ts';
-import type { MemberBase, MemberEnvironment, Orders } from './base.ts';
+import type { MemberBase, Orders } from './base.ts';
 
 /** There is no step to take: the goal is reached (`reached`), or the member has to wait. */
 export interface Rest {
@@ -46,7 +46,7 @@ const otherGoal = (before: Orders, after: Orders): boolean =>
 
 /** `F` are the facts about the member, `S` the steps that change something. */
 export abstract class MemberLoop<F, S extends { do: string }> {
-  abstract readonly member: MemberBase<Pick<MemberEnvironment, 'secrets' | 'log' | 'tell'>>;
+  abstract readonly member: MemberBase;
   protected facts: F | null = null;
   /**
    * The orders that were in force when `facts` and `step` were determined. A report must not

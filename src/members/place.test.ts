@@ -21,14 +21,14 @@ describe('placeOf', () => {
   it('puts data on the volume and other files in PGORBIT_HOME', () => {
     const place = placeOf(input());
     expect(place.dataDir).toBe('/v/shop/main/n1/data');
-    expect(place.dirOf?.('n2')).toBe('/v/shop/main/n2');
+    expect(place.storage).toBe('shared');
     expect(place.homeDir.startsWith('/h/shop/h1/')).toBe(true);
     expect(place.cgroupOf('n2')).toBe('shop-01234567-main-n2');
   });
 
   it('puts local data in PGORBIT_HOME', () => {
     const place = placeOf(input({ volume: null }));
-    expect(place.dirOf).toBeNull();
+    expect(place.storage).toBe('local');
     expect(place.dataDir.startsWith(place.homeDir)).toBe(true);
   });
 

@@ -1,5 +1,6 @@
 /** Where a member's files are on its host, and which cluster and group the member belongs to. */
 import { join } from 'node:path';
+import type { Storage } from '../model/spec.ts';
 import { memberDir, volumeMemberDir } from '../system/home.ts';
 import { PgorbitError } from '../system/errors.ts';
 import type { Machine } from './machine.ts';
@@ -22,11 +23,8 @@ export interface Place {
   dataDir: string;
   socketDir: string;
   logFile: string;
-  /**
-   * Returns the folder of any member of the group on the shared volume. Null if the member has
-   * local storage.
-   */
-  dirOf: ((member: string) => string) | null;
+  /** The kind of this member's storage. A standby or a logger has local storage in any group. */
+  storage: Storage;
   /** Returns the name of a member's cgroup. */
   cgroupOf: (member: string) => string;
 }
@@ -48,11 +46,10 @@ export interface PlaceInput {
 export function placeOf(input: PlaceInput): Place {
   const { cluster, clusterId, group, member, host, volume } = input;
   const homeDir = memberDir(input.home, cluster, host, group, member);
-  const dirOf =
+  const dir =
     volume === null
-      ? null
-      : (name: string): string => volumeMemberDir(volume, cluster, group, name);
-  const dir = dirOf?.(member) ?? input.own ?? join(homeDir, 'storage');
+      ? (input.own ?? join(homeDir, 'storage'))
+      : volumeMemberDir(volume, cluster, group, member);
   return {
     cluster,
     clusterId,
@@ -61,7 +58,7 @@ export function placeOf(input: PlaceInput): Place {
     host,
     homeDir,
     dir,
-    dirOf,
+    storage: volume === null ? 'local' : 'shared',
     dataDir: join(dir, 'data'),
     socketDir: socketFolder(join(homeDir, 'socket')),
     logFile: join(homeDir, 'log', 'postgresql.log'),

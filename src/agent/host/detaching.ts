@@ -8,6 +8,7 @@ import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import type { ClusterRef } from '../../model/report.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
+import { traitsOf } from '../../model/storage.ts';
 import { sleep } from '../../system/lifecycle.ts';
 
 /**
@@ -68,7 +69,7 @@ export async function mustBeFree(
 ): Promise<void> {
   if (role === 'standby') return;
   const spec = view.cluster?.document.spec;
-  if (spec?.groups[group]?.storage !== 'local')
+  if (spec?.groups[group] === undefined || traitsOf(spec.groups[group]).onVolume)
     throw new PgorbitError(
       'usage',
       `${name} is not a standby, and its data are on the group's volume`,

@@ -3,6 +3,7 @@
  * no member can be promoted in their place. Each report that a leader acknowledges renews it.
  */
 import { leaseMs } from '../../decide/group/context.ts';
+import { traitsOf } from '../../model/storage.ts';
 import type { Clock } from '../../system/clock.ts';
 import type { ClusterView } from '../documents.ts';
 
@@ -28,10 +29,8 @@ export class Lease {
     const { view, host } = this.#options;
     return [...view.groups.values()].some(({ record }) => {
       const holder = record.members[record.primary ?? record.promotion?.candidate ?? ''];
-      return (
-        holder?.host === host &&
-        view.cluster?.document.spec.groups[record.group]?.storage === 'local'
-      );
+      const group = view.cluster?.document.spec.groups[record.group];
+      return holder?.host === host && group !== undefined && traitsOf(group).needsLease;
     });
   }
 

@@ -8,6 +8,7 @@ import { ARCHIVE_SLOT } from '../../decide/group/goals.ts';
 import type { LoggerRunner } from '../../members/logger/runner.ts';
 import type { MemberRunner } from '../../members/postgres/runner.ts';
 import type { Endpoint, WalPosition } from '../../model/record.ts';
+import { traitsOf } from '../../model/storage.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import { installViews } from '../../members/postgres/views/install.ts';
 import { positionOfStandby } from '../../members/postgres/steps/replay.ts';
@@ -48,7 +49,7 @@ export function rehearsePromise({ member }: MemberRunner): Upkeep {
   let done = false;
   return async () => {
     const { observation, orders } = member;
-    if (done || orders.spec.storage !== 'local' || observation?.streamingFrom == null) return;
+    if (done || traitsOf(orders.spec).readsLeftWal || observation?.streamingFrom == null) return;
     if (orders.record.role === 'standby') return;
     // On a replica that lags, too much WAL would have to be read.
     if (observation.lagMs === null || observation.lagMs > REHEARSAL_MS) return;

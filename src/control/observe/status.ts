@@ -12,6 +12,7 @@ import { adoptLogger } from '../../members/logger/process.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec, Role } from '../../model/spec.ts';
 import { agentDir } from '../../system/home.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
+import { traitsOf } from '../../model/storage.ts';
 import { hasCode } from '../../system/errors.ts';
 import { readApplied, type ClusterFile } from '../machine/admin.ts';
 import { type Cluster, isLeaderless } from '../cluster.ts';
@@ -87,7 +88,7 @@ async function readGroup(
     alive === 0
       ? 'no agent runs'
       : `${alive} of ${agents.length} agents ${alive === 1 ? 'runs' : 'run'}, and none leads`;
-  const alone = primary === null && group.storage === 'local' && group.withoutMajority === 'stop';
+  const alone = primary === null && traitsOf(group).needsLease && group.withoutMajority === 'stop';
   const watched = !members.some((member) => member.pid !== null)
     ? 'no member runs on this machine'
     : alone

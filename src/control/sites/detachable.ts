@@ -9,6 +9,7 @@ import type { StatusDocument } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterRef } from '../../model/report.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
+import { traitsOf } from '../../model/storage.ts';
 import { agentDir } from '../../system/home.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { listAgents } from '../machine/agents.ts';
@@ -141,7 +142,7 @@ function memberOf(
     );
   }
   const free =
-    member.role === 'standby' || (lost && group.storage === 'local' && member.role !== 'logger');
+    member.role === 'standby' || (lost && !traitsOf(group).onVolume && member.role !== 'logger');
   if (!free)
     throw new PgorbitError('usage', `${member.name} is a ${member.role}, not a standby`, {
       hint: `while the agents of ${spec.cluster} have a majority: pgorbit switchover --to ${member.name}, or pgorbit promote ${member.name} --force`,

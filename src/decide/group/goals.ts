@@ -8,6 +8,7 @@ import { followerName, startNewIncarnation } from './proof.ts';
 import { synchronousNames } from './quorum.ts';
 import { baseOf, upstreamOf } from './source.ts';
 import type { Endpoint, Goal, MemberRecord } from '../../model/record.ts';
+import { traitsOf } from '../../model/storage.ts';
 
 /**
  * The name of a member's physical replication slot. PostgreSQL allows lower-case letters, digits
@@ -56,7 +57,7 @@ function goalOf(context: Context, member: MemberRecord): Goal {
   if (record.promotion !== null) {
     const { candidate, phase, predecessors, acceptLoss, timeline, catchUp, atLeast } =
       record.promotion;
-    const local = spec.storage === 'local';
+    const elects = !traitsOf(spec).readsLeftWal;
     // A standby does not vote. It keeps its goal, as all members do on shared storage.
     if (phase === 'promise' && member.role !== 'standby') {
       const likely =
@@ -86,11 +87,12 @@ function goalOf(context: Context, member: MemberRecord): Goal {
         slots: slots(context, candidate, candidate),
       };
     }
-    if (local && predecessors.some((one) => one.member === member.name)) return { kind: 'promise' };
+    if (elects && predecessors.some((one) => one.member === member.name))
+      return { kind: 'promise' };
     // On local storage the members follow the candidate as soon as it is being promoted, since its
     // first commit needs their acknowledgements. If they followed earlier, and somebody promoted
     // the candidate by hand while it still lacked WAL, a logger would discard that WAL.
-    if (local && member.role !== 'standby') {
+    if (elects && member.role !== 'standby') {
       if (isBeingPromoted(context, candidate)) return followOf(context, member, candidate);
       if (member.goal.kind === 'promise') return { kind: 'promise' };
       const mayLack = atLeast !== null && !covers(positionOf(context.report(candidate)), atLeast);

@@ -13,6 +13,7 @@ import { forkBefore } from './timelines.ts';
 import type { ErrorCode } from '../../system/errors.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import { REPLICAS_REFUSED } from '../../model/report.ts';
+import { traitsOf } from '../../model/storage.ts';
 
 /**
  * A replica that runs but has not streamed for this long is reinitialized. The time doubles with
@@ -274,8 +275,8 @@ export function reinitialize(context: Context): boolean {
     const why = broken
       ? (report.error?.message ?? 'it does not start')
       : `it has not streamed for ${Math.round(patience / 1000)} s`;
-    const ownStorage = spec.storage === 'local' || member.role === 'standby' || followsOtherSite;
-    const reinitMethod = ownStorage && member.reinitAttempts === 0 ? 'rewind' : 'copy';
+    const rewinds = traitsOf(spec).rewinds || member.role === 'standby' || followsOtherSite;
+    const reinitMethod = rewinds && member.reinitAttempts === 0 ? 'rewind' : 'copy';
     startNewIncarnation(context, member.name, {
       reinitAttempts: member.reinitAttempts + 1,
       reinitMethod,

@@ -9,6 +9,7 @@ import { startNewIncarnation } from './proof.ts';
 import type { Rule } from './rules.ts';
 import type { Operation, WalPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
+import { traitsOf } from '../../model/storage.ts';
 
 /** Time limit for one step of an operation. */
 const STEP_MS = 60_000;
@@ -182,7 +183,8 @@ function warnOfSlots(context: Context, { id, from, to }: Of<'switchover'>): void
 function endOf({ record, spec }: Context, to: string, from: MemberReport): WalPosition | null {
   const votes =
     record.voters.length === 0 || (record.voters.includes(to) && record.voterChange === null);
-  return spec.storage === 'local' && votes && from.goalTerm === record.term ? from.stoppedAt : null;
+  const elects = !traitsOf(spec).readsLeftWal;
+  return elects && votes && from.goalTerm === record.term ? from.stoppedAt : null;
 }
 
 function promote(context: Context, operation: Of<'promote'>): boolean {

@@ -7,6 +7,7 @@ import { finish } from './finish.ts';
 import { carryProofOver, startNewIncarnation } from './proof.ts';
 import { assignTimeline, nextTimeline, withTimelines } from './timelines.ts';
 import type { Promotion, WalPosition } from '../../model/record.ts';
+import { traitsOf } from '../../model/storage.ts';
 
 /** A promotion that takes longer than this is abandoned, and the next candidate is tried. */
 const PROMOTION_MS = 15_000;
@@ -77,13 +78,13 @@ export function startPromotion(
 ): void {
   const { record } = context;
   const old = record.primary === null ? null : context.member(record.primary);
-  const local = context.spec.storage === 'local';
+  const elects = !traitsOf(context.spec).readsLeftWal;
   const { atLeast = null } = how;
   context.change({
     term: record.term + 1,
     primary: null,
     promotion: {
-      phase: local && atLeast === null ? 'promise' : 'promote',
+      phase: elects && atLeast === null ? 'promise' : 'promote',
       candidate,
       timeline: assignTimeline(context),
       catchUp: null,
@@ -96,7 +97,7 @@ export function startPromotion(
     },
   });
   // On a shared volume, and after a clean stop, the new primary has all WAL of the old one.
-  if (old !== null && (!local || atLeast !== null)) carryProofOver(context, record.term);
+  if (old !== null && (!elects || atLeast !== null)) carryProofOver(context, record.term);
 }
 
 /**
@@ -176,7 +177,7 @@ export function primaryDown(context: Context): boolean {
   const gone = report?.empty === true;
   // The voters can promise while the last processes of a crashed primary are being killed, because
   // elect() waits for the end of these processes.
-  const mayBeginElection = spec.storage === 'local' && report?.cleanStop === false;
+  const mayBeginElection = !traitsOf(spec).readsLeftWal && report?.cleanStop === false;
   if (
     report === null ||
     (report.pid !== null && !mayBeginElection) ||
@@ -262,7 +263,7 @@ export function promoted(context: Context): boolean {
     if (old === promotion.candidate) continue;
     if (context.record.members[old] !== undefined)
       startNewIncarnation(context, old, {
-        reinitMethod: context.spec.storage === 'local' ? 'rewind' : 'copy',
+        reinitMethod: traitsOf(context.spec).rewinds ? 'rewind' : 'copy',
       });
   }
   const { operation } = context.record;
@@ -307,7 +308,7 @@ export function promotionFailed(context: Context): boolean {
   const why = broken
     ? (report.error?.message ?? 'it failed')
     : `it took more than ${PROMOTION_MS / 1000} s`;
-  if (context.spec.storage === 'local') return electAgain(context, promotion, why);
+  if (!traitsOf(context.spec).readsLeftWal) return electAgain(context, promotion, why);
   // If WAL of the old primary is damaged, do not restart the old primary: it would start without
   // the damaged part, and nobody would notice the loss.
   const spared = report?.error?.code === 'wal-invalid' ? promotion.primary : null;

@@ -6,6 +6,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { candidates, Context, isElectable, streams, type DecisionInput } from './context.ts';
 import { finish, RESULTS_KEPT } from './finish.ts';
 import type { GroupRecord, OperateRequest, Operation } from '../../model/record.ts';
+import { traitsOf } from '../../model/storage.ts';
 
 /**
  * @returns the record with the operation
@@ -170,7 +171,7 @@ function promotionAcceptingLoss(
   id: string,
 ): Operation {
   const { record, spec } = context;
-  if (spec.storage === 'local') {
+  if (!traitsOf(spec).readsLeftWal) {
     throw new PgorbitError(
       'unsafe',
       `group ${record.group} has local storage, where --accept-loss has no meaning: an election finds the replica with the most WAL`,

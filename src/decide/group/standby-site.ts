@@ -16,6 +16,7 @@ import { newMember } from './members.ts';
 import { proveByTimeline, startNewIncarnation } from './proof.ts';
 import { nextTimeline } from './timelines.ts';
 import type { MemberRecord } from '../../model/record.ts';
+import { traitsOf } from '../../model/storage.ts';
 
 /**
  * The leader's agent restarts a stopped postgres at once. After this time the leader is considered
@@ -96,7 +97,7 @@ export function takeOverSite(context: Context): boolean {
   const { record, input, spec } = context;
   if (input.site?.role === 'standby' || record.standbySite !== true) return false;
   const end = input.site?.end ?? null;
-  const local = spec.storage === 'local';
+  const elects = !traitsOf(spec).readsLeftWal;
   const able = candidates(context).filter(
     (name) => end === null || comparePositions(positionOf(context.report(name)), end) >= 0,
   );
@@ -112,11 +113,11 @@ export function takeOverSite(context: Context): boolean {
     voters: end === null ? [] : firstVoters(context, candidate),
     promotion: {
       // No election is needed if it is known that the candidate has all WAL.
-      phase: local && end === null ? 'promise' : 'promote',
+      phase: elects && end === null ? 'promise' : 'promote',
       candidate,
       timeline: nextTimeline(context),
       catchUp: null,
-      atLeast: local ? end : null,
+      atLeast: elects ? end : null,
       predecessors: [],
       primary: null,
       acceptLoss: false,

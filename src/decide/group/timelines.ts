@@ -2,6 +2,7 @@
 import { same } from '../../system/same.ts';
 import { isStray, lsnNumber, TIMELINES_KEPT, type Context, type Seen } from './context.ts';
 import type { GroupRecord, TimelineFork, WalPosition } from '../../model/record.ts';
+import { traitsOf } from '../../model/storage.ts';
 
 type Timelines = GroupRecord['timelines'];
 
@@ -94,6 +95,6 @@ export function nextTimeline({ record, input }: Context): number {
 export function assignTimeline(context: Context): number | null {
   const { spec, input, record } = context;
   const knowsAll =
-    spec.storage === 'shared' && input.site === null && record.strayTimeline === undefined;
+    traitsOf(spec).readsLeftWal && input.site === null && record.strayTimeline === undefined;
   return knowsAll ? null : nextTimeline(context);
 }

@@ -10,7 +10,6 @@ import type { LoggerStatus } from '../../wal/logger/logger.ts';
 import type { LoggerFile } from '../../wal/logger/main.ts';
 import { MemberBase, type MemberEnvironment, type Orders } from '../base.ts';
 import { holdingOf, type Place } from '../place.ts';
-import { asides, dropAside, removeFolders, setAside } from '../clear.ts';
 import type { MemberReport } from '../../model/report.ts';
 import type { Facts, Step } from './next-step.ts';
 import type { LoggerProcess } from './process.ts';
@@ -104,7 +103,7 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
     return {
       data,
       debris: holding.kind === 'debris',
-      aside: orders.goal.kind === 'remove' && (await asides(place, machine)).length > 0,
+      aside: orders.goal.kind === 'remove' && (await this.storage.hasAside()),
       process,
       startedFor: data !== null && runtime.incarnation === data.incarnation ? runtime.restarts : 0,
       settings:
@@ -171,14 +170,13 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
 
   /** Carries out one step. Every step can be repeated safely. */
   async take(step: Step): Promise<void> {
-    const { place, environment } = this;
     switch (step.do) {
       case 'nothing':
         return;
       case 'make-folder':
         return await this.#makeFolder();
       case 'set-aside':
-        return await setAside(place, environment);
+        return await this.storage.setAside();
       case 'start':
         return await this.#start();
       case 'stop':
@@ -195,9 +193,9 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
   }
 
   async #makeFolder(): Promise<void> {
-    const { clusterId, cluster, group, member, dir } = this.place;
+    const { clusterId, cluster, group, member } = this.place;
     const { record, term, systemIdentifier } = this.orders;
-    await this.environment.volume.createMember(dir, {
+    await this.storage.create({
       format: 1,
       clusterId,
       cluster,
@@ -290,7 +288,7 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
   }
 
   async #remove(): Promise<void> {
-    await removeFolders(this.place, this.environment);
+    await this.storage.remove();
     await this.environment.machine.removeHome(this.place);
   }
 
@@ -299,7 +297,7 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
    * any more.
    */
   async settle(): Promise<void> {
-    await dropAside(this.place, this.environment);
+    await this.storage.dropAside();
   }
 
   /** Stops watching the process, which keeps running. */

@@ -6,9 +6,7 @@
 import { withSettings } from '../../engine/accounts.ts';
 import type { DataLook } from '../../engine/data-directory.ts';
 import { allEnded } from '../../system/all-ended.ts';
-import { ifMissing } from '../../system/errors.ts';
 import type { Marker } from '../../volume/marker.ts';
-import { asides } from '../clear.ts';
 import type { Holding } from '../place.ts';
 import { mayKeepWriting, mayWrite, mustStop } from './may-write.ts';
 import type { Member } from './member.ts';
@@ -68,10 +66,7 @@ export async function examine(member: Member): Promise<Examined> {
   await checkAccounts(member);
   observer.updateProblems(found.data, found.runtime, found.free);
   const nothingLeft = holding.kind === 'nothing' && found.process === 'none';
-  const aside =
-    goal.kind === 'remove' &&
-    !memory.removed &&
-    (await asides(member.place, member.environment.machine)).length > 0;
+  const aside = goal.kind === 'remove' && !memory.removed && (await member.storage.hasAside());
   if (goal.kind === 'remove' && nothingLeft && !aside) memory.noteRemoval();
   return factsOf(member, found, { configured, aside, observation });
 }
@@ -105,7 +100,7 @@ async function read(member: Member, holding: Holding, looked: DataLook | null): 
     there ? machine.readFenced(place.dir) : null,
     there ? (looked ?? folder.look()) : null,
     runs ? machine.readPromotionAsked(place.homeDir) : null,
-    runs ? machine.readSpace(place.dir).catch(ifMissing(null)) : null,
+    runs ? member.storage.usage() : null,
   ]);
   const stopped =
     !runs && whole !== null && data !== null

@@ -1,5 +1,6 @@
 /** Whether a member's server may start and accept writes. */
 import type { Goal } from '../../model/record.ts';
+import { traitsOf } from '../../model/storage.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Member } from './member.ts';
 
@@ -10,7 +11,7 @@ import type { Member } from './member.ts';
  */
 export function mayWrite(member: Member): boolean {
   const { environment, orders, place } = member;
-  const needsLease = place.dirOf === null && orders.spec.withoutMajority === 'stop';
+  const needsLease = traitsOf(place).needsLease && orders.spec.withoutMajority === 'stop';
   return !environment.superseded() && (!needsLease || environment.leased());
 }
 

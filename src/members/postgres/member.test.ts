@@ -9,6 +9,7 @@ import type { Place } from '../place.ts';
 import { temporaryFolder } from '../../system/testing/fixtures.ts';
 import { createData, GOAL, ordersFor, placeOn } from '../testing/build.ts';
 import { markerOf } from '../../volume/testing/marker.ts';
+import { openStorage } from '../storage/open.ts';
 import { examine } from './examine.ts';
 import { startServer } from './steps/start.ts';
 import { takeOver } from './steps/take-over.ts';
@@ -102,6 +103,7 @@ it.each([
   const member = {
     place,
     environment: { machine },
+    storage: openStorage(place, { ...environment, machine: machine as unknown as Machine }),
     data: { newestTimeline: async () => timeline },
     now: () => 0,
     nowDoing: () => undefined,

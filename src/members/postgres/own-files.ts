@@ -4,6 +4,7 @@ import type { Configuration } from '../../engine/data-directory.ts';
 import { renderHba, renderIdent } from '../../engine/hba.ts';
 import { slotName } from '../../decide/group/goals.ts';
 import type { Goal } from '../../model/record.ts';
+import { traitsOf } from '../../model/storage.ts';
 import { configurationOf, keepsLogicalSlots } from './configuration.ts';
 import { credentialFiles } from './credentials.ts';
 import type { Member } from './member.ts';
@@ -30,7 +31,7 @@ export function ownSettings(
     tls: orders.tls === undefined ? null : { serves: orders.tls.server !== null },
     // On local storage there is no other member's WAL to restore. PostgreSQL would nevertheless run
     // the command several times in each promotion, and whenever it waits for WAL.
-    restoreCommand: place.dirOf === null ? '' : restoreCommand(home),
+    restoreCommand: traitsOf(place).readsLeftWal ? restoreCommand(home) : '',
     quorum: orders.spec.commit === 'quorum',
     electable: Object.values(orders.spec.members)
       .filter(({ role }) => role === 'primary' || role === 'replica')

@@ -3,13 +3,13 @@
  * member's loop recognizes what the step has left behind.
  */
 import { PgorbitError } from '../../system/errors.ts';
+import { traitsOf } from '../../model/storage.ts';
 import { withSettings } from '../../engine/accounts.ts';
 import { mayKeepWriting, mustStop, whyNoWrites } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Step } from './next-step.ts';
 import { attach, type AttachTimes } from './steps/attach.ts';
 import { attachByCopy } from './steps/attach-copy.ts';
-import { removeFolders, setAside } from '../clear.ts';
 import { createSystem } from './steps/create.ts';
 import { awaitStatements } from './steps/drain.ts';
 import { rewindMember } from './steps/rewind.ts';
@@ -73,17 +73,18 @@ export async function perform(
         checkpoint: orders.spec.checkpoint,
         rate: orders.spec.members[member.place.member]?.rate ?? null,
       };
+      const cloner = member.storage.clonerOf(orders.goal.upstream);
       const times =
-        member.place.dirOf === null || orders.goal.upstream.site !== undefined
+        cloner === null
           ? await attachByCopy(member, order, signal)
-          : await attach(member, order, signal);
+          : await attach(member, cloner, order, signal);
       return { ...times, at: member.now() };
     }
     case 'rewind':
       await rewindMember(member, signal);
       return null;
     case 'set-aside':
-      await setAside(member.place, environment);
+      await member.storage.setAside();
       return null;
     case 'start':
       member.nowDoing('starting');
@@ -133,9 +134,8 @@ export async function perform(
         );
       // PostgreSQL drops these slots during the promotion.
       const incomplete = member.observation?.logicalSlots.filter(({ lasts }) => !lasts) ?? [];
-      if (member.place.dirOf === null)
-        await takeOverElected(member, orders.goal, orders.term, signal);
-      else await takeOver(member, orders.goal, orders.term, signal);
+      const sequence = traitsOf(member.place).readsLeftWal ? takeOver : takeOverElected;
+      await sequence(member, orders.goal, orders.term, signal);
       if (incomplete.length > 0)
         member.tell({
           level: 'warning',
@@ -148,7 +148,7 @@ export async function perform(
       member.nowDoing('removing its files');
       if (member.server.postmaster !== null)
         throw new PgorbitError('internal', `${member.place.member} still runs: its files stay`);
-      await removeFolders(member.place, environment);
+      await member.storage.remove();
       await environment.machine.removeHome(member.place);
       member.memory.noteRemoval();
       return null;

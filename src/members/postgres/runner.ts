@@ -14,7 +14,6 @@ import { Reach } from './reach.ts';
 import { reportOf } from './report.ts';
 import type { Place } from '../place.ts';
 import { IDLE_MS, restAsFollower, restAsPrimary } from './rest.ts';
-import { dropAside } from '../clear.ts';
 import { promise } from './steps/promise.ts';
 import { stopServer } from './steps/stop.ts';
 
@@ -136,7 +135,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.error = null;
     const { goal } = member.orders;
     if (dataProven(goal, member.observation?.streamingFrom ?? null))
-      await dropAside(member.place, member.environment);
+      await member.storage.dropAside();
     if (goal.kind === 'follow') return this.#following(goal);
     this.arrived();
     if (goal.kind !== 'primary') return IDLE_MS;

@@ -23,7 +23,7 @@ export async function attachByCopy(
   if (order.goal.makesSlot === true)
     await machine.makeLoggerSlot(upstream, slot, environment.secrets.replication, remoteTls);
   else await makeSlotOn(member, upstream, slot);
-  await volume.createMember(place.dir, member.folder.marker(0, order.term));
+  await member.storage.create(member.folder.marker(0, order.term));
   member.nowDoing(`waiting for a ${order.checkpoint} checkpoint of ${source.member}`);
   const { user, password } = environment.secrets.replication;
   // The last restartpoint of another member may be older than the slot at the upstream, so the
@@ -49,7 +49,7 @@ export async function attachByCopy(
     (progress) => member.nowDoing(describe(source.member, progress, member.now() - started)),
     signal,
   );
-  await machine.closeRestore(place.homeDir);
+  await member.storage.releaseLeftWal();
   await member.configurator.becomeStandby();
   await member.folder.writeMarker(order.incarnation, order.term);
   return { checkpoint: durations.checkpoint, clone: durations.copy + durations.sync };

@@ -5,8 +5,8 @@
  * counts.
  */
 import { PgorbitError } from '../../../system/errors.ts';
-import { judgeSpace } from '../../../volume/space.ts';
 import type { Goal } from '../../../model/record.ts';
+import type { Cloner } from '../../storage/storage.ts';
 import { CHECKPOINT_MS, type PostgresClient } from '../client.ts';
 import type { Member } from '../member.ts';
 
@@ -30,25 +30,13 @@ export interface AttachTimes {
 
 export async function attach(
   member: Member,
+  cloner: Cloner,
   order: AttachOrder,
   signal: AbortSignal,
 ): Promise<AttachTimes> {
   const { place } = member;
-  const { machine, volume } = member.environment;
-  if (place.dirOf === null)
-    throw new PgorbitError('internal', 'attach by clone needs a shared volume');
-  const space = judgeSpace(await machine.readSpace(volume.path));
-  if (space.level === 'refuse' || space.level === 'critical') {
-    throw new PgorbitError(
-      'volume-full',
-      `the volume ${volume.path} has no room for another member: ${space.sentence}`,
-      {
-        hint: 'pgorbit volume reclaim, or pgorbit volume grow',
-      },
-    );
-  }
+  await cloner.requireRoom();
   await member.folder.prepareHome();
-  const source = place.dirOf(order.goal.upstream.member);
   const upstream = member.connections.to(order.goal.upstream);
   const started = member.now();
   try {
@@ -57,14 +45,14 @@ export async function attach(
       `waiting for a ${order.checkpoint} checkpoint of ${order.goal.upstream.member}`,
     );
     // Tablespaces outside the data directory are copied after the snapshot, so not atomically.
-    const atomic = volume.atomicClone && !(await upstream.hasTablespacesOutside());
+    const atomic = cloner.atomic && !(await upstream.hasTablespacesOutside());
     const clone = async (): Promise<number> => {
       const from = member.now();
       member.nowDoing(`cloning ${order.goal.upstream.member}`);
-      const { notes, tablespaces } = await volume.cloneMember(source, place.dir, {
+      const { notes, tablespaces } = await cloner.clone(
+        member.folder.marker(0, order.term),
         signal,
-        marker: member.folder.marker(0, order.term),
-      });
+      );
       if (atomic && tablespaces.length > 0)
         throw new PgorbitError(
           'operation-failed',
@@ -126,6 +114,6 @@ async function underBackup(
  */
 async function makeStandby(member: Member, label: string | null): Promise<void> {
   await member.data.finishClone(label);
-  await member.environment.machine.closeRestore(member.place.homeDir);
+  await member.storage.releaseLeftWal();
   await member.configurator.becomeStandby();
 }

@@ -17,8 +17,8 @@ export async function createSystem(
   if (holding.kind === 'data' && holding.marker.incarnation > 0)
     throw new PgorbitError('unsafe', `${place.dir} holds a database system already`);
   member.nowDoing('initdb');
-  await volume.removeMember(place.dir);
-  await volume.createMember(place.dir, member.folder.marker(0, 0));
+  await member.storage.discard();
+  await member.storage.create(member.folder.marker(0, 0));
   await volume.makeData(place.dir);
   if (member.orders.origin !== undefined) {
     await copyGtm(member, signal);

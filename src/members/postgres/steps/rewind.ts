@@ -52,7 +52,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
         await ownTablespaces(member);
       },
     });
-    await machine.closeRestore(place.homeDir);
+    await member.storage.releaseLeftWal();
     await member.configurator.becomeStandby();
     await member.folder.writeMarker(record.incarnation, term);
     const what = {

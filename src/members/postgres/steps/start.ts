@@ -3,6 +3,7 @@
  * former values.
  */
 import type { Postmaster } from '../../../engine/postmaster.ts';
+import { traitsOf } from '../../../model/storage.ts';
 import { toReport } from '../../../system/errors.ts';
 import { refuseFenced } from '../../../volume/fencemark.ts';
 import { formerSettings } from '../former-settings.ts';
@@ -14,12 +15,12 @@ import { FAST_STOP_MS } from './stop.ts';
 
 /** @throws `fenced`, `locked`, `unsafe`, and the errors of startPostgres() */
 export async function start(member: Member, as: 'primary' | 'standby'): Promise<void> {
-  const { environment, orders, place } = member;
+  const { orders, place } = member;
   // A crash directly after a promotion leaves restore_command pointing at the predecessor, whose
   // WAL may have diverged since.
-  const takesOver = orders.goal.kind === 'promote' && orders.spec.storage === 'shared';
+  const takesOver = orders.goal.kind === 'promote' && traitsOf(place).readsLeftWal;
   if (takesOver && !(await member.folder.look()).standbySignal)
-    await environment.machine.closeRestore(place.homeDir);
+    await member.storage.releaseLeftWal();
   const failure = await member.server.log.failedStart();
   if (failure !== null && !(await placeTablespaces(member)))
     return startServer(member, as, await refusedFor(member, as, failure));

@@ -2,25 +2,26 @@ import { existsSync } from 'node:fs';
 import { rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it, test } from 'vitest';
-import { openAccount } from '../../../system/account.ts';
-import { identify } from '../../../system/proc.ts';
-import { acquireLock, lockOwner, releaseLock } from '../../../volume/lock.ts';
-import type { Volume } from '../../../volume/volume.ts';
-import { MACHINE } from '../../machine.ts';
-import type { Place } from '../../place.ts';
-import type { MemberEnvironment, Orders } from '../../base.ts';
-import { Member } from '../member.ts';
-import { removeFolders, setAside } from '../../clear.ts';
-import { rewindMember } from './rewind.ts';
-import { temporaryFolder, errorWith } from '../../../system/testing/fixtures.ts';
-import { createData, placeOn } from '../../testing/build.ts';
+import { openAccount } from '../../system/account.ts';
+import { identify } from '../../system/proc.ts';
+import { acquireLock, lockOwner, releaseLock } from '../../volume/lock.ts';
+import type { Volume } from '../../volume/volume.ts';
+import { MACHINE } from '../machine.ts';
+import type { Place } from '../place.ts';
+import type { MemberEnvironment, Orders } from '../base.ts';
+import { Member } from '../postgres/member.ts';
+import { openStorage } from './open.ts';
+import { rewindMember } from '../postgres/steps/rewind.ts';
+import { temporaryFolder, errorWith } from '../../system/testing/fixtures.ts';
+import { createData, placeOn } from '../testing/build.ts';
 
 let root: string;
 beforeEach(() => {
   root = temporaryFolder();
 });
 
-const storage = {
+const environment = {
+  account: openAccount(null),
   machine: MACHINE,
   volume: {
     removeMember: (dir: string) => rm(dir, { recursive: true, force: true }),
@@ -31,27 +32,29 @@ const storage = {
 /** Creates complete data for n1 on the shared volume, and returns n1's paths on `host`. */
 const placed = (host: string): Promise<Place> => createData(placeOn(root, 'n1', host));
 
-describe('removeFolders', () => {
+describe('remove', () => {
   it('keeps a folder that a member of the same name on another host has locked', async () => {
     const place = await placed('h1');
     const other = await lockOwner('h2', identify(process.pid)!, 2);
     await acquireLock(place.dir, other);
-    await expect(removeFolders(place, storage)).rejects.toEqual(errorWith('locked', 'host h2'));
+    await expect(openStorage(place, environment).remove()).rejects.toEqual(
+      errorWith('locked', 'host h2'),
+    );
     expect(existsSync(place.dataDir)).toBe(true);
     await releaseLock(place.dir, other);
-    await removeFolders(place, storage);
+    await openStorage(place, environment).remove();
     expect(existsSync(place.dir)).toBe(false);
   });
 
   it("ignores this host's own lock, and that of a dead process", async () => {
     const place = await placed('h1');
     await acquireLock(place.dir, await lockOwner('h1', identify(process.pid)!, 2));
-    await removeFolders(place, storage);
+    await openStorage(place, environment).remove();
     expect(existsSync(place.dir)).toBe(false);
     await placed('h1');
     const me = identify(process.pid)!;
     await acquireLock(place.dir, await lockOwner('h2', { ...me, startTime: '1' }, 2));
-    await removeFolders(place, storage);
+    await openStorage(place, environment).remove();
     expect(existsSync(place.dir)).toBe(false);
   });
 });
@@ -62,8 +65,7 @@ test('the data of an interrupted rewind are set aside, not deleted', async () =>
   const member = new Member(
     place,
     {
-      machine: MACHINE,
-      account: openAccount(null),
+      ...environment,
       progressed: () => undefined,
       tell: () => undefined,
       secrets: { agent: { user: 'agent', password: '' } },
@@ -81,7 +83,7 @@ test('the data of an interrupted rewind are set aside, not deleted', async () =>
     throw new Error('killed');
   };
   await rewindMember(member, AbortSignal.timeout(10_000));
-  await setAside(place, storage);
+  await member.storage.setAside();
   expect(existsSync(place.dir)).toBe(false);
   expect(existsSync(join(`${place.dir}.aside-1`, 'data'))).toBe(true);
 });

@@ -1,0 +1,88 @@
+/**
+ * A shared volume on this machine. The folders of a group's members lie side by side, and one kernel
+ * runs all of their servers.
+ */
+import { dirname, join } from 'node:path';
+import type { Endpoint } from '../../model/record.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { judgeSpace } from '../../volume/space.ts';
+import { Folders } from './folders.ts';
+import { acceptingLoss, type Cloner, type MemberStorage, type Predecessor } from './storage.ts';
+
+export class SharedStorage extends Folders implements MemberStorage {
+  clonerOf(source: Endpoint): Cloner | null {
+    if (source.site !== undefined) return null;
+    const { machine, volume } = this.environment;
+    return {
+      atomic: volume.atomicClone,
+      async requireRoom() {
+        const { level, sentence } = judgeSpace(await machine.readSpace(volume.path));
+        if (level === 'refuse' || level === 'critical')
+          throw new PgorbitError(
+            'volume-full',
+            `the volume ${volume.path} has no room for another member: ${sentence}`,
+            { hint: 'pgorbit volume reclaim, or pgorbit volume grow' },
+          );
+      },
+      clone: (marker, signal) =>
+        volume.cloneMember(this.#dirOf(source.member), this.place.dir, { signal, marker }),
+    };
+  }
+
+  /**
+   * First the folder is marked, so that the predecessor is not started again. Then its processes are
+   * killed. Fencing fails if the folder's lock shows that it may still run on another machine.
+   */
+  async fence(name: string, term: number, mayBeMissing: boolean): Promise<Predecessor> {
+    const { place } = this;
+    const { machine } = this.environment;
+    const dir = this.#dirOf(name);
+    const marker = await machine.readMarker(dir);
+    const gone = marker === null && mayBeMissing;
+    if (!gone && (marker?.clusterId !== place.clusterId || marker.member !== name))
+      throw new PgorbitError(
+        'fence-failed',
+        `the data of ${name} are not at ${dir}: what it acknowledged can't be read. Mount the volume or restore that folder, or go on without it: ${acceptingLoss(place.member)}`,
+      );
+    // A folder that does not exist can't be marked, and no server can start there.
+    if (!gone) await machine.setFenced(dir, term);
+    const cgroup = place.cgroupOf(name);
+    const { how, killed } = await machine.fence(join(dir, 'data'), cgroup);
+    // Remove the cgroup, so that a server that is just starting cannot come up after the fence.
+    await machine.removeCgroup(cgroup);
+    const owner = gone ? null : await machine.userOf(dir);
+    if (owner !== null)
+      throw new PgorbitError(
+        'fence-failed',
+        `${name} may still run on ${owner.machine} (process ${owner.process.pid}), where it can't be fenced from here`,
+        { hint: 'stop it there first; then run the promotion again' },
+      );
+    const processes = killed === 1 ? 'process' : 'processes';
+    return this.#leftIn(
+      dir,
+      how === 'nothing-ran' ? 'it was down' : `${killed} ${processes} killed`,
+    );
+  }
+
+  #leftIn(dir: string, how: string): Predecessor {
+    const { machine, account } = this.environment;
+    const dataDir = join(dir, 'data');
+    const data = machine.openData(account, dataDir);
+    return {
+      how,
+      marker: () => machine.readMarker(dir),
+      hasLeftRecovery: async () =>
+        !(await data.look({ written: null, quorum: false })).standbySignal,
+      leftWal: (successor, signal) => data.leftWal(successor, signal),
+      offerWal: async () =>
+        machine.openRestore(
+          this.place.homeDir,
+          join(await machine.reach(dataDir, account.user), 'pg_wal'),
+        ),
+    };
+  }
+
+  #dirOf(member: string): string {
+    return join(dirname(this.place.dir), member);
+  }
+}

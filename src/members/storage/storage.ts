@@ -1,0 +1,84 @@
+/**
+ * What a member does with its storage. Only the member's own folder (`Place.dir`) is known to be on
+ * this host. Other members are therefore given by name, and nothing outside this folder opens their
+ * files, locks or processes. model/storage.ts has the properties that decisions ask for.
+ */
+import type { LeftWal, Successor } from '../../engine/left-wal.ts';
+import type { Endpoint } from '../../model/record.ts';
+import type { Marker } from '../../volume/marker.ts';
+import type { SpaceFacts } from '../../volume/space.ts';
+
+export interface MemberStorage {
+  /**
+   * Creates the member's folder, which never exists without this marker.
+   * @throws `unsafe` if it exists
+   */
+  create(marker: Marker): Promise<void>;
+  /** Deletes the member's folder, if it has one. The caller has checked that it has no data. */
+  discard(): Promise<void>;
+  /** How the member is attached to `source` by a clone; null if it needs a base backup. */
+  clonerOf(source: Endpoint): Cloner | null;
+  /**
+   * Ensures that a member that may have accepted writes is down, and that it can never write again
+   * in this term or an earlier one. Its files can be read only through the result.
+   * @param mayBeMissing whether to go on if its data do not exist
+   * @throws `fence-failed`
+   */
+  fence(member: string, term: number, mayBeMissing: boolean): Promise<Predecessor>;
+  /** Undoes Predecessor.offerWal(), once the member's WAL is complete or its data are replaced. */
+  releaseLeftWal(): Promise<void>;
+  /** The space that the member's data can use; null if it has no folder. */
+  usage(): Promise<SpaceFacts | null>;
+  /**
+   * Makes room for new data. The present ones remain until dropAside(). This includes data whose
+   * rewind was interrupted: their WAL may contain commits that no other member has. Only an
+   * unfinished copy of another member's data is deleted.
+   */
+  setAside(): Promise<void>;
+  /** Whether data that were set aside exist. */
+  hasAside(): Promise<boolean>;
+  /**
+   * Deletes data that were set aside. This must be called only when the member streams again or is
+   * the primary. Then the current primary is known to have everything that the failed member could
+   * have held: either the promotion replayed the WAL up to its last record, or the member was able
+   * to stream from the primary.
+   */
+  dropAside(): Promise<void>;
+  /**
+   * Deletes the member's folder and the data that were set aside. Nothing is deleted if the folder
+   * belongs to another cluster or group, or if a server on another host uses it. On a shared volume,
+   * such a server is a new member of the same name of which this host has not been informed yet.
+   * @throws `not-ours`, `locked`
+   */
+  remove(): Promise<void>;
+}
+
+export interface Cloner {
+  /** Whether the source's data directory is cloned as of one moment. */
+  readonly atomic: boolean;
+  /** @throws `volume-full` if there is no room for another member */
+  requireRoom(): Promise<void>;
+  /**
+   * Creates the member's folder as a clone. The folder appears only when it is complete.
+   * @returns sentences for the user, and the tablespaces that had to be copied separately
+   */
+  clone(marker: Marker, signal: AbortSignal): Promise<{ notes: string[]; tablespaces: string[] }>;
+}
+
+/** A fenced member, and what it has left. */
+export interface Predecessor {
+  /** What the fence had to do, in words for people. */
+  readonly how: string;
+  /** Null if its data do not exist. */
+  marker(): Promise<Marker | null>;
+  /** Whether its data are those of a primary. */
+  hasLeftRecovery(): Promise<boolean>;
+  /** Finds the last valid record of its WAL. @throws like readLeftWal() */
+  leftWal(successor: Successor, signal: AbortSignal): Promise<LeftWal>;
+  /** Lets this member's recovery read that WAL, in place of any that was offered before. */
+  offerWal(): Promise<void>;
+}
+
+/** The command that promotes a member without the WAL that can't be read. */
+export const acceptingLoss = (member: string): string =>
+  `pgorbit promote ${member} --force --accept-loss`;
