@@ -43,7 +43,8 @@ export async function sweepStale(parent: string = tmpdir()): Promise<void> {
 
 async function isAbandoned(folder: string): Promise<boolean> {
   const text = await readFile(join(folder, OWNER_FILE), 'utf8').catch(() => null);
-  if (text === null) return false;
+  // The file is empty while a test that runs at the same time is writing it.
+  if (text === null || text === '') return false;
   const owner = JSON.parse(text) as ProcessId | null;
   return owner === null || !isAlive(owner);
 }
