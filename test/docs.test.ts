@@ -73,9 +73,13 @@ describe('docs/cli.md', () => {
     ).toEqual(defined.sort());
   });
 
-  it.each(['README.md', 'README.zh-CN.md'])('%s has every command', (page) => {
-    const named = new Set([...text(page).matchAll(/pgorbit ([a-z]+)/g)].map((match) => match[1]));
-    expect(COMMANDS.map((command) => command.name).filter((name) => !named.has(name))).toEqual([]);
+  it.each(PAGES)('has every command that %s shows', (page) => {
+    const known = new Set(headings.map(([command]) => command));
+    const code = text(page).match(/```sh\n[^`]*```|`[^`\n]+`/g) ?? [];
+    const shown = code.flatMap((piece) =>
+      [...piece.matchAll(/(?:^|[`(/])pgorbit ([a-z]+)/gm)].map((match) => match[1]),
+    );
+    expect(shown.filter((command) => !known.has(command))).toEqual([]);
   });
 });
 
