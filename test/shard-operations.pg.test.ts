@@ -36,6 +36,9 @@ const inShop = (...statements: string[]): Promise<unknown[][]> =>
 const manifest = (): Promise<string> =>
   readFile(join(cluster.folder, 'work', 'manifest.yaml'), 'utf8');
 
+const newestChange = async () => (await cluster.call('GET /v1/change', {})).change;
+const WAIT = { timeout: 90_000, interval: 100 };
+
 describeEngines([EMBEDDED_18], (engine, version) => {
   const isCitus = engine === 'citus';
   beforeAll(async () => {
@@ -168,16 +171,61 @@ groups:
     );
   });
 
-  test('the agents refuse to delete a datanode that a table uses', async () => {
+  test('the agents refuse a manifest that deletes a datanode without moving its rows', async () => {
+    const edit = { kind: 'remove' as const, members: ['dn1'] };
+    const {
+      manifest: text,
+      spec,
+      revision,
+    } = await cluster.call('POST /v1/change', { edit, dryRun: true });
+    const { document } = await cluster.call('GET /v1/cluster', {});
     await expect(
-      cluster.call('POST /v1/edit', { kind: 'remove', members: ['dn1'] }),
+      cluster.call('POST /v1/apply', {
+        revision,
+        document: { ...document!, manifest: text, spec },
+      }),
     ).rejects.toThrow('still uses datanode dn1');
   });
 
-  test('a datanode is removed under load after its rows have moved away', async () => {
+  /** Starts `remove dn1`, and kills it while a transaction keeps the rows of `items` from moving. */
+  async function killDuringDrain(): Promise<{ release: () => Promise<void> }> {
+    const client = await connect(uris[0]!.replace(/\/postgres(?=$|\?)/, '/shop'));
+    await client.query('begin');
+    await client.query('delete from items');
+    const removing = cluster.start(['remove', 'dn1']);
+    await expect.poll(newestChange, WAIT).toMatchObject({ step: expect.stringContaining('items') });
+    await expect.poll(manifest, WAIT).not.toContain('dn1a');
+    await removing.stop('SIGKILL');
+    return { release: () => client.end() };
+  }
+
+  longTest('a drain is cancelled by the former manifest', async () => {
+    const former = await manifest();
+    const { release } = await killDuringDrain();
+    const { id } = (await newestChange())!;
+    await cluster.up(former);
+    await release();
+    expect(await cluster.call('GET /v1/change', { id })).toMatchObject({
+      change: { state: 'failed', error: { message: expect.stringContaining('`pgorbit up`') } },
+    });
+    await cluster.must('rebalance');
+  });
+
+  test('a datanode is drained and removed under load, although the command and the agent are killed', async () => {
     const folder = join(cluster.home, 'test', 'h1', 'members', 'dn1', 'dn1a');
     expect(existsSync(folder)).toBe(true);
-    await underLoad(() => cluster.must('remove', 'dn1'));
+    await underLoad(async () => {
+      const { release } = await killDuringDrain();
+      for (const refused of [
+        () => cluster.call('POST /v1/edit', { kind: 'scale', group: 'dn2', replicas: 1 }),
+        () => cluster.call('POST /v1/lock', { holder: 'elsewhere', command: 'scale' }),
+      ])
+        await expect(refused()).rejects.toMatchObject({ code: 'locked' });
+      await cluster.killAgent('h1');
+      await cluster.must('agent', '--background');
+      await release();
+      await expect.poll(newestChange, WAIT).toMatchObject({ state: 'done' });
+    });
     expect(existsSync(folder)).toBe(false);
     expect(await inShop('create table later (id int)', 'select count(*)::int from items')).toEqual([
       [50],

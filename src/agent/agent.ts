@@ -10,6 +10,7 @@ import type { AgentAddress } from '../model/agents.ts';
 import type { Credentials } from './membership/credentials.ts';
 import { Bulletin } from './status/bulletin.ts';
 import { currentStatus } from './status/current-status.ts';
+import { ChangeRunner } from './change/runner.ts';
 import { Decider } from './leading/decider.ts';
 import { ClusterView } from './documents.ts';
 import { lookAfterShards } from './host/distributed.ts';
@@ -99,6 +100,7 @@ export class Agent {
   readonly members: HostMembers;
   readonly services: Services;
   readonly decider: Decider;
+  readonly changes: ChangeRunner = new ChangeRunner(this);
   readonly enrolment: Enrolment;
   readonly keeper: SiteKeeper;
   readonly tell: (event: EventDraft) => void;
@@ -352,6 +354,7 @@ export class Agent {
     this.#life.run('catching up with the cluster', (signal) => this.#catchUp(signal));
     this.#reporter.start(this.#life);
     this.decider.start(this.#life);
+    this.changes.start(this.#life);
     this.keeper.start(this.#life);
     this.#gate.watch(this.#life);
     this.#life.every(ROTATE_EVERY_MS, 'rotating the log', async () => {
@@ -511,6 +514,7 @@ export class Agent {
     this.#topology?.update();
     this.decider?.soon();
     this.keeper?.look();
+    this.changes.look();
     this.#leaseBell.ring();
     this.#standing.changed(this.#life);
     this.#certificateBell.ring();
@@ -551,6 +555,7 @@ export class Agent {
     this.#topology.update();
     this.decider.forget();
     this.keeper.forget();
+    this.changes.look();
     for (const bell of this.#leaderBells) bell.ring();
     this.#reporter.soon();
   }

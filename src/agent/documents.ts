@@ -7,12 +7,14 @@ import type { AgentsDocument } from './membership/directory.ts';
 import type { AuthorityDocument } from './identity/authority-document.ts';
 import type { RevokedDocument } from './identity/revoked.ts';
 import type { TokensDocument } from './identity/tokens.ts';
+import type { ChangeDocument } from '../model/change.ts';
 import type { GroupRecord } from '../model/record.ts';
 import type { SecretsDocument } from '../model/spec.ts';
 import type { SiteDocument } from '../model/site.ts';
 import {
   AGENTS_KEY,
   AUTHORITY_KEY,
+  CHANGE_KEY,
   groupKey,
   LOCK_KEY,
   REVOKED_KEY,
@@ -35,6 +37,7 @@ interface LockDocument {
 
 export class ClusterView {
   cluster: { revision: number; document: ClusterDocument } | null = null;
+  change: { revision: number; document: ChangeDocument } | null = null;
   secrets: SecretsDocument | null = null;
   /** Null if the cluster has no other site. */
   site: { revision: number; document: SiteDocument } | null = null;
@@ -62,6 +65,8 @@ export class ClusterView {
   #take(key: string, revision: number, value: unknown): void {
     if (key === SPEC_KEY)
       this.cluster = value === null ? null : { revision, document: value as ClusterDocument };
+    else if (key === CHANGE_KEY)
+      this.change = value === null ? null : { revision, document: value as ChangeDocument };
     else if (key === SECRETS_KEY) this.secrets = value as SecretsDocument | null;
     else if (key === SITE_KEY)
       this.site = value === null ? null : { revision, document: value as SiteDocument };

@@ -61,4 +61,6 @@ export const REVOKED_KEY = 'revoked';
 export const SITE_KEY = 'site';
 /** The command that is changing the cluster. Missing while there is none. */
 export const LOCK_KEY = 'lock';
+/** The change of the manifest that is in progress, and the results of the last ones. */
+export const CHANGE_KEY = 'change';
 export const groupKey = (group: string): string => `group/${group}`;

@@ -1,35 +1,5 @@
-/** A difference between the cluster in force and a manifest, and how it is printed. */
-export interface Change {
-  op: '+' | '-' | '~';
-  kind: 'cluster' | 'engine' | 'host' | 'volume' | 'group' | 'member' | 'coordinator';
-  name: string;
-  /** The group that a member or coordinator belongs to; null for other kinds. */
-  group: string | null;
-  /**
-   * The changed property, such as `port`, `storage` or the name of a setting. Null if the whole
-   * object is added or removed.
-   */
-  field: string | null;
-  before: string | null;
-  after: string | null;
-  /**
-   * Whether this is a PostgreSQL setting of a group. Its name is in `field`, and null in `before`
-   * or `after` stands for PostgreSQL's default.
-   */
-  setting: boolean;
-  /**
-   * What is needed to apply the change: nothing, a reload, a restart of each member in turn, or a
-   * switchover.
-   */
-  needs: 'nothing' | 'reload' | 'restart' | 'switchover';
-  /** A description of an added or removed object, such as `replica on h2`. */
-  detail: string | null;
-  /**
-   * Set if the change can't be made in a running cluster: the reason, and what to do instead. In
-   * this case nothing may be applied.
-   */
-  refused: { reason: string; instead: string } | null;
-}
+/** How the differences between the cluster in force and a manifest are printed. */
+import type { Change } from '../model/change.ts';
 
 /**
  * Formats one line per change, and two more for each refused one. Returns '' if there are no

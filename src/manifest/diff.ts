@@ -11,12 +11,12 @@ import type {
   MemberSpec,
   VolumeSpec,
 } from '../model/spec.ts';
-import type { Change } from './change.ts';
+import type { Change } from '../model/change.ts';
 import { needsRestart } from './restart.ts';
 import { formatDuration, formatSize } from './units.ts';
 
 export { formatChanges } from './change.ts';
-export type { Change } from './change.ts';
+export type { Change };
 
 type Refusal = NonNullable<Change['refused']>;
 

@@ -1,5 +1,6 @@
 /** The documents that the calls of the agents' API (agent/api/calls) take and return. */
 import type { AgentAddress } from './agents.ts';
+import type { ChangeProgress } from './change.ts';
 import type { ErrorReport } from '../system/errors.ts';
 import type { OperationResult } from './record.ts';
 import type {
@@ -17,7 +18,7 @@ import type {
   RouterEndpoint,
   SecretsDocument,
 } from './spec.ts';
-import type { SiteStatus } from './site.ts';
+import type { SiteDocument, SiteStatus } from './site.ts';
 
 /**
  * The document at SPEC_KEY: the manifest in force and the values that were chosen when it was
@@ -51,6 +52,8 @@ export interface StatusDocument {
   site?: SiteStatus;
   agents: AgentStatus[];
   groups: GroupStatus[];
+  /** The change in progress; absent if there is none. */
+  change?: ChangeProgress;
   /** The datanodes whose members are being deleted; absent if there are none. */
   leaving?: string[];
   volumes: VolumeStatus[];
@@ -189,6 +192,13 @@ export interface Admission {
 /** A change of a running cluster that leaves everything else in its manifest as it is. */
 export type ClusterEdit =
   | ({ kind: 'add' } & NewMember)
+  /** Adds a datanode or a coordinator to a sharded cluster. */
+  | ({ kind: 'add-node'; role: 'datanode' | 'coordinator' } & Pick<
+      NewMember,
+      'group' | 'name' | 'host' | 'port'
+    >)
+  | { kind: 'add-host'; name: string; address: string; port?: number | undefined }
+  | { kind: 'remove-host'; name: string }
   /** Removes members, named as `n1` or `main/n1`, with their replication slots and files. */
   | { kind: 'remove'; members: string[] }
   /** Adds or removes replicas until the group has this many, not counting the primary. */
@@ -216,10 +226,31 @@ export interface NewMember {
   rate?: number | undefined;
 }
 
-/** The effects of an edit of the manifest. */
-export interface Edited {
-  added: string[];
-  removed: string[];
-  /** Settings that take effect at the next restart. */
-  restarts: string[];
+/** What a new cluster needs before its first manifest. */
+export interface Founding {
+  secrets?: SecretsDocument;
+  authority?: { cert: string; key: string };
+  site?: SiteDocument;
+}
+
+/** The request of `POST /v1/change`, whose schema explains the fields. */
+export interface ChangeRequest {
+  edit?: ClusterEdit;
+  manifest?: string;
+  spec?: ClusterSpec;
+  baseDir?: string;
+  revision?: number;
+  dryRun?: boolean;
+  restart?: boolean;
+  id?: string;
+  command?: string;
+  founding?: Founding;
+}
+
+/** What the checks of a machine have found. */
+export interface HostCheck {
+  problems: ErrorReport[];
+  notes: string[];
+  /** The major version of its PostgreSQL; null if the checks did not get that far. */
+  major: number | null;
 }

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { isOlder, RELEASE } from '../../contract/release.ts';
 import { checkRequest } from '../rpc/check-request.ts';
 import { CALLS } from './calls.ts';
-import { edit as editCall } from './calls/cluster.ts';
+import { edit as editCall } from './calls/change.ts';
 import { openApi } from './openapi.ts';
 
 // To update the file, run `npx vitest run --update src/agent/api/calls.test.ts`.

@@ -10,6 +10,7 @@ import type { Agent } from '../agent.ts';
 import { byLeader } from '../leading/leader.ts';
 import type { CallContext, Route } from '../rpc/server.ts';
 import * as backups from './calls/backups.ts';
+import * as change from './calls/change.ts';
 import * as cluster from './calls/cluster.ts';
 import * as enrolment from './calls/enrolment.ts';
 import * as host from './calls/host.ts';
@@ -17,7 +18,7 @@ import * as sites from './calls/sites.ts';
 import * as status from './calls/status.ts';
 import type { Call } from './define.ts';
 
-const MODULES = [status, cluster, host, backups, enrolment, sites] as const;
+const MODULES = [status, change, cluster, host, backups, enrolment, sites] as const;
 
 type ExportOf<Module> = Module extends unknown ? Module[keyof Module] : never;
 type Defined = ExportOf<(typeof MODULES)[number]>;

@@ -1,9 +1,13 @@
-/** Checks this machine for everything that would make a change fail, before anything is changed. */
+/**
+ * Checks this machine for everything that would make a change fail, before anything is changed. Each
+ * agent checks its own host, and the command line checks for the agents that do not run yet.
+ */
 import { postgresAccount } from '../../system/account.ts';
 import { findPort, isPortFree } from '../host/ports.ts';
-import { findEngine, type Engine } from '../../engine/find.ts';
+import { findEngine } from '../../engine/find.ts';
 import { postgresOsUser, requireUserName } from '../../system/os-user.ts';
 import { PgorbitError, toReport, type ErrorReport, hasCode } from '../../system/errors.ts';
+import type { HostCheck } from '../../model/api.ts';
 import type { ClusterSpec, VolumeSpec } from '../../model/spec.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import { volumeFacts } from '../../volume/facts.ts';
@@ -16,50 +20,52 @@ import { refuseBadSettings } from '../../engine/refused-settings.ts';
 import { nearestFolder } from '../../system/nearest-folder.ts';
 import { chooseImageFs, imageObstacle } from './image.ts';
 import { judgeMemory, memoryFacts } from './memory.ts';
-import { placeIn, volumesHere } from '../host/storage.ts';
+import { placeIn } from '../host/storage.ts';
 import { FIRST_AGENT_PORT, newMembers } from '../../decide/cluster/ports.ts';
 
-export interface PreflightInput {
+export interface CheckInput {
   home: string;
   /** Null for a new cluster. */
   clusterId: string | null;
   before: ClusterSpec | null;
   after: ClusterSpec;
+  /** The hosts to check. */
+  hosts: readonly string[];
+  /** All hosts of this machine, whose members share its memory. */
+  neighbours: readonly string[];
   /** Hosts whose agent is running and has therefore already bound its port. */
   running: readonly string[];
-  /** Hosts on other machines, which are not checked. */
-  remote: readonly string[];
-  /** Volumes that will be mounted when the change is applied. */
+  /** The volumes to check. */
+  volumes: readonly VolumeSpec[];
+  /** The paths of volumes that will be mounted when the change is applied. */
   mountedLater: readonly string[];
 }
 
-export interface PreflightAnswer {
-  engine: Engine;
-  notes: string[];
-}
-
-/** Runs all checks. Throws one error that lists all problems. */
-export async function preflight(input: PreflightInput): Promise<PreflightAnswer> {
-  const notes: string[] = [];
-  const problems = await collect([
-    ...Object.values(input.after.hosts)
-      .filter((host) => !input.remote.includes(host.name))
-      .map((host) => () => checkHost(input, host.name)),
-    ...newMembers(input.before, input.after)
-      .filter((member) => !input.remote.includes(member.host))
+/** Runs all checks. Those of the engine and the settings run only if all others pass. */
+export async function checkMachine(input: CheckInput): Promise<HostCheck> {
+  const { home, before, after, hosts, volumes } = input;
+  const found: HostCheck = { problems: [], notes: [], major: null };
+  found.problems = await collect([
+    ...hosts.map((host) => () => checkHost(input, host)),
+    ...newMembers(before, after)
+      .filter((member) => hosts.includes(member.host))
       .map((member) => () => checkMember(input, member)),
-    ...volumesHere(input.after, input.remote).map(
-      (volume) => () => checkVolume(input, volume, notes),
-    ),
+    ...volumes.map((volume) => () => checkVolume(input, volume, found.notes)),
     () => checkMemory(input),
     async () => void (await postgresOsUser()),
     async () => requireUserName(),
   ]);
-  if (problems.length > 0) throw together(problems);
+  if (found.problems.length > 0) return found;
   // This check comes last, because it may copy the embedded PostgreSQL into PGORBIT_HOME.
-  const engine = await findEngine(input.after.engine, input.home);
-  await refuseBadSettings(engine, input.after);
-  return { engine, notes };
+  found.problems = await collect([
+    async () => {
+      const engine = await findEngine(after.engine, home);
+      found.major = engine.major;
+      found.notes.unshift(`engine: PostgreSQL ${engine.version} in ${engine.bin}`);
+      await refuseBadSettings(engine, after);
+    },
+  ]);
+  return found;
 }
 
 async function collect(checks: (() => Promise<void>)[]): Promise<ErrorReport[]> {
@@ -76,20 +82,22 @@ async function collect(checks: (() => Promise<void>)[]): Promise<ErrorReport[]> 
   return problems;
 }
 
-function together(problems: ErrorReport[]): PgorbitError {
+/** Throws one error that lists all problems, if there are any. */
+export function refuseAll(problems: readonly ErrorReport[]): void {
   const [first] = problems;
-  if (first !== undefined && problems.length === 1) return PgorbitError.fromReport(first);
+  if (first === undefined) return;
+  if (problems.length === 1) throw PgorbitError.fromReport(first);
   const list = problems.map(
     (problem) =>
       `  - ${problem.message}${problem.hint === undefined ? '' : `\n    ${problem.hint}`}`,
   );
-  return new PgorbitError(
-    first?.code ?? 'internal',
+  throw new PgorbitError(
+    first.code,
     `${problems.length} things stand in the way; nothing was changed:\n${list.join('\n')}`,
   );
 }
 
-async function checkHost({ after, running }: PreflightInput, name: string): Promise<void> {
+async function checkHost({ after, running }: CheckInput, name: string): Promise<void> {
   const host = after.hosts[name];
   if (host === undefined || running.includes(name)) return;
   const exactly = host.port !== null;
@@ -124,7 +132,7 @@ const inUse = (what: string, address: string, port: number): PgorbitError =>
   );
 
 async function checkMember(
-  input: PreflightInput,
+  input: CheckInput,
   member: { group: string; member: string; host: string; address: string; port: number | null },
 ): Promise<void> {
   const { home, after, clusterId } = input;
@@ -151,7 +159,7 @@ async function checkMember(
 }
 
 async function checkVolume(
-  { before, after, mountedLater }: PreflightInput,
+  { before, after, mountedLater }: CheckInput,
   volume: VolumeSpec,
   notes: string[],
 ): Promise<void> {
@@ -186,11 +194,11 @@ async function checkVolume(
   }
 }
 
-async function checkMemory({ after, remote }: PreflightInput): Promise<void> {
+async function checkMemory({ after, neighbours }: CheckInput): Promise<void> {
   const groups = Object.values(after.groups).map((group) => ({
     group,
     count: Object.values(group.members).filter(
-      (member) => member.role !== 'logger' && !remote.includes(member.host),
+      (member) => member.role !== 'logger' && neighbours.includes(member.host),
     ).length,
   }));
   const problem = judgeMemory(groups, await memoryFacts());

@@ -10,7 +10,7 @@ import { listDatanodes, requireUnused } from '../../sharding/membership.ts';
 import type { Connect, Primary } from '../../sharding/servers.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterView } from '../documents.ts';
-import type { ShardingSettings } from '../../model/spec.ts';
+import type { ClusterSpec, ShardingSettings } from '../../model/spec.ts';
 import { unregister } from '../../sharding/citus/membership.ts';
 import { CitusUpkeep } from '../../sharding/citus/upkeep.ts';
 import { finishTransactions, forgetOutcomes } from '../../sharding/recovery.ts';
@@ -120,6 +120,34 @@ function writablePrimary(agent: Distributed, name: string, stopping: AbortSignal
   return { name, term: record!.term, address: member.address, port: member.port, connect };
 }
 
+/** Throws `state-conflict` or `unsafe` if the datanodes can't become those of `wanted` now. */
+export function refuseDatanodeChanges(
+  { cluster, groups, site }: ClusterView,
+  wanted: ClusterSpec,
+): void {
+  if (cluster === null) return;
+  const { spec, leaving = {} } = cluster.document;
+  const reused = Object.keys(leaving).find(
+    (name) => groups.has(name) && Object.hasOwn(wanted.groups, name),
+  );
+  if (reused !== undefined)
+    throw new PgorbitError(
+      'state-conflict',
+      `the former datanode ${reused} is still being deleted`,
+      {
+        hint: 'choose another name, or start the agents of its hosts and try again',
+      },
+    );
+  if (site !== null && datanodeChanges(spec, wanted).length > 0)
+    throw new PgorbitError(
+      'unsafe',
+      'the datanodes of a cluster with two sites cannot be changed',
+      {
+        hint: 'run `pgorbit site detach` first',
+      },
+    );
+}
+
 /**
  * Tells each gtm which datanodes it is about to gain or lose, before `wanted` is put in force.
  * @returns the document to put in force, which names the datanodes that are to be deleted
@@ -130,31 +158,15 @@ export async function announceDatanodes(
   agent: Distributed,
   wanted: ClusterDocument,
 ): Promise<ClusterDocument> {
-  const { cluster, groups, site } = agent.view;
+  const { cluster, groups } = agent.view;
   const { leaving: _, ...document } = wanted;
   if (cluster === null) return document;
   const { spec } = cluster.document;
   const leaving = Object.values(cluster.document.leaving ?? {}).filter(({ name }) =>
     groups.has(name),
   );
-  const reused = leaving.find(({ name }) => Object.hasOwn(wanted.spec.groups, name));
-  if (reused !== undefined)
-    throw new PgorbitError(
-      'state-conflict',
-      `the former datanode ${reused.name} is still being deleted`,
-      {
-        hint: 'choose another name, or start the agents of its hosts and try again',
-      },
-    );
+  refuseDatanodeChanges(agent.view, wanted.spec);
   for (const { gtm, removed } of datanodeChanges(spec, wanted.spec)) {
-    if (site !== null)
-      throw new PgorbitError(
-        'unsafe',
-        'the datanodes of a cluster with two sites cannot be changed',
-        {
-          hint: 'run `pgorbit site detach` first',
-        },
-      );
     await listDatanodes(
       primaryOf(agent, gtm.name),
       gtm.sharding.datanodes,

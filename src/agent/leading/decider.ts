@@ -227,7 +227,10 @@ export class Decider {
    * Begins an operation that an administrator requested, by writing it into the group's record.
    * @returns the operation's id
    */
-  async operate(request: OperateRequest): Promise<string> {
+  async operate(
+    request: OperateRequest,
+    id = `${request.kind}-${this.#options.unique()}`,
+  ): Promise<string> {
     const spec = this.#spec();
     const group = spec.groups[request.group];
     if (group === undefined)
@@ -236,7 +239,6 @@ export class Decider {
         `cluster ${spec.cluster} has no group ${request.group}`,
         { hint: `its groups: ${Object.keys(spec.groups).join(', ')}` },
       );
-    const id = `${request.kind}-${this.#options.unique()}`;
     for (let tries = 0; tries < TRIES; tries += 1) {
       const current = this.#options.view.groups.get(group.name);
       if (current === undefined)

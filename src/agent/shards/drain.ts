@@ -8,6 +8,22 @@ import { moveShards, planShards } from './move-shards.ts';
 import { movesOf, moveTables } from './move-tables.ts';
 import type { Move, Mover, ShardServers } from './servers.ts';
 
+/** Throws if a table that has to move can't be read, or has rows on a datanode that is down. */
+export async function refuseUndrainable(
+  servers: ShardServers,
+  before: ClusterSpec,
+  after: ClusterSpec,
+): Promise<void> {
+  for (const { gtm, removed } of datanodeChanges(before, after)) {
+    if (removed.length === 0) continue;
+    const primary = servers.primary(gtm.name);
+    for (const database of await databasesOf(primary, true))
+      for (const { nodes } of await tablesOf(primary, database, gtm.usesCitus && hasCitus))
+        if (nodes.some((node) => removed.includes(node)))
+          for (const node of nodes) servers.primary(node);
+  }
+}
+
 /** Moves all rows away from the datanodes that `after` no longer has. */
 export async function drainDatanodes(
   mover: Mover,

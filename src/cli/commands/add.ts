@@ -40,13 +40,13 @@ function node(parent: Command, what: 'datanode' | 'coordinator', summary: string
     .option('-g, --group <name>', 'the gtm, where the cluster has several');
   command.example(`pgorbit add ${what}\npgorbit add ${what} --name ${prefix}4 --host h2`);
   command.run<Options>(async (context, _operands, options) => {
-    const { name, changes, status } = await addNode(context, what, options);
-    context.out.text(`${name} is part of the cluster.\n`);
+    const { added, changes, status } = await addNode(context, what, options);
+    context.out.text(`${added.join()} is part of the cluster.\n`);
     if (what === 'datanode')
       context.out.text(
         'New tables use it. `pgorbit rebalance` moves rows of the existing tables to it.\n',
       );
-    context.out.document({ added: [name], changes, status });
+    context.out.document({ added, changes, status });
   });
 }
 

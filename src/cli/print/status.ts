@@ -19,6 +19,7 @@ export function renderStatus(status: StatusDocument, style: Style): string {
   const releases = releasesOf(status).join(' and ');
   const parts = [
     `Cluster ${style.bold(status.cluster)}: ${overall(status, style)}${releases === '' ? '' : ` (pgorbit ${releases})`}\n`,
+    changeLine(status),
     siteLines(status, style),
     releaseLines(status, style) + agentLines(status, style),
     ...status.groups.map((group) => renderGroup(group, style, status.site?.role === 'standby')),
@@ -27,7 +28,14 @@ export function renderStatus(status: StatusDocument, style: Style): string {
   return parts.filter((part) => part !== '').join('\n');
 }
 
-function overall(status: StatusDocument, style: Style): string {
+function changeLine({ change }: StatusDocument): string {
+  if (change === undefined) return '';
+  const { command, step, detail } = change;
+  return `\`${command}\` is in progress: ${step}${detail === '' ? '' : ` (${detail})`}\n`;
+}
+
+/** The state of the whole cluster, in a word. */
+export function overall(status: StatusDocument, style: Style): string {
   const states = new Set(status.groups.map((group) => group.state));
   if (states.size === 0) return style.yellow('not set up yet');
   if (states.has('down')) return style.red('down');

@@ -1,4 +1,5 @@
 import type { StatusDocument } from '../../model/api.ts';
+import { overall } from './status.ts';
 import type { Style } from './style.ts';
 import { clientGroups } from '../../decide/cluster/names.ts';
 
@@ -15,7 +16,7 @@ export interface Welcome {
 /** Formats the last output of `up`: how to connect, and which commands to try next. */
 export function renderWelcome({ status, took, uris, hidden }: Welcome, style: Style): string {
   const lines = [
-    `Cluster ${style.bold(status.cluster)} is ${style.green('healthy')} (${took}): ${census(status)}.`,
+    `Cluster ${style.bold(status.cluster)} is ${overall(status, style)} (${took}): ${census(status)}.`,
     '',
   ];
   for (const { group, rw, ro } of uris) {

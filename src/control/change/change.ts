@@ -1,150 +1,239 @@
 /**
- * How a manifest takes effect, for `up` and for every operation that edits the manifest in force:
+ * The command line's part in a change, for `up` and for every command that edits the manifest. The
+ * leading agent plans, checks and carries out the change (agent/change). A command
  *
- * 1. lock the cluster (`lock.ts`),
- * 2. read the cluster once (`present.ts`),
- * 3. plan the change, a pure function (`plan/change.ts`), and check it against this machine
- *    (`preflight.ts`),
- * 4. apply it: create what is missing on this machine, and give the manifest to the agents by
- *    compare-and-set (`apply.ts`),
- * 5. wait until every member is healthy (`wait.ts`).
- *
- * All checks that can refuse the change are made before step 4.
+ * 1. asks for the plan and shows it,
+ * 2. starts the agents of this machine that do not run (`prepare.ts`),
+ * 3. hands the change over and updates this machine's files (`apply.ts`),
+ * 4. shows the progress (`follow.ts`). The change does not depend on this.
  */
-import type { Current } from '../../decide/cluster/edit.ts';
-import { notesOn } from '../../manifest/notes.ts';
-import { type ApplyOptions, applyPlan, type ChangeOptions, type Outcome } from './apply.ts';
-import { clusterName } from '../cluster.ts';
+import { requireChanges } from '../../agent/change/plan.ts';
+import type { ChangeRequest, ClusterEdit, StatusDocument } from '../../model/api.ts';
+import type { ChangePlan, ChangeProgress } from '../../model/change.ts';
+import { hasCode, PgorbitError } from '../../system/errors.ts';
+import { Cluster, clusterName, withNamedCluster } from '../cluster.ts';
 import { type Control, Deadline, Interrupted } from '../control.ts';
-import { checkFounding, withOthersMajor } from '../sites/found-site.ts';
-import { withClusterLock } from './lock.ts';
+import { awaitHosts, noteRemote } from '../hosts/remote-hosts.ts';
+import { forgetKeyHolders } from '../hosts/rotate.ts';
+import { readApplied, sha256 } from '../machine/admin.ts';
+import { forgetAgents } from '../machine/agents.ts';
 import { ownAddresses } from '../machine/machine.ts';
-import { inForce, type Manifest, parseManifest, shownPath } from './manifest.ts';
+import { waitHealthy } from '../observe/wait.ts';
 import { type Plan, planChange } from '../plan/change.ts';
-import { preflight } from '../../agent/checks/machine.ts';
+import { withOthersMajor } from '../sites/found-site.ts';
+import {
+  type ApplyOptions,
+  ASK_MS,
+  type ChangeOptions,
+  handOver,
+  type Outcome,
+  record,
+} from './apply.ts';
+import { Follower } from './follow.ts';
+import { withLock } from './lock.ts';
+import { inForce, type Manifest } from './manifest.ts';
+import { checkHere, prepareHere } from './prepare.ts';
 import { type Present, readInForce, readPresent, refuseForeign, specInForce } from './present.ts';
 
 /** Enough for every operation except the copying of a large database. */
 const DEFAULT_TIMEOUT_MS = 300_000;
 
+/** A change that has passed all checks. */
+interface Checked {
+  plan: Plan;
+  request: ChangeRequest;
+}
+
 /** Changes the cluster to match `manifest`, and returns when every member is healthy. */
-export function applyManifest(
+export async function applyManifest(
   control: Control,
-  manifest: Manifest,
+  given: Manifest,
   options: ApplyOptions,
 ): Promise<Outcome> {
-  const { cluster } = manifest.spec;
-  const read = async () => {
+  const { cluster } = given.spec;
+  const check = async (): Promise<Checked> => {
     const present = await readPresent(control, cluster);
-    return { present, manifest: inForce(manifest, present.document) };
+    const manifest = inForce(given, present.document);
+    const spec =
+      specInForce(present) === null ? await withOthersMajor(control, manifest.spec) : manifest.spec;
+    const plan = await planHere(control, present, { ...manifest, spec }, options);
+    const request = {
+      ...requestOf(options),
+      ...(given.copy !== true && { manifest: manifest.text, spec: plan.manifest.spec }),
+      ...(given.copy !== true && present.document !== null && { revision: present.revision! }),
+    };
+    const asked =
+      present.document === null || plan.changes.length === 0
+        ? null
+        : await askForPlan(control, present.status!, request);
+    await show(control, plan, asked, options);
+    return { plan, request };
   };
-  return change(control, cluster, read, options);
+  control.progress.step('check');
+  if (options.seed?.clusterId === undefined) await refuseForeign(control.home, cluster);
+  if (options.dryRun !== true) return change(control, cluster, check, options);
+  return {
+    added: [],
+    removed: [],
+    restarts: [],
+    changes: (await check()).plan.changes,
+    status: null,
+  };
 }
 
 /**
- * Edits the text of the manifest in force and applies the result. The user's own manifest file is
- * updated too, unless the user has edited it since it was last applied. Throws `operation-failed`
- * while no manifest is in force, `agent-unreachable`, and the errors of `edit`.
+ * Has the agents edit the manifest in force, and returns when every member is healthy. Throws
+ * `operation-failed` while no manifest is in force, and `agent-unreachable`.
  * @param cluster the cluster to edit; default: the one selected in `control`
  */
 export async function editManifest(
   control: Control,
   options: ChangeOptions,
-  edit: (current: Current) => string,
+  edit: ClusterEdit,
   cluster?: string,
 ): Promise<Outcome> {
   const name = cluster ?? (await clusterName(control));
-  const read = async () => {
+  const check = async (): Promise<Checked> => {
     const present = await readInForce(control, name);
-    const { document, status, applied } = present;
-    const manifest = parseManifest({
-      text: edit({ text: document.manifest, spec: document.spec, status }),
-      shown: 'the manifest',
-      edited: true,
-      source: applied?.source ?? null,
-      baseDir: applied?.baseDir ?? control.cwd,
-    });
-    return { present, manifest };
+    const { source = null, baseDir = control.cwd } = present.applied ?? {};
+    const request = { ...requestOf(options), edit, baseDir, revision: present.revision };
+    const asked = await askForPlan(control, present.status, request);
+    const { manifest: text, spec } = asked;
+    const manifest = { text, spec, shown: 'the manifest', edited: true as const, source, baseDir };
+    const plan = await planHere(control, present, manifest, options);
+    await show(control, plan, asked, options);
+    return { plan, request };
   };
-  const outcome = await change(control, name, read, options);
-  const { file, changes } = outcome;
-  if (file !== null && changes.length > 0) {
-    const shown = shownPath(file.path, control.cwd);
-    if (file.updated) control.progress.note(`${shown} was changed to match`);
-    else
-      control.progress.warn(
-        `${shown} has been edited since it was applied, or can't be written: it was left alone. Make the same change there, or the next \`pgorbit up ${shown}\` undoes it`,
-      );
-  }
-  return outcome;
+  control.progress.step('check');
+  await refuseForeign(control.home, name);
+  return change(control, name, check, options);
+}
+
+const requestOf = ({ command, restart = true }: ChangeOptions): ChangeRequest => ({
+  command: `pgorbit ${command}`,
+  restart,
+});
+
+async function planHere(
+  { env }: Control,
+  present: Present,
+  manifest: Manifest,
+  { invited = [] }: ChangeOptions,
+): Promise<Plan> {
+  const addresses = Object.values(manifest.spec.hosts).map((host) => host.address);
+  return planChange({ present, manifest, invited, isOwn: await ownAddresses(addresses, env) });
+}
+
+async function askForPlan(
+  control: Control,
+  status: StatusDocument,
+  request: ChangeRequest,
+): Promise<ChangePlan> {
+  requireChanges(status);
+  const options = { signal: control.signal, timeoutMs: ASK_MS };
+  return withNamedCluster(control, status.cluster, (cluster) =>
+    cluster.call('POST /v1/change', { ...request, dryRun: true }, options),
+  );
+}
+
+/** Makes the checks that no agent can make, and shows what will be changed. */
+async function show(
+  control: Control,
+  plan: Plan,
+  asked: ChangePlan | null,
+  options: ApplyOptions,
+): Promise<void> {
+  const { progress } = control;
+  const notes = [...(await checkHere(control, plan, options)), ...(asked?.notes ?? [])];
+  for (const note of new Set(notes)) progress.note(note);
+  if (options.dryRun === true) for (const warning of asked?.warnings ?? []) progress.warn(warning);
+  if (asked !== null && asked.restarts.length > 0)
+    progress.warn(
+      `${asked.restarts.join(', ')} ${
+        options.restart === false
+          ? 'takes effect at the next restart'
+          : 'needs a restart: replicas first, the primary last, one at a time; clients of each are cut off for a moment'
+      }`,
+    );
+  progress.done();
+  if (plan.changes.length > 0) progress.report({ kind: 'changes', changes: plan.changes });
 }
 
 async function change(
   control: Control,
-  cluster: string,
-  read: () => Promise<{ present: Present; manifest: Manifest }>,
+  name: string,
+  check: () => Promise<Checked>,
   options: ApplyOptions,
 ): Promise<Outcome> {
   const { home, progress, signal } = control;
-  const check = async (): Promise<Plan> => {
-    const { present, manifest } = await read();
-    const plan = await checkChange(control, present, manifest, options);
+  const locked = <T>(work: () => Promise<T>): Promise<T> =>
+    withLock(home, name, options.command, work);
+  let cluster: Cluster | undefined;
+  try {
+    const begun = await locked(async () => {
+      const { plan, request } = await check();
+      if (signal.aborted) throw new Interrupted();
+      progress.background = 'Nothing is undone; run `pgorbit up` again to continue.';
+      await prepareHere(control, plan, options);
+      const deadline = new Deadline(control, options.timeoutMs ?? DEFAULT_TIMEOUT_MS);
+      cluster = await Cluster.open(control, name);
+      progress.step('apply');
+      const accepted = await handOver(control, cluster, plan.manifest, request, options);
+      progress.background =
+        'The agents complete the change: `pgorbit status` shows how far they are, and `pgorbit up` waits for them again.';
+      await record(control, cluster, plan.manifest, accepted.manifest);
+      for (const warning of accepted.warnings) progress.warn(warning);
+      if (options.invited !== undefined) return { accepted, rest: null };
+      if (options.awaitHosts === true) await awaitHosts(control, cluster, plan.remote, deadline);
+      const follower =
+        accepted.id === null ? null : new Follower(control, cluster, accepted.id, deadline);
+      // The lock is given up for a change that may take long, so that it can be corrected.
+      await follower?.until(({ stuck, phase }) => stuck || phase === 'drain');
+      return { accepted, rest: { plan, deadline, follower } };
+    });
+    const { added, removed, restarts, changes, manifest: text } = begun.accepted;
+    const effects = { added, removed, restarts, changes };
+    const open = cluster!;
+    if (begun.rest === null) return { ...effects, status: await open.status() };
+    const { plan, deadline, follower } = begun.rest;
+    const ended = (await follower?.until(() => false)) ?? null;
+    if (ended === null) progress.step('wait until every member is healthy');
+    await locked(() => tidyUp(control, open, { ...plan.manifest, text }, ended)).catch(
+      (error: unknown) => {
+        // The command that holds the lock does the same when it ends.
+        if (!hasCode(error, 'locked')) throw error;
+      },
+    );
+    for (const warning of ended?.warnings ?? []) progress.warn(warning);
+    if (ended?.error) throw PgorbitError.fromReport(ended.error);
+    const status = await waitHealthy(control, open, (await open.document()).spec, deadline);
     progress.done();
-    if (plan.changes.length > 0) progress.report({ kind: 'changes', changes: plan.changes });
-    return plan;
-  };
-  progress.step('check');
-  if (options.seed?.clusterId === undefined) await refuseForeign(home, cluster);
-  if (options.dryRun === true)
-    return { changes: (await check()).changes, status: null, file: null };
-  return withClusterLock(control, cluster, options.command, async () => {
-    const plan = await check();
-    if (signal.aborted) throw new Interrupted();
-    progress.background = 'Nothing is undone; run `pgorbit up` again to continue.';
-    const deadline = new Deadline(control, options.timeoutMs ?? DEFAULT_TIMEOUT_MS);
-    return applyPlan(control, plan, options, deadline);
-  });
+    for (const { host, state } of status.agents)
+      if (state === 'unreachable') progress.warn(`the agent of ${host} does not answer`);
+    // The key of the authority is on this machine anyway.
+    const elsewhere = (ended?.keyHolders ?? []).filter((host) =>
+      plan.present.file?.remote.some((agent) => agent.host === host),
+    );
+    if (elsewhere.length > 0) await forgetKeyHolders(control, name, elsewhere);
+    return { ...effects, status };
+  } finally {
+    cluster?.close();
+  }
 }
 
-/** Plans the change and checks that this machine can carry it out. */
-async function checkChange(
+/** Brings this machine's files up to date when the change has ended. */
+async function tidyUp(
   control: Control,
-  present: Present,
+  cluster: Cluster,
   manifest: Manifest,
-  { invited = [], seed, demo = null }: ApplyOptions,
-): Promise<Plan> {
-  const { home, env, progress } = control;
-  const isNew = specInForce(present) === null;
-  const plan = planChange({
-    present,
-    manifest: isNew
-      ? { ...manifest, spec: await withOthersMajor(control, manifest.spec) }
-      : manifest,
-    invited,
-    isOwn: await ownAddresses(
-      Object.values(manifest.spec.hosts).map((host) => host.address),
-      env,
-    ),
-  });
-  if (plan.idle) return plan;
-  const { spec } = plan.manifest;
-  const { engine, notes } = await preflight({
-    home,
-    clusterId: present.file?.clusterId ?? seed?.clusterId ?? null,
-    before: plan.before,
-    after: spec,
-    running: present.running,
-    remote: plan.remote,
-    mountedLater: [
-      ...present.made.images.map((image) => image.path),
-      ...(demo === null ? [] : [demo.path]),
-    ],
-  });
-  if (isNew) await checkFounding(control, spec, engine.major);
-  // Pin the major version, so that all hosts keep using it even if a newer one is installed later.
-  if (spec.engine.bin === null) spec.engine.version = engine.major;
-  progress.note(`engine: PostgreSQL ${engine.version} in ${engine.bin}`);
-  for (const note of demo === null ? notes : [`volume: ${demo.why}`]) progress.note(note);
-  for (const note of notesOn(spec)) progress.note(note);
-  return plan;
+  ended: ChangeProgress | null,
+): Promise<void> {
+  const { spec, manifest: text } = await cluster.document();
+  const hasFailed = ended !== null && ended.error !== null;
+  // A change that has failed while it moved rows has left the former manifest in force.
+  if ((await readApplied(control.home, cluster.name))?.sha256 === sha256(manifest.text))
+    await record(control, cluster, manifest, hasFailed ? text : manifest.text);
+  if (hasFailed) return;
+  await forgetAgents(control, cluster.name, spec);
+  await noteRemote(control, cluster, spec);
 }

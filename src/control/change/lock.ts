@@ -1,7 +1,7 @@
 /**
- * The locks that let only one command change a cluster at a time. On its own machine, a command
- * locks the cluster's folder and describes itself in `up.lock`. Commands on other machines are kept
- * out by a lock in the cluster's state (agent/leading/change-lock.ts).
+ * A command that writes the cluster's files on this machine locks their folder, and describes itself
+ * in `up.lock`. The replacement of certificates, which the command line directs itself, also takes
+ * the lock in the cluster's state (agent/leading/change-lock.ts).
  */
 import { mkdir, rm, rmdir } from 'node:fs/promises';
 import { hostname } from 'node:os';
@@ -18,11 +18,7 @@ import { writeError } from '../machine/files.ts';
 const FILE = 'up.lock';
 const RENEW_MS = LOCK_EXPIRY_MS / 3;
 
-/**
- * Calls `work` while holding both locks. Throws `locked`. If there is no leading agent, only the
- * local lock is taken, because `work` may have to start the agents. Even then no change overwrites
- * another one, because the manifest is replaced by compare-and-set.
- */
+/** Calls `work` while holding both locks. Throws `locked`. */
 export function withClusterLock<T>(
   control: Control,
   name: string,

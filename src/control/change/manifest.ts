@@ -17,10 +17,7 @@ export interface ManifestInput {
   text: string;
   /** The name of the manifest in messages. */
   shown: string;
-  /**
-   * Set if an operation has edited the manifest in force. Errors are then caused by the arguments
-   * of the operation.
-   */
+  /** Set if a command has had the manifest in force edited. */
   edited?: true;
   /** Set for this machine's possibly outdated copy of the manifest, which inForce() refreshes. */
   copy?: true;
@@ -63,10 +60,7 @@ function invalid(input: ManifestInput, errors: readonly ManifestError[]): Pgorbi
     'manifest-invalid',
     `${input.shown} has ${count === 1 ? 'an error' : `${count} errors`}; nothing was changed\n\n${formatErrors(errors, input.text).trimEnd()}`,
     {
-      hint:
-        input.edited === true
-          ? 'name another value, or see docs/manifest.md for the allowed values'
-          : `correct it and run \`pgorbit up${input.source === null ? '' : ` ${shellWord(input.shown)}`}\` again`,
+      hint: `correct it and run \`pgorbit up${input.source === null ? '' : ` ${shellWord(input.shown)}`}\` again`,
     },
   );
 }

@@ -1,10 +1,9 @@
 /** Adds, lists and removes the hosts of a cluster, and issues tokens for other machines. */
-import { addHost as addToManifest, removeHost as removeFromManifest } from '../../manifest/edit.ts';
 import type { Change } from '../../manifest/diff.ts';
 import type { Outcome } from '../change/apply.ts';
 import { editManifest } from '../change/change.ts';
 import { withCluster } from '../cluster.ts';
-import { type HostRow, hostRows, refuseHostWithMembers, unreachableFrom } from '../plan/hosts.ts';
+import { type HostRow, hostRows, unreachableFrom } from '../plan/hosts.ts';
 import type { Control, Invitation } from '../control.ts';
 import { TOKEN_TTL_MS, invite } from './remote-hosts.ts';
 
@@ -40,7 +39,7 @@ export async function addHost(
   const { changes } = await editManifest(
     control,
     { command: `host add ${name}`, invited: [name] },
-    ({ text }) => addToManifest(text, host),
+    { kind: 'add-host', name, address, port: host.port ?? undefined },
   );
   const invitation = await inviteHost(control, name, ttlMs);
   const joined = (await listHosts(control)).filter((row) => row.state !== 'not joined');
@@ -56,11 +55,7 @@ export async function addHost(
  * Removes a host from the manifest and stops its agent. Throws `unsafe` while the host has members.
  */
 export function removeHost(control: Control, name: string): Promise<Outcome> {
-  const options = { command: `host remove ${name}` };
-  return editManifest(control, options, ({ text, spec, status }) => {
-    refuseHostWithMembers(spec, status, name);
-    return removeFromManifest(text, name);
-  });
+  return editManifest(control, { command: `host remove ${name}` }, { kind: 'remove-host', name });
 }
 
 export function listHosts(control: Control): Promise<HostRow[]> {

@@ -47,7 +47,7 @@ async function replaceAuthority(control: Control, name: string): Promise<Renewed
 
 /**
  * Replaces the CA after hosts on other machines have left the cluster: they had the CA key and
- * could issue certificates to themselves. The caller must hold the cluster's lock.
+ * could issue certificates to themselves.
  */
 export async function forgetKeyHolders(
   control: Control,
@@ -64,7 +64,7 @@ export async function forgetKeyHolders(
         await deadline.rest(POLL_MS, () => ({ message: `the agents still know ${who}` }));
       }
     });
-    await replaceAuthority(control, name);
+    await withClusterLock(control, name, 'host remove', () => replaceAuthority(control, name));
     control.progress.note(
       `the certificate authority was replaced, because ${who} knew its key: command lines on other machines have to log in again (\`pgorbit host admin-token\`)`,
     );

@@ -10,17 +10,11 @@ import type { AgentAddress } from '../../model/agents.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir, clusterDir, raftDir } from '../../system/home.ts';
-import { type ClusterFile, writeCluster } from './admin.ts';
-import type { Cluster } from '../cluster.ts';
-import type { Control, Deadline } from '../control.ts';
+import { type ClusterFile, readCluster, writeCluster } from './admin.ts';
+import type { Control } from '../control.ts';
 import { readJson } from './files.ts';
-import { dismiss } from '../hosts/remote-hosts.ts';
-import { certifyAgents } from './identity.ts';
 import { planAgents } from '../plan/agents.ts';
 import { FIRST_AGENT_PORT, usedPorts } from '../../decide/cluster/ports.ts';
-
-/** How often the list of voting agents is polled. */
-const POLL_MS = 200;
 
 /**
  * Returns the configurations of all agents in `home`, also of clusters that are managed from
@@ -188,36 +182,16 @@ export async function startAgents(
   );
 }
 
-/**
- * Stops the agents of hosts that are no longer in `spec`, after their members have been removed.
- * Returns the names of those hosts that are on other machines.
- */
-export async function retireAgents(
-  control: Control,
-  cluster: Cluster,
-  file: ClusterFile,
+/** Forgets the agents of this machine whose hosts have left the cluster, and makes sure that they end. */
+export async function forgetAgents(
+  { home }: Control,
+  cluster: string,
   spec: ClusterSpec,
-  deadline: Deadline,
-): Promise<string[]> {
-  const { home, progress } = control;
-  const stays = ({ host }: { host: string }): boolean => spec.hosts[host] !== undefined;
-  const gone = [...file.agents, ...file.remote].filter((agent) => !stays(agent));
-  if (gone.length === 0) return [];
-  const hosts = gone.map((agent) => agent.host).join(', ');
-  progress.step(`end the agents of ${hosts}`);
-  // An agent that stopped while it still had a vote would count as a failed voter.
-  while ((await cluster.status()).agents.some((agent) => agent.voter && !stays(agent)))
-    await deadline.rest(POLL_MS, () => ({
-      message: `the agents of ${hosts} still have a vote`,
-      hint: 'run `pgorbit up` again',
-    }));
-  for (const agent of gone) {
-    if (file.remote.includes(agent)) await dismiss(control, cluster, agent.host);
-    else await stopAgent(agentDir(home, file.cluster, agent.host));
-  }
-  const left = { ...file, agents: file.agents.filter(stays), remote: file.remote.filter(stays) };
-  await writeCluster(home, left);
-  await startAgents(control, left, await certifyAgents(control, left));
-  progress.done();
-  return gone.filter((agent) => file.remote.includes(agent)).map((agent) => agent.host);
+): Promise<void> {
+  const file = await readCluster(home, cluster);
+  const stays = ({ host }: AgentAddress): boolean => Object.hasOwn(spec.hosts, host);
+  if (file === null || file.agents.every(stays)) return;
+  for (const agent of file.agents)
+    if (!stays(agent)) await stopAgent(agentDir(home, cluster, agent.host));
+  await writeCluster(home, { ...file, agents: file.agents.filter(stays) });
 }

@@ -13,21 +13,26 @@ import { complaints, missing } from '../../decide/cluster/health.ts';
 const POLL_MS = 200;
 
 /**
- * Waits until every member of `spec` is healthy and all other members are gone. Throws `timed-out`
- * with a list of the unmet conditions.
- * @param despiteProblems whether to accept members that are up but report warnings
+ * Waits until every member of `spec` is healthy, all other members are gone, and the agents of this
+ * machine report. Throws `timed-out` with a list of the unmet conditions.
  */
 export function waitHealthy(
   control: Control,
   cluster: Cluster,
   spec: ClusterSpec,
   deadline: Deadline,
-  despiteProblems = false,
 ): Promise<StatusDocument> {
   const what = `for cluster ${cluster.name} to be healthy`;
-  return waitFor(control, cluster, deadline, what, (status) =>
-    missing(status, spec, despiteProblems),
-  );
+  const own = cluster.file.agents.filter(({ host }) => Object.hasOwn(spec.hosts, host));
+  return waitFor(control, cluster, deadline, what, (status) => [
+    ...missing(status, spec),
+    ...own
+      .filter(
+        ({ host }) =>
+          !status.agents.some((one) => one.host === host && one.state !== 'unreachable'),
+      )
+      .map(({ host }) => `the agent of ${host} does not report`),
+  ]);
 }
 
 /** Waits until the operation has succeeded. Throws `operation-failed` or `timed-out`. */
@@ -56,18 +61,19 @@ export async function waitOperation(
 /**
  * Polls the status until `missingIn` returns no unmet condition, and returns that status. Meanwhile
  * reports new events, and new errors of members.
+ * @param told the errors that have been reported already
  */
 export async function waitFor(
   control: Control,
   cluster: Cluster,
   deadline: Deadline,
   what: string,
-  missingIn: (status: StatusDocument) => string[],
+  missingIn: (status: StatusDocument) => string[] | Promise<string[]>,
+  told = new Set<string>(),
 ): Promise<StatusDocument> {
   const events = new EventReader(cluster);
   // Skip all earlier events.
   await events.next();
-  const told = new Set<string>();
   let waiting: string[] = ['no agent has answered yet'];
   for (;;) {
     try {
@@ -77,7 +83,7 @@ export async function waitFor(
         if (!told.has(complaint)) control.progress.warn(complaint);
         told.add(complaint);
       }
-      waiting = missingIn(status);
+      waiting = await missingIn(status);
       if (waiting.length === 0) return status;
       control.progress.detail(waiting.join(', '));
     } catch (error) {

@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { diffSpecs } from '../../manifest/diff.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import type { Present } from '../change/present.ts';
 import {
@@ -9,7 +8,7 @@ import {
   statusDocument,
   twoMembers,
 } from '../../decide/cluster/testing/specs.ts';
-import { planChange, primaryFirst } from './change.ts';
+import { planChange } from './change.ts';
 
 const inForce = twoMembers();
 const agents = ['h1', 'h2'].map((host, i) => ({ host, address: '127.0.0.1', port: 7400 + i }));
@@ -46,16 +45,16 @@ describe('planChange', () => {
         }),
       ],
     );
-    const { manifest, changes, idle } = plan(wanted);
+    const { manifest, changes, selfSufficient } = plan(wanted);
     const { members } = manifest.spec.groups['main']!;
     expect(Object.values(members).map((member) => member.port)).toEqual([5433, 5434, null]);
     expect(changes).toMatchObject([{ op: '+', kind: 'member', name: 'n3' }]);
-    expect(idle).toBe(false);
+    expect(selfSufficient).toBe(true);
   });
 
   it('plans nothing if the cluster already matches the manifest', () => {
-    expect(plan(inForce)).toMatchObject({ changes: [], idle: true, remote: [] });
-    expect(plan(inForce, { ...running('n1'), running: ['h1'] }).idle).toBe(false);
+    expect(plan(inForce)).toMatchObject({ changes: [], selfSufficient: true, remote: [] });
+    expect(plan(inForce, { ...running('n1'), running: ['h1'] }).selfSufficient).toBe(false);
   });
 
   it('refuses to remove the current primary, whatever role the manifest gives it', () => {
@@ -63,17 +62,4 @@ describe('planChange', () => {
     expect(() => plan(without, running('n2'))).toThrow("n2 is the primary of group main: it can't");
     expect(plan(without).changes).toMatchObject([{ op: '-', name: 'n2' }]);
   });
-});
-
-const withSettings = (settings: Record<string, string>) =>
-  clusterSpec(['h1'], [groupSpec('main', {}, settings)]);
-const order = (before: Record<string, string>, after: Record<string, string>): boolean =>
-  primaryFirst(diffSpecs(withSettings(before), withSettings(after)), 'main');
-
-it('restarts the primary first if a limit is lowered, and replicas first otherwise', () => {
-  expect(order({ max_connections: '200' }, { max_connections: '50' })).toBe(true);
-  expect(order({}, { max_connections: '50' })).toBe(true);
-  expect(order({ max_connections: '50' }, {})).toBe(false);
-  expect(order({ max_connections: '50' }, { max_connections: '200' })).toBe(false);
-  expect(order({}, { shared_buffers: '16MB' })).toBe(false);
 });

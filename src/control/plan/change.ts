@@ -1,12 +1,14 @@
-/** Plans a change by comparing the current cluster with the wanted manifest. Pure. */
+/**
+ * What a manifest means for this machine: which hosts are here, and what differs from the cluster as
+ * far as this machine knows it. Pure.
+ */
 import type { ClusterSpec } from '../../model/spec.ts';
 import type { Change } from '../../manifest/diff.ts';
-import { compareSpecs, runningMajor } from '../../decide/cluster/compare.ts';
-import { LIMITS } from '../../members/postgres/configuration.ts';
+import { compareSpecs, keepChoices } from '../../decide/cluster/compare.ts';
 import type { Manifest } from '../change/manifest.ts';
 import { type Present, specInForce } from '../change/present.ts';
 import { planAgents, remoteHosts } from './agents.ts';
-import { keepPorts, withAgentPorts } from '../../decide/cluster/ports.ts';
+import { withAgentPorts } from '../../decide/cluster/ports.ts';
 
 export interface PlanInput {
   present: Present;
@@ -29,8 +31,8 @@ export interface Plan {
   changes: Change[];
   /** Hosts whose agents run on other machines. */
   remote: string[];
-  /** True if nothing has to be changed, and no agent has to be started on this machine. */
-  idle: boolean;
+  /** True if the agents can make all checks: those of this machine run, and no volume changes. */
+  selfSufficient: boolean;
 }
 
 /**
@@ -47,10 +49,7 @@ export function planChange({ present, manifest, invited, isOwn }: PlanInput): Pl
     own: isOwn,
   });
   // The ports of the agents can still change as long as no manifest is in force.
-  const spec =
-    before === null
-      ? manifest.spec
-      : keepMajor(before, keepPorts(before, manifest.spec, agents), status && runningMajor(status));
+  const spec = before === null ? manifest.spec : keepChoices(before, manifest.spec, agents, status);
   planAgents(file, before, spec, remote);
   const changes = compareSpecs(before, spec, status);
   return {
@@ -59,42 +58,11 @@ export function planChange({ present, manifest, invited, isOwn }: PlanInput): Pl
     before,
     changes,
     remote,
-    idle:
+    selfSufficient:
       before !== null &&
-      changes.length === 0 &&
+      !changes.some(({ kind }) => kind === 'volume') &&
       Object.keys(spec.hosts).every(
         (host) => remote.includes(host) || present.running.includes(host),
       ),
   };
-}
-
-/**
- * Returns `after` with the major version of `before`, if the manifest names none. A newer major
- * version may have been installed since, but it can't read the existing data directories.
- * @param running the major version that runs, if it is known
- */
-export function keepMajor(
-  before: ClusterSpec,
-  after: ClusterSpec,
-  running: number | null,
-): ClusterSpec {
-  const version = before.engine.version ?? running;
-  return version === null || after.engine.version !== null || after.engine.bin !== null
-    ? after
-    : { ...after, engine: { ...after.engine, version } };
-}
-
-/**
- * Returns whether the primary of `group` must restart before the replicas. This is the case if a
- * limit such as max_connections is lowered, because a standby needs at least the primary's value
- * (https://www.postgresql.org/docs/current/hot-standby.html#HOT-STANDBY-ADMIN).
- */
-export function primaryFirst(changes: readonly Change[], group: string): boolean {
-  return changes.some((change) => {
-    if (!change.setting || change.name !== group) return false;
-    const limit = LIMITS.find(([name]) => name === change.field);
-    if (limit === undefined) return false;
-    const [, , standard] = limit;
-    return Number(change.after ?? standard) < Number(change.before ?? standard);
-  });
 }

@@ -8,7 +8,8 @@ import {
 } from '../../decide/cluster/testing/specs.ts';
 import { volumesHere } from '../../agent/host/storage.ts';
 import { planAgents, remoteHosts } from './agents.ts';
-import { hostRows, refuseHostWithMembers, unreachableFrom } from './hosts.ts';
+import { refuseHostWithMembers } from '../../decide/cluster/hosts.ts';
+import { hostRows, unreachableFrom } from './hosts.ts';
 
 const agent = (host: string): { host: string; address: string; port: number } => ({
   host,

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { clusterSpec, groupSpec, twoMembers } from '../../decide/cluster/testing/specs.ts';
 import { planAgents } from './agents.ts';
-import { keepMajor } from './change.ts';
+import { keepMajor } from '../../decide/cluster/compare.ts';
 import { chooseImageFs, demoSize, imageObstacle } from '../../agent/checks/image.ts';
 import { judgeMemory, memorySetting } from '../../agent/checks/memory.ts';
 

@@ -11,7 +11,6 @@ import { randomUUID } from 'node:crypto';
 import { chmod, mkdir, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { makeHostFolders } from '../../agent/process/folders.ts';
-import { removeMember } from '../../manifest/edit.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { RecoveryPoint } from '../../model/report.ts';
 import { exists } from '../../system/durable.ts';
@@ -192,7 +191,7 @@ async function forget(
     await editManifest(
       control,
       { command: `promote ${member}`, timeoutMs: FORGET_MS },
-      ({ text }) => removeMember(text, group, member),
+      { kind: 'remove', members: [`${group}/${member}`] },
       cluster,
     );
     return true;

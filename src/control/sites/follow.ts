@@ -13,7 +13,6 @@ import { adoptPostgres } from '../../engine/postmaster.ts';
 import { SqlSession } from '../../engine/sql.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
-import { editCluster } from '../../decide/cluster/edit.ts';
 import { readMarker, writeMarker } from '../../volume/marker.ts';
 import { fetchLogins, type Login } from '../observe/access.ts';
 import { readApplied, readCluster, type ClusterFile } from '../machine/admin.ts';
@@ -127,10 +126,13 @@ export async function followWith(
   const outcome = await editManifest(
     control,
     { command: 'standby follow', timeoutMs: COPY_TIMEOUT_MS },
-    (current) => {
-      const { group, name, host } = plan;
-      const member = { role: 'standby' as const, group, name, host, path: path ?? undefined };
-      return editCluster({ kind: 'add', ...member }, current).text;
+    {
+      kind: 'add',
+      role: 'standby',
+      group: plan.group,
+      name: plan.name,
+      host: plan.host,
+      path: path ?? undefined,
     },
     plan.cluster,
   );

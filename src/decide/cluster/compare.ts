@@ -1,9 +1,11 @@
 /** Compares the spec in force with the one that is wanted. Pure. */
+import type { AgentAddress } from '../../model/agents.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { type Change, diffSpecs, formatChanges } from '../../manifest/diff.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { primaryOf } from './names.ts';
+import { keepPorts } from './ports.ts';
 
 /**
  * The changes from `before` (null: a new cluster) to `after`. Throws `unsafe` or `remove-primary`
@@ -26,6 +28,34 @@ export function compareSpecs(
   refuse(changes);
   for (const group of groups) refuseUnheardCoordinator(group, changes);
   return changes;
+}
+
+/**
+ * Returns `wanted` with what was chosen earlier and the manifest leaves open: the ports, and the
+ * major version.
+ */
+export const keepChoices = (
+  before: ClusterSpec,
+  wanted: ClusterSpec,
+  agents: readonly AgentAddress[],
+  status: StatusDocument | null,
+): ClusterSpec =>
+  keepMajor(before, keepPorts(before, wanted, agents), status && runningMajor(status));
+
+/**
+ * Returns `after` with the major version of `before`, if the manifest names none. A newer major
+ * version may have been installed since, but it can't read the existing data directories.
+ * @param running the major version that runs, if it is known
+ */
+export function keepMajor(
+  before: ClusterSpec,
+  after: ClusterSpec,
+  running: number | null,
+): ClusterSpec {
+  const version = before.engine.version ?? running;
+  return version === null || after.engine.version !== null || after.engine.bin !== null
+    ? after
+    : { ...after, engine: { ...after.engine, version } };
 }
 
 /** The major version that the cluster runs: 18 for the engine "PostgreSQL 18.4 (embedded)". */

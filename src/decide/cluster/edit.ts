@@ -1,23 +1,26 @@
 /** Edits of the manifest in force that need to know the running cluster. Pure. */
 import { isDeepStrictEqual } from 'node:util';
 import { checkSetting } from '../../engine/settings.ts';
-import type {
-  ClusterDocument,
-  ClusterEdit,
-  Edited,
-  NewMember,
-  StatusDocument,
-} from '../../model/api.ts';
+import type { ClusterDocument, ClusterEdit, NewMember, StatusDocument } from '../../model/api.ts';
+import type { Edited } from '../../model/change.ts';
 import { formatErrors } from '../../manifest/format.ts';
 import type { ClusterSpec, MemberSpec } from '../../model/spec.ts';
-import { addMember, removeMember, setRole, setSetting } from '../../manifest/edit.ts';
+import {
+  addHost,
+  addMember,
+  removeHost,
+  removeMember,
+  setRole,
+  setSetting,
+} from '../../manifest/edit.ts';
 import { loadManifest } from '../../manifest/load.ts';
 import { needsRestart } from '../../manifest/restart.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { unhealthy } from './health.ts';
 import { chooseGroup, chooseMember, nextHost, nextName, planScale, primaryOf } from './names.ts';
 import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
-import { withoutNodes } from './shards.ts';
+import { refuseHostWithMembers } from './hosts.ts';
+import { withCoordinator, withDatanode, withoutNodes } from './shards.ts';
 
 /** The cluster as it is when its manifest is edited. */
 export interface Current {
@@ -39,6 +42,18 @@ export function editCluster(edit: ClusterEdit, current: Current): Edited & { tex
     const names = edit.members.filter((name) => !status.leaving?.includes(name));
     const { text: rest, others } = withoutNodes(text, spec, names);
     return { ...nothing, text: without(others, { ...current, text: rest }), removed: edit.members };
+  }
+  if (edit.kind === 'add-host') {
+    const host = { ...edit, port: edit.port ?? null };
+    return { ...nothing, text: addHost(text, host), added: [edit.name] };
+  }
+  if (edit.kind === 'remove-host') {
+    refuseHostWithMembers(spec, status, edit.name);
+    return { ...nothing, text: removeHost(text, edit.name), removed: [edit.name] };
+  }
+  if (edit.kind === 'add-node') {
+    const grown = (edit.role === 'datanode' ? withDatanode : withCoordinator)(text, spec, edit);
+    return { ...nothing, text: grown.text, added: [grown.name] };
   }
   const group = spec.groups[chooseGroup(Object.keys(spec.groups), edit.group)]!;
   if (edit.kind === 'set') {
@@ -103,20 +118,33 @@ export function editCluster(edit: ClusterEdit, current: Current): Edited & { tex
  * The spec of the edited manifest `text`. Whatever the edit leaves as it is keeps its value in force:
  * ports, the version, and paths that are relative to the user's file.
  */
-export function settledSpec({ manifest, spec }: ClusterDocument, text: string): ClusterSpec {
-  const read = (from: string): ClusterSpec => {
-    const loaded = loadManifest(from, {
-      file: 'the manifest',
-      baseDir: '/',
-      checkSetting: (name, value, major) =>
-        checkSetting(name, value, major ?? spec.engine.version ?? NEWEST_BY_DEFAULT),
-    });
-    if (loaded.ok) return loaded.spec;
-    throw new PgorbitError('manifest-invalid', formatErrors(loaded.errors, from).trimEnd(), {
-      hint: 'name another value, or see docs/manifest.md for the allowed values',
-    });
-  };
-  return keep(spec, read(manifest), read(text)) as ClusterSpec;
+export function settledSpec(
+  { manifest, spec }: ClusterDocument,
+  text: string,
+  baseDir = '/',
+): ClusterSpec {
+  return keep(
+    spec,
+    readSpec(manifest, baseDir, spec),
+    readSpec(text, baseDir, spec),
+  ) as ClusterSpec;
+}
+
+/** Reads a manifest for the cluster that runs with `inForce`. Throws `manifest-invalid`. */
+export function readSpec(text: string, baseDir: string, inForce: ClusterSpec): ClusterSpec {
+  const loaded = loadManifest(text, {
+    file: 'the manifest',
+    baseDir,
+    checkSetting: (name, value, major) =>
+      checkSetting(name, value, major ?? inForce.engine.version ?? NEWEST_BY_DEFAULT),
+  });
+  if (loaded.ok) return loaded.spec;
+  const { errors } = loaded;
+  throw new PgorbitError(
+    'manifest-invalid',
+    `the manifest has ${errors.length === 1 ? 'an error' : `${errors.length} errors`}; nothing was changed\n\n${formatErrors(errors, text).trimEnd()}`,
+    { hint: 'name another value, or see docs/manifest.md for the allowed values' },
+  );
 }
 
 /** Returns `after`, in which each value unchanged from `before` is taken from `settled`. */

@@ -24,6 +24,14 @@ describe('the list of what a cluster lacks to be healthy', () => {
     expect(missingWith(up, { state: 'down', reason: 'why' })).toEqual(['group main is down: why']);
   });
 
+  it('includes an archiver that has not shown yet that it works', () => {
+    const archive = (state: string) => ({ archive: { state } as GroupStatus['archive'] });
+    expect(missingWith(up, archive('starting'))).toEqual([
+      'the archiver of group main is starting',
+    ]);
+    expect(missingWith(up, archive('streaming'))).toEqual([]);
+  });
+
   it('includes a primary that still streams as a standby', () => {
     expect(
       missingWith([memberStatus('n1', { role: 'primary', state: 'streaming' }), up[1]!]),

@@ -36,12 +36,27 @@ export function missing(
       .map((member) => `${member.name} is being removed`);
     const all = [...members, ...beingRemoved];
     if (all.length > 0) return all;
+    // The group counts as healthy until an archiver that has just started finds a fault.
+    // A standby site has none.
+    const archive = status.site?.role === 'standby' ? null : group.archive;
+    if (group.state === 'healthy' && archive !== null && archive.state !== 'streaming')
+      return [`the archiver of group ${wanted.name} is ${archive.state}`];
     return group.state === 'healthy' ||
       (despiteProblems && group.reason === warnings(group.members).join('; '))
       ? []
       : [`group ${wanted.name} is ${group.state}${group.reason === '' ? '' : `: ${group.reason}`}`];
   });
 }
+
+/** Whether something reports an error or is silent, so that waiting alone may not help. */
+export const isBroken = ({ agents, groups }: StatusDocument): boolean =>
+  groups.some(({ members, routers, archive }) =>
+    [...members, ...routers, ...(archive === null ? [] : [archive])].some(
+      ({ host, error }) =>
+        error !== null ||
+        (host !== null && !agents.some((one) => one.host === host && one.state !== 'unreachable')),
+    ),
+  ) || groups.some(({ members }) => warnings(members).length > 0);
 
 export function isUp(member: MemberStatus): boolean {
   return member.role === ('primary' satisfies Role)

@@ -22,9 +22,17 @@ export function acceptRequest(
   refuseForSite(context, request);
   const running = record.operation;
   const anyway = request.kind === 'promote' && request.acceptLoss === true;
+  // A restart whose member is silent or fails to start gives way to a change of the primary.
+  const stalled =
+    running?.kind === 'restart' &&
+    running.current !== null &&
+    context.report(running.current)?.error !== null &&
+    (request.kind === 'switchover' || request.kind === 'promote');
   if (
     running !== null &&
-    ((running.kind === 'reclone' && !running.cut) || (anyway && record.promotion !== null))
+    (stalled ||
+      (running.kind === 'reclone' && !running.cut) ||
+      (anyway && record.promotion !== null))
   )
     finish(context, false, `canceled by a new request: ${request.kind}`);
   else if (running !== null) {

@@ -1,45 +1,16 @@
-/** The calls that read and change the documents of the cluster, and begin operations. */
+/** The calls that read the documents of the cluster, and begin operations. */
 import * as z from 'zod';
 import { changeDocument } from '../../../consensus/change.ts';
 import { SECRETS_KEY } from '../../../consensus/store.ts';
 import { withPassword } from '../../../engine/accounts.ts';
-import type { ClusterDocument, ClusterEdit, VolumeStatus } from '../../../model/api.ts';
+import type { ClusterDocument, VolumeStatus } from '../../../model/api.ts';
 import type { OperateRequest } from '../../../model/record.ts';
-import type { SiteDocument } from '../../../model/site.ts';
 import type { SecretsDocument } from '../../../model/spec.ts';
-import { apply, editInForce } from '../apply.ts';
-import { call, name, nothing, onlyGroup, opaque, port, text } from '../define.ts';
+import { call, name, nothing, opaque } from '../define.ts';
 import { reclaimWal } from '../../host/reclaim.ts';
-import { setLock } from '../../leading/change-lock.ts';
 import { ADMINISTRATOR } from '../../rpc/rights.ts';
 
 const members = z.array(name).nullable().describe('null: all members of the group');
-
-const clusterEdit: z.ZodType<ClusterEdit> = z.discriminatedUnion('kind', [
-  z.strictObject({
-    kind: z.literal('add'),
-    role: z.enum(['replica', 'logger', 'standby']),
-    group: onlyGroup,
-    name: name.exactOptional().describe('default: the first of n1, n2, … that is free'),
-    host: name.exactOptional().describe('default: the host with the fewest members'),
-    port: port.exactOptional().describe('default: a free one'),
-    path: z.string().startsWith('/').exactOptional().describe('the folder of its data'),
-    volume: name.exactOptional().describe('for a standby: a volume of its own'),
-    source: name.exactOptional().describe('for a standby: the member that it copies and follows'),
-    rate: z
-      .int()
-      .min(1)
-      .exactOptional()
-      .describe('for a standby: the maximum rate of its copy, in bytes per second'),
-  }),
-  z.strictObject({ kind: z.literal('remove'), members: z.array(name).min(1) }),
-  z.strictObject({ kind: z.literal('scale'), group: onlyGroup, replicas: z.int().min(0).max(15) }),
-  z.strictObject({
-    kind: z.literal('set'),
-    group: onlyGroup,
-    settings: z.record(name, z.string().nullable()).describe('null: the default of PostgreSQL'),
-  }),
-]);
 
 const operation: z.ZodType<OperateRequest> = z.discriminatedUnion('kind', [
   z.strictObject({
@@ -115,57 +86,6 @@ export const storePassword = call({
   );
   return {};
 });
-
-export const lock = call({
-  name: 'POST /v1/lock',
-  summary: 'Takes or renews the lock for changes, or releases it',
-  since: '0.1.0',
-  callers: ADMINISTRATOR,
-  leader: true,
-  request: z.object({
-    holder: z.string().describe('the machine and the PGORBIT_HOME of the command'),
-    command: text.describe('null releases the lock'),
-  }),
-  answer: nothing,
-}).handledBy(async (agent, request) => {
-  await setLock(agent.store, agent.view, request);
-  return {};
-});
-
-export const replaceDocument = call({
-  name: 'POST /v1/apply',
-  summary: 'Replaces the cluster document, unless it has changed',
-  since: '0.1.0',
-  callers: ADMINISTRATOR,
-  leader: true,
-  forwardMs: 60_000,
-  request: z.object({
-    revision: z.int().min(0).describe('the revision that is replaced; 0: there is none yet'),
-    document: opaque<ClusterDocument>('the document'),
-    secrets: opaque<SecretsDocument>('the document').exactOptional(),
-    authority: z.object({ cert: z.string(), key: z.string() }).exactOptional(),
-    site: opaque<SiteDocument>('the document').exactOptional(),
-  }),
-  answer: z.object({ revision: z.int() }),
-}).handledBy(apply);
-
-export const edit = call({
-  name: 'POST /v1/edit',
-  summary: 'Adds or removes members, or changes settings, and returns when that is in force',
-  since: '0.1.0',
-  callers: ADMINISTRATOR,
-  public: true,
-  leader: true,
-  forwardMs: 60_000,
-  once: true,
-  request: clusterEdit,
-  answer: z.object({
-    revision: z.int(),
-    added: z.array(name),
-    removed: z.array(name),
-    restarts: z.array(z.string()).describe('settings that take effect at the next restart'),
-  }),
-}).handledBy((agent, request, { caller }) => editInForce(agent, request, caller));
 
 export const operate = call({
   name: 'POST /v1/operate',

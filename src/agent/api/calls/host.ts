@@ -3,7 +3,7 @@ import * as z from 'zod';
 import { RELEASE } from '../../../contract/release.ts';
 import type { ClusterDocument, DetachedStandby } from '../../../model/api.ts';
 import { call, name, nothing, opaque, port, recoveryPoint } from '../define.ts';
-import { findPort } from '../../host/ports.ts';
+import { findOwnPort } from '../../checks/own-host.ts';
 import { ADMINISTRATOR, HOSTS } from '../../rpc/rights.ts';
 
 /** On an agent's machine the CLI may have no other certificate than the agent's. */
@@ -67,7 +67,7 @@ export const freePort = call({
     exactly: z.boolean().describe('try only `from` itself'),
   }),
   answer: z.object({ port: port.nullable() }),
-}).handledBy(async (_agent, wish) => ({ port: await findPort(wish) }));
+}).handledBy(async (agent, wish) => ({ port: await findOwnPort(agent, wish) }));
 
 export const detach = call({
   name: 'POST /v1/detach',

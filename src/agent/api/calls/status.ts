@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import { join } from 'node:path';
 import type { StatusDocument } from '../../../model/api.ts';
+import type { ChangeProgress } from '../../../model/change.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { memberDir } from '../../../system/home.ts';
 import { readLog } from '../../../system/tail.ts';
@@ -77,6 +78,9 @@ const document: z.ZodType<StatusDocument> = z.object({
       members: z.array(memberStatus),
     }),
   ),
+  change: opaque<ChangeProgress>(
+    'the change in progress, as GET /v1/change shows it',
+  ).exactOptional(),
   volumes: opaque<StatusDocument['volumes']>('what each volume holds'),
   endpoints: endpoints.describe('those of the only group; null if there are several'),
 });
@@ -90,7 +94,11 @@ export const status = call({
   leader: true,
   request: nothing,
   answer: document,
-}).handledBy(async (agent) => currentStatus(agent));
+}).handledBy(async (agent) => {
+  const now = await currentStatus(agent);
+  const change = agent.changes.progress();
+  return change?.state === 'running' ? { ...now, change } : now;
+});
 
 export const readEvents = call({
   name: 'GET /v1/events',

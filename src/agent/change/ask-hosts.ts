@@ -1,0 +1,102 @@
+/** What the leading agent asks the hosts before it accepts a change: their checks, and free ports. */
+import { newMembers, unaskedPort } from '../../decide/cluster/ports.ts';
+import type { HostCheck, StatusDocument } from '../../model/api.ts';
+import type { Change } from '../../model/change.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { hasCode, toReport, type ErrorReport } from '../../system/errors.ts';
+import type { Agent } from '../agent.ts';
+import { checkOwnHost, findOwnPort } from '../checks/own-host.ts';
+import { refuseAll } from '../checks/machine.ts';
+import { choosePorts, type PortWish } from '../host/ports.ts';
+import { ADMIN } from '../identity/ca.ts';
+import { isSilence } from '../site/peer-line.ts';
+
+const CALL = { onBehalfOf: ADMIN, connectMs: 3_000 };
+/** A host may first have to copy the embedded PostgreSQL. */
+const CHECK_MS = 40_000;
+
+/**
+ * The hosts on which the change can fail: those that get a member, and those whose members get other
+ * settings, another volume or another engine. No host can prevent a removal. Pure.
+ */
+export function hostsToCheck(
+  before: ClusterSpec,
+  after: ClusterSpec,
+  changes: readonly Change[],
+): string[] {
+  const changed = Object.values(after.groups).filter(({ name }) =>
+    changes.some(
+      ({ op, kind, setting, name: of }) =>
+        op === '~' && (kind === 'engine' || kind === 'volume' || (setting && of === name)),
+    ),
+  );
+  const members = changed.flatMap((group) => Object.values(group.members));
+  return [...new Set([...newMembers(before, after), ...members].map(({ host }) => host))];
+}
+
+/**
+ * Has each host checked by its own agent. Throws one error with all problems.
+ * @returns the hosts' answers, and the hosts that have joined but do not answer
+ */
+export async function checkHosts(
+  agent: Agent,
+  hosts: readonly string[],
+  specs: { before: ClusterSpec; after: ClusterSpec },
+  { agents }: StatusDocument,
+): Promise<{ answers: HostCheck[]; silent: string[] }> {
+  const joined = agents.filter(({ host }) => hosts.includes(host));
+  const outcomes = await Promise.allSettled(
+    joined.map(async ({ host, state }) => {
+      if (host === agent.config.host) return checkOwnHost(agent, specs);
+      if (state === 'unreachable') return null;
+      return agent.clientOf(host).call('POST /v1/check', specs, { ...CALL, timeoutMs: CHECK_MS });
+    }),
+  );
+  const answers: HostCheck[] = [];
+  const silent: string[] = [];
+  const problems: (ErrorReport & { host: string })[] = [];
+  for (const [i, outcome] of outcomes.entries()) {
+    const { host } = joined[i]!;
+    if (outcome.status === 'rejected' && !isSilence(outcome.reason))
+      problems.push({ host, ...toReport(outcome.reason) });
+    else if (outcome.status === 'rejected' || outcome.value === null) silent.push(host);
+    else {
+      answers.push(outcome.value);
+      problems.push(...outcome.value.problems.map((problem) => ({ host, ...problem })));
+    }
+  }
+  refuseAll(
+    [...new Set(problems.map(({ message }) => message))].map((message) => {
+      const alike = problems.filter((one) => one.message === message);
+      const where = alike.map(({ host }) => host).join(', ');
+      return { ...alike[0]!, message: `on ${where}: ${message}` };
+    }),
+  );
+  return { answers, silent };
+}
+
+/** Fills in the ports that `spec` leaves open. Throws if a host that has joined does not answer. */
+export function settlePorts(
+  agent: Agent,
+  spec: ClusterSpec,
+  status: StatusDocument,
+): Promise<void> {
+  const self = agent.config.host;
+  const ask = async (host: string, wish: PortWish): Promise<number | null> =>
+    host === self
+      ? findOwnPort(agent, wish)
+      : (await agent.clientOf(host).call('POST /v1/port', wish, CALL)).port;
+  const others = status.agents.filter(({ state }) => state === 'follower').map(({ host }) => host);
+  return choosePorts(spec, async (host, wish) => {
+    if (agent.view.cluster !== null && status.agents.some((one) => one.host === host))
+      return ask(host, wish);
+    // The host has not joined, but it may share its machine with one that has.
+    for (const other of [self, ...others])
+      try {
+        return await ask(other, wish);
+      } catch (error) {
+        if (!isSilence(error) && !hasCode(error, 'host-unreachable')) throw error;
+      }
+    return unaskedPort(wish);
+  });
+}

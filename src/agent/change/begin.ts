@@ -1,0 +1,208 @@
+/** Accepts a request for a change, from whichever call it comes. */
+import { changeDocument } from '../../consensus/change.ts';
+import { CHANGE_KEY } from '../../consensus/store.ts';
+import { datanodeChanges } from '../../decide/cluster/shards.ts';
+import type {
+  ChangeRequest,
+  ClusterDocument,
+  ClusterEdit,
+  Founding,
+  StatusDocument,
+} from '../../model/api.ts';
+import type {
+  Accepted,
+  ChangeDocument,
+  ChangePlan,
+  ChangeWork,
+  Edited,
+} from '../../model/change.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import type { Agent } from '../agent.ts';
+import { refuseIfLocked } from '../leading/change-lock.ts';
+import { isSilence } from '../site/peer-line.ts';
+import { currentStatus } from '../status/current-status.ts';
+import { settlePorts } from './ask-hosts.ts';
+import { newChangeId, NO_CHANGE, requestsIn, withPending } from './document.ts';
+import { conflict, digestOf, found, isSameManifest, setStopped } from './in-force.ts';
+import { checkChange, wantedBy, type Wanted } from './plan.ts';
+import { requestFor, tasksFor } from './tasks.ts';
+
+/** How the calls differ. */
+interface Manner {
+  command: string;
+  /** The new value of `stopped`; null keeps it. */
+  stopped: boolean | null;
+  /** The caller holds the lock, and itself drains datanodes and ends the agents of removed hosts. */
+  byCaller: boolean;
+}
+
+/** `POST /v1/change`. Answers when the manifest is in force, or when rows begin to move. */
+export const requestChange = (agent: Agent, request: ChangeRequest): Promise<ChangePlan> =>
+  begin(agent, request, {
+    command: request.command ?? 'POST /v1/change',
+    stopped: false,
+    byCaller: false,
+  });
+
+/** `POST /v1/edit`: a change that restarts nothing, and leaves a stopped cluster stopped. */
+export async function requestEdit(
+  agent: Agent,
+  edit: ClusterEdit,
+): Promise<Edited & { revision: number; id: string }> {
+  const manner = { command: 'POST /v1/edit', stopped: null, byCaller: false };
+  const wanted = { edit, restart: false, id: newChangeId() };
+  const { id, added, removed, restarts, revision } = await begin(agent, wanted, manner).catch(
+    (cause: unknown) => {
+      // A caller would repeat the request after such an error, and add a second member.
+      if (
+        !isSilence(cause) ||
+        !requestsIn(agent.changes.document).some((one) => one.id === wanted.id)
+      )
+        throw cause;
+      throw new PgorbitError('operation-failed', 'the edit was accepted, but is not in force yet', {
+        hint: 'the next leading agent completes it: see `pgorbit status`',
+        cause,
+      });
+    },
+  );
+  return { added, removed, restarts, revision, id: id! };
+}
+
+/**
+ * `POST /v1/apply`, by which `down` stops the cluster, and by which the command line of 0.1.0 makes
+ * its changes. Stopping and starting never wait for a change.
+ */
+export async function requestApply(
+  agent: Agent,
+  { revision, document, ...founding }: Founding & { revision: number; document: ClusterDocument },
+): Promise<{ revision: number }> {
+  const { view, config } = agent;
+  const { id, manifest, spec, stopped } = document;
+  if (id !== config.clusterId)
+    throw new PgorbitError(
+      'other-cluster',
+      `this is cluster ${config.cluster} with the id ${config.clusterId}; the manifest was made for ${id}`,
+    );
+  if (revision === view.cluster?.revision && isSameManifest(view.cluster.document, document))
+    await setStopped(agent, stopped);
+  else {
+    const request = { manifest, spec, revision, founding, restart: false };
+    await begin(agent, request, { command: 'POST /v1/apply', stopped, byCaller: true });
+  }
+  return { revision: view.cluster!.revision };
+}
+
+/** Throws `locked` while rows are moved, or members are restarted, for a change. */
+export function refuseDuringChange({ pending, running }: ChangeDocument): void {
+  const request = pending?.request ?? (running?.phase === 'operate' && running.requests.at(-1));
+  if (!request) return;
+  throw new PgorbitError('locked', `\`${request.command}\` is changing this cluster just now`, {
+    hint: `try again when it has ended; \`pgorbit up\` waits for it${pending === null ? '' : ', and `pgorbit up` with the former manifest cancels it'}`,
+  });
+}
+
+function begin(agent: Agent, request: ChangeRequest, manner: Manner): Promise<ChangePlan> {
+  const { changes: runner, view } = agent;
+  return runner.inTurn(async () => {
+    await runner.applyPending();
+    // A caller that has lost the answer repeats its request with the same id.
+    const known = requestsIn(runner.document).find(({ id }) => id === request.id);
+    if (known !== undefined) return answerFor(agent, known);
+    const status = await currentStatus(agent);
+    const { revision = 0, document = null } = view.cluster ?? {};
+    if (request.revision !== undefined && request.revision !== revision) throw conflict();
+    const wanted = wantedBy(request, document, status);
+    if (wanted.changes.length > 0 && !manner.byCaller) refuseIfLocked(view.lock, null);
+
+    const draining = runner.document.pending;
+    const isSilent = request.edit === undefined && request.manifest === undefined;
+    const joins = draining !== null && (isSilent || wanted.manifest === draining.manifest);
+    // A drain that makes progress gives way only to a whole manifest, which says what is wanted.
+    const cancels =
+      (request.manifest !== undefined && !manner.byCaller) ||
+      runner.progress(draining?.request.id)?.stuck === true;
+    if (draining !== null && !joins && !cancels) refuseDuringChange(runner.document);
+    const said =
+      document === null || joins
+        ? { notes: [], warnings: [] }
+        : await checkChange(agent, document.spec, wanted, status);
+    if (draining !== null && !joins)
+      said.warnings.push(
+        `this cancels \`${draining.request.command}\`, which is still moving rows`,
+      );
+    if (request.dryRun === true) return { ...wanted, ...said, id: null, revision };
+
+    const accepted = joins
+      ? draining.request
+      : await accept(agent, request, manner, { wanted, status, warnings: said.warnings });
+    // Rows can move only while the cluster runs.
+    if (runner.document.pending?.phase === 'drain' && manner.stopped === false)
+      await setStopped(agent, false);
+    await runner.applyPending();
+    const { error = null } = runner.progress(accepted.id) ?? {};
+    if (error !== null) throw PgorbitError.fromReport(error);
+    return { ...answerFor(agent, accepted), ...said };
+  });
+}
+
+/** Chooses the ports, and stores the change. From then on it does not depend on its caller. */
+async function accept(
+  agent: Agent,
+  request: ChangeRequest,
+  { command, stopped, byCaller }: Manner,
+  { wanted, status, warnings }: { wanted: Wanted; status: StatusDocument; warnings: string[] },
+): Promise<Accepted> {
+  const before = agent.view.cluster?.document;
+  const { manifest, spec, ...effects } = wanted;
+  const accepted = { id: request.id ?? newChangeId(), command, ...effects };
+  await settlePorts(agent, spec, status);
+  await found(agent, request.founding ?? {});
+  const all = tasksFor(accepted.id, wanted.changes, spec);
+  const skipped = all.filter(({ kind }) => kind === 'restart' && request.restart === false);
+  for (const task of skipped)
+    if (
+      status.groups.some((group) => group.name === task.group && requestFor(task, group) !== null)
+    )
+      warnings.push(
+        `group ${task.group} needs a restart for what was changed: \`pgorbit restart\` does it, one member at a time`,
+      );
+  const drains =
+    before !== undefined &&
+    datanodeChanges(before.spec, spec).some(({ removed }) => removed.length > 0);
+  await changeDocument<ChangeDocument>(agent.store, CHANGE_KEY, (document) =>
+    withPending(document ?? NO_CHANGE, {
+      phase: drains && !byCaller ? 'drain' : 'apply',
+      request: accepted,
+      manifest,
+      spec,
+      replaces: digestOf(before),
+      stopped: drains && !byCaller ? null : stopped,
+      tasks: byCaller ? [] : all.filter((task) => !skipped.includes(task)),
+      retiring: byCaller || before === undefined ? [] : retiringAgents(agent, wanted),
+    }),
+  );
+  return accepted;
+}
+
+function retiringAgents(agent: Agent, { spec }: Wanted): ChangeWork['retiring'] {
+  const { document } = agent.view.cluster!;
+  return agent
+    .agents()
+    .filter(
+      ({ host }) => Object.hasOwn(document.spec.hosts, host) && !Object.hasOwn(spec.hosts, host),
+    )
+    .map(({ host, address, port }) => ({
+      host,
+      address,
+      port,
+      control: agent.view.agents?.[host]?.control === true || agent.voters().includes(host),
+    }));
+}
+
+function answerFor({ view, changes }: Agent, request: Accepted): ChangePlan {
+  const { command: _, ...accepted } = request;
+  const { pending } = changes.document;
+  const { manifest, spec } = pending?.request.id === accepted.id ? pending : view.cluster!.document;
+  const revision = view.cluster?.revision ?? 0;
+  return { ...accepted, notes: [], warnings: [], revision, manifest, spec };
+}

@@ -1,0 +1,229 @@
+/**
+ * The phases of a change. Each looks at the cluster as it is now and does what is missing, so a new
+ * leading agent simply repeats the phase that is stored.
+ */
+import { isBroken, missing } from '../../decide/cluster/health.ts';
+import { gtmsOf } from '../../decide/cluster/shards.ts';
+import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { isAway } from '../../engine/sql.ts';
+import type { StatusDocument } from '../../model/api.ts';
+import type { ChangeDocument, ChangePhase, ChangeTask, RunningChange } from '../../model/change.ts';
+import type { OperateRequest, OperationResult } from '../../model/record.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { citusDatabases, registeredIn } from '../../sharding/citus/membership.ts';
+import { within } from '../../sharding/servers.ts';
+import { hasCode, PgorbitError } from '../../system/errors.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import type { Agent } from '../agent.ts';
+import { ADMIN } from '../identity/ca.ts';
+import { RpcClient } from '../rpc/client.ts';
+import { drainDatanodes } from '../shards/drain.ts';
+import { shardServers, type Mover, type ShardServers } from '../shards/servers.ts';
+import { currentStatus } from '../status/current-status.ts';
+import { inForce, withoutRunning } from './document.ts';
+import { putInForce } from './in-force.ts';
+import { describeTask, requestFor } from './tasks.ts';
+
+/** Allows for moving a large table over a slow network. */
+const MOVE_MS = 7 * 24 * 3_600_000;
+/** A drain outlasts a failover: it is tried this often, with this pause, while a server is away. */
+const DRAIN_TRIES = 30;
+const DRAIN_PAUSE_MS = 2_000;
+
+export interface Attempt {
+  signal: AbortSignal;
+  progress: Mover['progress'] & { stuck(detail: string): void };
+  agent: Agent;
+  document: ChangeDocument;
+}
+
+/** What a phase waits for. `stuck`: it is broken, and will hardly come about by itself. */
+export interface Waiting {
+  waiting: string[];
+  stuck: boolean;
+}
+
+interface Phase {
+  /** The text for people, unless `run` names a more exact step. */
+  step: string;
+  /** Returns the next state of the document, or what it waits for. Throws if the change has failed. */
+  run: (attempt: Attempt) => Promise<ChangeDocument | Waiting>;
+}
+
+export const PHASES: Readonly<Record<ChangePhase, Phase>> = {
+  // Moves the rows off the datanodes that are removed. Other changes begin with `apply`.
+  drain: { step: 'move the rows to the remaining datanodes', run: drain },
+  // Puts the manifest in force. The decider and the hosts' agents then create and remove members.
+  apply: { step: 'apply', run: apply },
+  // Waits for the members. Their warnings are tolerated, because a restart may resolve them.
+  settle: { step: 'wait until every member is healthy', run: settle },
+  // Ends the agents of removed hosts.
+  retire: { step: 'end the agents of removed hosts', run: retire },
+  // Switches over and restarts, one group after the other.
+  operate: { step: 'wait until every member is healthy', run: operate },
+  // Waits until the status is healthy without exception.
+  verify: { step: 'wait until every member is healthy', run: verify },
+};
+
+async function drain({ agent, document, signal, progress }: Attempt): Promise<ChangeDocument> {
+  const pending = document.pending!;
+  for (let tries = 1; ; tries += 1) {
+    const servers = serversOf(agent, await currentStatus(agent));
+    try {
+      const mover = { signal, progress, timeoutMs: MOVE_MS };
+      await drainDatanodes(mover, servers, specOf(agent), pending.spec);
+      return { ...document, pending: { ...pending, phase: 'apply' } };
+    } catch (error) {
+      if (tries === DRAIN_TRIES || !mayPass(error)) throw error;
+      progress.stuck((error as Error).message);
+      await sleep(DRAIN_PAUSE_MS, signal);
+      signal.throwIfAborted();
+      progress.detail('');
+    }
+  }
+}
+
+/** Whether a server was away, or a group had no primary. */
+function mayPass(error: unknown): boolean {
+  if (!(error instanceof PgorbitError)) return isAway(error);
+  return error.cause === undefined ? error.code === 'operation-failed' : isAway(error.cause);
+}
+
+async function apply({ agent, document }: Attempt): Promise<ChangeDocument> {
+  await putInForce(agent, document.pending!);
+  return inForce(document, (task) => outcomeOf(agent, task) !== 'not begun');
+}
+
+async function settle({ agent, document }: Attempt): Promise<ChangeDocument | Waiting> {
+  const status = await currentStatus(agent);
+  const waiting = [...missing(status, specOf(agent), true), ...operationsOf(agent, status)];
+  if (waiting.length > 0) return { waiting, stuck: isBroken(status) };
+  const running = document.running!;
+  const tasks = running.tasks.filter((task) => requestOf(task, status) !== null);
+  return advance(document, { tasks });
+}
+
+async function retire({ agent, document, progress }: Attempt): Promise<ChangeDocument | Waiting> {
+  const { retiring, warnings, keyHolders } = document.running!;
+  const hosts = retiring.map(({ host }) => host);
+  progress.step(`end the agents of ${hosts.join(', ')}`);
+  // An agent that stopped while it still had a vote would count as a failed voter.
+  const voting = hosts.filter((host) => agent.voters().includes(host));
+  if (voting.length > 0)
+    return {
+      waiting: voting.map((host) => `${host} still has a vote`),
+      stuck: isBroken(await currentStatus(agent)),
+    };
+  const untold: string[] = [];
+  for (const { control, ...target } of retiring) {
+    const { host } = target;
+    const client = new RpcClient(target, agent.credentials.identity);
+    // A founder keeps its folder: if `up` started it with an empty one, it would found a cluster.
+    const leave = !agent.config.founders.includes(host);
+    await client
+      .call('POST /v1/shutdown', { stopMembers: true, leave }, { onBehalfOf: ADMIN })
+      .catch((error: Error) =>
+        untold.push(
+          `the agent of ${host} could not be told that it has left: ${error.message} Stop the agent on its machine, and delete its folder in PGORBIT_HOME`,
+        ),
+      )
+      .finally(() => client.close());
+    agent.tell({
+      level: 'info',
+      kind: 'host-retired',
+      message: `host ${host} has left${control ? '; it knew the key of the certificate authority, which `pgorbit rotate certificates --ca` replaces' : ''}`,
+    });
+  }
+  return advance(document, {
+    retiring: [],
+    warnings: [...warnings, ...untold],
+    keyHolders: [...keyHolders, ...retiring.filter((one) => one.control).map(({ host }) => host)],
+  });
+}
+
+async function operate({ agent, document, progress }: Attempt): Promise<ChangeDocument | Waiting> {
+  const [task, ...tasks] = document.running!.tasks as [ChangeTask, ...ChangeTask[]];
+  progress.step(describeTask(task));
+  const status = await currentStatus(agent);
+  const outcome = outcomeOf(agent, task);
+  if (outcome === 'not begun') {
+    const request = requestOf(task, status);
+    if (request === null) return advance(document, { tasks });
+    try {
+      await agent.decider.operate(request, task.id);
+    } catch (error) {
+      // The group is busy with another operation.
+      if (!hasCode(error, 'state-conflict')) throw error;
+      return { waiting: [error.message], stuck: isBroken(status) };
+    }
+  } else if (outcome !== 'running') {
+    if (outcome.ok) return advance(document, { tasks });
+    throw new PgorbitError('operation-failed', outcome.message, {
+      hint: 'see `pgorbit events` and `pgorbit status`',
+    });
+  }
+  return { waiting: operationsOf(agent, status), stuck: isBroken(status) };
+}
+
+async function verify({ agent, document }: Attempt): Promise<ChangeDocument | Waiting> {
+  const status = await currentStatus(agent);
+  const waiting = missing(status, specOf(agent));
+  if (waiting.length === 0)
+    waiting.push(...(await unknownToCitus(agent, status).catch((error: Error) => [error.message])));
+  return waiting.length > 0 ? { waiting, stuck: isBroken(status) } : withoutRunning(document, null);
+}
+
+/** Goes on with the first phase after `settle` that has work left. */
+function advance(document: ChangeDocument, done: Partial<RunningChange>): ChangeDocument {
+  const running = { ...document.running!, ...done };
+  const { retiring, tasks } = running;
+  const phase = retiring.length > 0 ? 'retire' : tasks.length > 0 ? 'operate' : 'verify';
+  return { ...document, running: { ...running, phase } };
+}
+
+const specOf = ({ view }: Agent): ClusterSpec => view.cluster!.document.spec;
+
+function requestOf(task: ChangeTask, { groups }: StatusDocument): OperateRequest | null {
+  const group = groups.find(({ name }) => name === task.group);
+  return group === undefined ? null : requestFor(task, group);
+}
+
+function outcomeOf(
+  { view }: Agent,
+  { group, id }: ChangeTask,
+): 'not begun' | 'running' | OperationResult {
+  const record = view.groups.get(group)?.record;
+  if (record?.operation?.id === id) return 'running';
+  return record?.results.find((result) => result.id === id) ?? 'not begun';
+}
+
+/** The restarts and switchovers that are under way, also those of a change that was replaced. */
+const operationsOf = ({ view }: Agent, { groups }: StatusDocument): string[] =>
+  groups.flatMap(({ name, operation }) =>
+    operation === null || view.groups.get(name)?.record.operation?.kind === 'reclone'
+      ? []
+      : [operation],
+  );
+
+/** The datanodes that the agents have not added to Citus yet, in every database. */
+async function unknownToCitus(agent: Agent, status: StatusDocument): Promise<string[]> {
+  const unknown: string[] = [];
+  for (const { name, sharding } of gtmsOf(specOf(agent)).filter(({ usesCitus }) => usesCitus)) {
+    const gtm = serversOf(agent, status).primary(name);
+    for (const { name: database } of await citusDatabases(gtm)) {
+      const known = await within(gtm(database), registeredIn);
+      for (const node of sharding.datanodes.filter((one) => !known.includes(one)))
+        unknown.push(`Citus does not know datanode ${node} in database ${database} yet`);
+    }
+  }
+  return unknown;
+}
+
+export const serversOf = (agent: Agent, { groups }: StatusDocument): ShardServers =>
+  shardServers(groups, (group) => ({
+    ...agent.view.secrets!.agent,
+    remoteTls: remoteTlsOf(
+      serverTls(specOf(agent).groups[group]?.settings ?? {}),
+      agent.credentials.identity.ca,
+    ),
+  }));

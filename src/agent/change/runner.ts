@@ -1,0 +1,152 @@
+/** Carries out the stored change on the leading agent, phase by phase, and says how far it is. */
+import { CHANGE_KEY } from '../../consensus/store.ts';
+import type { ChangeDocument, ChangePhase, ChangeProgress } from '../../model/change.ts';
+import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
+import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
+import type { Agent } from '../agent.ts';
+import { NO_CHANGE, requestsIn, withoutPending, withoutRunning } from './document.ts';
+import { PHASES } from './phases.ts';
+
+/** How often a phase that waits looks again, and how often if what it waits for is broken. */
+const POLL_MS = 100;
+const STUCK_POLL_MS = 500;
+
+type Activity = Pick<ChangeProgress, 'step' | 'detail' | 'stuck'>;
+
+export class ChangeRunner {
+  readonly #agent: Agent;
+  readonly #bell = new Bell();
+  /** What the phase is doing. It is not stored: a new leading agent finds it out again. */
+  #activity: (Activity & { revision: number }) | null = null;
+  /** The drain that is under way, which is the only phase that takes long in one go. */
+  #drain: { id: string; abort: AbortController } | null = null;
+  #turn: Promise<unknown> = Promise.resolve();
+
+  constructor(agent: Agent) {
+    this.#agent = agent;
+  }
+
+  get document(): ChangeDocument {
+    return this.#agent.view.change?.document ?? NO_CHANGE;
+  }
+
+  start(life: Lifecycle): void {
+    life.signal.addEventListener('abort', () => this.#drain?.abort.abort());
+    life.run('changing the cluster', async (signal) => {
+      while (!signal.aborted) {
+        const phase = this.#due();
+        if (phase !== null)
+          await (
+            phase === 'apply' ? this.inTurn(() => this.applyPending()) : this.#run(phase)
+          ).catch((error: unknown) =>
+            this.#agent.log.warn({ err: error, phase }, 'the change is held up'),
+          );
+        const pause = this.#activity?.stuck === true ? STUCK_POLL_MS : POLL_MS;
+        await this.#bell.wait(phase === null ? Infinity : pause, signal);
+      }
+    });
+  }
+
+  /** Called when a document or the leadership has changed. */
+  look(): void {
+    const drain = this.#drain;
+    if (
+      drain !== null &&
+      (this.#due() !== 'drain' || this.document.pending?.request.id !== drain.id)
+    )
+      drain.abort.abort();
+    this.#bell.ring();
+  }
+
+  /** Runs `work` while no other request is planned and no manifest is put in force. */
+  inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#turn.then(work);
+    this.#turn = result.catch(() => undefined);
+    return result;
+  }
+
+  /** Puts the manifest of the pending change in force, if that is due. The caller has the turn. */
+  async applyPending(): Promise<void> {
+    if (this.document.pending?.phase === 'apply') await this.#run('apply');
+  }
+
+  /**
+   * @param id default: the newest change that is running, else the one that has ended last
+   * @returns null if there has been no change
+   * @throws `usage` for an id that is not known any more
+   */
+  progress(id = requestsIn(this.document).at(-1)?.id): ChangeProgress | null {
+    if (id === undefined) return null;
+    const { pending, running, ended } = this.document;
+    const command = requestsIn(this.document).find((one) => one.id === id)?.command;
+    if (command === undefined)
+      throw new PgorbitError('usage', `the agents know no change ${id}`, {
+        hint: 'only the last changes are remembered; `pgorbit status` shows the cluster as it is now',
+      });
+    const result = ended.find(({ request }) => request.id === id);
+    if (result !== undefined) {
+      const { error, warnings, keyHolders } = result;
+      const state = error === null ? 'done' : 'failed';
+      const idle = { phase: null, step: '', detail: '', stuck: false };
+      return { id, command, state, ...idle, error, warnings, keyHolders };
+    }
+    const { phase } = pending?.request.id === id ? pending : running!;
+    const nothing = { error: null, warnings: [], keyHolders: [] };
+    return { id, command, state: 'running', phase, ...this.#activityIn(phase), ...nothing };
+  }
+
+  #activityIn(phase: ChangePhase): Activity {
+    const { view } = this.#agent;
+    const { step } = PHASES[phase];
+    if (view.cluster?.document.stopped === true)
+      return { step, detail: 'the cluster was stopped by `pgorbit down`', stuck: true };
+    if (phase !== this.#due() || this.#activity?.revision !== view.change?.revision)
+      return { step, detail: '', stuck: false };
+    const { revision: _, ...activity } = this.#activity!;
+    return activity;
+  }
+
+  /** The phase to work on now, if any. */
+  #due(): ChangePhase | null {
+    const phase = (this.document.pending ?? this.document.running)?.phase ?? null;
+    const rests = phase !== 'apply' && this.#agent.view.cluster?.document.stopped !== false;
+    return rests || !this.#agent.isDecider ? null : phase;
+  }
+
+  /** Makes one attempt at a phase. Throws if its outcome is unknown, and it has to be repeated. */
+  async #run(phase: ChangePhase): Promise<void> {
+    const agent = this.#agent;
+    const { revision, document } = agent.view.change!;
+    const abort = new AbortController();
+    if (phase === 'drain') this.#drain = { id: document.pending!.request.id, abort };
+    if (this.#activity?.revision !== revision)
+      this.#activity = { revision, step: PHASES[phase].step, detail: '', stuck: false };
+    const activity = this.#activity;
+    const progress = {
+      step: (step: string): void => {
+        if (step !== activity.step) Object.assign(activity, { step, detail: '', stuck: false });
+      },
+      detail: (detail: string): void => void Object.assign(activity, { detail, stuck: false }),
+      stuck: (detail: string): void => void Object.assign(activity, { detail, stuck: true }),
+    };
+    // The write is refused if another change has been accepted meanwhile, or another agent leads.
+    const store = async (next: ChangeDocument): Promise<boolean> =>
+      (await agent.store.compareAndSet(CHANGE_KEY, revision, next)).ok;
+    const next = await PHASES[phase]
+      .run({ agent, document, signal: abort.signal, progress })
+      .catch(async (cause: unknown) => {
+        if (abort.signal.aborted) return null;
+        if (hasCode(cause, 'agent-unreachable', 'timed-out')) throw cause;
+        const error = toReport(cause);
+        const end = document.pending === null ? withoutRunning : withoutPending;
+        if (await store(end(document, error))) {
+          const message = `\`${requestsIn(document).at(-1)!.command}\` has failed: ${error.message}`;
+          agent.tell({ level: 'error', kind: 'change-failed', message });
+        }
+        return null;
+      });
+    if (next === null) return;
+    if ('waiting' in next) progress[next.stuck ? 'stuck' : 'detail'](next.waiting.join(', '));
+    else await store(next);
+  }
+}

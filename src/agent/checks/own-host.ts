@@ -1,0 +1,58 @@
+/** What an agent answers about its own host while a change is planned. */
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { usedPorts } from '../../decide/cluster/ports.ts';
+import { volumeOf } from '../../decide/group/on-volume.ts';
+import type { HostCheck } from '../../model/api.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { adminDir, clusterDir } from '../../system/home.ts';
+import type { Agent } from '../agent.ts';
+import { findPort, type PortWish } from '../host/ports.ts';
+import { checkMachine } from './machine.ts';
+
+type Own = Pick<Agent, 'home' | 'config'>;
+
+export async function checkOwnHost(
+  { home, config }: Own,
+  { before, after }: { before: ClusterSpec; after: ClusterSpec },
+): Promise<HostCheck> {
+  const { host, cluster, clusterId } = config;
+  const used = new Set(
+    Object.values(after.groups).flatMap((group) =>
+      Object.values(group.members)
+        .filter((member) => member.host === host)
+        .map((member) => volumeOf(group, member)),
+    ),
+  );
+  const volumes = Object.values(after.volumes).filter(({ name }) => used.has(name));
+  return checkMachine({
+    home,
+    clusterId,
+    before,
+    after,
+    hosts: [host],
+    // Each host of this machine has a folder.
+    neighbours: await readdir(clusterDir(home, cluster)),
+    running: [host],
+    volumes,
+    // `pgorbit up` checks and creates images.
+    mountedLater: volumes.filter(({ size }) => size !== null).map(({ path }) => path),
+  });
+}
+
+/**
+ * Like findPort(), but avoids the ports of the other clusters in this PGORBIT_HOME. A port of a
+ * stopped cluster seems to be free, but that cluster needs it to start again.
+ */
+export async function findOwnPort({ home, config }: Own, wish: PortWish): Promise<number | null> {
+  const except = [...wish.except];
+  for (const name of wish.exactly ? [] : await readdir(home)) {
+    // Damaged files of another cluster must not prevent a change of this one.
+    const other = name === config.cluster ? null : await readApplied(home, name).catch(() => null);
+    if (other?.spec) except.push(...usedPorts(other.spec, wish.address));
+  }
+  return findPort({ ...wish, except });
+}
+
+const readApplied = async (home: string, cluster: string): Promise<{ spec: ClusterSpec | null }> =>
+  JSON.parse(await readFile(join(adminDir(home, cluster), 'applied.json'), 'utf8'));

@@ -1,0 +1,173 @@
+/**
+ * What only this machine can do for a change: it checks for and starts the agents that do not run,
+ * and creates their certificates and the volumes. Every step can be repeated.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { checkMachine, refuseAll } from '../../agent/checks/machine.ts';
+import { volumesHere } from '../../agent/host/storage.ts';
+import { stopAgent } from '../../agent/process/launch.ts';
+import { notesOn } from '../../manifest/notes.ts';
+import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { agentDir } from '../../system/home.ts';
+import { isHalfRestored } from '../backup/restoring.ts';
+import { type Control, Interrupted } from '../control.ts';
+import {
+  type ClusterFile,
+  sha256,
+  writeApplied,
+  writeCluster,
+  writeManifest,
+} from '../machine/admin.ts';
+import { chooseAgents, startAgents } from '../machine/agents.ts';
+import { clearDestroyMark } from '../machine/destroy.ts';
+import { certifyAgents } from '../machine/identity.ts';
+import { makeVolumes, noteVolumes } from '../machine/volumes.ts';
+import type { Plan } from '../plan/change.ts';
+import { checkFounding } from '../sites/found-site.ts';
+import type { DemoVolume } from './demo.ts';
+import type { Manifest } from './manifest.ts';
+
+const PORT_TRIES = 3;
+
+/** What a new cluster begins with. */
+export interface Beginnings {
+  /** How to create the volume of the demo cluster; set only for its first `up`. */
+  demo?: DemoVolume | null;
+  /** Set for a new cluster whose first member already has data. */
+  seed?: Seed;
+}
+
+/**
+ * The existing data that a new cluster starts with: a restored backup, or the data of a detached
+ * member.
+ */
+interface Seed {
+  /** The PostgreSQL accounts that exist in the data, or will be created there. */
+  secrets: SecretsDocument;
+  /**
+   * The cluster id in the marker file of the data. If it is absent, `prepare` creates and marks the
+   * data.
+   */
+  clusterId?: string;
+  /** Called before anything is created. */
+  begin?: () => Promise<void>;
+  /** Creates the data. Called before the agent of the first member starts. */
+  prepare?: (clusterId: string) => Promise<void>;
+}
+
+/**
+ * Checks this machine, unless its agents can do that themselves.
+ * @returns notes for the user
+ */
+export async function checkHere(
+  control: Control,
+  { present, manifest: { spec }, before, remote, selfSufficient }: Plan,
+  { seed, demo = null }: Beginnings,
+): Promise<string[]> {
+  if (selfSufficient) return [];
+  const hosts = Object.keys(spec.hosts).filter((host) => !remote.includes(host));
+  const { problems, notes, major } = await checkMachine({
+    home: control.home,
+    clusterId: present.file?.clusterId ?? seed?.clusterId ?? null,
+    before,
+    after: spec,
+    hosts,
+    neighbours: hosts,
+    running: present.running,
+    volumes: volumesHere(spec, remote),
+    mountedLater: [...present.made.images, ...(demo === null ? [] : [demo])].map(
+      ({ path }) => path,
+    ),
+  });
+  refuseAll(problems);
+  if (before === null) {
+    await checkFounding(control, spec, major!);
+    // Pin the major version, so that all hosts keep using it even if a newer one is installed later.
+    if (spec.engine.bin === null) spec.engine.version = major;
+  }
+  return [...(demo === null ? notes : [notes[0]!, `volume: ${demo.why}`]), ...notesOn(spec)];
+}
+
+/** Creates what is missing on this machine, and returns when its agents run. */
+export async function prepareHere(
+  control: Control,
+  plan: Plan,
+  options: Beginnings,
+): Promise<void> {
+  const { home, progress, signal } = control;
+  const { spec } = plan.manifest;
+  const { seed } = options;
+  const step = (text: string): void => {
+    if (signal.aborted) throw new Interrupted();
+    progress.step(text);
+  };
+  if (seed?.begin === undefined && (await isHalfRestored(home, spec.cluster)))
+    throw new PgorbitError('unsafe', `cluster ${spec.cluster} is only half restored`, {
+      hint: 'run `pgorbit restore` again, or `pgorbit destroy`',
+    });
+  await seed?.begin?.();
+  step('identity');
+  let file = await settle(control, plan, options, plan.present.file);
+  let changed = await certifyAgents(control, file);
+  step('volumes');
+  await makeVolumes(control, spec.cluster);
+  await seed?.prepare?.(file.clusterId);
+  step(file.agents.length === 1 ? 'agent' : `${file.agents.length} agents`);
+  for (let left = PORT_TRIES; ; left -= 1) {
+    try {
+      await startAgents(control, file, changed);
+      break;
+    } catch (error) {
+      // Another program may have taken a port since it was chosen. The agents may use other ports
+      // as long as no manifest is in force.
+      const again = plan.before === null ? await settle(control, plan, options, file) : file;
+      if (left === 0 || isDeepStrictEqual(again, file)) throw error;
+      file = again;
+      changed = await certifyAgents(control, file);
+    }
+  }
+  progress.done(
+    file.agents.map((agent) => `${agent.host} on ${agent.address}:${agent.port}`).join(', '),
+  );
+}
+
+/**
+ * Chooses the agents and the id of the cluster, and records them together with the volumes that
+ * will be created outside PGORBIT_HOME. cluster.json is written last: if it exists, the other files
+ * are complete.
+ * @param known the cluster file of an earlier attempt
+ */
+async function settle(
+  { home }: Control,
+  { manifest, before, remote, present }: Plan,
+  { seed, demo = null }: Beginnings,
+  known: ClusterFile | null,
+): Promise<ClusterFile> {
+  const { spec } = manifest;
+  const file = await chooseAgents(home, { known, before, spec, remote }, seed?.clusterId);
+  // The agent of a host whose removal is complete must not be started again.
+  file.agents = file.agents.filter(
+    ({ host }) =>
+      Object.hasOwn(spec.hosts, host) ||
+      (present.hosts?.agents.some((one) => one.host === host) ?? true),
+  );
+  if (known === null) await clearDestroyMark(home, spec.cluster);
+  await noteVolumes(home, spec, remote, demo);
+  if (before === null) await noteApplied(home, manifest, null);
+  if (!isDeepStrictEqual(file, known)) await writeCluster(home, file);
+  for (const { host } of known?.agents ?? [])
+    if (!file.agents.some((agent) => agent.host === host))
+      await stopAgent(agentDir(home, spec.cluster, host));
+  return file;
+}
+
+/** Records the manifest on this machine, together with the spec in force. */
+export async function noteApplied(
+  home: string,
+  { text, source, baseDir, spec: { cluster } }: Manifest,
+  spec: ClusterSpec | null,
+): Promise<void> {
+  await writeManifest(home, cluster, text);
+  await writeApplied(home, cluster, { source, baseDir, sha256: sha256(text), spec });
+}

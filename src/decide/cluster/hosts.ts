@@ -1,0 +1,45 @@
+/** Which members live on a host. Pure. */
+import type { StatusDocument } from '../../model/api.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { PgorbitError } from '../../system/errors.ts';
+
+/**
+ * Returns the members that the manifest places on the host, and the members there that are still
+ * being removed.
+ */
+export function membersOn(spec: ClusterSpec, status: StatusDocument, host: string): string[] {
+  const wanted = Object.values(spec.groups).flatMap((group) =>
+    Object.values(group.members)
+      .filter((member) => member.host === host)
+      .map((member) => member.name),
+  );
+  const there = status.groups.flatMap((group) =>
+    group.members.filter((member) => member.host === host).map((member) => member.name),
+  );
+  return [...new Set([...wanted, ...there])];
+}
+
+/** Throws `unsafe` while the host has members, and `usage` for the last host. */
+export function refuseHostWithMembers(
+  spec: ClusterSpec,
+  status: StatusDocument,
+  host: string,
+): void {
+  const members = membersOn(spec, status, host);
+  if (members.length > 0) {
+    const primary = members.find((member) =>
+      status.groups.some((group) => group.primary === member),
+    );
+    throw new PgorbitError(
+      'unsafe',
+      `${members.join(', ')} ${members.length === 1 ? 'lives' : 'live'} on host ${host}`,
+      {
+        hint: `${primary === undefined ? '' : `\`pgorbit switchover\` takes the primary's role from ${primary}; `}\`pgorbit remove ${members.join(' ')}\`, then \`pgorbit host remove ${host}\``,
+      },
+    );
+  }
+  if (spec.hosts[host] !== undefined && Object.keys(spec.hosts).length === 1)
+    throw new PgorbitError('usage', `${host} is the last host`, {
+      hint: '`pgorbit destroy` removes the cluster as a whole',
+    });
+}

@@ -1,0 +1,144 @@
+/** The agents check and complete a change by themselves. The tests run in order on one cluster. */
+import { chmod, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { createServer } from 'node:net';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { runningAgent } from '../src/agent/process/pid-file.ts';
+import { agentDir } from '../src/system/home.ts';
+import { askMember } from './support/ask.ts';
+import { TestCluster } from './support/cluster.ts';
+import { sharedManifest } from './support/manifest.ts';
+import { EMBEDDED_18 } from './support/scenes.ts';
+import { longTest } from './support/versions.ts';
+
+const WAIT = { timeout: 90_000, interval: 50 };
+
+let cluster: TestCluster;
+beforeAll(async () => {
+  cluster = await TestCluster.open();
+  const { volume, firstPort } = cluster;
+  await cluster.up(sharedManifest({ volume, version: EMBEDDED_18, firstPort, failover: 'manual' }));
+});
+afterAll(() => cluster?.destroy());
+
+const progressOf = async (id?: string | null) =>
+  (await cluster.call('GET /v1/change', id ? { id } : {})).change!;
+const userFile = () => readFile(join(cluster.folder, 'work', 'manifest.yaml'), 'utf8');
+
+async function expectEverywhere(setting: string, value: string) {
+  for (const { name } of (await cluster.group()).members)
+    expect(await askMember(cluster, `show ${setting}`, name), name).toBe(value);
+}
+
+/** Keeps a replica from starting, and returns the function that repairs it. */
+async function breakReplica(name: string) {
+  const file = join(cluster.volume, 'test', 'main', name, 'data', 'PG_VERSION');
+  await chmod(file, 0);
+  await cluster.kill(name);
+  await expect.poll(async () => (await cluster.member(name)).error, WAIT).not.toBeNull();
+  return () => chmod(file, 0o600);
+}
+
+test('a check that fails on another host refuses the API and the command alike, and nothing changes', async () => {
+  const { host } = (await cluster.status()).agents.find(({ state }) => state === 'follower')!;
+  const port = cluster.firstPort + 30;
+  const server = createServer().listen(port, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  const foreign = join(cluster.volume, 'test', 'main', 'n9');
+  await mkdir(foreign);
+  await writeFile(join(foreign, 'mine.txt'), 'precious');
+  const look = async () => [
+    await cluster.call('GET /v1/cluster', {}),
+    await progressOf(),
+    await userFile(),
+  ];
+  const before = await look();
+  const add = { kind: 'add', role: 'replica', host } as const;
+  const addArgs = ['add', 'replica', '--host', host];
+  for (const [code, edit, args] of [
+    ['port-in-use', { ...add, port }, [...addArgs, '--port', String(port)]],
+    ['not-ours', { ...add, name: 'n9' }, [...addArgs, '--name', 'n9']],
+    [
+      'shared-memory',
+      { kind: 'set', settings: { shared_buffers: '4TB' } },
+      ['set', 'shared_buffers=4TB'],
+    ],
+  ] as const) {
+    const { error } = (await cluster.cli(...args, '--json')).json as { error: { message: string } };
+    expect(error).toMatchObject({ code, message: expect.stringMatching(`^on [^:]*${host}`) });
+    const same = { code, message: error.message };
+    await expect(cluster.call('POST /v1/edit', edit)).rejects.toMatchObject(same);
+    await expect(cluster.call('POST /v1/change', { edit })).rejects.toMatchObject(same);
+  }
+  expect(await look()).toEqual(before);
+});
+
+test('the members are restarted although the command was killed before', async () => {
+  const repair = await breakReplica('n3');
+  const setting = cluster.start(['set', 'shared_buffers=40MB']);
+  await expect.poll(progressOf, WAIT).toMatchObject({ command: 'pgorbit set', stuck: true });
+  await expect.poll(userFile, WAIT).toContain('40MB');
+  expect(await setting.stop('SIGKILL')).toMatchObject({ code: 137 });
+  expect(await askMember(cluster, 'show shared_buffers')).not.toBe('40MB');
+  expect((await cluster.cli('status')).stdout).toContain('`pgorbit set` is in progress');
+  await repair();
+  await expect.poll(progressOf, WAIT).toMatchObject({ state: 'done' });
+  await expectEverywhere('shared_buffers', '40MB');
+});
+
+test('a new leader continues a change, and restarts no member twice', async () => {
+  const restarts = async () => (await cluster.events()).filter(({ kind }) => kind === 'restart');
+  const before = (await restarts()).length;
+  const { host } = (await cluster.status()).agents.find(({ state }) => state === 'leader')!;
+  const request = {
+    id: 'mine',
+    edit: { kind: 'set', settings: { shared_buffers: '48MB' } },
+  } as const;
+  const { changes } = await cluster.call('POST /v1/change', request);
+  await expect.poll(async () => (await progressOf()).phase, WAIT).not.toBe('settle');
+  await cluster.killAgent(host);
+  // The new leader knows the change, and takes the repeated request for the same one.
+  await expect
+    .poll(() => cluster.call('POST /v1/change', request), WAIT)
+    .toMatchObject({ id: 'mine', changes });
+  await cluster.must('agent', '--background');
+  await expect.poll(() => progressOf('mine'), WAIT).toMatchObject({ state: 'done' });
+  await expectEverywhere('shared_buffers', '48MB');
+  // The killed agent may not have written its last event.
+  const restarted = (await restarts()).slice(before).map(({ member }) => member);
+  expect(restarted).toEqual([...new Set(restarted)]);
+});
+
+test('a stuck change blocks neither a switchover nor the change that corrects it', async () => {
+  await breakReplica('n3');
+  const setting = cluster.start(['set', 'shared_buffers=56MB']);
+  await expect.poll(progressOf, WAIT).toMatchObject({ command: 'pgorbit set', stuck: true });
+  await cluster.must('switchover', '--to', 'n2');
+  await expect.poll(() => readdir(join(cluster.home, 'test')), WAIT).not.toContain('up.lock');
+  await cluster.must('remove', 'n3');
+  await expectEverywhere('shared_buffers', '56MB');
+  expect(await setting.ended).toMatchObject({ code: 0 });
+  expect(await userFile()).not.toContain('n3');
+});
+
+longTest('a change rests while the cluster is down, and the next `up` completes it', async () => {
+  const repair = await breakReplica('n1');
+  const edit = { kind: 'set', settings: { shared_buffers: '64MB' } } as const;
+  const { id } = await cluster.call('POST /v1/change', { edit });
+  await cluster.must('down');
+  await repair();
+  await cluster.must('up');
+  expect(await progressOf(id)).toMatchObject({ state: 'done' });
+  await expectEverywhere('shared_buffers', '64MB');
+});
+
+longTest('a whole manifest from the API removes a host, whose agent then ends', async () => {
+  const { document } = await cluster.call('GET /v1/cluster', {});
+  const manifest = document!.manifest.replace(/, h3: \{[^}]*\}/, '');
+  const { id } = await cluster.call('POST /v1/change', { manifest });
+  await expect.poll(() => progressOf(id), WAIT).toMatchObject({ state: 'done', warnings: [] });
+  const agent = () => runningAgent(agentDir(cluster.home, 'test', 'h3'));
+  await expect.poll(agent, WAIT).toBeNull();
+  await cluster.must('up');
+  expect(await agent()).toBeNull();
+});
