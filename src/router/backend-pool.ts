@@ -284,7 +284,7 @@ export class BackendPool {
 }
 
 async function reset(backend: Backend): Promise<void> {
-  backend.statements.clear();
+  backend.prepared.clear();
   await backend.run('discard all');
   backend.state = NO_STATE;
   backend.traces = null;

@@ -13,6 +13,8 @@ import {
 import { UpstreamError, type ClientConnection } from '../wire/client.ts';
 import { readFrom, writerOf } from '../wire/direct-io.ts';
 import { query } from '../wire/frontend.ts';
+import type { Conversation } from './conversation.ts';
+import type { Prepared } from './prepared.ts';
 import { NO_STATE, type SessionState } from './session-state.ts';
 import { StoredCode } from './stored-code.ts';
 
@@ -25,8 +27,10 @@ export interface BackendUser {
   reply(bytes: Buffer): boolean;
   /** Everything that was sent has been answered. */
   answered(): void;
-  /** The Parse or Close message for this statement has failed, or was skipped after an error. */
-  notPrepared(name: string): void;
+  /** If present, it matches the answers to the client's messages, and expect() is not used. */
+  readonly conversation?: Conversation;
+  /** Answers have arrived, but answered() is not due. */
+  progressed?(): void;
   lost(loss: Loss): void;
   /** The server waits for the data of a COPY. */
   copiesIn?(): void;
@@ -96,6 +100,8 @@ const READ: ReadonlySet<number> = new Set([
   CLOSED,
   COPY_IN,
   COMPLETE,
+  // BindComplete, ParameterDescription, RowDescription, NoData, EmptyQueryResponse, PortalSuspended
+  ...['2', 't', 'T', 'n', 'I', 's'].map(code),
 ]);
 
 export class Backend {
@@ -114,8 +120,10 @@ export class Backend {
   code = new StoredCode();
   /** The reported settings of the server process, such as `TimeZone`. */
   readonly parameters: Map<string, string>;
-  /** The named statements of the server process, by name: the Parse message of each. */
+  /** The statements that a coordinator has prepared in the server process: the Parse of each. */
   readonly statements = new Map<string, Buffer>();
+  /** The statements that a router's sessions have prepared in the server process. */
+  readonly prepared = new Map<string, Prepared>();
   user: BackendUser | null = null;
   /** The state that the last session has left in the server process; null if unknown. */
   state: SessionState | null = NO_STATE;
@@ -168,11 +176,6 @@ export class Backend {
     return this.#due.length === 0;
   }
 
-  /** Whether the client waits for an answer. */
-  get isBusy(): boolean {
-    return this.#due.some((due) => typeof due !== 'object' || !('hear' in due));
-  }
-
   onClosed(listener: () => void): void {
     this.#onClosed = listener;
   }
@@ -190,11 +193,6 @@ export class Backend {
     if (answer !== 'sync' || !this.copiesIn) this.#due.push(answer);
   }
 
-  /** Marks this prepared statement as unknown, so that it is closed before its name is reused. */
-  doubt(name: string): void {
-    this.statements.set(name, UNKNOWN);
-  }
-
   /**
    * Runs statements of the router's own, after everything that was sent before.
    * @returns the rows of all statements, as text
@@ -204,6 +202,7 @@ export class Backend {
     const rows: (string | null)[][] = [];
     // A simple query destroys the unnamed prepared statement.
     this.statements.delete('');
+    this.prepared.delete('');
     await this.exchange(query(sql), (type, message) => {
       if (type === 'D') rows.push(parseDataRow(message.subarray(HEAD)));
     });
@@ -289,7 +288,8 @@ export class Backend {
       if (own !== null && type === DATA) end = endOfData(bytes, end);
       const isForClient =
         own === null
-          ? !READ.has(type) || this.#read(type, bytes, at + HEAD, end)
+          ? !READ.has(type) ||
+            (this.#read(type, bytes, at + HEAD, end) && this.#tell(type, bytes, at + HEAD, end))
           : this.#readOwn(own, type, bytes.subarray(at, end));
       if (this.closed) return;
       if (!isForClient) {
@@ -304,6 +304,7 @@ export class Backend {
     if (at < bytes.length) this.#held = bytes.subarray(at);
     if (copies) this.user?.copiesIn?.();
     if (ready && this.isAnswered) this.user?.answered();
+    else this.user?.progressed?.();
   }
 
   #ownRequest(): OwnRequest | null {
@@ -347,6 +348,17 @@ export class Backend {
     return true;
   }
 
+  /** Shows a message to the session's conversation. Returns whether it is for the client. */
+  #tell(type: number, bytes: Buffer, from: number, end: number): boolean {
+    if (type === STATUS) return true;
+    const heard =
+      this.user?.conversation?.hear(String.fromCharCode(type), bytes, from, end) ?? true;
+    if (typeof heard === 'boolean') return heard;
+    // Only errors are replaced, and all messages before an error have been passed on.
+    this.#reply(heard);
+    return false;
+  }
+
   #readOwn(own: OwnRequest, type: number, message: Buffer): false {
     const payload = message.subarray(HEAD);
     own.hear(String.fromCharCode(type), message);
@@ -370,9 +382,7 @@ export class Backend {
   #skipToReady(): void {
     for (let due = this.#due.shift(); due !== undefined; due = this.#due.shift()) {
       if (due === 'query' || due === 'sync') return;
-      if (typeof due !== 'object' || !('name' in due)) continue;
-      this.doubt(due.name);
-      if (!due.hidden) this.user?.notPrepared(due.name);
+      if (typeof due === 'object' && 'name' in due) this.statements.set(due.name, UNKNOWN);
     }
   }
 

@@ -5,13 +5,13 @@ import type { Client } from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { sleep } from '../system/lifecycle.ts';
 import { cstring, int16, int32, message } from '../wire/buffer.ts';
-import { copyFail, query } from '../wire/frontend.ts';
+import { cancelRequest, copyFail, query } from '../wire/frontend.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { formatVerifier, makeVerifier } from '../wire/scram.ts';
 import { EVERYTHING } from '../system/testing/long-tests.ts';
 import { suiteVersions, TestPostgres } from '../wal/testing/postgres.ts';
 import { loadParser } from './statement.ts';
-import { TestRouter, value } from './testing/test-router.ts';
+import { failure, TestRouter, value } from './testing/test-router.ts';
 import { Users } from './users.ts';
 
 const PASSWORD = "ann's";
@@ -132,28 +132,46 @@ describe.each(suiteVersions(18).slice(0, 1))('a router in front of PostgreSQL %i
     const socket = await logIn();
     socket.pause();
     const before = process.memoryUsage().rss;
-    const text = "select repeat('x', 10000) from generate_series(1, 100000)\0";
-    const head = Buffer.from([0x51, 0, 0, 0, 0]);
-    head.writeInt32BE(4 + text.length, 1);
-    socket.write(Buffer.concat([head, Buffer.from(text)]));
-    await sleep(1_500);
+    // The sequence counts the rows, each of 10 kB, that the server has produced.
+    const admin = await server.connect();
+    await admin.query('create sequence produced; grant all on produced to ann');
+    socket.write(
+      query("select nextval('produced'), repeat('x', 10000) from generate_series(1, 100000)"),
+    );
+    const produced = async (): Promise<number> =>
+      Number(await value(admin, 'select last_value from produced'));
+    const waits = "select count(*)::int from pg_stat_activity where wait_event = 'ClientWrite'";
+    // The router runs in this process, so it has had the chance to read on between the two counts.
+    const standsStill = async (): Promise<boolean> => {
+      const rows = await produced();
+      for (let i = 0; i < 20; i += 1) if ((await value(admin, waits)) !== 1) return false;
+      return (await produced()) === rows;
+    };
+    await expect.poll(standsStill).toBe(true);
+    expect((await produced()) * 10_000).toBeLessThan(50 * MB);
     expect(process.memoryUsage().rss - before).toBeLessThan(100 * MB);
     socket.destroy();
+    await admin.end();
   });
 
   it('ignores cancel requests with guessed keys', async () => {
-    const running = value(honest, 'select 4 from pg_sleep(1)');
-    for (let i = 0; i < 200; i += 1) {
-      const request = Buffer.alloc(16);
-      request.writeInt32BE(16, 0);
-      request.writeInt32BE(80_877_102, 4);
-      request.writeInt32BE(i, 8);
-      request.writeInt32BE(i * 7919, 12);
-      connectSocket(router.port, '127.0.0.1')
-        .on('error', () => undefined)
-        .end(request);
-    }
-    expect(await running).toBe(4);
+    // The statement waits for a lock until the router has dealt with every request.
+    const admin = await server.connect();
+    await admin.query('select pg_advisory_lock(4)');
+    const running = failure(honest.query('select pg_advisory_xact_lock(4)'));
+    await expect
+      .poll(() => value(admin, 'select count(*)::int from pg_locks where not granted'))
+      .toBe(1);
+    const { processID, secretKey } = honest as unknown as { processID: number; secretKey: number };
+    const guess = async (_: unknown, i: number): Promise<void> => {
+      const key = [int32(i % 2 === 0 ? processID : i), int32(secretKey ^ (i + 1))];
+      const socket = connectSocket(router.port, '127.0.0.1').resume();
+      socket.write(cancelRequest(Buffer.concat(key)));
+      await once(socket, 'close');
+    };
+    await Promise.all(Array.from({ length: 200 }, guess));
+    await admin.end();
+    expect(await running).toBeUndefined();
   });
 });
 

@@ -78,13 +78,13 @@ export class Listener {
 
   /** For the command SHOW CLIENTS. */
   clients(): Table {
-    return [...this.#sessions].map(([{ backend, isWaiting }, { user, database, address }]) => ({
+    return [...this.#sessions].map(([session, { user, database, address }]) => ({
       user,
       database,
       address,
       endpoint: this.#options.endpoint,
-      member: backend?.member ?? null,
-      state: isWaiting ? 'waiting' : backend?.isBusy === true ? 'active' : 'idle',
+      member: session.backend?.member ?? null,
+      state: session.isWaiting ? 'waiting' : session.conversation.isBusy ? 'active' : 'idle',
     }));
   }
 

@@ -30,7 +30,7 @@ export function statementsIn(
       case 'P': {
         const first = endOfName(bytes, body, end);
         const traits = traitsAt(bytes, first + 1, bytes.indexOf(0, first + 1));
-        (parsed ??= new Map()).set(bytes.toString('utf8', body, first), traits);
+        (parsed ??= new Map()).set(nameAt(bytes, body, end), traits);
         mentioned.push(traits);
         break;
       }
@@ -62,7 +62,7 @@ export function statementsIn(
 }
 
 export const NOTHING = Buffer.alloc(0);
-/** How much of a Bind, Describe or Close message is awaited in order to read the names in it. */
+/** How much of a Bind, Describe, Execute or Close message is awaited in order to read the names in it. */
 const NAMES_BYTES = 1024;
 /** A longer Parse message is not stored, which ties the session to its server connection. */
 const KEPT_PARSE_BYTES = 16 * 1024 * 1024;
@@ -70,7 +70,7 @@ const KEPT_PARSE_BYTES = 16 * 1024 * 1024;
 export function neededOf(type: string): number {
   if (type === 'Q') return PARSED_BYTES;
   if (type === 'P') return KEPT_PARSE_BYTES;
-  return type === 'B' || type === 'D' || type === 'C' ? NAMES_BYTES : 0;
+  return type === 'B' || type === 'D' || type === 'E' || type === 'C' ? NAMES_BYTES : 0;
 }
 
 /** Like subarray(), but avoids the cost of a new object for an empty or complete range. */
@@ -86,6 +86,45 @@ export function endOfName(bytes: Buffer, from: number, end: number): number {
   return from;
 }
 
-/** The name that begins at `from`, in a message that ends at `end`. */
-export const nameAt = (bytes: Buffer, from: number, end: number): string =>
-  bytes.toString('utf8', from, endOfName(bytes, from, end));
+/** PostgreSQL compares only this many bytes of the name of a statement or a portal. */
+const NAME_BYTES = 63;
+
+/** The name that begins at `from`, in a message that ends at `end`, with a character for each byte. */
+export function nameAt(bytes: Buffer, from: number, end: number): string {
+  if (bytes[from] === 0) return '';
+  return bytes.toString('latin1', from, endOfName(bytes, from, Math.min(end, from + NAME_BYTES)));
+}
+
+/** A name from an SQL statement, in the form of nameAt(). */
+export const nameOf = (text: string): string => nameAt(Buffer.from(text), 0, NAME_BYTES);
+
+const [BIND, DESCRIBE] = ['B'.charCodeAt(0), 'D'.charCodeAt(0)];
+/** Unlike readUInt16BE(), this does not throw if the message is malformed. */
+const uint16At = (bytes: Buffer, at: number): number => (bytes[at]! << 8) | bytes[at + 1]!;
+
+/** Where the parameter types of the Parse message at `at` begin. */
+export const typesAt = (bytes: Buffer, at: number): number =>
+  bytes.indexOf(0, bytes.indexOf(0, at + HEAD) + 1) + 1;
+
+/**
+ * Whether the client's own messages after the Parse from `at` to `end` reveal all that it relies
+ * on. That is so if it describes the statement. It is also so for the usual way to run a statement
+ * once: it is unnamed, its portal is described, and each binary parameter has a declared type.
+ */
+export function describesItself(bytes: Buffer, at: number, end: number, name: string): boolean {
+  if (bytes.length - end <= HEAD + 1) return false;
+  const next = end + 1 + bytes.readInt32BE(end + 1);
+  if (bytes[end] === DESCRIBE)
+    return bytes[end + HEAD] === STATEMENT && nameAt(bytes, end + HEAD + 1, next) === name;
+  if (name !== '' || bytes[end] !== BIND || bytes[next] !== DESCRIBE) return false;
+  const formats = endOfName(bytes, endOfName(bytes, end + HEAD, next) + 1, next) + 1;
+  const count = uint16At(bytes, formats);
+  if (count === 0) return true;
+  const types = typesAt(bytes, at);
+  for (let i = uint16At(bytes, formats + 2 + 2 * count) - 1; i >= 0; i -= 1) {
+    const isBinary = uint16At(bytes, formats + 2 + (count === 1 ? 0 : 2 * i)) !== 0;
+    const type = uint16At(bytes, types + 2 + 4 * i) | uint16At(bytes, types + 4 + 4 * i);
+    if (isBinary && (i >= uint16At(bytes, types) || type === 0)) return false;
+  }
+  return true;
+}

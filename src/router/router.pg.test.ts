@@ -419,6 +419,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
       .toBe('1');
     await server.kill();
     expect(await running).toBe('08007');
+    await expect.poll(() => router.clients.every(({ member }) => member === null)).toBe(true);
     const waits = value(idle, "select current_setting('search_path')");
     const fails = failure(open.query('insert into gone values (1)'));
     await server.start();

@@ -29,7 +29,8 @@ export async function readState(
   const named = ['role', ...customSettings].map(
     (name) => `(${quoteLiteral(name)}, pg_catalog.current_setting(${quoteLiteral(name)}, true))`,
   );
-  const [[settings, tie] = []] = await backend.run(
+  const believed = [...backend.prepared];
+  const [[settings, tie, prepared] = []] = await backend.run(
     `select (select pg_catalog.json_object_agg(name, setting) from (
         select name, setting from pg_catalog.pg_settings where source operator(pg_catalog.=) 'session'
           and name operator(pg_catalog.<>) all ('{transaction_isolation,transaction_read_only,transaction_deferrable}')
@@ -47,8 +48,16 @@ export async function readState(
         when exists (select from pg_catalog.pg_cursors) then 'cursors WITH HOLD'
         when exists (select from pg_catalog.pg_prepared_statements where from_sql) then 'PREPARE'
         when session_user operator(pg_catalog.<>) ${quoteLiteral(backend.login)} then 'SET SESSION AUTHORIZATION'
-      end`,
+      end,
+      (select pg_catalog.json_agg(pg_catalog.encode(pg_catalog.convert_to(name, pg_catalog.pg_client_encoding()), 'hex'))
+        from pg_catalog.pg_prepared_statements where not from_sql)`,
   );
+  // Code that the router does not read, such as a DO block, may have run DEALLOCATE.
+  const present = new Set(JSON.parse(prepared ?? '[]') as string[]);
+  for (const [name, statement] of believed) {
+    const isGone = !present.has(Buffer.from(name, 'latin1').toString('hex'));
+    if (isGone && backend.prepared.get(name) === statement) backend.prepared.delete(name);
+  }
   const { role, ...others } = JSON.parse(settings ?? '{}') as Record<string, string>;
   const hasRole = role !== undefined && role !== 'none';
   if (!hasRole && tie === null && Object.keys(others).length === 0) return NO_STATE;
@@ -77,6 +86,8 @@ export function removeTraces(backend: Backend): void {
 export async function restoreState(backend: Backend, { settings }: SessionState): Promise<void> {
   const changed = Object.entries(settings);
   if (changed.length === 0) return;
+  // Under these settings, the text of a statement that is already there may mean something else.
+  for (const statement of backend.prepared.values()) statement.settings = null;
   await backend.run(
     changed
       .map(

@@ -5,16 +5,22 @@
 import type { Socket } from 'node:net';
 import { UpstreamError } from '../wire/client.ts';
 import { toReport, type ErrorCode } from '../system/errors.ts';
-import { errorResponse, parameterStatus, type ServerError } from '../wire/backend.ts';
+import {
+  errorResponse,
+  parameterStatus,
+  readyForQuery,
+  type ServerError,
+} from '../wire/backend.ts';
 import { message } from '../wire/buffer.ts';
 import { readFrom, writerOf } from '../wire/direct-io.ts';
 import type { DetachedSocket } from '../wire/forward.ts';
 import { ClientError } from '../wire/server.ts';
-import type { Backend, BackendUser, Loss, TransactionStatus } from './backend.ts';
+import type { Backend, BackendUser, Loss } from './backend.ts';
 import { ClusterStatements } from './cluster-statement.ts';
-import { outcomeOf } from './lost-backend.ts';
+import { Conversation, NO_STEPS } from './conversation.ts';
 import { restoreState } from './session-state.ts';
-import { preparedBy, PreparedStatements, together } from './prepared-statements.ts';
+import type { Prepared } from './prepared.ts';
+import { learning, PreparedStatements, type Verdict } from './prepared-statements.ts';
 import { traitsAt, FUNCTION_CALL, type Traits } from './statement.ts';
 import type { ReadOnlyStatements } from './read-only.ts';
 import { endOfName, nameAt, neededOf, NOTHING, part, statementsIn } from './requests.ts';
@@ -67,45 +73,38 @@ const CANCELED = new ClientError('57014', 'canceling statement due to user reque
 /** The SQLSTATEs by which a server refuses a login: the password, the role or the database is gone. */
 const LOGIN_REFUSED = new Set(['28000', '28P01', '3D000']);
 
-const readyForQuery = (status: TransactionStatus): Buffer => message('Z', Buffer.from(status));
+/** The steps of a portal whose statement the router does not know, such as a cursor. */
+const WORK = FUNCTION_CALL.steps;
 
-/**
- * What to do with a client's message: forward it, wait for a server connection or a cluster
- * statement, queue it until earlier requests are answered, or drop it. A Buffer means: send these
- * bytes to the server, and then forward the message.
- */
-type Decision = 'forward' | 'wait' | 'queue' | 'drop' | Buffer;
+/** What to do with a client's message. `wait` is for a server connection or a cluster statement. */
+type Decision = Verdict | 'wait';
 
 export class Session implements BackendUser {
   readonly #client: Socket;
   readonly #write: (bytes: Buffer) => boolean;
   readonly #backends: Backends;
   #backend: Backend | null = null;
-  /** The transaction status last reported to the client. */
-  #status: TransactionStatus = 'I';
+  readonly conversation = new Conversation();
   /** Input that is not processed yet, because it is incomplete or has to wait. */
   #held: Buffer | null;
   /** How many bytes of the current message are still to come, and whether they are dropped. */
   #left = 0;
   #drops = false;
-  /** Whether messages of the extended protocol were sent after the last Sync. */
-  #unsynced = false;
-  /** Whether the client's messages are ignored until Sync, as after an error. */
-  #skips = false;
   #connecting = false;
   #queued = false;
+  /** Whether the queued message is a simple query for which statements are being restored. */
+  #restores = false;
   /** Ends the wait for a server connection. */
   #giveUp: ((reason: Error) => void) | null = null;
   /** Cancel requests on their way to the server. They must not reach another session's statement. */
   #cancels = 0;
-  /** If set, the next request is answered with this error instead of being forwarded. */
-  #refusal: ServerError | null = null;
   /** If set, the session is terminated with this error as soon as it is at rest. */
   #farewell: Omit<ServerError, 'severity'> | null = null;
   #ended = false;
-  readonly #prepared = new PreparedStatements();
-  /** The combined traits of the unanswered requests, needed if the connection is lost. */
-  #pending = { commits: false, begins: true, rollsBack: false };
+  readonly #prepared = new PreparedStatements(this.conversation);
+  /** The statements of the named portals, and that of the unnamed portal. */
+  readonly #portals = new Map<string, Prepared | undefined>();
+  #portal: Prepared | undefined;
   readonly #tracker = new StateTracker();
   /** Whether the session has written since it last asked for the end of the WAL. */
   #unseen = false;
@@ -156,15 +155,15 @@ export class Session implements BackendUser {
   /** Ends the session as soon as it is outside a transaction and waits for nothing. */
   endWhenAtRest(error: Omit<ServerError, 'severity'>): void {
     this.#farewell = error;
-    const hasBegun = this.#connecting || this.#unsynced || this.#held !== null;
-    if (this.#backend === null ? this.#status === 'I' && !hasBegun : this.#rests()) this.end(error);
+    const hasBegun = this.#connecting || !this.conversation.rests || this.#held !== null;
+    if (this.#backend === null ? !hasBegun : this.#rests()) this.end(error);
   }
 
   /** Cancels the statement that runs, or waits for a server. */
   async cancel(): Promise<void> {
     this.#giveUp?.(CANCELED);
     const backend = this.#backend;
-    if (backend === null || (!backend.isBusy && !this.#unsynced)) return;
+    if (backend === null || (!this.conversation.isBusy && !this.conversation.isUnsynced)) return;
     this.#cancels += 1;
     try {
       await backend.connection.cancel();
@@ -193,21 +192,21 @@ export class Session implements BackendUser {
     if (this.#client.isPaused()) this.#client.resume();
   }
 
-  notPrepared(name: string): void {
-    this.#prepared.forget(name);
+  progressed(): void {
+    if (this.#queued) this.#goOn();
   }
 
   answered(): void {
     const backend = this.#backend;
     if (backend === null) return;
-    this.#status = backend.status;
     if (this.#reported !== backend.reported) this.#tracker.doubt();
     this.#reported = backend.reported;
     if (this.#queued) return this.#goOn();
     if (!this.#rests()) return;
     this.#tracker.transactionEnded();
     if (this.#farewell !== null) return this.end(this.#farewell);
-    this.#pending = { commits: false, begins: true, rollsBack: false };
+    this.#portal = undefined;
+    if (this.#portals.size > 0) this.#portals.clear();
     if (this.#tracker.reading !== null || this.#cancels > 0) return;
     if (this.#tracker.stale === 'yes') void this.#tracker.read(backend).then(() => this.answered());
     else this.#backends.rests(backend);
@@ -215,14 +214,7 @@ export class Session implements BackendUser {
 
   /** Whether the session has a server connection and is idle outside a transaction. */
   #rests(): boolean {
-    const backend = this.#backend;
-    return (
-      backend !== null &&
-      !backend.isBusy &&
-      backend.status === 'I' &&
-      !this.#unsynced &&
-      this.#left === 0
-    );
+    return this.#backend !== null && this.conversation.rests && this.#left === 0;
   }
 
   #restsOn(backend: Backend): boolean {
@@ -249,14 +241,13 @@ export class Session implements BackendUser {
   }
 
   /** Reports the outcome of the client's requests after the server connection was lost. */
-  #report({ error, unanswered, partly }: Loss): void {
+  #report({ error, partly }: Loss): void {
     const backend = this.#backend;
     this.#backend = null;
     if (backend !== null) this.#backends.release(backend, false);
     if (this.#ended) return;
     this.drained();
     const tie = this.#tracker.unrestorable;
-    const waits = unanswered > 0 || this.#unsynced;
     if (partly) {
       // The client has received part of a message, and would take an error for the rest of it.
       this.#client.destroy();
@@ -270,21 +261,11 @@ export class Session implements BackendUser {
           ? {}
           : { detail: `The session can't continue with another server, because it has ${tie}.` }),
       });
-    if (!waits && this.#status === 'I') return;
-    const outcome = outcomeOf({ status: this.#status, ...this.#pending, cause: error });
-    this.#pending = { commits: false, begins: true, rollsBack: false };
-    if (!waits) {
-      this.#refusal = outcome.error;
-      return;
-    }
-    this.#status = outcome.status;
-    const response = errorResponse(outcome.error);
-    for (let left = unanswered; left > 0; left -= 1)
-      this.#write(Buffer.concat([response, readyForQuery(this.#status)]));
-    if (!this.#unsynced) return;
-    this.#write(response);
-    this.#unsynced = false;
-    this.#skips = true;
+    this.#answer(this.conversation.lose(error));
+  }
+
+  #answer(bytes: Buffer): void {
+    if (bytes.length > 0) this.#write(bytes);
   }
 
   /** Acquires a connection or executes a cluster statement, and then resumes the held messages. */
@@ -299,13 +280,12 @@ export class Session implements BackendUser {
       while (order === null && this.#backend === null && !this.#ended)
         await this.#moveTo(await this.#waitForBackend());
     } catch (error) {
-      this.#refusal = serverErrorOf(error);
-      const { severity: _, ...refusal } = this.#refusal;
+      const { severity: _, ...refusal } = (this.conversation.refusal = serverErrorOf(error));
       if (order === null && LOGIN_REFUSED.has(refusal.code)) this.end(refusal);
     }
     this.#connecting = false;
     if (this.#ended) return;
-    this.#placed = order === null && this.#refusal === null;
+    this.#placed = order === null && this.conversation.refusal === null;
     this.#goOn();
   }
 
@@ -362,8 +342,12 @@ export class Session implements BackendUser {
       if (backend.state !== this.#tracker.state) await restoreState(backend, this.#tracker.state);
       backend.state = this.#tracker.state;
       // The client must still end its lost transaction, so put the server in an aborted one.
-      if (this.#status === 'E')
-        await backend.run('begin; rollback to pgorbit').catch(() => undefined);
+      if (this.conversation.status !== 'I') {
+        await backend.run('begin; rollback to pgorbit').catch((error: unknown) => {
+          if (backend.status !== 'E') throw error;
+        });
+        this.conversation.standIn();
+      }
     } catch (error) {
       const hasStopped = backend.closed;
       this.#backends.release(backend, false);
@@ -378,6 +362,7 @@ export class Session implements BackendUser {
 
   #take(backend: Backend): void {
     this.#backend = backend;
+    this.#prepared.moved();
     this.#reported = backend.reported;
     if (backend.isReplica) this.#reader = backend.member;
     backend.user = this;
@@ -433,17 +418,18 @@ export class Session implements BackendUser {
       if (type === 'X') this.#send(part(bytes, from, at));
       const decision = this.#decide(type, bytes, at, end);
       if (this.#ended) return;
-      if (decision === 'wait' || decision === 'queue') {
+      const added = this.#prepared.takeAdded();
+      if (decision !== 'forward' || added !== null) {
         this.#send(part(bytes, from, at));
+        if (added !== null) this.#send(added);
+        from = decision === 'drop' ? Math.min(end, bytes.length) : at;
+      }
+      if (decision === 'wait' || decision === 'queue') {
         this.#held = part(bytes, at, bytes.length);
+        if (this.#held.length > HELD_BYTES) this.#client.pause();
         if (decision === 'queue') this.#queued = true;
         else void this.#prepareForNext();
         return;
-      }
-      if (decision !== 'forward') {
-        this.#send(part(bytes, from, at));
-        from = decision === 'drop' ? Math.min(end, bytes.length) : at;
-        if (typeof decision !== 'string') this.#send(decision);
       }
       this.#left = Math.max(0, end - bytes.length);
       this.#drops = decision === 'drop';
@@ -468,10 +454,12 @@ export class Session implements BackendUser {
       case 'c':
       case 'f':
         // After an error, PostgreSQL ignores the data of a COPY that the client still sends.
-        if (this.#backend !== null && type !== 'd') this.#backend.copiesIn = false;
+        if (this.#backend !== null && type !== 'd') this.conversation.add('copy-end');
         return this.#backend === null ? 'drop' : 'forward';
       case 'H':
-        return this.#backend === null || this.#skips ? 'drop' : 'forward';
+        if (this.#backend === null || this.conversation.skips) return 'drop';
+        if (end > at + HEAD) this.conversation.add('bad-flush');
+        return 'forward';
       case 'S':
         return this.#sync();
       case 'Q':
@@ -481,7 +469,7 @@ export class Session implements BackendUser {
       case 'D':
       case 'E':
       case 'C':
-        return this.#skips ? 'drop' : this.#request(type, bytes, at, end);
+        return this.#request(type, bytes, at, end);
       default:
         this.end({
           code: '08P01',
@@ -492,46 +480,59 @@ export class Session implements BackendUser {
   }
 
   #sync(): Decision {
-    this.#unsynced = false;
-    if (this.#skips || this.#backend === null) {
-      this.#skips = false;
-      this.#write(readyForQuery(this.#status));
-      return 'drop';
-    }
-    this.#backend.expect('sync');
-    return 'forward';
+    this.conversation.add('sync');
+    if (this.#backend !== null) return 'forward';
+    this.#answer(this.conversation.answerAlone());
+    return 'drop';
   }
 
   #request(type: string, bytes: Buffer, at: number, end: number): Decision {
-    const isQuery = type === 'Q' || type === 'F';
-    if (this.#refusal !== null) return this.#refuse(isQuery, this.#statementsAt(bytes, at)?.[0]);
+    const { conversation } = this;
+    const backend = this.#backend;
+    if (conversation.copiesIn) {
+      // PostgreSQL does the same. If the message were queued, both sides would wait for ever.
+      this.end({ code: '08P01', message: 'unexpected message during COPY from stdin' });
+      return 'drop';
+    }
+    const restores = this.#restores;
+    this.#restores = false;
+    if (restores && conversation.skips && conversation.hasFailedHidden) {
+      // The client has got the error as the answer to its query, and now expects ReadyForQuery.
+      if (this.#sync() === 'forward') this.#send(message('S'));
+      return 'drop';
+    }
+    if (backend !== null && conversation.skips) return 'drop';
+    if (backend === null && conversation.status === 'T')
+      conversation.waiveRefusal(this.#traitsAt(type, bytes, at, end)?.steps ?? NO_STEPS);
+    if (conversation.refusal !== null || (backend === null && conversation.staysAlone))
+      return this.#answerAlone(type, bytes, at, end);
     const answered = this.#forCluster(type, bytes, at, end);
     if (answered !== null) return answered;
-    const backend = this.#backend;
     if (!this.#placed && (backend === null || this.#rests())) {
       this.#need = this.#needOf(bytes, at);
       if (!this.#fits(backend))
-        return type === 'P' && this.#defersBegin(bytes, at, end) ? 'drop' : 'wait';
+        return type === 'P' && this.#defersBegin(bytes, at, end)
+          ? this.#answerAlone(type, bytes, at, end)
+          : 'wait';
     }
     if (backend === null) return 'wait';
     // The next request may need another server, but only the pending answers show if it can move.
     const mayMove = backend.retired || (backend.isReplica && this.#backends.endpoint === 'split');
-    if (mayMove && !this.#unsynced && backend.isBusy) return 'queue';
+    if (mayMove && !conversation.isUnsynced && conversation.isBusy) return 'queue';
     this.#placed = false;
-    if (!isQuery) {
-      this.#unsynced = true;
-      return this.#extended(type, bytes, at, end, backend) ?? 'forward';
-    }
-    let traits = FUNCTION_CALL;
-    if (type === 'Q') {
-      traits = traitsAt(bytes, at + HEAD, end - 1);
-      // A simple query destroys the unnamed prepared statement.
-      this.#prepared.forget('');
-      backend.statements.delete('');
-    }
-    const before = this.#note(traits, backend);
-    backend.expect('query');
-    return before ?? 'forward';
+    return this.#track(type, bytes, at, end, backend);
+  }
+
+  #answerAlone(type: string, bytes: Buffer, at: number, end: number): Decision {
+    this.#track(type, bytes, at, end, null);
+    this.#answer(this.conversation.answerAlone());
+    return 'drop';
+  }
+
+  /** The traits of the statement that a Query or Bind message refers to. */
+  #traitsAt(type: string, bytes: Buffer, at: number, end: number): Traits | undefined {
+    if (type === 'Q') return traitsAt(bytes, at + HEAD, end - 1);
+    return type === 'B' ? this.#prepared.traitsOf(boundAt(bytes, at, end)) : undefined;
   }
 
   /**
@@ -539,11 +540,10 @@ export class Session implements BackendUser {
    * blocks its other sessions until this answer, and their transactions may hold all connections.
    */
   #defersBegin(bytes: Buffer, at: number, end: number): boolean {
-    if (bytes[end] !== SYNC || this.#status !== 'I') return false;
-    const [name, prepared] = preparedBy(bytes, at, end);
-    if (!prepared.traits.begins || !this.#prepared.defer(name, prepared)) return false;
-    this.#write(message('1'));
-    return true;
+    if (bytes[end] !== SYNC || this.conversation.status !== 'I') return false;
+    const steps = this.#statementsAt(bytes, at)?.[0]?.steps;
+    if (steps?.length !== 1 || steps[0] !== 'begin') return false;
+    return this.#prepared.traitsOf(nameAt(bytes, at + HEAD, end)) === undefined;
   }
 
   #statementsAt(bytes: Buffer, at: number): Traits[] | null {
@@ -556,10 +556,11 @@ export class Session implements BackendUser {
    */
   #forCluster(type: string, bytes: Buffer, at: number, end: number): Decision | null {
     if (!this.#clusterStatements.mayTake(type, bytes, at)) return null;
-    if (this.#status !== 'I' || this.#unsynced) return null;
-    if (this.#backend?.isBusy === true) return null;
+    if (!this.conversation.rests) return null;
     const answer = this.#clusterStatements.take(type, part(bytes, at, end));
     if (answer === null) return null;
+    // If the statement fails, its Execute message must not be taken for that of an earlier one.
+    this.#portal = undefined;
     if (typeof answer !== 'string') {
       this.#write(answer);
       return 'drop';
@@ -570,7 +571,7 @@ export class Session implements BackendUser {
     }
     this.#write(this.#carriedOut);
     this.#carriedOut = null;
-    if (type === 'Q') this.#write(readyForQuery(this.#status));
+    if (type === 'Q') this.#write(readyForQuery());
     return 'drop';
   }
 
@@ -587,66 +588,84 @@ export class Session implements BackendUser {
     const { endpoint, readOnly } = this.#backends;
     if (endpoint !== 'split') return endpoint;
     const isFree =
-      this.#status === 'I' && this.#tracker.stale !== 'yes' && this.#tracker.state.tie === null;
+      this.conversation.status === 'I' &&
+      this.#tracker.stale !== 'yes' &&
+      this.#tracker.state.tie === null;
     const statements = isFree ? this.#statementsAt(bytes, at) : null;
     if (statements === null) return 'write';
     for (const traits of statements) if (readOnly.isDue(traits)) void this.#backends.check(traits);
     if (statements.length === 0) return this.#backend?.isReplica === true ? 'read' : 'write';
     if (statements[0]!.beginsReadOnly)
-      return statements.slice(0, -1).some((one) => one.commits || one.rollsBack) ? 'write' : 'read';
+      return statements.slice(0, -1).every(staysInBlock) ? 'read' : 'write';
     return statements.every((traits) => readOnly.mayRunOnReplica(traits)) ? 'read' : 'write';
   }
 
-  /** Tracks a message of the extended query protocol. Returns any messages to send before it. */
-  #extended(type: string, bytes: Buffer, at: number, end: number, backend: Backend): Buffer | null {
-    if (type === 'E') return null;
+  /**
+   * Adds a message to the conversation, unless it has to wait.
+   * @param backend null if no server gets the message
+   */
+  #track(type: string, bytes: Buffer, at: number, end: number, backend: Backend | null): Verdict {
+    const { conversation } = this;
+    const prepared = this.#prepared;
     const body = at + HEAD;
-    if (type === 'P') {
-      if (end > bytes.length) this.#tracker.tieBy('a very long prepared statement');
-      return this.#prepared.parse(...preparedBy(bytes, at, end), backend);
+    if (type === 'Q' || type === 'F') {
+      const traits = type === 'Q' ? traitsAt(bytes, body, end - 1) : FUNCTION_CALL;
+      this.#restores = !prepared.showToSql(traits, backend);
+      if (this.#restores) return 'queue';
+      this.#note(traits, backend);
+      conversation.add('query', traits.steps, prepared.run(traits, type === 'Q', backend));
+    } else if (type === 'P') {
+      if (end > bytes.length && backend !== null)
+        this.#tracker.tieBy('a very long prepared statement');
+      return prepared.parse(bytes, at, end, backend);
+    } else if (type === 'B') {
+      const statement = prepared.use(boundAt(bytes, at, end), backend);
+      if (statement === 'queue') return statement;
+      if (statement !== undefined) this.#note(statement.traits, backend);
+      if (bytes[body] === 0) this.#portal = statement;
+      else this.#portals.set(nameAt(bytes, body, end), statement);
+      conversation.add('bind', statement?.traits.steps);
+    } else if (type === 'E') {
+      const traits = this.#portalAt(bytes, body, end)?.traits;
+      const watch = traits === undefined ? null : prepared.run(traits, false, backend);
+      conversation.add('execute', traits?.steps ?? WORK, watch);
+    } else if (type === 'C') {
+      const name = nameAt(bytes, body + 1, end);
+      if (bytes[body] === STATEMENT) prepared.close(name, backend);
+      else {
+        this.#portals.delete(name);
+        conversation.add('close');
+      }
+    } else if (bytes[body] === STATEMENT) {
+      const statement = prepared.use(nameAt(bytes, body + 1, end), backend);
+      if (statement === 'queue') return statement;
+      conversation.add('describe-statement', statement?.traits.steps, learning(statement));
+    } else {
+      const statement = this.#portalAt(bytes, body + 1, end);
+      conversation.add('describe-portal', statement?.traits.steps, learning(statement));
     }
-    if (type === 'B') {
-      const name = nameAt(bytes, endOfName(bytes, body, end) + 1, end);
-      const traits = this.#prepared.traitsOf(name);
-      const prepares = this.#prepared.use(name, backend);
-      const hides = traits === undefined ? null : this.#note(traits, backend);
-      return hides === null ? prepares : together([prepares, hides]);
-    }
-    if (bytes[body] !== STATEMENT) {
-      if (type === 'C') backend.expect('close');
-      return null;
-    }
-    const name = nameAt(bytes, body + 1, end);
-    return type === 'D' ? this.#prepared.use(name, backend) : this.#prepared.close(name, backend);
+    return 'forward';
   }
 
-  /** Records the possible effects of the next statement. Returns any messages to send first. */
-  #note(traits: Traits, backend: Backend): Buffer | null {
+  #portalAt(bytes: Buffer, from: number, end: number): Prepared | undefined {
+    return bytes[from] === 0 ? this.#portal : this.#portals.get(nameAt(bytes, from, end));
+  }
+
+  /** Records the possible effects of the next statement. */
+  #note(traits: Traits, backend: Backend | null): void {
+    if (backend === null) return;
     this.#tracker.note(traits, backend, this.#backends);
     if (!backend.isReplica && this.#backends.endpoint === 'split')
       this.#unseen ||= !this.#backends.readOnly.mayRunOnReplica(traits);
-    // A statement that follows ROLLBACK in a pipeline commits implicitly.
-    this.#pending.commits ||= traits.commits || this.#pending.rollsBack;
-    this.#pending.rollsBack ||= traits.rollsBack;
-    this.#pending.begins &&= traits.begins;
-    return traits.seesPrepared ? this.#prepared.showToSql(traits, backend) : null;
-  }
-
-  /** Answers a request with an error instead of forwarding it. */
-  #refuse(isQuery: boolean, traits: Traits | undefined): Decision {
-    const error = this.#refusal!;
-    this.#refusal = null;
-    const { code } = error;
-    if (code === '40001' && this.#status === 'T')
-      this.#status = traits?.commits === true ? 'I' : 'E';
-    // A client that sends ROLLBACK needs no error saying that its transaction was rolled back.
-    if (code === '40001' && traits?.rollsBack === true) return 'wait';
-    this.#write(errorResponse(error));
-    if (isQuery) this.#write(readyForQuery(this.#status));
-    else this.#skips = true;
-    return 'drop';
   }
 }
+
+/** The name of the statement in the Bind message from `at` to `end`. */
+const boundAt = (bytes: Buffer, at: number, end: number): string =>
+  nameAt(bytes, endOfName(bytes, at + HEAD, end) + 1, end);
+
+const staysInBlock = ({ steps }: Traits): boolean =>
+  steps.every((step) => step === 'work' || step === 'begin' || step === 'rollback-to');
 
 /** The SQLSTATEs of pgorbit's own errors. Others are reported as 57P03 (cannot_connect_now). */
 const STATES: Partial<Record<ErrorCode, string>> = {

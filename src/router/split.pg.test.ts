@@ -119,6 +119,23 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     expect(await value(client, "select current_setting('work_mem')")).toBe('777kB');
   });
 
+  it.each(['read', 'split'] as const)(
+    'keeps a transaction failed that has lost its replica (%s)',
+    async (endpoint) => {
+      const client = await connect({ endpoint });
+      await settled(client, `select ${where}`);
+      await client.query('begin read only');
+      expect(await value(client, `select ${where}`)).toBe(onReplica());
+      await replica.value(
+        `select count(pg_terminate_backend(pid, 10000)) from pg_stat_activity where usename = 'ann'`,
+      );
+      expect(await failure(client.query('select 1'))).toBe('40001');
+      expect(await failure(client.query('insert into t values (1)'))).toBe('25P02');
+      expect((await client.query('commit')).command).toBe('ROLLBACK');
+      await settled(client, `select ${where}`);
+    },
+  );
+
   it('sends a write to the primary even if it follows a read in a pipeline', async () => {
     const { host, port } = await connect();
     const client = await ClientConnection.connect({

@@ -46,15 +46,21 @@ describe('the traits of a statement', () => {
   });
 
   it.each([
-    ['commit', true],
-    ['/* x */ end', true],
-    ['select case when true then 1 end', false],
-    ["prepare transaction 'a'", true],
-    ['rollback', false],
-    ['rollback; insert into t values (1)', true],
-    ['call p()', true],
-  ])('%s: may commit: %s', (text, commits) => {
-    expect(traitsOf(text).commits).toBe(commits);
+    ['commit', ['commit']],
+    ['/* x */ end', ['commit']],
+    ['select case when true then 1 end', ['work']],
+    ["prepare transaction 'a'", ['commit']],
+    ["commit prepared 'a'", ['other']],
+    ['rollback', ['rollback']],
+    ['rollback; insert into t values (1)', ['rollback', 'work']],
+    ['call p()', ['other']],
+    ['start transaction; savepoint a; rollback to a', ['begin', 'work', 'rollback-to']],
+    [
+      'commit and chain; abort and chain; commit and no chain',
+      ['commit-chain', 'rollback-chain', 'commit'],
+    ],
+  ])('%s: has the steps %j', (text, steps) => {
+    expect(traitsOf(text).steps).toEqual(steps);
   });
 
   it('include the names of custom settings, which pg_settings does not show', () => {

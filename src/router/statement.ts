@@ -3,18 +3,21 @@
  * router must know before it forwards the statement.
  */
 import { loadModule, parseSync } from 'libpg-query';
+import type { Step } from './transaction.ts';
 
 export interface Traits {
-  /** The statement may commit, so its outcome is unknown if the answer is lost. */
-  commits: boolean;
-  /** It does nothing but begin a transaction. */
-  begins: boolean;
-  /** It rolls the transaction back. */
-  rollsBack: boolean;
+  /** What each of the text's statements does to the transaction. */
+  steps: readonly Step[];
+  /** The prepared statements that it names, in order. A null name stands for all of them. */
+  prepared: readonly { verb: 'prepare' | 'execute' | 'deallocate'; name: string | null }[];
+  /** It returns the rows of a cursor or of a prepared statement, so its columns may vary. */
+  borrowsRows: boolean;
   /** The prepared statement that it deallocates. */
   deallocates: string | 'all' | null;
   /** It names or lists prepared statements. */
   seesPrepared: boolean;
+  /** It may change a setting, if only for the transaction. */
+  sets: boolean;
   /** It changes a setting whose name is computed. */
   setsUnknown: boolean;
   /** It leaves something in the session, such as a setting or a temporary table. */
@@ -39,11 +42,12 @@ export interface Traits {
 
 /** The traits of a statement that is not parsed: it may do anything. */
 const ANYTHING: Traits = {
-  commits: true,
-  begins: false,
-  rollsBack: false,
+  steps: ['other'],
+  prepared: [],
+  borrowsRows: false,
   deallocates: null,
   seesPrepared: true,
+  sets: true,
   setsUnknown: false,
   leavesState: true,
   defines: true,
@@ -59,7 +63,7 @@ const ANYTHING: Traits = {
 /** The traits of a FunctionCall message, by which drivers read and write large objects. */
 export const FUNCTION_CALL: Traits = {
   ...ANYTHING,
-  commits: false,
+  steps: ['work'],
   seesPrepared: false,
   leavesState: false,
   defines: false,
@@ -176,12 +180,16 @@ function traitsIn(statements: [string, Node][]): Traits {
   let leavesState = false;
   let setsUnknown = false;
   let seesPrepared = false;
+  const prepared: Traits['prepared'][number][] = [];
   const visit = (kind: string, node: unknown): void => {
     if (node === null || typeof node !== 'object') return;
     if (Array.isArray(node)) return node.forEach((one) => visit('', one));
     const fields = node as Node;
     leavesState ||= LEAVES_STATE[kind]?.(fields) ?? false;
-    seesPrepared ||= NAMES_PREPARED.has(kind);
+    const verb = VERBS[kind];
+    seesPrepared ||= verb !== undefined || kind === 'DoStmt';
+    if (verb !== undefined && (kind !== 'DiscardStmt' || fields['target'] === 'DISCARD_ALL'))
+      prepared.push({ verb, name: (fields['name'] as string | undefined) ?? null });
     // The name of a temporary function or type is qualified with pg_temp.
     leavesState ||= kind === 'String' && fields['sval'] === 'pg_temp';
     if (kind === 'DefElem' && fields['defname'] === 'as')
@@ -208,27 +216,20 @@ function traitsIn(statements: [string, Node][]): Traits {
     for (const [key, value] of Object.entries(fields)) visit(key, value);
   };
   for (const [kind, node] of statements) visit(kind, node);
-  const isTransaction = (...kinds: string[]): boolean =>
-    statements.length === 1 && kinds.includes(String(statements[0]![1]['kind']));
+  const steps = statements.map(([kind, node]) => stepOf(kind, node));
+  const freed = prepared.find(({ verb }) => verb === 'deallocate');
   return {
-    commits: statements.some(
-      ([kind, node], i) =>
-        // A statement that follows ROLLBACK commits implicitly.
-        (node['kind'] === 'TRANS_STMT_ROLLBACK' && i < statements.length - 1) ||
-        kind === 'CallStmt' ||
-        kind === 'DoStmt' ||
-        (kind === 'TransactionStmt' && COMMITS.has(String(node['kind']))),
-    ),
-    begins: isTransaction('TRANS_STMT_BEGIN', 'TRANS_STMT_START'),
-    rollsBack: isTransaction('TRANS_STMT_ROLLBACK'),
-    deallocates: deallocatedBy(statements),
+    steps,
+    prepared,
+    borrowsRows: statements.some(([kind]) => kind === 'FetchStmt' || kind === 'ExecuteStmt'),
+    deallocates: freed === undefined ? null : (freed.name ?? 'all'),
     seesPrepared: seesPrepared || relations.has('pg_prepared_statements'),
+    sets: functions.has('set_config') || statements.some(([kind]) => SETS.has(kind)),
     setsUnknown,
     leavesState: leavesState || [...functions].some((name) => LEAVE_STATE.test(name)),
     defines: statements.some(([kind]) => !ORDINARY.test(kind)),
     reads: !writes && statements.length > 0 && statements.every(([kind]) => kind === 'SelectStmt'),
-    beginsReadOnly:
-      isTransaction('TRANS_STMT_BEGIN', 'TRANS_STMT_START') && isReadOnly(statements[0]![1]),
+    beginsReadOnly: steps.length === 1 && steps[0] === 'begin' && isReadOnly(statements[0]![1]),
     needsSequence: functions.has('currval') || functions.has('lastval'),
     functions: [...functions],
     relations: [...relations],
@@ -239,10 +240,15 @@ function traitsIn(statements: [string, Node][]): Traits {
 
 const ORDINARY =
   /^(?:Select|Insert|Update|Delete|Merge|Copy|Call|Explain|Transaction|Lock|Variable\w+|ConstraintsSet|DeclareCursor|Fetch|ClosePortal|Prepare|Execute|Deallocate|Discard|Listen|Unlisten|Notify)Stmt$/;
-const COMMITS = new Set(['TRANS_STMT_COMMIT', 'TRANS_STMT_PREPARE']);
 /** Built-in functions that change the session's state. */
 const LEAVE_STATE = /^(?:pg_(?:try_)?advisory_(?:lock|unlock)(?:_shared|_all)?|setseed)$/;
-const NAMES_PREPARED = new Set(['PrepareStmt', 'ExecuteStmt', 'DeallocateStmt', 'DiscardStmt']);
+const SETS = new Set(['VariableSetStmt', 'DiscardStmt', 'DoStmt', 'CallStmt']);
+const VERBS: Record<string, Traits['prepared'][number]['verb'] | undefined> = {
+  PrepareStmt: 'prepare',
+  ExecuteStmt: 'execute',
+  DeallocateStmt: 'deallocate',
+  DiscardStmt: 'deallocate',
+};
 const WRITES = new Set([
   'InsertStmt',
   'UpdateStmt',
@@ -287,12 +293,24 @@ function isReadOnly({ options }: Node): boolean {
   return modes.has('transaction_read_only=1') && !modes.has('transaction_isolation=serializable');
 }
 
-function deallocatedBy(statements: readonly [string, Node][]): string | 'all' | null {
-  for (const [kind, { name, isall: all, target }] of statements) {
-    if (kind === 'DiscardStmt' && target === 'DISCARD_ALL') return 'all';
-    if (kind === 'DeallocateStmt') return all === true ? 'all' : String(name);
-  }
-  return null;
+const TRANSACTION_STEPS: Record<string, Step | undefined> = {
+  TRANS_STMT_BEGIN: 'begin',
+  TRANS_STMT_START: 'begin',
+  TRANS_STMT_COMMIT: 'commit',
+  TRANS_STMT_PREPARE: 'commit',
+  TRANS_STMT_ROLLBACK: 'rollback',
+  TRANS_STMT_ROLLBACK_TO: 'rollback-to',
+  TRANS_STMT_SAVEPOINT: 'work',
+  TRANS_STMT_RELEASE: 'work',
+};
+
+function stepOf(kind: string, node: Node): Step {
+  if (kind !== 'TransactionStmt')
+    return ORDINARY.test(kind) && kind !== 'CallStmt' && kind !== 'DiscardStmt' ? 'work' : 'other';
+  const step = TRANSACTION_STEPS[String(node['kind'])] ?? 'other';
+  return node['chain'] === true && (step === 'commit' || step === 'rollback')
+    ? `${step}-chain`
+    : step;
 }
 
 const lastName = (names: unknown): string => {

@@ -121,7 +121,6 @@ export class Database {
         if (!this.#closed) void this.#reopen();
       },
       answered: () => undefined,
-      notPrepared: () => undefined,
       drained: () => undefined,
       yieldBackend: async () => false,
     };

@@ -109,7 +109,6 @@ export class Line implements BackendUser {
     passing?.reject(new Lost(this.node, loss));
   }
 
-  notPrepared(): void {}
   drained(): void {}
 
   /** A session keeps its connections until it ends. */

@@ -3,7 +3,7 @@
  * statements, and reports errors.
  */
 import type { Backend } from '../router/backend.ts';
-import { outcomeOf } from '../router/lost-backend.ts';
+import { lossError } from '../router/lost-backend.ts';
 import { serverErrorOf } from '../router/session.ts';
 import { errorResponse, parameterStatus, type ServerError } from '../wire/backend.ts';
 import { message } from '../wire/buffer.ts';
@@ -263,7 +263,7 @@ export class Session implements Waiting {
     else if (status !== 'I') await transaction.fail();
     if (error instanceof Lost) {
       if (error.loss.partly) this.#client.end(NOTHING);
-      return outcomeOf({ status, commits: false, begins: false, cause: error.loss.error }).error;
+      return lossError(status === 'I', error.loss.error);
     }
     const report = serverErrorOf(isConnectionLost(error) ? rolledBack() : error);
     return this.#isVictim && report.code === QUERY_CANCELED ? DEADLOCK : report;

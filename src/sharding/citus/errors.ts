@@ -1,5 +1,5 @@
 /** Translates the errors of Citus into those that clients get from the default engine. */
-import { outcomeOf } from '../../router/lost-backend.ts';
+import { lossError } from '../../router/lost-backend.ts';
 import type { ServerError } from '../../wire/backend.ts';
 import { rolledBack } from '../transaction.ts';
 
@@ -33,8 +33,7 @@ export const hasLostNode = ({ code, message }: ServerError): boolean =>
       )
     : /^(?:0800[0-6]|57P0)/.test(code) && !LOGIN_REFUSED.test(message);
 
-export const outcomeUnknown = (cause: ServerError): ServerError =>
-  outcomeOf({ status: 'I', commits: true, begins: false, cause }).error;
+export const outcomeUnknown = (cause: ServerError): ServerError => lossError(true, cause);
 
 /** @param failedCommit if COMMIT has failed, the notices that came before the error; otherwise null */
 export function translate(

@@ -1,0 +1,350 @@
+/**
+ * A prepared statement means the same on every server connection. Each script runs in two sessions,
+ * once directly and once through a router with a single connection, which thus changes hands.
+ */
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { EVERYTHING } from '../system/testing/long-tests.ts';
+import { SEED, seeded } from '../system/testing/random.ts';
+import { suiteVersions, type TestPostgres } from '../wal/testing/postgres.ts';
+import { query as q } from '../wire/frontend.ts';
+import {
+  bind,
+  call,
+  close,
+  describePortal,
+  describeStatement,
+  execute,
+  extended as x,
+  parse,
+  RawSession,
+  SYNC,
+} from './testing/raw-session.ts';
+import { failure, TestRouter } from './testing/test-router.ts';
+import { serverForRouter } from './testing/test-server.ts';
+
+/** Which session sends these messages together. It is outside a transaction afterwards. */
+type Turn = [session: 0 | 1, ...messages: Buffer[]];
+
+const INT8 = 20;
+const BINARY_250 = Buffer.from('00000000000000fa', 'hex');
+const READ = 'select * from t';
+const WRITE = 'insert into t values ($1)';
+const FAIL = x('select 1/0');
+const SETUP = `drop schema if exists ann, other cascade; create schema ann; create schema other;
+  create table t (a bigint); insert into t values (100);
+  create table other.t (a text); insert into other.t values ('other')`;
+const TO_FLOAT = q('alter table t alter a type float8');
+/** The second session removes the first one's statements from the connection. */
+const EVICT: Turn = [1, q('discard all')];
+
+describe.each(suiteVersions(18))('prepared statements on PostgreSQL %i', (version) => {
+  let server: TestPostgres;
+  let router: TestRouter;
+
+  beforeAll(async () => {
+    const made = await serverForRouter(version);
+    server = made.server;
+    const primary = { member: 'n1', host: '127.0.0.1', port: server.port };
+    router = await TestRouter.start(
+      { primary, replicas: [] },
+      { users: made.users, connections: 1 },
+    );
+  });
+  afterAll(async () => {
+    await router?.stop();
+    await server?.destroy();
+  });
+
+  const play = async (port: number, turns: Turn[]): Promise<string[]> => {
+    const sessions = [await RawSession.open(port), await RawSession.open(port)] as const;
+    try {
+      expect(await sessions[1].ask(q(SETUP))).toMatch(/INSERT_0_1 \[I]$/);
+      const answers: string[] = [];
+      for (const [who, ...messages] of turns) answers.push(await sessions[who].ask(...messages));
+      // PostgreSQL describes the parameters even if the rest of the description fails.
+      return answers.map((answer) => answer.replaceAll(/t:\S* (?=\d\w{4})/g, ''));
+    } finally {
+      for (const session of sessions) session.end();
+    }
+  };
+  /** Returns the answers to the last turn. */
+  const compare = async (turns: Turn[]): Promise<string> => {
+    const direct = await play(server.port, turns);
+    expect(await play(router.port, turns)).toEqual(direct);
+    return direct.at(-1)!;
+  };
+
+  it.each<[string, string, Buffer[]]>([
+    ['described', 's', [parse('s', WRITE), describeStatement('s')]],
+    ['not described', 's', [parse('s', WRITE)]],
+    ['declared as unknown', 's', [parse('s', WRITE, [0])]],
+    ['unnamed', '', [parse('', WRITE), describeStatement('')]],
+    [
+      'unnamed and run',
+      '',
+      [parse('', WRITE), bind('', [BINARY_250]), describePortal(), execute()],
+    ],
+  ])('keeps the parameter types of a statement that is %s', async (_, name, prepare) => {
+    const last = await compare([
+      [0, ...prepare, SYNC],
+      [1, TO_FLOAT, q('delete from t')],
+      EVICT,
+      [0, call(name, [BINARY_250]), describeStatement(name), SYNC, q(READ)],
+    ]);
+    expect(last).toContain('(250)');
+  });
+
+  it('keeps an inferred parameter type beside a declared one', async () => {
+    const last = await compare([
+      [0, parse('s', 'insert into t values ($1), ($2)', [INT8]), SYNC],
+      [1, TO_FLOAT, q('delete from t')],
+      EVICT,
+      [0, call('s', [BINARY_250, BINARY_250]), SYNC, q(READ)],
+    ]);
+    expect(last).toContain('(250) (250)');
+  });
+
+  const RETURNING = 'insert into t values (1) returning *';
+  it.each<[string, Buffer[], Buffer[]]>([
+    ['Bind', [parse('s', READ)], [call('s'), SYNC]],
+    ['Describe', [parse('s', READ)], [describeStatement('s'), SYNC]],
+    ['a write', [parse('s', RETURNING)], [call('s'), SYNC, call('s'), SYNC]],
+    ['a pipeline', [parse('s', READ)], [x(RETURNING), call('s'), x(RETURNING), SYNC]],
+    ['a transaction', [parse('s', READ)], [q('begin'), call('s'), SYNC, q(READ), q('commit')]],
+    ['EXECUTE', [parse('s', RETURNING)], [q('execute s')]],
+    ['the unnamed statement', [parse('', READ), call('')], [call(''), SYNC]],
+    ['a described portal', [parse('', READ), bind(''), describePortal()], [call(''), SYNC]],
+  ])('refuses a changed result type in %s', async (_, prepare, use) => {
+    const last = await compare([[0, ...prepare, SYNC], [1, TO_FLOAT], EVICT, [0, ...use, q(READ)]]);
+    expect(last).toContain('0A000');
+  });
+
+  it('gives the error by which drivers know that they have to prepare again', async () => {
+    const [one, two] = [await router.connect(), await router.connect()];
+    const read = { name: 's', text: 'table changing' };
+    await two.query('create table changing (a int)');
+    await one.query(read);
+    await two.query('alter table changing add b int');
+    await two.query('discard all');
+    await expect(one.query(read)).rejects.toMatchObject({ routine: 'RevalidateCachedQuery' });
+    await two.query('alter table changing drop b');
+    expect(await failure(one.query(read))).toBeUndefined();
+  });
+
+  const LONG = 'n'.repeat(63);
+  const S: Turn = [0, parse('s', READ), SYNC];
+  const USE: Turn = [0, call('s'), SYNC];
+  const prepareBoth = (text: string, between: Buffer): Turn[] => [
+    [0, parse('s', text), SYNC],
+    [1, between, parse('s', text), SYNC],
+    [0, call('s'), SYNC],
+    [1, call('s'), SYNC],
+    [0, call('s'), SYNC],
+    [1, call('s'), SYNC],
+  ];
+  it.each<[string, Turn[], string]>([
+    [
+      'an equal statement from before a migration',
+      prepareBoth(READ, q('alter table t add b int')),
+      '(100,)',
+    ],
+    [
+      'an equal statement with another search_path',
+      prepareBoth(READ, q('set search_path = other')),
+      '(other)',
+    ],
+    [
+      'an equal statement with another time zone',
+      prepareBoth(
+        "select extract(epoch from '1970-01-01'::timestamptz)::int",
+        q("set timezone = 'Etc/GMT+1'"),
+      ),
+      '(3600)',
+    ],
+    [
+      'an equal statement with a time zone that was set in its pipeline',
+      prepareBoth(
+        "select extract(epoch from '1970-01-01'::timestamptz)::int",
+        x("set timezone = 'Etc/GMT+1'"),
+      ),
+      '(3600)',
+    ],
+    [
+      'a change that a row description does not show',
+      [
+        [1, q('create domain d as bigint')],
+        [0, parse('s', READ), SYNC],
+        [1, q('alter table t alter a type d'), parse('s', READ), SYNC],
+        [0, q('select')],
+        [1, call('s'), SYNC],
+      ],
+      '(100)',
+    ],
+    ['a table that was recreated', [S, [1, q(SETUP)], EVICT, USE], '(100)'],
+    [
+      'a table that was dropped',
+      [S, [1, q('drop table t')], EVICT, USE, [0, q('execute s')]],
+      '42P01',
+    ],
+    [
+      'types that were recreated',
+      [
+        [
+          0,
+          q("create type e as enum ('a'); alter table t add b e"),
+          parse('s', READ),
+          parse('p', 'select $1::e::text'),
+          SYNC,
+        ],
+        [1, q("drop type e cascade; create type e as enum ('a'); alter table t add b e")],
+        EVICT,
+        [0, call('p', ['a']), SYNC, call('s'), SYNC],
+      ],
+      '0A000',
+    ],
+    ['a Close that is skipped', [S, [0, FAIL, close('s'), SYNC], EVICT, USE], '(100)'],
+    [
+      "a skipped Close of another session's statement",
+      [S, [1, parse('s', 'select 2'), SYNC], [0, FAIL, close('s'), SYNC, call('s'), SYNC]],
+      '(100)',
+    ],
+    [
+      'a Parse that is skipped',
+      [S, [1, FAIL, parse('s', 'select 2'), SYNC, call('s'), SYNC]],
+      '26000',
+    ],
+    [
+      'a duplicate name',
+      [S, EVICT, [0, x(READ), parse('s', 'select 2'), SYNC], EVICT, USE],
+      '(100)',
+    ],
+    ...['deallocate s', 'deallocate all', 'discard all'].flatMap(
+      (text): [string, Turn[], string][] => [
+        [
+          `a refused ${text}`,
+          [S, [0, q('begin; select 1/0'), q(text), q('rollback')], EVICT, USE],
+          '(100)',
+        ],
+        [
+          `a skipped ${text}`,
+          [S, [0, q(`select 1/0; ${text}`), FAIL, x(text), SYNC], EVICT, USE],
+          '(100)',
+        ],
+        [text, [S, EVICT, [0, q(text)], EVICT, USE], '26000'],
+      ],
+    ),
+    [
+      'several DEALLOCATE statements',
+      [
+        S,
+        [0, parse('all', READ), parse('u', READ), SYNC],
+        EVICT,
+        [0, q('deallocate "all"; deallocate u')],
+        EVICT,
+        [0, call('u'), SYNC],
+        USE,
+      ],
+      '(100)',
+    ],
+    [
+      "DEALLOCATE in another session's function",
+      [
+        [
+          1,
+          q(
+            "create function f() returns void language plpgsql as $$ begin execute 'deallocate all'; end $$",
+          ),
+        ],
+        S,
+        [1, q('select f()')],
+        USE,
+      ],
+      '(100)',
+    ],
+    [
+      'EXECUTE of a restored statement',
+      [S, EVICT, [0, q('execute s'), x('execute s'), SYNC]],
+      '(100)',
+    ],
+    [
+      'PREPARE with a name that is taken',
+      [S, EVICT, [0, q('prepare s as select 2')], USE],
+      '(100)',
+    ],
+    [
+      "PREPARE with another session's name",
+      [S, [1, q('prepare s as select 2'), call('s'), SYNC, q('deallocate s')], USE],
+      '(100)',
+    ],
+    [
+      'names that differ after 63 bytes',
+      [
+        [0, parse(`${LONG}a`, READ), SYNC],
+        [1, parse(`${LONG}b`, 'select 2'), SYNC],
+        [0, call(`${LONG}a`), SYNC],
+      ],
+      '(100)',
+    ],
+    [
+      'FETCH from a cursor with other columns',
+      [
+        [0, q('begin; declare c cursor for select 1'), parse('s', 'fetch c'), SYNC, q('commit')],
+        EVICT,
+        [0, q("begin; declare c cursor for select 'c'"), call('s'), SYNC, q('commit')],
+      ],
+      '(c)',
+    ],
+  ])('answers as PostgreSQL after %s', async (_, turns, last) => {
+    expect(await compare(turns)).toContain(last);
+  });
+
+  it('prepares nothing again for sessions that take turns with equal statements', async () => {
+    const WHEN = "select prepare_time from pg_prepared_statements where name = 's'";
+    const uses = ([0, 1, 0, 1] as const).map((who): Turn => [who, call('s'), SYNC]);
+    const turns = [0, 1].map((who) => [who, parse('s', WHEN), SYNC] as Turn);
+    expect(new Set((await play(router.port, [...turns, ...uses])).slice(2)).size).toBe(1);
+  });
+
+  const SCRIPTS = EVERYTHING ? 1_000 : 25;
+  it(`answers ${SCRIPTS} random scripts as PostgreSQL does`, async () => {
+    const random = seeded(SEED);
+    const pick = <T>(choices: readonly T[]): T => choices[random(choices.length)]!;
+    const some = <T>(make: () => T[]): T[] => Array.from({ length: pick([1, 2, 3]) }, make).flat();
+    const name = (): string => pick(['', 's', 's', 'u']);
+    const sql = (): string =>
+      pick([
+        READ,
+        'select 1/0',
+        `execute ${pick(['s', 'u'])}(1)`,
+        `deallocate ${pick(['s', 'u', 'all'])}`,
+      ]);
+    const TEXTS = [
+      'select * from t where a = $1',
+      `${WRITE} returning a`,
+      WRITE,
+      'select $1 from nowhere',
+    ];
+    const one = (): Buffer[] =>
+      pick([
+        () => [parse(name(), pick(TEXTS))],
+        () => [parse(name(), pick(TEXTS))],
+        () => [bind(name(), ['1']), describePortal(), execute()],
+        () => [call(name(), ['1'])],
+        () => [describeStatement(name())],
+        () => [close(name())],
+        () => [x(sql()), close('')],
+      ])();
+    const request = (): Buffer[] => (random(4) === 0 ? [q(sql())] : [...some(one), SYNC]);
+    const turn = (): Turn => [
+      pick([0, 1]),
+      ...pick([
+        () => some(request),
+        () => some(request),
+        () => some(request),
+        () => [q('begin'), ...some(request), q(pick(['commit', 'rollback']))],
+        () => [q(pick([`alter table t alter a type ${pick(['int', 'bigint'])}`, 'discard all']))],
+      ])(),
+    ];
+    for (let i = 0; i < SCRIPTS; i += 1) await compare(Array.from({ length: 40 }, turn));
+  }, 600_000);
+});
