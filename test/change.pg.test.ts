@@ -1,5 +1,6 @@
 /** The agents check and complete a change by themselves. The tests run in order on one cluster. */
-import { chmod, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { once } from 'node:events';
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
@@ -30,20 +31,29 @@ async function expectEverywhere(setting: string, value: string) {
     expect(await askMember(cluster, `show ${setting}`, name), name).toBe(value);
 }
 
+/** Listens on a port until the returned function is called, or the test ends. */
+async function occupy(port: number) {
+  const server = createServer((socket) => socket.destroy()).listen(port, '127.0.0.1');
+  await once(server, 'listening');
+  const free = () => void server.close();
+  onTestFinished(free);
+  return free;
+}
+
 /** Keeps a replica from starting, and returns the function that repairs it. */
 async function breakReplica(name: string) {
-  const file = join(cluster.volume, 'test', 'main', name, 'data', 'PG_VERSION');
-  await chmod(file, 0);
-  await cluster.kill(name);
+  const { port } = await cluster.member(name);
+  await cluster.killWithAgent(name);
+  const repair = await occupy(port);
+  await cluster.must('agent', '--background');
   await expect.poll(async () => (await cluster.member(name)).error, WAIT).not.toBeNull();
-  return () => chmod(file, 0o600);
+  return repair;
 }
 
 test('a check that fails on another host refuses the API and the command alike, and nothing changes', async () => {
   const { host } = (await cluster.status()).agents.find(({ state }) => state === 'follower')!;
   const port = cluster.firstPort + 30;
-  const server = createServer().listen(port, '127.0.0.1');
-  onTestFinished(() => void server.close());
+  await occupy(port);
   const foreign = join(cluster.volume, 'test', 'main', 'n9');
   await mkdir(foreign);
   await writeFile(join(foreign, 'mine.txt'), 'precious');
@@ -81,7 +91,7 @@ test('the members are restarted although the command was killed before', async (
   expect(await setting.stop('SIGKILL')).toMatchObject({ code: 137 });
   expect(await askMember(cluster, 'show shared_buffers')).not.toBe('40MB');
   expect((await cluster.cli('status')).stdout).toContain('`pgorbit set` is in progress');
-  await repair();
+  repair();
   await expect.poll(progressOf, WAIT).toMatchObject({ state: 'done' });
   await expectEverywhere('shared_buffers', '40MB');
 });
@@ -126,7 +136,7 @@ longTest('a change rests while the cluster is down, and the next `up` completes 
   const edit = { kind: 'set', settings: { shared_buffers: '64MB' } } as const;
   const { id } = await cluster.call('POST /v1/change', { edit });
   await cluster.must('down');
-  await repair();
+  repair();
   await cluster.must('up');
   expect(await progressOf(id)).toMatchObject({ state: 'done' });
   await expectEverywhere('shared_buffers', '64MB');
