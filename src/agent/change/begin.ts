@@ -1,7 +1,7 @@
 /** Accepts a request for a change, from whichever call it comes. */
 import { changeDocument } from '../../consensus/change.ts';
 import { CHANGE_KEY } from '../../consensus/store.ts';
-import { datanodeChanges } from '../../decide/cluster/shards.ts';
+import { removesDatanodes } from '../../decide/cluster/shards.ts';
 import type {
   ChangeRequest,
   ClusterDocument,
@@ -166,17 +166,15 @@ async function accept(
       warnings.push(
         `group ${task.group} needs a restart for what was changed: \`pgorbit restart\` does it, one member at a time`,
       );
-  const drains =
-    before !== undefined &&
-    datanodeChanges(before.spec, spec).some(({ removed }) => removed.length > 0);
+  const drains = !byCaller && before !== undefined && removesDatanodes(before.spec, spec);
   await changeDocument<ChangeDocument>(agent.store, CHANGE_KEY, (document) =>
     withPending(document ?? NO_CHANGE, {
-      phase: drains && !byCaller ? 'drain' : 'apply',
+      phase: drains ? 'drain' : 'apply',
       request: accepted,
       manifest,
       spec,
       replaces: digestOf(before),
-      stopped: drains && !byCaller ? null : stopped,
+      stopped: drains ? null : stopped,
       tasks: byCaller ? [] : all.filter((task) => !skipped.includes(task)),
       retiring: byCaller || before === undefined ? [] : retiringAgents(agent, wanted),
     }),

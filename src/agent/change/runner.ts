@@ -50,11 +50,14 @@ export class ChangeRunner {
   /** Called when a document or the leadership has changed. */
   look(): void {
     const drain = this.#drain;
-    if (
-      drain !== null &&
-      (this.#due() !== 'drain' || this.document.pending?.request.id !== drain.id)
-    )
-      drain.abort.abort();
+    if (drain !== null) {
+      const { store, view } = this.#agent;
+      const { self, leader } = store.leadership();
+      // A mandate that lapses for a moment must not undo hours of copying.
+      const isRelieved = !self && leader !== null;
+      const isGivenUp = this.document.pending?.request.id !== drain.id;
+      if (isRelieved || isGivenUp || view.cluster?.document.stopped === true) drain.abort.abort();
+    }
     this.#bell.ring();
   }
 

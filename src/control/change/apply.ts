@@ -112,15 +112,15 @@ async function startUnchanged(
  */
 export async function record(
   control: Control,
-  cluster: Cluster,
   manifest: Manifest,
   text: string,
+  inForce: ClusterSpec,
 ): Promise<void> {
   const { home, progress, cwd } = control;
-  const applied = await readApplied(home, cluster.name);
+  const applied = await readApplied(home, inForce.cluster);
   const isEdit = manifest.edited === true && applied !== null && applied.sha256 !== sha256(text);
   const file = isEdit ? await updateSource(applied, text) : null;
-  await noteApplied(home, { ...manifest, text }, (await cluster.document()).spec);
+  await noteApplied(home, { ...manifest, text }, inForce);
   if (file === null) return;
   const shown = shownPath(file.path, cwd);
   if (file.updated) progress.note(`${shown} was changed to match`);

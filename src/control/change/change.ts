@@ -8,6 +8,7 @@
  * 4. shows the progress (`follow.ts`). The change does not depend on this.
  */
 import { requireChanges } from '../../agent/change/plan.ts';
+import { removesDatanodes } from '../../decide/cluster/shards.ts';
 import type { ChangeRequest, ClusterEdit, StatusDocument } from '../../model/api.ts';
 import type { ChangePlan, ChangeProgress } from '../../model/change.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
@@ -62,8 +63,9 @@ export async function applyManifest(
       ...(given.copy !== true && { manifest: manifest.text, spec: plan.manifest.spec }),
       ...(given.copy !== true && present.document !== null && { revision: present.revision! }),
     };
+    const mayCancel = present.status?.change?.phase === 'drain';
     const asked =
-      present.document === null || plan.changes.length === 0
+      present.document === null || (plan.changes.length === 0 && !mayCancel)
         ? null
         : await askForPlan(control, present.status!, request);
     await show(control, plan, asked, options);
@@ -181,14 +183,20 @@ async function change(
       const accepted = await handOver(control, cluster, plan.manifest, request, options);
       progress.background =
         'The agents complete the change: `pgorbit status` shows how far they are, and `pgorbit up` waits for them again.';
-      await record(control, cluster, plan.manifest, accepted.manifest);
+      const drains = plan.before !== null && removesDatanodes(plan.before, accepted.spec);
+      await record(
+        control,
+        plan.manifest,
+        accepted.manifest,
+        drains ? plan.before! : accepted.spec,
+      );
       for (const warning of accepted.warnings) progress.warn(warning);
       if (options.invited !== undefined) return { accepted, rest: null };
-      if (options.awaitHosts === true) await awaitHosts(control, cluster, plan.remote, deadline);
       const follower =
         accepted.id === null ? null : new Follower(control, cluster, accepted.id, deadline);
       // The lock is given up for a change that may take long, so that it can be corrected.
-      await follower?.until(({ stuck, phase }) => stuck || phase === 'drain');
+      if (plan.remote.every((host) => cluster!.hosts.includes(host)))
+        await follower?.until(({ stuck, phase }) => stuck || phase === 'drain');
       return { accepted, rest: { plan, deadline, follower } };
     });
     const { added, removed, restarts, changes, manifest: text } = begun.accepted;
@@ -196,6 +204,7 @@ async function change(
     const open = cluster!;
     if (begun.rest === null) return { ...effects, status: await open.status() };
     const { plan, deadline, follower } = begun.rest;
+    if (options.awaitHosts === true) await awaitHosts(control, open, plan.remote, deadline);
     const ended = (await follower?.until(() => false)) ?? null;
     if (ended === null) progress.step('wait until every member is healthy');
     await locked(() => tidyUp(control, open, { ...plan.manifest, text }, ended)).catch(
@@ -232,8 +241,10 @@ async function tidyUp(
   const hasFailed = ended !== null && ended.error !== null;
   // A change that has failed while it moved rows has left the former manifest in force.
   if ((await readApplied(control.home, cluster.name))?.sha256 === sha256(manifest.text))
-    await record(control, cluster, manifest, hasFailed ? text : manifest.text);
+    await record(control, manifest, hasFailed ? text : manifest.text, spec);
   if (hasFailed) return;
-  await forgetAgents(control, cluster.name, spec);
+  // The next change may still need the agent of a host that it removes.
+  if (ended !== null && (await cluster.status()).change === undefined)
+    await forgetAgents(control, cluster.name, spec);
   await noteRemote(control, cluster, spec);
 }

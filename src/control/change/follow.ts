@@ -35,7 +35,9 @@ export class Follower {
       const waitingFor = async (): Promise<string[]> => {
         change = await this.#look();
         if (change === null) return ['no agent leads'];
-        return isOver() || drains !== (change.phase === 'drain') ? [] : [change.detail];
+        return isOver() || drains !== (change.phase === 'drain')
+          ? []
+          : [change.detail || change.step];
       };
       await waitFor(control, this.#cluster, deadline, what, waitingFor, this.#told);
       if (drains) this.#deadline = new Deadline(control, this.#deadline.limitMs);

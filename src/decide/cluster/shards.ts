@@ -43,6 +43,9 @@ export function datanodeChanges(
   });
 }
 
+export const removesDatanodes = (before: ClusterSpec, after: ClusterSpec): boolean =>
+  datanodeChanges(before, after).some(({ removed }) => removed.length > 0);
+
 /** Adds a datanode with the settings and the roles of the last one, on the least used hosts. */
 export function withDatanode(
   text: string,
