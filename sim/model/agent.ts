@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { Decider } from '../../src/agent/leading/decider.ts';
 import type { RecordAt } from '../../src/agent/documents.ts';
 import { Lease } from '../../src/agent/host/lease.ts';
-import { Reporter, type ReportRequest } from '../../src/agent/status/reporter.ts';
+import { Reporter } from '../../src/agent/status/reporter.ts';
 import type { Engine } from '../../src/engine/find.ts';
 import type { Step as LoggerStep } from '../../src/members/logger/next-step.ts';
 import { LoggerRunner } from '../../src/members/logger/runner.ts';
@@ -28,6 +28,7 @@ import { writeRecord, writeSpec } from '../world/store.ts';
 import type { World } from '../world/world.ts';
 import { machineOf } from './machine.ts';
 import { volumeOf } from './storage.ts';
+import type { ReportRequest } from '../../src/contract/reports.ts';
 
 const CLUSTER = 'simulated';
 const ENGINE: Engine = {

@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import type { Marker } from '../../src/volume/marker.ts';
 import { FAULTS } from '../faults/faults.ts';
 import { Prng } from '../kernel/prng.ts';
 import { drawTopology } from '../world/topology.ts';
@@ -9,6 +8,7 @@ import { ModelPostgres } from './postgres.ts';
 import type { ServerOptions } from './server.ts';
 import { newData } from './storage.ts';
 import type { Wal } from './wal.ts';
+import type { Marker } from '../../src/contract/member-files.ts';
 
 const UPSTREAM = 9001;
 const MARKER: Marker = {

@@ -4,7 +4,6 @@
  */
 import { join } from 'node:path';
 import type { Machine } from '../../src/members/machine.ts';
-import type { PromiseFile } from '../../src/members/postgres/promises.ts';
 import { PgorbitError } from '../../src/system/errors.ts';
 import { sameOwner } from '../../src/volume/lock-owner.ts';
 import { lockedError } from '../../src/volume/lock.ts';
@@ -13,6 +12,7 @@ import type { ModelAgent } from './agent.ts';
 import { processesOf } from './processes.ts';
 import { dataDirectoryOf, folderAt } from './storage.ts';
 import { positionOnDisk } from './wal.ts';
+import type { PromiseFile } from '../../src/contract/member-files.ts';
 
 export function machineOf(agent: ModelAgent): Machine {
   const { world } = agent;

@@ -4,12 +4,12 @@ import type { ControlData } from '../../src/engine/control.ts';
 import type { DataDirectory } from '../../src/engine/data-directory.ts';
 import { PgorbitError } from '../../src/system/errors.ts';
 import { parseLsn } from '../../src/system/lsn.ts';
-import type { Marker } from '../../src/volume/marker.ts';
 import type { Volume } from '../../src/volume/volume.ts';
 import type { Data, Disks, Folder } from '../world/disks.ts';
 import type { ModelAgent } from './agent.ts';
 import { ModelPostgres } from './postgres.ts';
 import { beginOf, historyOf, lsnOf, positionOnDisk, timelineOf } from './wal.ts';
+import type { Marker } from '../../src/contract/member-files.ts';
 
 /** A placeholder for operations that no simulated step uses. */
 const notSimulated = (): Promise<never> =>

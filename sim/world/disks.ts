@@ -5,14 +5,11 @@
  */
 import { basename, dirname, join } from 'node:path';
 import type { ControlState } from '../../src/engine/control.ts';
-import type { PromiseFile } from '../../src/members/postgres/promises.ts';
-import type { Runtime } from '../../src/members/postgres/runtime.ts';
-import type { LockOwner } from '../../src/volume/lock.ts';
-import type { Marker } from '../../src/volume/marker.ts';
-import type { LoggerFile } from '../../src/wal/logger/main.ts';
+import type { LockOwner, Marker, PromiseFile, Runtime } from '../../src/contract/member-files.ts';
 import type { Prng } from '../kernel/prng.ts';
 import type { Server } from '../model/server.ts';
 import type { Wal } from '../model/wal.ts';
+import type { LoggerFile } from '../../src/contract/logger.ts';
 
 /** A data directory, or the WAL of a logger. */
 export interface Data {

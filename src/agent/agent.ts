@@ -5,7 +5,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
-import { type AgentConfig, agentOf } from './process/config.ts';
+import { agentOf } from './process/config.ts';
 import type { AgentAddress } from '../model/agents.ts';
 import type { Credentials } from './membership/credentials.ts';
 import { Bulletin } from './status/bulletin.ts';
@@ -22,7 +22,7 @@ import { Seal } from './identity/seal.ts';
 import { HostMembers } from './host/members.ts';
 import { carryOutRequest } from './api/member-request.ts';
 import { reclaimWal } from './host/reclaim.ts';
-import { Reporter, type ReportRequest } from './status/reporter.ts';
+import { Reporter } from './status/reporter.ts';
 import type { RpcClient } from './rpc/client.ts';
 import { startRpcServer, type CallContext, type RpcServer } from './rpc/server.ts';
 import { AgentStreams } from './rpc/streams.ts';
@@ -38,7 +38,7 @@ import { decideGroup } from '../decide/group/decide.ts';
 import { TopologyFeed } from '../topology/feed.ts';
 import { feedFolder } from '../topology/lines.ts';
 import { topologyOf } from '../topology/topology.ts';
-import { SPEC_KEY, type Leadership } from '../consensus/store.ts';
+import { REVOKED_KEY, SPEC_KEY, type Leadership } from '../consensus/store.ts';
 import { openAccount, type Account } from '../system/account.ts';
 import type { OsUser } from '../system/os-user.ts';
 import { FileLog } from '../consensus/log/file-log.ts';
@@ -46,11 +46,15 @@ import { RaftStore } from '../consensus/raft-store.ts';
 import { agentDir, raftDir } from '../system/home.ts';
 import { CLOCK } from '../system/clock.ts';
 import { Bell, Lifecycle, sleep } from '../system/lifecycle.ts';
-import { EventLog } from '../system/event-log.ts';
+import { EventLog } from './status/event-log.ts';
 import type { EventDraft } from '../system/event.ts';
 import type { Log } from '../system/log.ts';
 import { rotateLog } from '../system/rotate.ts';
 import { recordReleases } from './leading/releases.ts';
+import type { ReportRequest } from '../contract/reports.ts';
+import type { AgentConfig } from '../contract/home.ts';
+import { decodeDocument } from '../contract/documents.ts';
+import { kindOf } from './rpc/rights.ts';
 
 /**
  * An election begins after one to two election timeouts. When the leading agent fails, its
@@ -150,6 +154,8 @@ export class Agent {
       storage,
       transport,
       timing: TIMING,
+      // No agent could act on a document that does not match its schema.
+      beforeWrite: decodeDocument,
       onFatal: (error) => {
         log.error(
           { err: error },
@@ -197,7 +203,12 @@ export class Agent {
         transport.identify(renewed);
       },
     });
-    this.view = new ClusterView(store, () => this.#changed());
+    this.view = new ClusterView(
+      store,
+      () => this.#changed(),
+      ({ message, hint = 'see `pgorbit status`' }) =>
+        this.tell({ level: 'error', kind: 'document-unreadable', message: `${message} (${hint})` }),
+    );
     this.tell = (event) => {
       const { level, kind, group, member, message } = this.events.append(event);
       this.log[level === 'warning' ? 'warn' : level]({ kind, group, member }, message);
@@ -267,6 +278,7 @@ export class Agent {
       exclusiveShare: (group) => this.volumes.exclusiveShare(group),
       site: (group) => this.keeper.viewOf(group),
       decide: decideGroup,
+      isHeld: (group) => view.obstacle(group) !== null,
       tell,
       log: this.log,
       clock: CLOCK,
@@ -301,7 +313,7 @@ export class Agent {
           document: this.view.cluster?.document ?? null,
           records: [...this.view.groups.values()].map(({ record }) => record),
           status: this.#bulletin.newest,
-          informed: this.#leader !== null,
+          informed: this.#leader !== null && view.obstacle() === null,
           socketDirOf: (group, member) => this.members.socketDirOf(group, member),
         }),
       carryOut: (request, signal) => carryOutRequest(this, request, signal),
@@ -330,7 +342,7 @@ export class Agent {
       routes: this.#routes,
       accept: (caller, upgraded) => this.transport.accept(caller, upgraded),
       trust: {
-        isRevoked: (fingerprint) => Object.hasOwn(this.view.revoked ?? {}, fingerprint),
+        isRevoked: (shown) => this.#isRevoked(shown),
         isControlHost: (host) => this.voters().includes(host),
       },
       log: this.log,
@@ -504,6 +516,13 @@ export class Agent {
     return this.#standing.directory.clientOf(host);
   }
 
+  /** While the list can't be read, every host that does not belong to the cluster counts as revoked. */
+  #isRevoked({ fingerprint, name }: { fingerprint: string; name: string }): boolean {
+    if (Object.hasOwn(this.view.revoked ?? {}, fingerprint)) return true;
+    if (this.view.isReadable(REVOKED_KEY) || kindOf(name, '') !== 'host') return false;
+    return !Object.hasOwn(this.view.agents?.[name]?.certificates ?? {}, fingerprint);
+  }
+
   /** Passes a new server certificate to the members and routers of this host. */
   async #useCertificate(): Promise<void> {
     await this.members.update();
@@ -569,6 +588,7 @@ export class Agent {
       what,
       async () => {
         if (!this.isDecider) return false;
+        if (this.view.obstacle() !== null) return true;
         try {
           await work();
         } catch (error) {

@@ -3,10 +3,6 @@
  * date.
  */
 import type { ClusterDocument } from '../model/api.ts';
-import type { AgentsDocument } from './membership/directory.ts';
-import type { AuthorityDocument } from './identity/authority-document.ts';
-import type { RevokedDocument } from './identity/revoked.ts';
-import type { TokensDocument } from './identity/tokens.ts';
 import type { ChangeDocument } from '../model/change.ts';
 import type { GroupRecord } from '../model/record.ts';
 import type { SecretsDocument } from '../model/spec.ts';
@@ -24,16 +20,22 @@ import {
   TOKENS_KEY,
   type StateStore,
 } from '../consensus/store.ts';
+import {
+  decodeDocument,
+  type AuthorityDocument,
+  type AgentsDocument,
+  type TokensDocument,
+  type RevokedDocument,
+  type LockDocument,
+} from '../contract/documents.ts';
+import { toReport, type ErrorReport } from '../system/errors.ts';
 
 export interface RecordAt {
   revision: number;
   record: GroupRecord;
 }
 
-interface LockDocument {
-  holder: string;
-  command: string;
-}
+const ESSENTIAL: ReadonlySet<string> = new Set([SPEC_KEY, SECRETS_KEY, SITE_KEY, AGENTS_KEY]);
 
 export class ClusterView {
   cluster: { revision: number; document: ClusterDocument } | null = null;
@@ -48,14 +50,48 @@ export class ClusterView {
   /** `seenAt` is the monotonic time at which this agent learned of this revision. */
   lock: (LockDocument & { revision: number; seenAt: number }) | null = null;
   readonly groups = new Map<string, RecordAt>();
+  /**
+   * The documents that can't be decoded, by key. The view keeps their last readable revision, so a
+   * lease goes on being renewed and no write that is based on them succeeds.
+   */
+  readonly #unreadable = new Map<string, ErrorReport>();
   readonly #unwatch: () => void;
 
-  /** @param onChange is called after each change of any document. */
-  constructor(store: StateStore, onChange: () => void) {
-    this.#unwatch = store.watch('', (change) => {
-      this.#take(change.key, change.revision, change.value);
+  /**
+   * @param onChange is called after each change of any document
+   * @param onUnreadable is called when a document can no longer be read
+   */
+  constructor(
+    store: Pick<StateStore, 'watch'>,
+    onChange: () => void,
+    onUnreadable: (error: ErrorReport) => void = () => undefined,
+  ) {
+    this.#unwatch = store.watch('', ({ key, revision, value }) => {
+      try {
+        this.#take(key, revision, decodeDocument(key, value));
+        this.#unreadable.delete(key);
+      } catch (error) {
+        if (!this.#unreadable.has(key)) onUnreadable(toReport(error));
+        this.#unreadable.set(key, toReport(error));
+      }
       onChange();
     });
+  }
+
+  isReadable(key: string): boolean {
+    return !this.#unreadable.has(key);
+  }
+
+  /**
+   * Why nothing may be decided or done for a group, or without `group` for the whole cluster: a
+   * document on which that depends can't be read. Null if there is no such reason.
+   */
+  obstacle(group?: string): ErrorReport | null {
+    for (const [key, error] of this.#unreadable) {
+      const ofGroup = group === undefined ? key.startsWith(groupKey('')) : key === groupKey(group);
+      if (ofGroup || ESSENTIAL.has(key)) return error;
+    }
+    return null;
   }
 
   close(): void {

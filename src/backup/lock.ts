@@ -4,27 +4,13 @@
  */
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { link, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { link, rename, rm, writeFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { readText } from '../system/durable.ts';
-import { identify, isAlive, type ProcessId } from '../system/proc.ts';
+import { identify, isAlive } from '../system/proc.ts';
 import { errnoOf, PgorbitError, ifMissing } from '../system/errors.ts';
-
-/**
- * The right to hold a lock, which a cluster grants to one of its hosts at a time. A process with a
- * higher epoch takes the lock from a holder with a lower epoch, even if that holder is running.
- */
-export interface Grant {
-  clusterId: string;
-  epoch: number;
-}
-
-interface Owner extends ProcessId {
-  host: string;
-  what: string;
-  since: string;
-  grant?: Grant;
-}
+import { FOLDER_LOCK, type Grant, type FolderLock } from '../contract/backups.ts';
+import { decodeIfSound } from '../contract/format.ts';
 
 /**
  * Locks `file` for this process. Returns a function that releases the lock. Throws PgorbitError
@@ -41,7 +27,7 @@ export async function lockFile(
     throw new PgorbitError('internal', 'this process does not find itself in /proc', {
       hint: 'mount /proc',
     });
-  const owner: Owner = {
+  const owner: FolderLock = {
     ...self,
     host: hostname(),
     what,
@@ -68,10 +54,10 @@ export async function lockFile(
  */
 export function grantOf(file: string): (Grant & { pid: number }) | null {
   try {
-    const { grant, pid } = JSON.parse(readFileSync(file, 'utf8')) as Owner;
-    return grant === undefined ? null : { ...grant, pid };
+    const owner = decodeIfSound(FOLDER_LOCK, readFileSync(file), file);
+    return owner?.grant === undefined ? null : { ...owner.grant, pid: owner.pid };
   } catch (error) {
-    if (errnoOf(error) === 'ENOENT' || error instanceof SyntaxError) return null;
+    if (errnoOf(error) === 'ENOENT') return null;
     throw error;
   }
 }
@@ -104,13 +90,9 @@ async function clearDead(file: string, grant: Grant | undefined): Promise<void> 
 }
 
 async function refuseIfHeld(file: string, shown: string, grant: Grant | undefined): Promise<void> {
-  let owner: Owner;
-  try {
-    owner = JSON.parse(await readFile(file, 'utf8')) as Owner;
-  } catch (error) {
-    if (errnoOf(error) === 'ENOENT' || error instanceof SyntaxError) return;
-    throw error;
-  }
+  const text = await readText(file);
+  const owner = text === null ? null : decodeIfSound(FOLDER_LOCK, text, shown);
+  if (owner === null) return;
   if (
     grant !== undefined &&
     owner.grant?.clusterId === grant.clusterId &&

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { BackupInfo } from './info.ts';
 import { choosePruned, chooseUnneeded, dependentsOf } from './prune.ts';
+import type { BackupInfo } from '../contract/backups.ts';
 
 const info = (label: string, startLsn: string): BackupInfo =>
   ({ label, startLsn, segmentSize: 1 << 20 }) as BackupInfo;

@@ -1,7 +1,7 @@
 /** Selects the backups and the archived WAL that can be removed. Pure. */
 import { parseHistoryFileName } from '../wal/history.ts';
 import { parseLsn, parseSegmentName, segmentStart } from '../system/lsn.ts';
-import type { BackupInfo } from './info.ts';
+import type { BackupInfo } from '../contract/backups.ts';
 
 /** An old backup that is kept, because the backups `by` build on it, directly or indirectly. */
 export interface Needed {

@@ -1,8 +1,8 @@
 /** Removes old backups, and the archived WAL that no remaining backup needs. */
 import { PgorbitError } from '../system/errors.ts';
-import type { BackupInfo } from './info.ts';
 import { type Needed, choosePruned, chooseUnneeded, dependentsOf } from './prune.ts';
 import type { SystemFolder } from './repository.ts';
+import type { BackupInfo } from '../contract/backups.ts';
 
 export interface Removed {
   backups: string[];

@@ -4,11 +4,12 @@ import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { identify } from '../system/proc.ts';
 import { FolderStore } from './folder-store.ts';
-import { type BackupInfo, decodeInfo, encodeInfo, isLabel, labelOf } from './info.ts';
+import { decodeInfo, encodeInfo, isLabel, labelOf } from './info.ts';
 import { lockFile } from './lock.ts';
 import { pruneBackups, removeBackup } from './remove.ts';
 import { chooseSystem, openRepository, SystemFolder, type Whose } from './repository.ts';
 import { errorOf, temporaryFolder, errorWith } from '../system/testing/fixtures.ts';
+import type { BackupInfo } from '../contract/backups.ts';
 
 let dir: string;
 let store: FolderStore;
@@ -73,7 +74,7 @@ describe('openRepository', () => {
 
   it('refuses a repository with an unknown format', async () => {
     writeFileSync(join(dir, 'pgorbit-backups.json'), '{"format":2}');
-    expect(await errorOf(openRepository(dir))).toMatchObject({ code: 'not-ours' });
+    expect(await errorOf(openRepository(dir))).toMatchObject({ code: 'newer-release' });
   });
 });
 

@@ -15,8 +15,10 @@
  */
 import { PgorbitError } from '../system/errors.ts';
 import { FolderStore } from './folder-store.ts';
-import { type BackupInfo, INFO_FILE, decodeInfo, isLabel, damaged } from './info.ts';
+import { INFO_FILE, decodeInfo, isLabel, damaged } from './info.ts';
 import { nameOf, type Held, type Store } from './store.ts';
+import { REPOSITORY_MARK, type BackupInfo } from '../contract/backups.ts';
+import { decodeText } from '../contract/format.ts';
 
 const MARK = 'pgorbit-backups.json';
 
@@ -32,13 +34,8 @@ export async function openRepository(
   const store = typeof where === 'string' ? new FolderStore(where) : where;
   const mark = await store.get(MARK);
   if (mark !== null) {
-    const { format } = parse(mark) as { format?: unknown };
-    if (format === 1) return store;
-    throw new PgorbitError(
-      'not-ours',
-      `${store.path(MARK)} belongs to a repository that this pgorbit can't read`,
-      { hint: 'use the pgorbit that wrote it, or name another folder' },
-    );
+    decodeText(REPOSITORY_MARK, mark, store.path(MARK));
+    return store;
   }
   const names = [...(await store.list('.')).map(({ key }) => key), ...(await store.folders('.'))];
   if (names.some((name) => name !== 'lost+found'))
@@ -50,7 +47,9 @@ export async function openRepository(
   if (options.make !== true) throw noBackupsIn(store.where);
   await store.put(
     MARK,
-    Buffer.from(`${JSON.stringify({ format: 1, what: 'backups made by pgorbit' })}\n`),
+    Buffer.from(
+      `${JSON.stringify({ format: REPOSITORY_MARK.version, what: 'backups made by pgorbit' })}\n`,
+    ),
   );
   return store;
 }
@@ -59,14 +58,6 @@ export const noBackupsIn = (where: string): PgorbitError =>
   new PgorbitError('no-such-backup', `${where} holds no backups`, {
     hint: '`pgorbit backup --to REPOSITORY` takes the first',
   });
-
-function parse(text: Buffer): object {
-  try {
-    return (JSON.parse(text.toString('utf8')) as object | null) ?? {};
-  } catch {
-    return {};
-  }
-}
 
 /** The part of a repository that belongs to one database system. */
 export class SystemFolder {

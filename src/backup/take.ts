@@ -11,11 +11,12 @@ import {
   chooseParent,
   explainRefusal,
 } from './incremental/parent.ts';
-import { type BackupInfo, INFO_FILE, encodeInfo, labelOf, sha256 } from './info.ts';
+import { INFO_FILE, encodeInfo, labelOf, sha256 } from './info.ts';
 import { nameOf, type Store } from './store.ts';
 import { SystemFolder } from './repository.ts';
 import { identifyServer } from '../wal/receive.ts';
 import { sumOfPieces } from './sums.ts';
+import type { BackupInfo } from '../contract/backups.ts';
 
 export interface TakeOptions {
   store: Store;

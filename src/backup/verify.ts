@@ -7,10 +7,11 @@ import { parseHistoryFileName } from '../wal/history.ts';
 import { type Chain, walChain } from './chain.ts';
 import { FolderStore } from './folder-store.ts';
 import { type Generation, checkLineage, generationAt, lineageOf } from './incremental/lineage.ts';
-import { type BackupInfo, sha256 } from './info.ts';
+import { sha256 } from './info.ts';
 import type { SystemFolder } from './repository.ts';
 import { StoredFiles } from './stored-files.ts';
 import { sumOf, sumOfPieces } from './sums.ts';
+import type { BackupInfo } from '../contract/backups.ts';
 
 export interface StoredProblem {
   /** The full path of the file. */

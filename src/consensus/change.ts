@@ -4,8 +4,15 @@
  */
 import { PgorbitError } from '../system/errors.ts';
 import type { StateStore } from './store.ts';
+import { decodeDocument } from '../contract/documents.ts';
 
 const TRIES = 5;
+
+/** The newest document, or null. Throws the errors of StateStore.read() and decode(). */
+export const readDocument = async <T>(
+  store: Pick<StateStore, 'read'>,
+  key: string,
+): Promise<T | null> => decodeDocument(key, (await store.read(key))?.value ?? null) as T | null;
 
 /**
  * Replaces a document by the result of `edit`, which gets null if there is no document. If `edit`
@@ -20,7 +27,7 @@ export async function changeDocument<T>(
 ): Promise<T | null> {
   for (let tries = 0; tries < TRIES; tries += 1) {
     const current = await store.read(key);
-    const before = (current?.value ?? null) as T | null;
+    const before = decodeDocument(key, current?.value ?? null) as T | null;
     const after = edit(before);
     if (after === before) return before;
     const written = await store.compareAndSet(key, current?.revision ?? 0, after);

@@ -42,6 +42,8 @@ export interface RaftStoreOptions {
    */
   run?: string;
   compactAfter?: { entries: number; characters: number };
+  /** Throws if a document must not be written. */
+  beforeWrite?: (key: string, value: unknown) => void;
   /**
    * Called when the store has stopped permanently, because its disk failed or an invariant is
    * violated. Its leadership has ended by then.
@@ -74,6 +76,7 @@ export class RaftStore implements StateStore {
 
   constructor(options: RaftStoreOptions) {
     this.#options = {
+      beforeWrite: () => undefined,
       timing: {},
       requestMs: 10_000,
       clock: CLOCK,
@@ -167,6 +170,7 @@ export class RaftStore implements StateStore {
    * have been written, or may be written later
    */
   async compareAndSet(key: string, revision: number, value: unknown): Promise<CasResult> {
+    this.#options.beforeWrite(key, value ?? null);
     this.#requests += 1;
     const { self, run } = this.#options;
     const command: CasCommand = {

@@ -5,8 +5,9 @@
  */
 import * as z from 'zod';
 import type { Message } from './core/types.ts';
+import { VERSIONS } from '../contract/versions.ts';
 
-export const WIRE_VERSION = 1;
+export const WIRE_VERSION = VERSIONS.raftMessage;
 
 const count = z.int().nonnegative();
 const entry = z.strictObject({

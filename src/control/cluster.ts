@@ -12,10 +12,11 @@ import { RpcClient, type CallOptions } from '../agent/rpc/client.ts';
 import { type ErrorCode, PgorbitError, hasCode } from '../system/errors.ts';
 import { adminDir, agentDir } from '../system/home.ts';
 import type { SecretsDocument } from '../model/spec.ts';
-import { listClusters, readCluster, type ClusterFile } from './machine/admin.ts';
+import { listClusters, readCluster } from './machine/admin.ts';
 import type { Control } from './control.ts';
 import { FIRST_RELEASE } from '../contract/release.ts';
 import type { CallName, Calls } from '../agent/api/calls.ts';
+import type { ClusterFile } from '../contract/home.ts';
 
 /** The time limit for connecting to an agent while there are other agents to try. */
 export const CONNECT_MS = 3_000;
@@ -102,15 +103,15 @@ export class Cluster {
     // A leading agent of 0.1.0 does not know the releases, so the agents are asked.
     const agents = await Promise.all(
       status.agents.map(async (agent) =>
-        agent.release === undefined ? { ...agent, release: await this.#releaseOf(agent) } : agent,
+        agent.release === null && agent.state === 'follower'
+          ? { ...agent, release: await this.#releaseOf(agent) }
+          : agent,
       ),
     );
     return { ...status, agents };
   }
 
   async #releaseOf(agent: AgentStatus): Promise<string | null> {
-    if (agent.state === 'leader') return FIRST_RELEASE;
-    if (agent.state === 'unreachable') return null;
     this.learn([agent]);
     const options = { signal: this.#signal, timeoutMs: CONNECT_MS };
     return this.callHost(agent.host, 'GET /v1/ping', {}, options).then(

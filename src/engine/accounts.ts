@@ -16,6 +16,7 @@ export function withNewPasswords(secrets: SecretsDocument): SecretsDocument {
   const { superuser, agent, replication, monitor } = secrets;
   const renewed = ({ user }: Account): Account => ({ user, password: drawPassword() });
   return {
+    ...secrets,
     superuser: renewed(superuser),
     agent: renewed(agent),
     replication: renewed(replication),

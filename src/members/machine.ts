@@ -21,15 +21,8 @@ import { reach } from '../system/reach.ts';
 import { makeSocketFolder } from '../system/socket-folder.ts';
 import { readFenced, setFenced } from '../volume/fencemark.ts';
 import { judgeLock, surroundings } from '../volume/lock-owner.ts';
-import {
-  acquireLock,
-  lockOwner,
-  readLock,
-  releaseLock,
-  transferLock,
-  type LockOwner,
-} from '../volume/lock.ts';
-import { MARKER_FILE, readMarker, writeMarker, type Marker } from '../volume/marker.ts';
+import { acquireLock, lockOwner, readLock, releaseLock, transferLock } from '../volume/lock.ts';
+import { MARKER_FILE, readMarker, writeMarker } from '../volume/marker.ts';
 import { readSpace } from '../volume/space.ts';
 import { LoggerClient } from '../wal/logger/client.ts';
 import type { LoggerRequests } from './logger/member.ts';
@@ -44,7 +37,7 @@ import {
 import { SqlClient, type PostgresClient } from './postgres/client.ts';
 import { writeCredentials } from './postgres/credentials.ts';
 import type { Place } from './place.ts';
-import { promiseFile, readPromise, savePromise, type PromiseFile } from './postgres/promises.ts';
+import { promiseFile, readPromise, savePromise } from './postgres/promises.ts';
 import {
   changeRestored,
   closeRestore,
@@ -57,9 +50,9 @@ import {
   runtimeFile,
   writePromotionAsked,
   writeRuntime,
-  type Runtime,
 } from './postgres/runtime.ts';
 import { makeLoggerSlot } from './postgres/slots.ts';
+import type { Marker, PromiseFile, Runtime, LockOwner } from '../contract/member-files.ts';
 
 const kept = new KeptReads();
 

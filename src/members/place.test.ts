@@ -1,10 +1,11 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
-import { writeMarker, type Marker } from '../volume/marker.ts';
+import { writeMarker } from '../volume/marker.ts';
 import { holdingOf, placeOf, type PlaceInput } from './place.ts';
 import { temporaryFolder } from '../system/testing/fixtures.ts';
 import { markerOf } from '../volume/testing/marker.ts';
+import type { Marker } from '../contract/member-files.ts';
 
 const input = (patch: Partial<PlaceInput> = {}): PlaceInput => ({
   home: '/h',

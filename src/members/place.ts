@@ -5,7 +5,8 @@ import { memberDir, volumeMemberDir } from '../system/home.ts';
 import { PgorbitError } from '../system/errors.ts';
 import type { Machine } from './machine.ts';
 import { socketFolder } from '../system/socket-folder.ts';
-import { readMarker, type Marker } from '../volume/marker.ts';
+import { readMarker } from '../volume/marker.ts';
+import type { Marker } from '../contract/member-files.ts';
 
 export interface Place {
   cluster: string;

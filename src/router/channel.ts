@@ -7,12 +7,6 @@ import type { Table } from './admin.ts';
 import type { Endpoint } from './listener.ts';
 import type { RouterConfig } from './router.ts';
 
-/**
- * The supervisor continues to run when pgorbit is upgraded. Increase this number if the supervisor of
- * an earlier version can't work with the workers of this one: it then stops, and is started again.
- */
-export const SUPERVISOR_VERSION = 1;
-
 export interface WorkerStart {
   config: RouterConfig;
   /** The agent's topology feed, as the worker reaches it. */

@@ -8,13 +8,14 @@ import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { claimFolder } from '../system/companion.ts';
 import { endWith, fatalLine, log } from '../system/companion-log.ts';
-import { PgorbitError, toReport } from '../system/errors.ts';
-import { SUPERVISOR_VERSION } from './channel.ts';
+import { PgorbitError, toReport, hasCode } from '../system/errors.ts';
 import { readyLine } from './ready.ts';
 import { Supervisor, type SupervisorConfig } from './supervisor.ts';
+import { decodeText } from '../contract/format.ts';
+import { SUPERVISOR_FILE } from '../contract/router.ts';
 
 export interface SupervisorFile extends SupervisorConfig {
-  /** The SUPERVISOR_VERSION that the workers need. */
+  /** The VERSIONS.supervisor that the workers need. */
   supervisor: number;
 }
 
@@ -22,10 +23,13 @@ async function run(file: string | undefined): Promise<void> {
   if (file === undefined)
     throw new PgorbitError('usage', 'the router needs the path of its configuration');
   const read = (): SupervisorFile => {
-    const config = JSON.parse(readFileSync(file, 'utf8')) as SupervisorFile;
-    if (config.supervisor !== SUPERVISOR_VERSION)
-      endWith(new PgorbitError('operation-failed', 'this version of pgorbit restarts the router'));
-    return config;
+    try {
+      return decodeText(SUPERVISOR_FILE, readFileSync(file), file);
+    } catch (error) {
+      // The agent then starts a supervisor that can work with the new workers.
+      if (hasCode(error, 'newer-release')) endWith(error);
+      throw error;
+    }
   };
   const lock = await claimFolder(dirname(file), 'router');
   const supervisor = new Supervisor(read, (text) => log('warning', text));

@@ -11,6 +11,8 @@ import { giveUpRoot } from '../system/give-up-root.ts';
 import { readyLine } from './ready.ts';
 import type { RouterConfig } from './router.ts';
 import { loadParser } from './statement.ts';
+import { decodeText } from '../contract/format.ts';
+import { COORDINATOR_FILE } from '../contract/router.ts';
 
 export interface RouterFile extends RouterConfig {
   /** The folder that belongs to the router's account. */
@@ -40,7 +42,7 @@ const STOP_MS = 9_000;
 async function run(file: string | undefined, start: Start): Promise<void> {
   if (file === undefined)
     throw new PgorbitError('usage', 'the router needs the path of its configuration');
-  const read = (): RouterFile => JSON.parse(readFileSync(file, 'utf8')) as RouterFile;
+  const read = (): RouterFile => decodeText(COORDINATOR_FILE, readFileSync(file), file);
   const config = read();
   const { dir } = config;
   mkdirSync(dir, { recursive: true, mode: 0o700 });

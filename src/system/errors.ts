@@ -28,6 +28,7 @@ export const ERROR_CODES = {
   'backup-damaged': 3,
   'target-unreachable': 3,
   'older-release': 3,
+  'newer-release': 3,
   // A step failed, or the environment lacks something.
   'engine-missing': 1,
   'engine-failed': 1,

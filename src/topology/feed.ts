@@ -9,8 +9,9 @@ import { isDeepStrictEqual } from 'node:util';
 import { toReport } from '../system/errors.ts';
 import { giveTo, type OsUser } from '../system/os-user.ts';
 import { makeSocketFolder } from '../system/socket-folder.ts';
-import { socketIn, VERSION, type Content, type Line } from './lines.ts';
+import { socketIn } from './lines.ts';
 import type { Topology } from './topology.ts';
+import { TOPOLOGY_LINE, type Content } from '../contract/topology.ts';
 
 /** A client is disconnected if more than this many bytes wait to be sent to it. */
 const WAITING_AT_MOST = 1024 * 1024;
@@ -118,7 +119,7 @@ export class TopologyFeed {
 }
 
 const lineOf = (content: Content): string =>
-  `${JSON.stringify({ version: VERSION, at: Date.now(), ...content } satisfies Line)}\n`;
+  `${JSON.stringify({ version: TOPOLOGY_LINE.version, at: Date.now(), ...content })}\n`;
 
 /** The parts of a topology that a `group` line can't update. */
 const outline = ({ groups, ...rest }: Topology): object => ({

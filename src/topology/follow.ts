@@ -5,8 +5,9 @@
 import { connect } from 'node:net';
 import { PgorbitError } from '../system/errors.ts';
 import { sleep, type Lifecycle } from '../system/lifecycle.ts';
-import { VERSION, type Line } from './lines.ts';
 import type { Topology } from './topology.ts';
+import { decodeText } from '../contract/format.ts';
+import { TOPOLOGY_LINE } from '../contract/topology.ts';
 
 /** Pause between attempts to connect. */
 const RETRY_MS = 50;
@@ -88,9 +89,7 @@ export class TopologyFollower {
   }
 
   #take(text: string): void {
-    const line = JSON.parse(text) as Line;
-    if (line.version !== VERSION)
-      throw malformed(`it has version ${line.version}, and this program knows version ${VERSION}`);
+    const line = decodeText(TOPOLOGY_LINE, text, "a line of the agent's topology feed");
     if (line.kind === 'topology') this.#changed({ connected: true, topology: line.topology });
     else if (line.kind === 'group' && this.topology !== null) {
       const { group } = line;

@@ -10,7 +10,7 @@
  */
 import { connect } from 'node:net';
 import { PgorbitError, type ErrorReport } from '../system/errors.ts';
-import type { Line } from './lines.ts';
+import type { Content } from '../contract/topology.ts';
 
 /** Members are named by `ADDRESS:PORT`, or by their names. */
 export type MemberOperation =
@@ -48,7 +48,7 @@ export async function requestOperation(
   socket.on('data', (text: string) => {
     const lines = (received + text).split('\n');
     received = lines.pop()!;
-    for (const line of lines.map((one) => JSON.parse(one) as Line))
+    for (const line of lines.map((one) => JSON.parse(one) as Content))
       if (line.kind === 'answer') {
         ({ error } = line);
         socket.destroy();

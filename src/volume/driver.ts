@@ -1,5 +1,5 @@
 import type { DriverName } from '../model/spec.ts';
-import type { Marker } from './marker.ts';
+import type { Marker } from '../contract/member-files.ts';
 
 export interface CloneOptions {
   signal?: AbortSignal | undefined;

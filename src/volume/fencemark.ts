@@ -6,6 +6,8 @@
 import { join } from 'node:path';
 import { readText, writeDurably } from '../system/durable.ts';
 import { PgorbitError } from '../system/errors.ts';
+import { decodeText } from '../contract/format.ts';
+import { FENCE_MARK } from '../contract/member-files.ts';
 
 export const FENCE_FILE = 'fenced';
 
@@ -51,8 +53,7 @@ export async function refuseFenced(
 
 function parseFence(text: string): number {
   try {
-    const { term } = JSON.parse(text) as { term?: unknown };
-    return typeof term === 'number' ? term : Number.MAX_SAFE_INTEGER;
+    return decodeText(FENCE_MARK, text, FENCE_FILE).term;
   } catch {
     return Number.MAX_SAFE_INTEGER;
   }

@@ -2,8 +2,9 @@ import { expect, test } from 'vitest';
 import { nonZeroStats } from './check.ts';
 import { listsFileSystem } from './facts.ts';
 import { hostMargin } from './image.ts';
-import { parseImageRecord, type ImageRecord } from './image-record.ts';
 import { parseMountInfo } from './loop.ts';
+import { IMAGE_RECORD, type ImageRecord } from '../contract/member-files.ts';
+import { decodeIfSound } from '../contract/format.ts';
 
 const GIB = 1024 ** 3;
 
@@ -27,10 +28,12 @@ test('refuses an invalid image record', () => {
     madeMountPoint: true,
     madeAt: '',
   };
-  expect(parseImageRecord(JSON.stringify(record))).toEqual(record);
-  expect(parseImageRecord(JSON.stringify({ ...record, fs: 'ext4' }))).toBeNull();
-  expect(parseImageRecord('{')).toBeNull();
-  expect(parseImageRecord('null')).toBeNull();
+  expect(decodeIfSound(IMAGE_RECORD, JSON.stringify(record), 'the record')).toEqual(record);
+  expect(
+    decodeIfSound(IMAGE_RECORD, JSON.stringify({ ...record, fs: 'ext4' }), 'the record'),
+  ).toBeNull();
+  expect(decodeIfSound(IMAGE_RECORD, '{', 'the record')).toBeNull();
+  expect(decodeIfSound(IMAGE_RECORD, 'null', 'the record')).toBeNull();
 });
 
 test("leaves some space on the host's disk", () => {

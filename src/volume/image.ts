@@ -22,7 +22,6 @@ import {
   requireImageRecord,
   writeImageRecord,
   type ImageFs,
-  type ImageRecord,
 } from './image-record.ts';
 import {
   attachLoop,
@@ -33,6 +32,7 @@ import {
   mustRun,
   unmount,
 } from './loop.ts';
+import type { ImageRecord } from '../contract/member-files.ts';
 
 const MIB = 1024 * 1024;
 const GIB = 1024 * MIB;

@@ -5,19 +5,9 @@
 import { readFile, readlink } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { isAlive, type ProcessId } from '../system/proc.ts';
-import { PgorbitError } from '../system/errors.ts';
 import { isOneMachineOnly } from './filesystem.ts';
-
-export interface LockOwner {
-  /** The name of the pgorbit host whose agent started the process. */
-  host: string;
-  /** The hostname of the machine, for error messages. */
-  machine: string;
-  /** The PID namespace of `process.pid`, such as `pid:[4026531836]`. Each container has its own. */
-  pidNamespace: string;
-  process: ProcessId;
-  term: number;
-}
+import { DATA_LOCK, type LockOwner } from '../contract/member-files.ts';
+import { decodeText } from '../contract/format.ts';
 
 /** Facts about the machine and the container of the process that wants the lock. */
 export interface Surroundings {
@@ -55,17 +45,8 @@ export function sameOwner(a: LockOwner, b: LockOwner): boolean {
 }
 
 /** Parses a lock file and returns its owner. @throws `state-corrupt` if the file is not valid. */
-export function ownerOf(dir: string, text: string): LockOwner | null {
-  try {
-    const { format, owner } = JSON.parse(text) as { format: unknown; owner: LockOwner | null };
-    if (format === 1 && (owner === null || typeof owner.process?.pid === 'number')) return owner;
-  } catch {
-    // Not JSON: reported below.
-  }
-  throw new PgorbitError('state-corrupt', `the lock file in ${dir} cannot be read`, {
-    hint: 'make sure that no postgres runs on that folder, then remove lock.* in it',
-  });
-}
+export const ownerOf = (dir: string, text: string): LockOwner | null =>
+  decodeText(DATA_LOCK, text, `the lock file in ${dir}`).owner;
 
 /** Describes `process`, which runs on this machine, as the owner of a lock. */
 export async function lockOwner(

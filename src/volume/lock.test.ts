@@ -2,16 +2,10 @@ import { readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { identify } from '../system/proc.ts';
-import {
-  acquireLock,
-  lockOwner,
-  readLock,
-  releaseLock,
-  transferLock,
-  type LockOwner,
-} from './lock.ts';
+import { acquireLock, lockOwner, readLock, releaseLock, transferLock } from './lock.ts';
 import { judgeLock, type Surroundings } from './lock-owner.ts';
 import { temporaryFolder } from '../system/testing/fixtures.ts';
+import type { LockOwner } from '../contract/member-files.ts';
 
 const owner = (pid: number, extra: Partial<LockOwner> = {}): LockOwner => ({
   host: 'h1',

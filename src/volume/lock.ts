@@ -16,16 +16,10 @@ import { link, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errnoOf, PgorbitError } from '../system/errors.ts';
 import { readText } from '../system/durable.ts';
-import {
-  judgeLock,
-  ownerOf,
-  sameOwner,
-  surroundings,
-  type LockOwner,
-  type Surroundings,
-} from './lock-owner.ts';
+import { judgeLock, ownerOf, sameOwner, surroundings, type Surroundings } from './lock-owner.ts';
+import type { LockOwner } from '../contract/member-files.ts';
 
-export { lockOwner, type LockOwner } from './lock-owner.ts';
+export { lockOwner } from './lock-owner.ts';
 
 /** How many lock files are kept. While a file exists, a slow process cannot reuse its number. */
 const KEPT = 3;

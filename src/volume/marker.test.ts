@@ -1,9 +1,11 @@
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { parseMarker, readMarker, readOwnMarker, writeMarker } from './marker.ts';
+import { readMarker, readOwnMarker, writeMarker } from './marker.ts';
 import { temporaryFolder } from '../system/testing/fixtures.ts';
 import { markerOf } from './testing/marker.ts';
+import { decodeIfSound } from '../contract/format.ts';
+import { MARKER } from '../contract/member-files.ts';
 
 const marker = markerOf('n1', { incarnation: 2, term: 7, systemIdentifier: '7123456789012345678' });
 
@@ -44,16 +46,20 @@ test('refuses the folder of another cluster or another member', async () => {
   );
 });
 
+const parseMarker = (text: string) => decodeIfSound(MARKER, text, 'the marker');
+
 test('refuses incomplete and malformed markers', () => {
   expect(parseMarker(JSON.stringify(marker))).toEqual(marker);
-  for (const text of [
-    '',
-    'null',
-    '[]',
-    '7',
-    JSON.stringify({ ...marker, format: 2 }),
-    JSON.stringify({ ...marker, term: '7' }),
-  ]) {
+  for (const text of ['', 'null', '[]', '7', JSON.stringify({ ...marker, term: '7' })]) {
     expect(parseMarker(text)).toBeNull();
   }
+});
+
+test('says that a marker is of a newer release, and advises to leave the folder alone', async () => {
+  const dir = temporaryFolder();
+  await writeFile(join(dir, 'pgorbit.json'), JSON.stringify({ format: 2 }));
+  await expect(readMarker(dir)).rejects.toMatchObject({
+    code: 'newer-release',
+    hint: expect.stringContaining('leave it as it is'),
+  });
 });

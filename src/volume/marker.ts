@@ -6,61 +6,14 @@ import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgorbitError, errnoOf, ifMissing } from '../system/errors.ts';
 import { readText, writeDurably } from '../system/durable.ts';
+import { MARKER, type Marker } from '../contract/member-files.ts';
+import { decodeIfSound } from '../contract/format.ts';
 
 export const MARKER_FILE = 'pgorbit.json';
 
-export interface Marker {
-  format: 1;
-  /** The random ID of the cluster document, which distinguishes clusters of the same name. */
-  clusterId: string;
-  cluster: string;
-  group: string;
-  member: string;
-  /** The number of the member's data directory: each new one increments it. */
-  incarnation: number;
-  /** During a rewind, the previous incarnation. `incarnation` is 0 until the rewind is complete. */
-  rewinding?: number;
-  /** The term to which the data belong. It is updated when the member enters a new term. */
-  term: number;
-  /** PostgreSQL's system identifier in decimal, or null before initdb has run. */
-  systemIdentifier: string | null;
-  /** When the folder was created (ISO 8601). This is for information only. */
-  madeAt: string;
-}
-
-/** Parses a marker. Returns null if the text is not a valid one. */
-export function parseMarker(text: string): Marker | null {
-  let value: Partial<Marker> | null;
-  try {
-    value = JSON.parse(text) as Partial<Marker> | null;
-  } catch {
-    return null;
-  }
-  if (value === null || typeof value !== 'object' || value.format !== 1) return null;
-  const { clusterId, cluster, group, member, incarnation, term, systemIdentifier, madeAt } = value;
-  const { rewinding } = value;
-  if (typeof clusterId !== 'string' || typeof cluster !== 'string' || typeof group !== 'string')
-    return null;
-  if (typeof member !== 'string' || typeof incarnation !== 'number' || typeof term !== 'number')
-    return null;
-  if (systemIdentifier !== null && typeof systemIdentifier !== 'string') return null;
-  return {
-    format: 1,
-    clusterId,
-    cluster,
-    group,
-    member,
-    incarnation,
-    ...(typeof rewinding === 'number' && { rewinding }),
-    term,
-    systemIdentifier,
-    madeAt: typeof madeAt === 'string' ? madeAt : '',
-  };
-}
-
 /**
  * Reads the marker in a member's folder. Returns null if the folder is missing or empty.
- * @throws `not-ours` if the folder has contents but no valid marker.
+ * @throws `not-ours` if the folder has contents but no valid marker, `newer-release`.
  */
 export async function readMarker(dir: string): Promise<Marker | null> {
   const text = await readText(join(dir, MARKER_FILE)).catch((error: unknown) => {
@@ -68,9 +21,12 @@ export async function readMarker(dir: string): Promise<Marker | null> {
     throw error;
   });
   if (text !== null) {
-    const marker = parseMarker(text);
+    const marker = decodeIfSound(MARKER, text, join(dir, MARKER_FILE));
     if (marker) return marker;
-    throw notOurs(`${dir} is not a folder that pgorbit made: ${MARKER_FILE} in it is not a marker`);
+    throw notOurs(
+      `${dir} is not a folder that pgorbit made: ${MARKER_FILE} in it is not a marker`,
+      `if the folder holds a member's data, keep them and repair ${MARKER_FILE}; otherwise give the member another folder`,
+    );
   }
   const entries = await readdir(dir).catch(ifMissing([]));
   if (entries.every(isLitter)) return null;

@@ -9,7 +9,8 @@ import { basename, dirname, join } from 'node:path';
 import { errnoOf, PgorbitError } from '../system/errors.ts';
 import { exists, syncFolder } from '../system/durable.ts';
 import type { Driver } from './driver.ts';
-import { readMarker, writeMarker, type Marker } from './marker.ts';
+import { readMarker, writeMarker } from './marker.ts';
+import type { Marker } from '../contract/member-files.ts';
 
 const temporaryName = (dir: string, what: 'new' | 'gone'): string =>
   join(dirname(dir), `.${basename(dir)}.pgorbit-${what}`);

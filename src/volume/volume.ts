@@ -16,13 +16,13 @@ import type { DriverName } from '../model/spec.ts';
 import { btrfsDriver } from './driver-btrfs.ts';
 import { filesDriver } from './driver-files.ts';
 import type { CloneOptions, CloneResult } from './driver.ts';
-import type { Marker } from './marker.ts';
 import { buildFolder, moveFolder, removeFolder } from './member-folder.ts';
 import { chooseDriver } from './probe.ts';
 import { dataIn, makeData } from './data-folder.ts';
 import { measureTask, ownTablespacesTask, shareWalTask } from './folder-tasks.ts';
 import type { UsageMember, VolumeUsage } from './usage.ts';
 import type { ShareWalOptions, ShareWalResult } from './wal-share.ts';
+import type { Marker } from '../contract/member-files.ts';
 
 export type { CloneOptions, CloneResult } from './driver.ts';
 export type { UsageMember, VolumeUsage } from './usage.ts';

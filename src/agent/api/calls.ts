@@ -17,6 +17,7 @@ import * as host from './calls/host.ts';
 import * as sites from './calls/sites.ts';
 import * as status from './calls/status.ts';
 import type { Call } from './define.ts';
+import { PgorbitError } from '../../system/errors.ts';
 
 const MODULES = [status, change, cluster, host, backups, enrolment, sites] as const;
 
@@ -39,8 +40,11 @@ export const CALLS = MODULES.flatMap((module) => Object.values(module)) as reado
 export const routesOf = (agent: Agent): ReadonlyMap<string, Route> =>
   new Map(
     CALLS.map((call) => {
-      const here = (request: object, context: CallContext): Promise<object> =>
-        call.handle(agent, request, context);
+      const here = async (request: object, context: CallContext): Promise<object> => {
+        const obstacle = call.leader ? agent.view.obstacle() : null;
+        if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
+        return call.handle(agent, request, context);
+      };
       const { callers, request } = call;
       return [
         call.name,

@@ -6,6 +6,7 @@ import * as z from 'zod';
 import type { Agent } from '../agent.ts';
 import type { Forwarding } from '../leading/leader.ts';
 import type { Route, CallContext } from '../rpc/server.ts';
+import { decode, type Format } from '../../contract/format.ts';
 
 export interface CallSpec<Name extends string, Request, Answer>
   extends Forwarding<Name>, Pick<Route, 'callers'> {
@@ -66,3 +67,16 @@ export const certified = z.object({ ca: z.string(), cert: z.string() });
 
 /** A part of an answer whose structure the OpenAPI document does not describe. */
 export const opaque = <T>(description: string): z.ZodType<T> => z.custom<T>().describe(description);
+
+/** A document of src/contract, as a part of a request or an answer. */
+export const stored = <T>(of: Format<T>): z.ZodType<T> =>
+  z
+    .custom<T>()
+    .check(({ value, issues }) => {
+      try {
+        decode(of, value, 'it');
+      } catch (error) {
+        issues.push({ code: 'custom', input: value, message: (error as Error).message });
+      }
+    })
+    .meta({ ...of.schema });

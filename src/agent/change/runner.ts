@@ -113,7 +113,9 @@ export class ChangeRunner {
   #due(): ChangePhase | null {
     const phase = (this.document.pending ?? this.document.running)?.phase ?? null;
     const rests = phase !== 'apply' && this.#agent.view.cluster?.document.stopped !== false;
-    return rests || !this.#agent.isDecider ? null : phase;
+    const { view, isDecider } = this.#agent;
+    const isHeld = view.obstacle() !== null || !view.isReadable(CHANGE_KEY);
+    return rests || isHeld || !isDecider ? null : phase;
   }
 
   /** Makes one attempt at a phase. Throws if its outcome is unknown, and it has to be repeated. */

@@ -9,6 +9,8 @@ import { adminDir, clusterDir } from '../../system/home.ts';
 import type { Agent } from '../agent.ts';
 import { findPort, type PortWish } from '../host/ports.ts';
 import { checkMachine } from './machine.ts';
+import { decodeText } from '../../contract/format.ts';
+import { APPLIED_FILE, type AppliedFile } from '../../contract/home.ts';
 
 type Own = Pick<Agent, 'home' | 'config'>;
 
@@ -54,5 +56,7 @@ export async function findOwnPort({ home, config }: Own, wish: PortWish): Promis
   return findPort({ ...wish, except });
 }
 
-const readApplied = async (home: string, cluster: string): Promise<{ spec: ClusterSpec | null }> =>
-  JSON.parse(await readFile(join(adminDir(home, cluster), 'applied.json'), 'utf8'));
+async function readApplied(home: string, cluster: string): Promise<AppliedFile> {
+  const file = join(adminDir(home, cluster), 'applied.json');
+  return decodeText(APPLIED_FILE, await readFile(file), file);
+}

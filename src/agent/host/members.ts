@@ -14,8 +14,7 @@ import { MACHINE } from '../../members/machine.ts';
 import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/record.ts';
 import type { MemberReport, DrillCheck, DrillResult, ClusterRef } from '../../model/report.ts';
 import type { ClusterSpec, GroupSpec, Role } from '../../model/spec.ts';
-import type { MemberTls } from '../../members/base.ts';
-import type { Orders } from '../../members/base.ts';
+import type { MemberTls, Orders } from '../../members/base.ts';
 import { clearDrill, drill } from '../../members/postgres/drill.ts';
 import { detachmentFrom } from '../../members/postgres/detachment.ts';
 import { detach } from '../../members/postgres/steps/detach.ts';
@@ -98,9 +97,10 @@ export class HostMembers {
   }
 
   reports(): MemberReport[] {
-    return [...this.#running.values()].map(({ runner, leaves }) =>
-      leaves === null ? runner.report() : { ...runner.report(), error: leaves },
-    );
+    return [...this.#running.values()].map(({ runner, leaves, place }) => {
+      const error = leaves ?? this.#options.view.obstacle(place.group);
+      return error === null ? runner.report() : { ...runner.report(), error };
+    });
   }
 
   /**
@@ -272,7 +272,7 @@ export class HostMembers {
       leased: () => this.lease.isValid(record.group),
       justStarted: () => this.lease.justStarted(record.group),
       superseded: this.#options.superseded,
-      current: () => this.#current,
+      current: () => this.#current && view.obstacle(record.group) === null,
     };
     const detached = await detachmentFrom(place);
     // A standby that did not finish detaching continues as a member of this cluster. This is safe,

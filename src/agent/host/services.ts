@@ -5,7 +5,6 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { homeS3Config } from '../../backup/open-store.ts';
-import type { ArchiverFile } from '../../backup/archive/files.ts';
 import { archiverFile, s3Environment } from '../../members/archiver/archiving.ts';
 import { ArchiverRunner, archivesDir } from '../../members/archiver/runner.ts';
 import { routerConfig } from '../../members/router/configuration.ts';
@@ -24,6 +23,7 @@ import { RELEASE } from '../../contract/release.ts';
 import { feedFolder } from '../../topology/lines.ts';
 import type { ClusterView } from '../documents.ts';
 import { coordinatorId, coordinatorsOf } from '../../manifest/routers.ts';
+import type { ArchiverFile } from '../../contract/backups.ts';
 
 /** Runs the process of one group. `O` is the type of its orders (its configuration). */
 interface ServiceRunner<O> {
@@ -97,7 +97,7 @@ class HostServices<O, R extends ServiceRunner<O>> {
   async #update(): Promise<void> {
     const { view, dir, orders, runner: create, log } = this.#options;
     const { cluster, secrets, groups } = view;
-    if (cluster === null || secrets === null) return;
+    if (cluster === null || secrets === null || view.obstacle() !== null) return;
     this.#left ??= await readdir(dir).catch(ifMissing<string[]>([]));
     const more = this.#options.more?.(cluster.document) ?? [];
     for (const group of new Set([

@@ -8,17 +8,7 @@
 import { authorityFrom, type Authority } from './ca.ts';
 import { seal, type Seal, type Sealed } from './seal.ts';
 import type { RotationStep } from '../../model/agents.ts';
-
-/** The document at AUTHORITY_KEY. */
-export interface AuthorityDocument {
-  /** The authority that signs certificates, as PEM. */
-  cert: string;
-  key: Sealed;
-  /** The new authority during a replacement: it is trusted but does not sign yet. */
-  next: { cert: string; key: Sealed } | null;
-  /** The old authority during a replacement: it no longer signs but is still trusted, as PEM. */
-  previous: string | null;
-}
+import type { AuthorityDocument } from '../../contract/documents.ts';
 
 /** The certificates that agents and the CLI trust, as PEM. The signing authority comes first. */
 export const trusted = (document: AuthorityDocument): string =>
@@ -60,8 +50,9 @@ export function rotate(
   step: RotationStep,
   fresh: { cert: string; key: Sealed },
 ): AuthorityDocument {
-  const { cert, key, next } = document;
+  const { cert, next } = document;
   if (step === 'introduce') return { ...document, next: fresh };
-  if (step === 'switch' && next !== null) return { ...next, next: null, previous: cert };
-  return { cert, key, next: null, previous: null };
+  if (step === 'switch' && next !== null)
+    return { ...document, ...next, next: null, previous: cert };
+  return { ...document, next: null, previous: null };
 }

@@ -8,6 +8,8 @@ import { join } from 'node:path';
 import { errnoOf, PgorbitError, hasCode } from '../../system/errors.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
 import { type Authority, authorityFrom, type Identity } from './ca.ts';
+import { decodeText } from '../../contract/format.ts';
+import { PENDING_IDENTITY } from '../../contract/home.ts';
 
 const CA_CERT = 'ca.crt';
 const CA_KEY = 'ca.key';
@@ -38,7 +40,9 @@ export async function writeIdentity(dir: string, identity: Identity): Promise<vo
  */
 export async function readIdentity(dir: string): Promise<Identity> {
   const [ca, cert, key] = await Promise.all([CA_CERT, CERT, KEY].map((name) => readPem(dir, name)));
-  const pending = JSON.parse((await readText(join(dir, PENDING))) ?? '{}') as Partial<Identity>;
+  const file = join(dir, PENDING);
+  const text = await readText(file);
+  const pending = text === null ? {} : decodeText(PENDING_IDENTITY, text, file);
   return { ca: ca!, cert: cert!, key: key!, ...pending };
 }
 

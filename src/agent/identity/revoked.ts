@@ -12,8 +12,6 @@ import { fingerprintOf } from './ca.ts';
  */
 export type CertificateList = Readonly<Record<string, number>>;
 
-export type RevokedDocument = CertificateList;
-
 /** The list entry for a PEM certificate. */
 export const listed = (cert: string): CertificateList => ({
   [fingerprintOf(cert)]: Date.parse(new X509Certificate(cert).validTo),

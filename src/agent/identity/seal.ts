@@ -19,6 +19,7 @@ import {
 import { join } from 'node:path';
 import { readText, writeDurably } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import { UNSEALED } from '../../contract/documents.ts';
 
 /** Maps the public key of each host to the secret as encrypted for that host, both in Base64. */
 export type Sealed = Readonly<Record<string, string>>;
@@ -47,8 +48,13 @@ export class Seal {
     return new Seal(privateKey);
   }
 
+  canRead(sealed: Sealed): boolean {
+    return Object.hasOwn(sealed, this.publicKey) || Object.hasOwn(sealed, UNSEALED);
+  }
+
   /** @throws `permission` if the secret is not encrypted for this host */
   read(sealed: Sealed): string {
+    if (sealed[UNSEALED] !== undefined) return sealed[UNSEALED];
     const bytes = Buffer.from(sealed[this.publicKey] ?? '', 'base64');
     if (bytes.length < KEY_BYTES + TAG_BYTES)
       throw new PgorbitError(

@@ -1,7 +1,8 @@
 import { expect, it } from 'vitest';
 import { decodeToken, drawSecret, encodeToken, hashSecret, type Token } from './token.ts';
-import { tokenKey, useToken, withToken, type TokensDocument } from './tokens.ts';
+import { tokenKey, useToken, withToken } from './tokens.ts';
 import { errorWith } from '../../system/testing/fixtures.ts';
+import type { TokensDocument } from '../../contract/documents.ts';
 
 const secret = drawSecret();
 const token: Token = {

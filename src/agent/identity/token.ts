@@ -5,28 +5,10 @@
  */
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import { PgorbitError } from '../../system/errors.ts';
+import { decode, type Decoded } from '../../contract/format.ts';
+import { TOKEN } from '../../contract/home.ts';
 
-export interface Token {
-  kind: 'join' | 'login';
-  cluster: string;
-  /** The name of the new host in a join token, or a random name in a login token. */
-  name: string;
-  /**
-   * In a join token, the new host's address in the manifest and the port of its agent (null: the
-   * agent chooses a port).
-   */
-  address: string;
-  port: number | null;
-  /** The agents that the new machine can ask. */
-  agents: { address: string; port: number }[];
-  /**
-   * The SHA-256 hash of the authority's certificate, in base64url. With it the new machine checks
-   * that it talks to the right cluster.
-   */
-  ca: string;
-  /** 256 random bits, in base64url. */
-  secret: string;
-}
+export type Token = Decoded<typeof TOKEN>;
 
 const PREFIX = 'pgorbit-';
 /**
@@ -73,25 +55,21 @@ export function decodeToken(text: string, kind: Token['kind']): Token {
       'copy it again, from `pgorbit-` to its end',
     );
   if (found !== kind) throw invalid(`this token is for \`${COMMAND[found]}\``, hintFor(kind));
+  const fields = parseList(Buffer.from(body, 'base64url').toString('utf8'));
+  // A later release adds its version as the last field.
+  const [cluster, name, address, port, pairs, ca, secret, format] = fields;
+  const agents = Array.isArray(pairs)
+    ? pairs.map((pair) => ({ address: pair?.[0], port: pair?.[1] }))
+    : pairs;
+  const token = { kind, cluster, name, address, port, agents, ca, secret };
+  return decode(TOKEN, format === undefined ? token : { ...token, format }, 'the token');
+}
+
+function parseList(text: string): unknown[] {
   try {
-    const [cluster, name, address, port, agents, ca, secret] = JSON.parse(
-      Buffer.from(body, 'base64url').toString('utf8'),
-    ) as [string, string, string, number | null, [string, number][], string, string];
-    return {
-      kind,
-      cluster,
-      name,
-      address,
-      port,
-      agents: agents.map(([at, on]) => ({ address: at, port: on })),
-      ca,
-      secret,
-    };
-  } catch (cause) {
-    throw new PgorbitError('token-invalid', 'the token was made by another version of pgorbit', {
-      hint: 'run the same version on every host',
-      cause,
-    });
+    return [...(JSON.parse(text) as unknown[])];
+  } catch {
+    return [];
   }
 }
 

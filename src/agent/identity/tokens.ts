@@ -5,21 +5,7 @@
 import { createHash } from 'node:crypto';
 import { PgorbitError } from '../../system/errors.ts';
 import { isSecret, type Token } from './token.ts';
-
-/** The document at TOKENS_KEY: the issued tokens by `tokenKey`. */
-export type TokensDocument = Record<string, TokenEntry>;
-
-export interface TokenEntry {
-  /** The hash of the token's secret. */
-  hash: string;
-  /** In milliseconds since 1970. */
-  expires: number;
-  /**
-   * When the token was used, and the hash of the public key that it was used for. The same machine
-   * may use the token again with the same key, in case the first answer was lost.
-   */
-  used: { at: number; key: string } | null;
-}
+import type { TokensDocument, TokenEntry } from '../../contract/documents.ts';
 
 export const tokenKey = (kind: Token['kind'], name: string): string => `${kind}/${name}`;
 

@@ -4,7 +4,6 @@
  * store by compare-and-set. Nothing else changes a group's record.
  */
 import type { ClusterView } from '../documents.ts';
-import type { ReportRequest } from '../status/reporter.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import {
   FRESH_MS,
@@ -27,7 +26,7 @@ import type { Log } from '../../system/log.ts';
 import { same } from '../../system/same.ts';
 import { groupKey, type StateStore } from '../../consensus/store.ts';
 import { leaveCluster } from '../../decide/group/leave.ts';
-import { FIRST_RELEASE } from '../../contract/release.ts';
+import type { ReportRequest } from '../../contract/reports.ts';
 
 /** The number of attempts to write an operation into a record that changes concurrently. */
 const TRIES = 5;
@@ -37,6 +36,8 @@ export interface DeciderOptions {
   view: Pick<ClusterView, 'cluster' | 'groups'>;
   /** The rules: decideGroup(). */
   decide: (input: DecisionInput) => Decision;
+  /** Whether nothing may be decided about the group, because its documents can't be read. */
+  isHeld?: (group: string) => boolean;
   /** For each measured member, the fraction of its data that it shares with no other member. */
   exclusiveShare: (group: string) => Readonly<Record<string, number>>;
   /** The state of the two sites, as far as it affects the group; null without another site. */
@@ -164,7 +165,7 @@ export class Decider {
       pid: request.pid,
       started: request.started,
       number: request.number,
-      release: request.release ?? FIRST_RELEASE,
+      release: request.release,
     });
     this.#routers.set(request.host, { reports: request.routers ?? [], at });
     let news = false;
@@ -296,7 +297,7 @@ export class Decider {
   async #delete(group: string): Promise<void> {
     const { view, store, tell } = this.#options;
     const current = view.groups.get(group);
-    if (current === undefined) return;
+    if (current === undefined || this.#options.isHeld?.(group)) return;
     const record = leaveCluster(current.record, this.seen(group));
     if (same(record, current.record)) return;
     const { ok } = await store.compareAndSet(groupKey(group), current.revision, record);
@@ -321,7 +322,8 @@ export class Decider {
   }
 
   async #decide(spec: ClusterSpec, group: GroupSpec): Promise<void> {
-    const { view, store, tell } = this.#options;
+    const { view, store, tell, isHeld } = this.#options;
+    if (isHeld?.(group.name)) return;
     const revision = view.cluster?.revision ?? 0;
     const current = view.groups.get(group.name);
     const before = current?.record ?? null;

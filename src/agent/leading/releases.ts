@@ -5,7 +5,7 @@
 import { changeDocument } from '../../consensus/change.ts';
 import { AGENTS_KEY, type StateStore } from '../../consensus/store.ts';
 import { isOlder } from '../../contract/release.ts';
-import type { AgentsDocument } from '../membership/directory.ts';
+import type { AgentsDocument } from '../../contract/documents.ts';
 
 /** The release in the newest report of each host that has reported to this leading agent. */
 type Reported = ReadonlyMap<string, { release: string }>;

@@ -5,30 +5,9 @@
  */
 import type { AgentAddress } from '../../model/agents.ts';
 import type { Identity } from '../identity/ca.ts';
-import type { CertificateList } from '../identity/revoked.ts';
 import { RpcClient } from '../rpc/client.ts';
 import { PgorbitError } from '../../system/errors.ts';
-
-/** The document at AGENTS_KEY: the agents that have joined the cluster, by host. */
-export type AgentsDocument = Record<string, AgentEntry>;
-
-export interface AgentEntry {
-  /** The address on which the agent listens. */
-  address: string;
-  port: number;
-  /**
-   * All certificates of the host that are still valid. They are revoked when the host is removed.
-   */
-  certificates?: CertificateList;
-  /** The public key with which the host's secrets are encrypted (identity/seal.ts). */
-  seal?: string;
-  /**
-   * Whether the host was chosen as a control host, and so can read the certificate authority's key.
-   */
-  control?: boolean;
-  /** The release in the agent's last report (leading/releases.ts). */
-  release?: string;
-}
+import type { AgentsDocument } from '../../contract/documents.ts';
 
 export const addressesIn = (document: AgentsDocument | null): AgentAddress[] =>
   Object.entries(document ?? {}).map(([host, { address, port }]) => ({ host, address, port }));

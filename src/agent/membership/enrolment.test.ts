@@ -1,9 +1,8 @@
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { beforeEach, expect, it } from 'vitest';
-import type { AgentsDocument } from './directory.ts';
 import type { ClusterView } from '../documents.ts';
 import { Enrolment } from './enrolment.ts';
-import { trusted, type AuthorityDocument } from '../identity/authority-document.ts';
+import { trusted } from '../identity/authority-document.ts';
 import { certificatesIn, createAuthority, fingerprintOf } from '../identity/ca.ts';
 import { makeKey, makeRequest, publicKeyOf } from '../identity/request.ts';
 import { Seal } from '../identity/seal.ts';
@@ -11,6 +10,7 @@ import { decodeToken, type Token } from '../identity/token.ts';
 import type { CertificateRequest } from '../../model/agents.ts';
 import type { CasResult, Versioned } from '../../consensus/store.ts';
 import { errorWith } from '../../system/testing/fixtures.ts';
+import type { AuthorityDocument, AgentsDocument } from '../../contract/documents.ts';
 
 /** An in-memory substitute for the state store. */
 class Documents {

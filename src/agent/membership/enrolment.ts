@@ -4,8 +4,8 @@
  * state store before the call returns.
  */
 import { randomBytes } from 'node:crypto';
-import { agentOf, type AgentConfig } from '../process/config.ts';
-import { type AgentEntry, type AgentsDocument, addressesIn } from './directory.ts';
+import { agentOf } from '../process/config.ts';
+import { addressesIn } from './directory.ts';
 import type { ClusterView } from '../documents.ts';
 import {
   nextRotationStep,
@@ -13,7 +13,6 @@ import {
   sealedFor,
   signer,
   trusted,
-  type AuthorityDocument,
 } from '../identity/authority-document.ts';
 import {
   ADMIN,
@@ -30,20 +29,15 @@ import {
 } from '../identity/ca.ts';
 import { checkRequest } from '../identity/request.ts';
 import { seal, type Seal } from '../identity/seal.ts';
-import {
-  listed,
-  withCertificates,
-  type CertificateList,
-  type RevokedDocument,
-} from '../identity/revoked.ts';
+import { listed, withCertificates, type CertificateList } from '../identity/revoked.ts';
 import type { CertificateRequest } from '../../model/agents.ts';
 import { drawSecret, encodeToken, hashSecret, type Token } from '../identity/token.ts';
-import { tokenKey, useToken, withToken, type TokensDocument } from '../identity/tokens.ts';
+import { tokenKey, useToken, withToken } from '../identity/tokens.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { withNewPasswords } from '../../engine/accounts.ts';
 import type { HostSpec, SecretsDocument } from '../../model/spec.ts';
 import type { EventDraft } from '../../system/event.ts';
-import { changeDocument } from '../../consensus/change.ts';
+import { changeDocument, readDocument } from '../../consensus/change.ts';
 import {
   AGENTS_KEY,
   AUTHORITY_KEY,
@@ -54,6 +48,15 @@ import {
 } from '../../consensus/store.ts';
 import type { PresentedCertificate } from '../rpc/server.ts';
 import type { Calls } from '../api/calls.ts';
+import {
+  UNSEALED,
+  type AuthorityDocument,
+  type AgentEntry,
+  type AgentsDocument,
+  type TokensDocument,
+  type RevokedDocument,
+} from '../../contract/documents.ts';
+import type { AgentConfig } from '../../contract/home.ts';
 
 export interface EnrolmentOptions {
   config: AgentConfig;
@@ -286,7 +289,10 @@ export class Enrolment {
         await this.choose(host);
     const { authority } = view;
     // This host can't share a key that it can't decrypt, for example after it has lost its disk.
-    if (authority === null || !Object.hasOwn(authority.key, own.publicKey)) return;
+    if (authority === null || !own.canRead(authority.key)) return;
+    // Agents of the first release announce no key, and could not read an encrypted authority.
+    const waits = voters().some((host) => view.agents?.[host]?.seal === undefined);
+    if (waits && Object.hasOwn(authority.key, UNSEALED)) return;
     if (sealedFor(authority, own, this.#readers()) === authority) return;
     await changeDocument<AuthorityDocument>(
       store,
@@ -341,7 +347,7 @@ export class Enrolment {
    */
   async forget(host: string): Promise<void> {
     const { store } = this.#options;
-    const agents = (await store.read(AGENTS_KEY))?.value as AgentsDocument | undefined;
+    const agents = await readDocument<AgentsDocument>(store, AGENTS_KEY);
     const had = agents?.[host]?.certificates;
     if (had !== undefined)
       await changeDocument<RevokedDocument>(store, REVOKED_KEY, (revoked) =>
@@ -391,8 +397,7 @@ export class Enrolment {
   async keepAuthority({ cert, key }: { cert: string; key: string }): Promise<void> {
     const { store, seal: own } = this.#options;
     await changeDocument<AuthorityDocument>(store, AUTHORITY_KEY, (before) => {
-      if (before !== null && (before.cert !== cert || Object.hasOwn(before.key, own.publicKey)))
-        return before;
+      if (before !== null && (before.cert !== cert || own.canRead(before.key))) return before;
       const sealed = seal(key, this.#readers());
       return { next: null, previous: null, ...before, cert, key: sealed };
     });
@@ -435,9 +440,9 @@ export class Enrolment {
   }
 
   async #authority(): Promise<AuthorityDocument> {
-    const found = await this.#options.store.read(AUTHORITY_KEY);
+    const found = await readDocument<AuthorityDocument>(this.#options.store, AUTHORITY_KEY);
     if (found === null) throw noAuthority();
-    return found.value as AuthorityDocument;
+    return found;
   }
 
   #agents(): Calls['POST /v1/join']['answer']['agents'] {

@@ -4,7 +4,7 @@
  * restart.
  */
 import { X509Certificate } from 'node:crypto';
-import { agentConfigFile, agentOf, type AgentConfig } from '../process/config.ts';
+import { agentConfigFile, agentOf } from '../process/config.ts';
 import type { AgentAddress, CertificateRequest } from '../../model/agents.ts';
 import { Credentials, leftMs, RENEW_MS } from './credentials.ts';
 import { Directory } from './directory.ts';
@@ -20,6 +20,7 @@ import { writeDurably } from '../../system/durable.ts';
 import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import type { StateStore } from '../../consensus/store.ts';
+import type { AgentConfig } from '../../contract/home.ts';
 
 const ANNOUNCE_EVERY_MS = 1_000;
 const LOOK_AT_CERTIFICATE_MS = 3_600_000;

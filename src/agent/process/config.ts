@@ -7,37 +7,21 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
 import type { AgentAddress } from '../../model/agents.ts';
-
-export interface AgentConfig {
-  format: 1;
-  cluster: string;
-  clusterId: string;
-  host: string;
-  /** All agents of the cluster, including this one. */
-  agents: AgentAddress[];
-  /**
-   * The hosts whose agents founded the cluster. The agent of any other host is added to the
-   * consensus by the agents that are already in it.
-   */
-  founders: string[];
-}
+import { AGENT_CONFIG, type AgentConfig } from '../../contract/home.ts';
+import { decodeText } from '../../contract/format.ts';
 
 export const agentConfigFile = (agentDir: string): string => join(agentDir, 'agent.json');
 
 export async function readAgentConfig(agentDir: string): Promise<AgentConfig> {
   const file = agentConfigFile(agentDir);
-  try {
-    return JSON.parse(await readFile(file, 'utf8')) as AgentConfig;
-  } catch (cause) {
+  const text = await readFile(file, 'utf8').catch((cause: Error) => {
     throw new PgorbitError(
       'state-corrupt',
-      `the agent's configuration ${file} can't be read: ${(cause as Error).message}`,
-      {
-        hint: 'run `pgorbit up` again: it writes the file again',
-        cause,
-      },
+      `the agent's configuration ${file} can't be read: ${cause.message}`,
+      { hint: 'run `pgorbit up` again: it writes the file again', cause },
     );
-  }
+  });
+  return decodeText(AGENT_CONFIG, text, file);
 }
 
 /**

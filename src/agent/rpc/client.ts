@@ -12,6 +12,7 @@ import { checkAgent, type Identity } from '../identity/ca.ts';
 import { BODY_LIMIT, CALLER_HEADER, tooLarge } from './http.ts';
 import type { CallName, Calls } from '../api/calls.ts';
 import { RELEASE } from '../../contract/release.ts';
+import { decodeAnswer } from '../../contract/answers.ts';
 
 export interface RpcTarget {
   address: string;
@@ -120,10 +121,8 @@ export class RpcClient {
     if (options.signal?.aborted) forward();
     this.#calls.add(end);
     try {
-      return (await this.#send(name, request, {
-        ...options,
-        signal: ending.signal,
-      })) as Calls[K]['answer'];
+      const answer = await this.#send(name, request, { ...options, signal: ending.signal });
+      return decodeAnswer(name, answer, this.target.host) as Calls[K]['answer'];
     } catch (error) {
       if (ending.signal.aborted) throw ending.signal.reason;
       throw error instanceof PgorbitError ? error : this.#unreachable(error);

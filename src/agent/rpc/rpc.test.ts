@@ -628,7 +628,7 @@ it('refuses the certificate of a removed host, also on open connections', async 
   let revoked = '';
   const { port } = await serve(
     { 'GET /v1/ping': async () => ping },
-    { trust: { isRevoked: (one) => one === revoked, isControlHost: () => true } },
+    { trust: { isRevoked: ({ fingerprint: one }) => one === revoked, isControlHost: () => true } },
   );
   const removed = client(port, h2);
   expect(await removed.call('GET /v1/ping', {})).toEqual(ping);

@@ -45,7 +45,7 @@ export interface PresentedCertificate {
 /** Facts from the cluster state about the holders of certificates. */
 export interface Trust {
   /** Whether the certificate belongs to a removed host. */
-  isRevoked(fingerprint: string): boolean;
+  isRevoked(shown: { fingerprint: string; name: string }): boolean;
   /** Whether the host may forward the calls of others. */
   isControlHost(host: string): boolean;
 }
@@ -132,7 +132,7 @@ export async function startRpcServer(options: RpcServerOptions): Promise<RpcServ
   });
   server.on('upgrade', (request, socket, head) => {
     const shown = shownOn(request.socket as TLSSocket);
-    const caller = shown === null || isRevoked(shown.fingerprint) ? null : shown.name;
+    const caller = shown === null || isRevoked(shown) ? null : shown.name;
     // Only agents of this cluster may open streams, because streams carry the messages of the
     // consensus.
     const isForeign = caller !== null && ['site', 'guest'].includes(kindOf(caller, ''));
@@ -152,7 +152,7 @@ export async function startRpcServer(options: RpcServerOptions): Promise<RpcServ
       ? 'its certificate was not issued by this cluster'
       : shown === null
         ? 'its certificate has no name'
-        : isRevoked(shown.fingerprint)
+        : isRevoked(shown)
           ? 'its certificate is that of a host that was removed'
           : connections.identify(socket, shown.name)
             ? null
@@ -315,7 +315,7 @@ function contextFor(
       : { caller: GUEST, via: null, certificate: null, signal };
   }
   // The host may have been removed since the connection was opened.
-  if (trust.isRevoked(shown.fingerprint)) return null;
+  if (trust.isRevoked(shown)) return null;
   const certificate = { fingerprint: shown.fingerprint, expires: shown.expires };
   const passedOn = request.headers[CALLER_HEADER];
   if (passedOn === undefined) return { caller: shown.name, via: null, certificate, signal };

@@ -25,6 +25,8 @@ export interface ConnectionOptions {
   now: () => number;
   /** Must not throw. `alone`: the frame had no other item. */
   onItem: (item: Item, alone: boolean) => void;
+  /** Called for the first item that is ignored because it can't be read. */
+  onUnreadable: (error: Error) => void;
 }
 
 export class StreamConnection {
@@ -38,6 +40,7 @@ export class StreamConnection {
   #sentAt: number;
   #heard = false;
   #flushing = false;
+  #complained = false;
 
   constructor(options: ConnectionOptions) {
     this.#options = options;
@@ -119,7 +122,10 @@ export class StreamConnection {
     this.#heard = true;
     try {
       for (const frame of this.#reader.push(chunk)) {
-        const items = itemsIn(frame, this.#options.peer);
+        const items = itemsIn(frame, this.#options.peer, (error) => {
+          if (!this.#complained) this.#options.onUnreadable(error);
+          this.#complained = true;
+        });
         for (const item of items) this.#options.onItem(item, items.length === 1);
       }
     } catch (error) {

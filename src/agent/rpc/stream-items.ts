@@ -3,7 +3,11 @@
  * senders have certificates of the cluster.
  */
 import type { StatusDocument } from '../../model/api.ts';
-import type { ReportRequest } from '../status/reporter.ts';
+import { REPORT, type ReportRequest } from '../../contract/reports.ts';
+import { decode } from '../../contract/format.ts';
+import { STATUS } from '../../contract/status.ts';
+import { isObject } from '../../contract/schema.ts';
+import { PgorbitError } from '../../system/errors.ts';
 
 export type Item =
   /** A message of the consensus, which checks the content itself (consensus/wire.ts). */
@@ -33,67 +37,56 @@ export type Item =
 export const FROM_CONTROL_HOSTS: ReadonlySet<Item['kind']> = new Set(['report-ack', 'status']);
 
 /**
- * Checks and returns the items of a frame, without those that only a newer release knows.
+ * Checks and returns the items of a frame. It leaves out those that only a newer release knows, and
+ * reports and statuses that can't be read: closing the connection would stop the consensus, too. A
+ * report that is left out gets no answer, and so renews no lease.
  * @param from the authenticated name of the sender
+ * @param onUnreadable is told why a report or a status is left out
  * @throws Error that describes an invalid item
  */
-export function itemsIn(frame: unknown, from: string): Item[] {
+export function itemsIn(
+  frame: unknown,
+  from: string,
+  onUnreadable: (error: PgorbitError) => void,
+): Item[] {
   if (!Array.isArray(frame)) throw new Error('a frame is not a list');
-  return frame.filter((item) => isKnownItem(item, from));
+  return frame.flatMap((value) => {
+    try {
+      return itemOf(value, from) ?? [];
+    } catch (error) {
+      if (!(error instanceof PgorbitError)) throw error;
+      onUnreadable(error);
+      return [];
+    }
+  });
 }
 
-function isKnownItem(value: unknown, from: string): value is Item {
-  if (typeof value !== 'object' || value === null) throw new Error('an item is not an object');
-  const item = value as Record<string, unknown>;
-  switch (item['kind']) {
+function itemOf(item: unknown, from: string): Item | null {
+  if (!isObject(item)) throw new Error('an item is not an object');
+  const { kind, id, known, message } = item;
+  switch (kind) {
     case 'raft':
-      if (typeof item['message'] !== 'object' || item['message'] === null)
-        throw new Error('a raft item without a message');
-      return true;
-    case 'report':
-      if (!isCount(item['id']) || !isRequest(item['request']))
-        throw new Error('a report of another shape');
-      for (const { host } of [item['request'], ...item['request'].reports])
+      if (!isObject(message)) throw new Error('a raft item without a message');
+      return { kind, message };
+    case 'report': {
+      if (!isCount(id)) throw new Error('a report of another shape');
+      const request = decode(REPORT, item['request'], `the report of ${from}`);
+      for (const { host } of [request, ...request.reports])
         if (host !== from) throw new Error(`a report of host ${host}`);
-      return true;
-    case 'report-ack':
-      if (!isCount(item['id']) || typeof item['known'] !== 'boolean')
-        throw new Error('an answer to a report of another shape');
-      return true;
-    case 'status': {
-      const document = item['document'];
-      if (
-        typeof document !== 'object' ||
-        document === null ||
-        !Array.isArray((document as Record<string, unknown>)['groups'])
-      )
-        throw new Error('a status of another shape');
-      return true;
+      return { kind, id, request };
     }
+    case 'report-ack':
+      if (!isCount(id) || typeof known !== 'boolean')
+        throw new Error('an answer to a report of another shape');
+      return { kind, id, known };
+    case 'status':
+      return { kind, document: decode(STATUS, item['document'], `the status from ${from}`) };
     case 'alive':
-      return true;
+      return { kind };
     default:
-      return false;
+      return null;
   }
 }
 
-const isCount = (value: unknown): boolean => Number.isSafeInteger(value) && (value as number) >= 0;
-
-function isRequest(value: unknown): value is ReportRequest {
-  if (typeof value !== 'object' || value === null) return false;
-  const { host, pid, started, number, reports } = value as Record<string, unknown>;
-  return (
-    typeof host === 'string' &&
-    isCount(pid) &&
-    isCount(started) &&
-    isCount(number) &&
-    Array.isArray(reports) &&
-    reports.every(isReport)
-  );
-}
-
-function isReport(value: unknown): boolean {
-  if (typeof value !== 'object' || value === null) return false;
-  const { group, member } = value as Record<string, unknown>;
-  return typeof group === 'string' && typeof member === 'string';
-}
+const isCount = (value: unknown): value is number =>
+  Number.isSafeInteger(value) && (value as number) >= 0;

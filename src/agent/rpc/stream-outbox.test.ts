@@ -3,7 +3,7 @@ import { Outbox } from './stream-outbox.ts';
 
 const taken = (outbox: Outbox, now: number): unknown[] =>
   outbox.take(now).map((text) => JSON.parse(text) as unknown);
-const request = { host: 'h1', pid: 1, started: 1, number: 1, reports: [] };
+const request = { host: 'h1', pid: 1, started: 1, release: '0.2.0', number: 1, reports: [] };
 
 it('drops the oldest Raft messages on overflow, and keeps the order of the rest', () => {
   const outbox = new Outbox();

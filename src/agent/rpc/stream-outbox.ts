@@ -4,8 +4,8 @@
  * report replaces the waiting one. Callers pass the current time, in milliseconds.
  */
 import type { StatusDocument } from '../../model/api.ts';
-import type { ReportRequest } from '../status/reporter.ts';
 import type { Item } from './stream-items.ts';
+import type { ReportRequest } from '../../contract/reports.ts';
 
 /** The maximum number of waiting consensus messages. */
 const RAFT_AT_MOST = 256;

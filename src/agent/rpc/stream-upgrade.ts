@@ -8,9 +8,10 @@ import type { Socket } from 'node:net';
 import type { PeerCertificate, SecureContext } from 'node:tls';
 import { checkAgent } from '../identity/ca.ts';
 import type { RpcTarget } from './client.ts';
+import { VERSIONS } from '../../contract/versions.ts';
 
 export const STREAM_PATH = '/v1/stream';
-export const STREAM_PROTOCOL = 'pgorbit-stream/1';
+export const STREAM_PROTOCOL = `pgorbit-stream/${VERSIONS.stream}`;
 
 /** A connection after the upgrade, and the first bytes received after it. */
 export interface Upgraded {

@@ -3,7 +3,6 @@ import { connect as tcpConnect, createServer, type Socket } from 'node:net';
 import { beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { type Log, silentLog } from '../../system/log.ts';
 import type { Identity } from '../identity/ca.ts';
-import type { ReportRequest } from '../status/reporter.ts';
 import { testCluster, type TestCluster } from '../testing/identities.ts';
 import { startRpcServer, type RpcServer } from './server.ts';
 import { frameOf } from './stream-frames.ts';
@@ -13,6 +12,7 @@ import { sleep } from '../../system/lifecycle.ts';
 import { listenOnLoopback } from '../../system/testing/fixtures.ts';
 import { rawCall } from '../testing/raw-call.ts';
 import { contextOf } from './client.ts';
+import type { ReportRequest } from '../../contract/reports.ts';
 
 let identities: Record<string, Identity>;
 let admin: Identity;
@@ -210,7 +210,14 @@ it('delivers messages in order in both directions, including those queued earlie
 it('drops messages for an unknown host', async () => {
   const { h1, h2 } = await agents();
   h1.streams.send('h9', { n: 0 });
-  h1.streams.report('h9', 1, { host: 'h1', pid: 1, started: 1, number: 1, reports: [] });
+  h1.streams.report('h9', 1, {
+    host: 'h1',
+    pid: 1,
+    started: 1,
+    release: '0.2.0',
+    number: 1,
+    reports: [],
+  });
   h1.streams.send('h2', { n: 1 });
   await until(() => expect(messages(h2)).toEqual([{ n: 1 }]));
   expect(h2.reports).toEqual([]);
@@ -222,6 +229,7 @@ it('delivers the newest of the waiting reports, and its answer', async () => {
     host: 'h2',
     pid,
     started: 1,
+    release: '0.2.0',
     number: 1,
     reports: [],
   });
@@ -241,7 +249,7 @@ it('exchanges messages with a non-voting host, but trusts it only once it is a c
   member.streams.start();
   await both(h1, member);
   member.streams.send('h1', { n: 1 });
-  const report = { host: 'member', pid: 1, started: 1, number: 1, reports: [] };
+  const report = { host: 'member', pid: 1, started: 1, release: '0.2.0', number: 1, reports: [] };
   member.streams.report('h1', 1, report);
   await until(() => expect(h1.reports).toHaveLength(1));
   // The answer to the report is piggybacked on this message.
@@ -268,7 +276,14 @@ it('exchanges messages with a non-voting host, but trusts it only once it is a c
 it('delays the answer to a piggybacked report until the next message', async () => {
   const { h1, h2 } = await agents();
   await both(h1, h2);
-  const report: ReportRequest = { host: 'h2', pid: 1, started: 1, number: 1, reports: [] };
+  const report: ReportRequest = {
+    host: 'h2',
+    pid: 1,
+    started: 1,
+    release: '0.2.0',
+    number: 1,
+    reports: [],
+  };
   h2.beforeSend = (peer) => h2.streams.report(peer, 1, report);
   h2.streams.send('h1', { n: 1 });
   await until(() => expect(h1.received).toHaveLength(1));
@@ -388,13 +403,7 @@ it.each([
     ]),
     /report of host h3/,
   ],
-  [
-    'a report of nothing',
-    frameOf([
-      '{"kind":"report","id":1,"request":{"host":"h1","pid":1,"started":1,"number":1,"reports":[null]}}',
-    ]),
-    /another shape/,
-  ],
+  ['a report without a number', frameOf(['{"kind":"report"}']), /report of another shape/],
 ])('closes a connection that receives %s, and logs the reason', async (_what, bytes, why) => {
   const h2 = await node('h2', { h1: 1 });
   const socket = await streamTo(h2);

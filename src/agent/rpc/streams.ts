@@ -11,12 +11,12 @@ import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import { ADMIN, isControlHost, type Identity } from '../identity/ca.ts';
 import type { StatusDocument } from '../../model/api.ts';
-import type { ReportRequest } from '../status/reporter.ts';
 import { contextOf, type RpcTarget } from './client.ts';
 import { StreamConnection } from './stream-connection.ts';
 import { FROM_CONTROL_HOSTS, type Item } from './stream-items.ts';
 import { Outbox } from './stream-outbox.ts';
 import { openStream, type Upgraded } from './stream-upgrade.ts';
+import type { ReportRequest } from '../../contract/reports.ts';
 
 /** The pause between attempts to connect. It doubles after each failure, up to RETRY_LIMIT_MS. */
 const RETRY_MS = 20;
@@ -314,6 +314,8 @@ export class AgentStreams implements RaftTransport {
       outbox: peer.outbox,
       now,
       onItem: (item, alone) => this.#take(peer, item, alone),
+      onUnreadable: (error) =>
+        log.error({ peer: host, why: error.message }, 'ignoring items of the other agent'),
     });
     const before = peer.connection;
     peer.connection = connection;

@@ -3,7 +3,6 @@
  * site, decides what follows from the answers, and writes the decisions by compare-and-set. Apart
  * from this module, only the calls about sites (api/calls/sites.ts) change the document.
  */
-import type { AgentConfig } from '../process/config.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import { leftMs, RENEW_MS } from '../membership/credentials.ts';
 import type { ClusterView } from '../documents.ts';
@@ -24,6 +23,7 @@ import type { Ask } from '../../decide/site/request.ts';
 import { isFresh, siteView, type Heard } from '../../decide/site/view.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import { SITE_KEY, type StateStore } from '../../consensus/store.ts';
+import type { AgentConfig } from '../../contract/home.ts';
 
 /**
  * How often to poll the other site: normally, and while one of the sites hands over to the other.

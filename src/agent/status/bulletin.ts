@@ -7,7 +7,7 @@ import type { StatusDocument } from '../../model/api.ts';
 import type { HostMembers } from '../host/members.ts';
 import type { Account } from '../../system/account.ts';
 import { ViewsFeed } from '../../members/postgres/views/feed.ts';
-import type { EventLog } from '../../system/event-log.ts';
+import type { EventLog } from './event-log.ts';
 import type { Log } from '../../system/log.ts';
 
 /** An unchanged status is sent again after this time, because the views show its age. */

@@ -2,8 +2,9 @@ import { afterEach, expect, it, vi } from 'vitest';
 import { CLOCK } from '../../system/clock.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import { silentLog } from '../../system/log.ts';
-import { Reporter, type ReportRequest } from './reporter.ts';
+import { Reporter } from './reporter.ts';
 import { RELEASE } from '../../contract/release.ts';
+import type { ReportRequest } from '../../contract/reports.ts';
 
 let life: Lifecycle;
 afterEach(() => life.stop());

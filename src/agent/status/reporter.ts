@@ -5,9 +5,10 @@
 import type { Clock } from '../../system/clock.ts';
 import { identify } from '../../system/proc.ts';
 import { Bell, sleep, type Lifecycle } from '../../system/lifecycle.ts';
-import type { ArchiveReport, MemberReport, RouterReport } from '../../model/report.ts';
+import type { MemberReport } from '../../model/report.ts';
 import type { Log } from '../../system/log.ts';
 import { RELEASE } from '../../contract/release.ts';
+import type { ReportRequest } from '../../contract/reports.ts';
 
 const HEARTBEAT_MS = 1_000;
 /**
@@ -23,25 +24,6 @@ const REFUSED_MS = 100;
 const PATIENCE_MS = 2_000;
 /** How many unanswered reports are remembered at most. */
 const OPEN_AT_MOST = 64;
-
-export interface ReportRequest {
-  host: string;
-  /** The agent's release. Absent if that is 0.1.0. */
-  release?: string;
-  pid: number;
-  /**
-   * When the agent's process started, in clock ticks since the machine's start, and the sequence
-   * number of the report. With both, the receiver recognizes a report that arrives after a newer
-   * one.
-   */
-  started: number;
-  number: number;
-  reports: MemberReport[];
-  /** The reports about the archivers of this host. */
-  archives?: ArchiveReport[];
-  /** The reports about the routers of this host. */
-  routers?: RouterReport[];
-}
 
 const THIS_PROCESS = {
   pid: process.pid,

@@ -204,7 +204,6 @@ function memberStatus(
     voter: record.standbySite !== true && record.voters.includes(member.name),
     synchronous: follower?.synchronous ?? false,
     pendingRestart: report?.pendingRestart ?? [],
-    // An agent of an earlier version reports no release and no problems.
     release: report?.release ?? null,
     problems: report?.problems ?? [],
     error: report?.error ?? null,

@@ -11,14 +11,8 @@ import type { ReplicationClient } from '../../wire/replication-client.ts';
 import type { SystemFolder } from '../repository.ts';
 import { type ArchiveSource, withSource } from './session.ts';
 import type { ArchiveWriter } from './writer.ts';
-
-/** All commits up to the time `at` are in the WAL before `lsn`. */
-export interface Complete {
-  /** In milliseconds since 1970, by the primary's clock, like the timestamps of commits. */
-  at: number;
-  timeline: number;
-  lsn: string;
-}
+import { COMPLETE, type Complete } from '../../contract/backups.ts';
+import { decodeText } from '../../contract/format.ts';
 
 const FILE = 'complete.json';
 const EVERY_MS = 15_000;
@@ -27,7 +21,7 @@ const TIMEOUT_MS = 5_000;
 
 export async function readComplete(system: SystemFolder): Promise<Complete | null> {
   const text = await system.store.get(system.key(FILE));
-  return text === null ? null : (JSON.parse(text.toString('utf8')) as Complete);
+  return text === null ? null : decodeText(COMPLETE, text, system.path(FILE));
 }
 
 /**

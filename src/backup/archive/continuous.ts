@@ -6,7 +6,6 @@ import type { ErrorReport } from '../../system/errors.ts';
 import type { ArchiveProgress, ArchiveGap } from '../../model/report.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, type Lsn, segmentName, parseLsn } from '../../system/lsn.ts';
-import type { Grant } from '../lock.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Identity } from '../../wal/receive.ts';
 import type { Store } from '../store.ts';
@@ -17,6 +16,8 @@ import { OpenArchive } from './open.ts';
 import { type ArchiveSource, archiveSession, WalGone } from './session.ts';
 import type { ArchiveWriter } from './writer.ts';
 import type { WalPoint } from '../../wal/history.ts';
+import { GAP, type Grant } from '../../contract/backups.ts';
+import { decodeText } from '../../contract/format.ts';
 
 /** The part of the configuration that may change while the archiver runs. */
 export interface ArchiveOrders {
@@ -239,7 +240,7 @@ async function writeGap(system: SystemFolder, gap: ArchiveGap): Promise<void> {
 async function readGap(system: SystemFolder): Promise<ArchiveGap | null> {
   const text = await system.store.get(system.key(GAP_FILE));
   if (text === null) return null;
-  const gap = JSON.parse(text.toString('utf8')) as ArchiveGap;
+  const gap = decodeText(GAP, text, system.path(GAP_FILE));
   const backup = await newestBackupEnd(system);
   return backup !== null && backup.timeline >= gap.timeline && backup.lsn >= parseLsn(gap.to)
     ? null

@@ -7,8 +7,10 @@ import { dirname } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import { explainStore } from '../folder-store.ts';
-import { grantOf, lockFile, type Grant } from '../lock.ts';
+import { grantOf, lockFile } from '../lock.ts';
 import type { Held as StoreLock, Store } from '../store.ts';
+import { GRANT, type Grant } from '../../contract/backups.ts';
+import { decodeText } from '../../contract/format.ts';
 
 /** An archiver of the group with a higher epoch is running: this archiver has to exit. */
 export class Superseded extends PgorbitError {}
@@ -98,7 +100,7 @@ async function holdInStore(store: Store, key: string, what: string, grant: Grant
   /** Stores this archiver's epoch. Throws Superseded if the stored epoch is higher. */
   const announce = async (): Promise<void> => {
     const text = await store.get(`${key}.epoch`);
-    const newest = text === null ? null : (JSON.parse(text.toString('utf8')) as Grant);
+    const newest = text === null ? null : decodeText(GRANT, text, store.path(`${key}.epoch`));
     if (newest?.clusterId === grant.clusterId && newest.epoch > grant.epoch)
       throw later(newest.epoch, grant);
     if (text?.equals(own) !== true) await store.put(`${key}.epoch`, own);

@@ -11,7 +11,8 @@ import { PgorbitError } from '../../system/errors.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import { openNamed } from '../open-store.ts';
 import { type ArchiveOrders, archiveContinuously, BEGINNING } from './continuous.ts';
-import { type ArchiverFile, readConfig, writeStatus } from './files.ts';
+import { readConfig, writeStatus } from './files.ts';
+import type { ArchiverFile } from '../../contract/backups.ts';
 
 /** How often the configuration is read and the status is written. */
 const TICK_MS = 500;

@@ -7,9 +7,10 @@ import { openRepository, SystemFolder } from '../repository.ts';
 import { archivedBy, archiverOf, startedIn } from '../testing/archiver.ts';
 import { TestS3 } from '../testing/s3-server.ts';
 import { checkSegment } from '../verify.ts';
-import { type ArchiverFile, logFile } from './files.ts';
+import { logFile } from './files.ts';
 import { adoptArchiver } from './process.ts';
 import { cleanUpIn } from '../../system/testing/fixtures.ts';
+import type { ArchiverFile } from '../../contract/backups.ts';
 
 describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version) => {
   const cleanup = cleanUpIn(afterAll);

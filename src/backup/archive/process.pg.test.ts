@@ -12,9 +12,10 @@ import { takeBackup } from '../take.ts';
 import { SLOT, archivedBy, archiverOf, startedIn } from '../testing/archiver.ts';
 import { takeOptions } from '../testing/server.ts';
 import { chainOf, verifyStored } from '../verify.ts';
-import { configFile, logFile, type ArchiverFile, type ArchiverStatus } from './files.ts';
+import { configFile, logFile } from './files.ts';
 import { adoptArchiver, startArchiver } from './process.ts';
 import { cleanUpIn, smallDisk, temporaryFolder } from '../../system/testing/fixtures.ts';
+import type { ArchiverFile, ArchiverStatus } from '../../contract/backups.ts';
 
 describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
   const to = join(temporaryFolder(afterAll), 'repository');

@@ -4,7 +4,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { verifyBackup } from '../../engine/basebackup/verify.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
-import { type BackupInfo, INFO_FILE, encodeInfo } from '../info.ts';
+import { INFO_FILE, encodeInfo } from '../info.ts';
 import { pruneBackups } from '../remove.ts';
 import type { SystemFolder } from '../repository.ts';
 import { checkRestorable } from '../restore/restore.ts';
@@ -29,6 +29,7 @@ import { isNewPage, pageChecksum } from './page.ts';
 import { tableOf } from './visibility.ts';
 import { EVERYTHING, longTest } from '../../system/testing/long-tests.ts';
 import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 const SETTINGS = {
   checkpoint_timeout: '1h',

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import type { BackupInfo } from '../info.ts';
 import { checkLineage, generationAt } from './lineage.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 it('names a missing file by its location in the store, which need not be a folder', async () => {
   const store = { path: (key: string) => `s3://bucket/${key}`, get: async () => null };

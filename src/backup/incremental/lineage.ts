@@ -7,11 +7,12 @@ import { type ControlData, parseControlFile } from '../../engine/control.ts';
 import { hasCode } from '../../system/errors.ts';
 import { historyFileName, isAncestor, parseHistory } from '../../wal/history.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
-import { type BackupInfo, damaged, sha256 } from '../info.ts';
+import { damaged, sha256 } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Store } from '../store.ts';
 import { BLOCK_BYTES, incrementalOf, standsFor } from './header.ts';
 import { type BackupLabel, LABEL_FILE, parseLabel } from './label.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 /** One backup of a lineage. */
 export interface Generation {

@@ -6,10 +6,10 @@ import { type TimelineHistory, isAncestor, parseHistory } from '../../wal/histor
 import { parseLsn } from '../../system/lsn.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import type { ReplicationClient } from '../../wire/replication-client.ts';
-import type { BackupInfo } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
 import { type Identity, oneRow } from '../../wal/receive.ts';
 import { type Generation, checkLineage, lineageOf, reading } from './lineage.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 /** The first major version with WAL summaries. */
 const FIRST_MAJOR = 17;

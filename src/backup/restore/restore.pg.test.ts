@@ -7,7 +7,6 @@ import { parseLsn } from '../../system/lsn.ts';
 import { TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
 import { type ArchiveEvent, slotOf } from '../archive/archiver.ts';
 import { readComplete } from '../archive/complete.ts';
-import type { BackupInfo } from '../info.ts';
 import { type SystemFolder, openRepository } from '../repository.ts';
 import { takeBackup } from '../take.ts';
 import { TestArchiving } from '../testing/archiving.ts';
@@ -16,6 +15,7 @@ import { query, sourceOf, startCopy, takeOptions, flip, scratch } from '../testi
 import { verifyStored } from '../verify.ts';
 import { EVERYTHING } from '../../system/testing/long-tests.ts';
 import { cleanUpIn, errorOf, errorWith, smallDisk } from '../../system/testing/fixtures.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   const cleanup = cleanUpIn(afterAll);

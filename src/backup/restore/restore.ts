@@ -6,7 +6,6 @@ import { PgorbitError } from '../../system/errors.ts';
 import { combineBackups } from '../incremental/combine.ts';
 import { FolderStore } from '../folder-store.ts';
 import { type Generation, checkLineage, generationAt } from '../incremental/lineage.ts';
-import type { BackupInfo } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import {
@@ -20,6 +19,7 @@ import { type Destination, copyData } from './copy.ts';
 import { fetchData } from './fetch.ts';
 import { recover, type Recovery } from './recover.ts';
 import { type Target, refuseTarget } from './target.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 export interface RestoreOptions extends Recovery {
   verdict: Verdict;

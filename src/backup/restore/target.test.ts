@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import type { Chain } from '../chain.ts';
-import type { BackupInfo } from '../info.ts';
 import { chooseBackup, parseTarget, refuseTarget, targetSettings } from './target.ts';
 import { codeOf } from '../../system/testing/fixtures.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 const info = (label: string, stopLsn: string, stoppedAt: string): BackupInfo =>
   ({ label, stopLsn, stoppedAt }) as BackupInfo;

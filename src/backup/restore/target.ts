@@ -2,7 +2,7 @@
 import { PgorbitError } from '../../system/errors.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import type { Chain } from '../chain.ts';
-import type { BackupInfo } from '../info.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 export type Target =
   /** The end of the archived WAL. */

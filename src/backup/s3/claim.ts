@@ -19,11 +19,13 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { identify, isAlive, type ProcessId } from '../../system/proc.ts';
+import { identify, isAlive } from '../../system/proc.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Held } from '../store.ts';
 import type { S3Client } from './client.ts';
+import { CLAIM, type Claim } from '../../contract/backups.ts';
+import { decodeText } from '../../contract/format.ts';
 
 export interface ClaimTimes {
   /**
@@ -50,13 +52,6 @@ const SAME_TIME_MS = 3_000;
  * process in the store is a leftover whose deletion failed.
  */
 const OURS = new Set<string>();
-
-interface Claim {
-  host: string;
-  machine: ProcessId | null;
-  what: string;
-  since: string;
-}
 
 export interface ClaimOptions {
   client: S3Client;
@@ -199,7 +194,7 @@ async function readClaim(client: S3Client, key: string): Promise<Claim | null> {
   const text = await client.get(key);
   if (text === null) return null;
   try {
-    return JSON.parse(text.toString('utf8')) as Claim;
+    return decodeText(CLAIM, text, key);
   } catch {
     return { host: 'an unknown host', machine: null, what: 'something', since: 'an unknown time' };
   }

@@ -2,7 +2,6 @@
 import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
-import type { BackupInfo } from '../info.ts';
 import { type SystemFolder, openRepository } from '../repository.ts';
 import { takeBackup, type TakeOptions } from '../take.ts';
 import { TestS3 } from '../testing/s3-server.ts';
@@ -12,6 +11,7 @@ import { longTest } from '../../system/testing/long-tests.ts';
 import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts';
 import { TestArchiving } from '../testing/archiving.ts';
 import { restoreTo } from '../testing/restored.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 /** The number of rows, and a checksum of their contents. */
 const CONTENTS =

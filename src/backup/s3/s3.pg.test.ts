@@ -5,7 +5,6 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { sleep } from '../../system/lifecycle.ts';
 import { TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
 import { type ArchiveEvent, runArchiver } from '../archive/archiver.ts';
-import type { BackupInfo } from '../info.ts';
 import { pruneBackups } from '../remove.ts';
 import { SystemFolder, openRepository } from '../repository.ts';
 import { takeBackup, type TakeOptions } from '../take.ts';
@@ -16,6 +15,7 @@ import { sourceOf, takeOptions, flip } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { longTest } from '../../system/testing/long-tests.ts';
 import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
   const cleanup = cleanUpIn(afterAll);

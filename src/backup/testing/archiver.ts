@@ -4,14 +4,10 @@ import { join } from 'node:path';
 import { sleep } from '../../system/lifecycle.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import type { TestPostgres } from '../../wal/testing/postgres.ts';
-import {
-  type ArchiverFile,
-  type ArchiverStatus,
-  readStatus,
-  writeConfig,
-} from '../archive/files.ts';
+import { readStatus, writeConfig } from '../archive/files.ts';
 import { adoptArchiver, startArchiver, stopArchiver } from '../archive/process.ts';
 import { scratch } from './server.ts';
+import type { ArchiverFile, ArchiverStatus } from '../../contract/backups.ts';
 
 export const SLOT = 'pgorbit__archive';
 

@@ -3,7 +3,6 @@ import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { afterAll, expect } from 'vitest';
 import { postgresAccount } from '../../system/account.ts';
 import { join } from 'node:path';
-import type { BackupInfo } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
 import { checkRestorable, restoreData } from '../restore/restore.ts';
 import { parseTarget } from '../restore/target.ts';
@@ -13,6 +12,7 @@ import { testEngines } from '../../engine/testing/scratch.ts';
 import { makeDir } from '../../wal/testing/postgres.ts';
 import { readHistory } from '../../wal/files.ts';
 import type { TimelineHistory } from '../../wal/history.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 const engineHome = temporaryFolder(afterAll);
 

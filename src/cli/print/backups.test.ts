@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { BackupInfo } from '../../backup/info.ts';
 import { renderBackups } from './backups.ts';
 import { plainBackup } from '../../control/backup/stored.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 describe('renderBackups', () => {
   const info = (label: string, bytes: number, parent?: string): BackupInfo =>

@@ -130,8 +130,7 @@ function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): st
     lines.push(
       `  ${style.yellow('!')} ${phrase}\n    \`pgorbit upgrade\` restarts one member after the other with it\n`,
     );
-  // An agent of an earlier version reports no routers.
-  for (const { name, host, address, ports, pid } of group.routers ?? [])
+  for (const { name, host, address, ports, pid } of group.routers)
     lines.push(
       name !== undefined
         ? `  Coordinator ${name} on ${host}: ${address}:${ports.rw}${pid === null ? ', not running' : ''}\n`

@@ -30,6 +30,7 @@ import {
   type Recovered,
 } from './recover.ts';
 import type { RaftStorage } from './storage.ts';
+import { refuseNewer } from '../../contract/format.ts';
 
 export interface FileLogOptions {
   /** Size after which a new segment is started, in bytes. */
@@ -295,6 +296,7 @@ export class FileLog implements RaftStorage {
     const value = payloads[0] as T | undefined;
     if (tail !== 'clean' || payloads.length !== 1 || value === undefined)
       throw this.#corrupt(name, 'its checksum does not match');
+    refuseNewer(join(this.dir, name), value.v, LOG_VERSION);
     if (value.v !== LOG_VERSION)
       throw this.#corrupt(
         name,

@@ -1,8 +1,10 @@
 /** Computes the state with which Raft starts from the contents of the log files. */
 import { PgorbitError } from '../../system/errors.ts';
 import type { Entry, Snapshot } from '../core/types.ts';
+import { refuseNewer } from '../../contract/format.ts';
+import { VERSIONS } from '../../contract/versions.ts';
 
-export const LOG_VERSION = 1;
+export const LOG_VERSION = VERSIONS.raftLog;
 
 /** A record in a segment. An entry replaces the one with the same index and all that follow it. */
 export type LogRecord =
@@ -29,6 +31,7 @@ export function replay(into: Recovered, records: LogRecord[], file: string): voi
   for (const record of records) {
     switch (record.kind) {
       case 'segment':
+        refuseNewer(file, record.v, LOG_VERSION);
         if (record.v !== LOG_VERSION)
           throw corrupt(
             `${file} has version ${record.v}, but this pgorbit reads version ${LOG_VERSION}`,

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
-import type { BackupInfo } from '../../backup/info.ts';
 import { loadManifest } from '../../manifest/load.ts';
 import { restoredManifest } from '../plan/first-manifest.ts';
 import { chooseWalSource } from './archive.ts';
 import { chooseSource, describeCopy } from './take.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 const member = (name: string, role: string, more: Partial<MemberStatus> = {}): MemberStatus =>
   ({ name, role, pid: 1, state: 'streaming', lagBytes: 0, ...more }) as MemberStatus;

@@ -9,7 +9,7 @@ import { type Target, chooseBackup, describeTarget } from '../../backup/restore/
 import type { Verdict } from '../../backup/verify.ts';
 import { findEngine } from '../../engine/find.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
-import { type Marker, writeMarker } from '../../volume/marker.ts';
+import { writeMarker } from '../../volume/marker.ts';
 import { openVolume } from '../../volume/volume.ts';
 import { Interrupted, type Control } from '../control.ts';
 import { drawSecrets } from '../machine/identity.ts';
@@ -25,12 +25,13 @@ import {
   makeWay,
   markRestoring,
 } from './restoring.ts';
-import type { BackupInfo } from '../../backup/info.ts';
 import { openSelected, type StoredBackup, type StoredOptions } from './stored.ts';
 import { awaitTransactions } from '../shards/restore.ts';
 import { chooseSystem } from '../../backup/repository.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { findSharded } from '../shards/stored.ts';
+import type { Marker } from '../../contract/member-files.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 export interface RestoreRequest {
   /** The backup of one group; for a sharded cluster, the gtm's backup and then the datanodes'. */

@@ -1,7 +1,6 @@
 /** Reads the backups in a repository. */
 import type { Chain } from '../../backup/chain.ts';
 import { lineageOf } from '../../backup/incremental/lineage.ts';
-import type { BackupInfo } from '../../backup/info.ts';
 import { SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
 import { chainOf } from '../../backup/verify.ts';
 import { PgorbitError, hasCode } from '../../system/errors.ts';
@@ -9,6 +8,7 @@ import type { Control } from '../control.ts';
 import { placeOfBackups, repositoryOf, type RepositoryOptions } from './repository.ts';
 import type { Store } from '../../backup/store.ts';
 import { formatLsn } from '../../system/lsn.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 export interface StoredOptions extends RepositoryOptions {
   /** The repository. Default: PGORBIT_BACKUPS, or else the manifest's `archive`. */
@@ -57,7 +57,7 @@ export async function listStored(control: Control, options: StoredOptions): Prom
   for (const system of await systemsOf(await SystemFolder.all(store), whose)) {
     for (const label of await system.labels()) {
       const note = (error: unknown): null => {
-        if (!hasCode(error, 'backup-damaged')) throw error;
+        if (!hasCode(error, 'backup-damaged', 'newer-release')) throw error;
         damaged.push({ path: system.path('backups', label), message: error.message });
         return null;
       };

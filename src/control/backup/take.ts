@@ -1,6 +1,5 @@
 /** Takes a backup of a running group. */
 import { groupOf } from './archive.ts';
-import type { BackupInfo } from '../../backup/info.ts';
 import type { SystemFolder } from '../../backup/repository.ts';
 import type { Store } from '../../backup/store.ts';
 import { takeBackup, type TakeOptions } from '../../backup/take.ts';
@@ -12,6 +11,7 @@ import { Interrupted, type Control } from '../control.ts';
 import type { BaseBackupProgress } from '../../engine/basebackup/basebackup.ts';
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import { formatBytes, formatMs } from '../units.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 export interface TakeRequest extends Pick<TakeOptions, 'extend'> {
   store: Store;

@@ -10,8 +10,9 @@ import { formatErrors } from '../../manifest/format.ts';
 import { decodeManifest } from '../../manifest/file.ts';
 import { loadManifest, type ManifestError } from '../../manifest/load.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
-import { type AppliedFile, sha256 } from '../machine/admin.ts';
+import { sha256 } from '../machine/admin.ts';
 import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
+import type { AppliedFile } from '../../contract/home.ts';
 
 export interface ManifestInput {
   text: string;

@@ -12,13 +12,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { agentDir } from '../../system/home.ts';
 import { isHalfRestored } from '../backup/restoring.ts';
 import { type Control, Interrupted } from '../control.ts';
-import {
-  type ClusterFile,
-  sha256,
-  writeApplied,
-  writeCluster,
-  writeManifest,
-} from '../machine/admin.ts';
+import { sha256, writeApplied, writeCluster, writeManifest } from '../machine/admin.ts';
 import { chooseAgents, startAgents } from '../machine/agents.ts';
 import { clearDestroyMark } from '../machine/destroy.ts';
 import { certifyAgents } from '../machine/identity.ts';
@@ -27,6 +21,7 @@ import type { Plan } from '../plan/change.ts';
 import { checkFounding } from '../sites/found-site.ts';
 import type { DemoVolume } from './demo.ts';
 import type { Manifest } from './manifest.ts';
+import type { ClusterFile } from '../../contract/home.ts';
 
 const PORT_TRIES = 3;
 

@@ -2,23 +2,22 @@
 import { isSilence } from '../../agent/site/peer-line.ts';
 import { readdir } from 'node:fs/promises';
 import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
-import { agentConfigFile, type AgentConfig } from '../../agent/process/config.ts';
+import { agentConfigFile } from '../../agent/process/config.ts';
 import { runningAgent } from '../../agent/process/launch.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { agentDir, clusterDir } from '../../system/home.ts';
-import {
-  readApplied,
-  readCluster,
-  readMade,
-  type AppliedFile,
-  type ClusterFile,
-  type MadeFile,
-} from '../machine/admin.ts';
+import { readApplied, readCluster, readMade } from '../machine/admin.ts';
 import { isLeaderless, notSetUp, withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { readJson } from '../machine/files.ts';
 import type { Calls } from '../../agent/api/calls.ts';
+import {
+  AGENT_CONFIG,
+  type AppliedFile,
+  type ClusterFile,
+  type MadeFile,
+} from '../../contract/home.ts';
 
 export interface Present {
   /** Null for a new cluster. */
@@ -94,7 +93,7 @@ async function readLocal(
   const running: string[] = [];
   for (const { host } of file?.agents ?? []) {
     const dir = agentDir(home, cluster, host);
-    const config = await readJson<AgentConfig>(agentConfigFile(dir));
+    const config = await readJson(AGENT_CONFIG, agentConfigFile(dir));
     if (config !== null && config.clusterId !== file?.clusterId)
       throw otherCluster(
         `${dir} belongs to another cluster that is called ${config.cluster} too (id ${config.clusterId}, not ${file?.clusterId})`,

@@ -3,7 +3,7 @@
  * generated on this machine and never leaves it.
  */
 import { join } from 'node:path';
-import { agentConfigFile, type AgentConfig } from '../../agent/process/config.ts';
+import { agentConfigFile } from '../../agent/process/config.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import { makeHostFolders } from '../../agent/process/folders.ts';
 import { ADMIN } from '../../agent/identity/ca.ts';
@@ -20,7 +20,6 @@ import {
   writeApplied,
   writeCluster,
   writeManifest,
-  type ClusterFile,
 } from '../machine/admin.ts';
 import { listAgents, promisedPorts } from '../machine/agents.ts';
 import { withNamedCluster } from '../cluster.ts';
@@ -28,6 +27,7 @@ import type { Control } from '../control.ts';
 import { readJson, readText, writeJson, writeWhole } from '../machine/files.ts';
 import { removeOwnAuthority } from '../machine/identity.ts';
 import { FIRST_AGENT_PORT } from '../../decide/cluster/ports.ts';
+import { AGENT_CONFIG, type AgentConfig, type ClusterFile } from '../../contract/home.ts';
 
 export interface Joined {
   cluster: string;
@@ -43,7 +43,7 @@ export async function joinCluster(control: Control, text: string): Promise<Joine
   const token = decodeToken(text, 'join');
   const { cluster, name, address } = token;
   const dir = agentDir(control.home, cluster, name);
-  if ((await readJson<AgentConfig>(agentConfigFile(dir))) !== null) {
+  if ((await readJson(AGENT_CONFIG, agentConfigFile(dir))) !== null) {
     throw new PgorbitError('usage', `this machine is host ${name} of cluster ${cluster} already`, {
       hint: `\`pgorbit agent --cluster ${cluster} --host ${name} --background\` starts its agent`,
     });

@@ -5,54 +5,17 @@
 import { createHash } from 'node:crypto';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { AgentAddress } from '../../model/agents.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
-import type { ClusterSpec } from '../../model/spec.ts';
-import type { ImageFs } from '../../volume/image-record.ts';
 import { adminDir, manifestFile } from '../../system/home.ts';
 import { readJson, readText, writeJson, writeWhole } from './files.ts';
-
-/** The content of admin/cluster.json. */
-export interface ClusterFile {
-  format: 1;
-  cluster: string;
-  clusterId: string;
-  /** The agents of this machine. */
-  agents: AgentAddress[];
-  /** The agents of other machines, with their last known addresses. */
-  remote: AgentAddress[];
-  /** The hosts whose agents were the first voters of the cluster's consensus. */
-  founders: string[];
-}
-
-/** The content of admin/applied.json. */
-export interface AppliedFile {
-  /** The absolute path of the user's manifest file, or null if there is none, as for the demo. */
-  source: string | null;
-  /** The folder that relative paths in the manifest are resolved against. */
-  baseDir: string;
-  /** The SHA-256 of the manifest text that was applied last. */
-  sha256: string;
-  /**
-   * The spec that was applied, with all ports filled in; null until the first `up` has applied it.
-   */
-  spec: ClusterSpec | null;
-}
-
-export interface MadeImage {
-  path: string;
-  file: string;
-  size: number;
-  fs: ImageFs;
-}
-
-/** The content of admin/made.json, which is written before the images and folders are created. */
-export interface MadeFile {
-  /** Volumes in image files. */
-  images: MadeImage[];
-  /** Folders of volumes outside the cluster's own folder. */
-  folders: string[];
-}
+import {
+  APPLIED_FILE,
+  CLUSTER_FILE,
+  MADE_FILE,
+  type ClusterFile,
+  type AppliedFile,
+  type MadeFile,
+} from '../../contract/home.ts';
 
 const clusterFile = (home: string, cluster: string): string =>
   join(adminDir(home, cluster), 'cluster.json');
@@ -61,14 +24,12 @@ const appliedFile = (home: string, cluster: string): string =>
 const madeFile = (home: string, cluster: string): string =>
   join(adminDir(home, cluster), 'made.json');
 
-export async function readCluster(home: string, cluster: string): Promise<ClusterFile | null> {
-  const file = await readJson<ClusterFile>(clusterFile(home, cluster));
-  return file === null ? null : { ...file, remote: file.remote ?? [] };
-}
+export const readCluster = (home: string, cluster: string): Promise<ClusterFile | null> =>
+  readJson(CLUSTER_FILE, clusterFile(home, cluster));
 export const writeCluster = (home: string, file: ClusterFile): Promise<void> =>
   writeJson(clusterFile(home, file.cluster), file);
 export const readApplied = (home: string, cluster: string): Promise<AppliedFile | null> =>
-  readJson(appliedFile(home, cluster));
+  readJson(APPLIED_FILE, appliedFile(home, cluster));
 export const writeApplied = (home: string, cluster: string, file: AppliedFile): Promise<void> =>
   writeJson(appliedFile(home, cluster), file);
 export const readManifest = (home: string, cluster: string): Promise<string | null> =>
@@ -78,7 +39,7 @@ export const writeManifest = (home: string, cluster: string, text: string): Prom
 export const writeMade = (home: string, cluster: string, file: MadeFile): Promise<void> =>
   writeJson(madeFile(home, cluster), file);
 export async function readMade(home: string, cluster: string): Promise<MadeFile> {
-  return (await readJson<MadeFile>(madeFile(home, cluster))) ?? { images: [], folders: [] };
+  return (await readJson(MADE_FILE, madeFile(home, cluster))) ?? { images: [], folders: [] };
 }
 
 export const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');

@@ -7,7 +7,7 @@
 import { postgresAccount } from '../../system/account.ts';
 import { readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { agentConfigFile, type AgentConfig } from '../../agent/process/config.ts';
+import { agentConfigFile } from '../../agent/process/config.ts';
 import { findCgroup } from '../../system/cgroup.ts';
 import { removeEngines } from '../../engine/embedded.ts';
 import { postgresOsUser, type OsUser } from '../../system/os-user.ts';
@@ -25,7 +25,7 @@ import { readMarker } from '../../volume/marker.ts';
 import { folderOfLeftover } from '../../volume/member-folder.ts';
 import { releaseBallast } from '../../volume/space.ts';
 import { openVolume } from '../../volume/volume.ts';
-import { listClusters, readApplied, readCluster, readMade, type ClusterFile } from './admin.ts';
+import { listClusters, readApplied, readCluster, readMade } from './admin.ts';
 import { clusterName } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
 import { readJson, readText, writeJson } from './files.ts';
@@ -33,6 +33,7 @@ import { withLock } from '../change/lock.ts';
 import { placeIn, ownFolders } from '../../agent/host/storage.ts';
 import { leaveSite } from '../sites/sites.ts';
 import { memberDirs, names, ownDirs, stopCluster } from './stop.ts';
+import { AGENT_CONFIG, type ClusterFile } from '../../contract/home.ts';
 
 /** The checkpoint at shutdown can take minutes if there is much data to write. */
 const DEFAULT_TIMEOUT_MS = 300_000;
@@ -198,7 +199,7 @@ async function clearHome(home: string, file: ClusterFile, kept: string[]): Promi
   const top = clusterDir(home, file.cluster);
   for (const host of await names(top)) {
     const dir = hostDir(home, file.cluster, host);
-    const config = await readJson<AgentConfig>(agentConfigFile(join(dir, 'agent'))).catch(
+    const config = await readJson(AGENT_CONFIG, agentConfigFile(join(dir, 'agent'))).catch(
       () => null,
     );
     if (dir === adminDir(home, file.cluster) || config?.clusterId !== file.clusterId) continue;

@@ -14,7 +14,7 @@ import { chooseDriver } from '../../volume/probe.ts';
 import { listClusters } from './admin.ts';
 import { Cluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
-import { describeOutdated, outdated } from '../../decide/cluster/releases.ts';
+import { describeOutdated, hostsWithoutRelease, outdated } from '../../decide/cluster/releases.ts';
 import { nearestFolder } from '../../system/nearest-folder.ts';
 import { memoryFacts } from '../../agent/checks/memory.ts';
 import { findPsql } from './machine.ts';
@@ -126,7 +126,12 @@ async function releases(control: Control): Promise<Result> {
       if (!(cluster instanceof Cluster)) return [];
       try {
         const { groups } = await readStatus(control, cluster);
-        const phrases = describeOutdated(groups.flatMap(outdated));
+        const phrases = [
+          ...describeOutdated(groups.flatMap(outdated)),
+          ...hostsWithoutRelease(groups).map(
+            (host) => `the agent of ${host} does not say which release its servers run`,
+          ),
+        ];
         return phrases.map((phrase) => `cluster ${name}: ${phrase}`);
       } finally {
         cluster.close();

@@ -3,6 +3,7 @@ import { mkdir, readFile, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { writeDurably } from '../../system/durable.ts';
+import { decodeText, type Format } from '../../contract/format.ts';
 
 /** Writes a file with mode 0600 atomically. Creates its folder with mode 0700 if it is missing. */
 export async function writeWhole(file: string, text: string): Promise<void> {
@@ -32,20 +33,10 @@ export async function readText(file: string): Promise<string | null> {
   }
 }
 
-export async function readJson<T>(file: string): Promise<T | null> {
+/** Returns null if the file does not exist. Throws the errors of readText() and decode(). */
+export async function readJson<T>(of: Format<T>, file: string): Promise<T | null> {
   const text = await readText(file);
-  if (text === null) return null;
-  try {
-    return JSON.parse(text) as T;
-  } catch (cause) {
-    throw new PgorbitError(
-      'state-corrupt',
-      `${file} is not valid JSON: ${(cause as Error).message}`,
-      {
-        cause,
-      },
-    );
-  }
+  return text === null ? null : decodeText(of, text, file);
 }
 
 /** Converts the error of a failed write into one with an explanation for the user. */

@@ -4,7 +4,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { SecretsDocument } from '../../model/spec.ts';
-import { agentConfigFile, type AgentConfig } from '../../agent/process/config.ts';
+import { agentConfigFile } from '../../agent/process/config.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import { leftMs, RENEW_MS } from '../../agent/membership/credentials.ts';
 import { makeHostFolders } from '../../agent/process/folders.ts';
@@ -28,10 +28,10 @@ import {
 import { makeKey, makeRequest } from '../../agent/identity/request.ts';
 import { drawPassword } from '../../engine/accounts.ts';
 import { adminDir, agentDir } from '../../system/home.ts';
-import type { ClusterFile } from './admin.ts';
 import { withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { readJson, writeJson } from './files.ts';
+import { AGENT_CONFIG, type AgentConfig, type ClusterFile } from '../../contract/home.ts';
 
 /**
  * Creates the missing certificates and configuration files for the agents in `file` and for the
@@ -69,7 +69,7 @@ export async function certifyAgents(control: Control, file: ClusterFile): Promis
       agents: [...file.agents, ...file.remote],
       founders: file.founders,
     };
-    const before = await readJson<AgentConfig>(agentConfigFile(dir));
+    const before = await readJson(AGENT_CONFIG, agentConfigFile(dir));
     const same = before !== null && saysAsMuch(before, config, file.agents);
     if (!same) await writeJson(agentConfigFile(dir), config);
     if (renew || !same) changed.push(agent.host);

@@ -13,13 +13,14 @@ import { PgorbitError } from '../../system/errors.ts';
 import { adoptLogger, stopLogger } from '../../members/logger/process.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { agentDir, clusterDir } from '../../system/home.ts';
-import { type ClusterFile, readApplied, readCluster } from './admin.ts';
+import { readApplied, readCluster } from './admin.ts';
 import { Cluster, clusterName, runningHosts } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
 import { withLock } from '../change/lock.ts';
 import { dismiss } from '../hosts/remote-hosts.ts';
 import { ownFolders } from '../../agent/host/storage.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
+import type { ClusterFile } from '../../contract/home.ts';
 
 const POLL_MS = 50;
 /** The shutdown checkpoint writes all dirty pages, which takes minutes on a slow disk. */

@@ -5,12 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { volumeFacts } from '../../volume/facts.ts';
 import { createImage, growImage } from '../../volume/image.ts';
-import {
-  imageFileOf,
-  type ImageFs,
-  type ImageRecord,
-  readImageRecord,
-} from '../../volume/image-record.ts';
+import { imageFileOf, type ImageFs, readImageRecord } from '../../volume/image-record.ts';
 import { checkImage, checkMounted, type CheckReport } from '../../volume/check.ts';
 import { openVolume } from '../../volume/volume.ts';
 import type { VolumeStatus } from '../../model/api.ts';
@@ -23,6 +18,7 @@ import { type Control, Deadline } from '../control.ts';
 import type { DemoVolume } from '../change/demo.ts';
 import { chooseImageFs, imageObstacle } from '../../agent/checks/image.ts';
 import { volumesHere } from '../../agent/host/storage.ts';
+import type { ImageRecord } from '../../contract/member-files.ts';
 
 /** Measuring a large volume takes long, because the extents of every file are read. */
 const MEASURE_MS = 600_000;

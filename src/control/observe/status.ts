@@ -14,10 +14,11 @@ import { agentDir } from '../../system/home.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { hasCode } from '../../system/errors.ts';
-import { readApplied, type ClusterFile } from '../machine/admin.ts';
+import { readApplied } from '../machine/admin.ts';
 import { type Cluster, isLeaderless } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { placeIn } from '../../agent/host/storage.ts';
+import type { ClusterFile } from '../../contract/home.ts';
 
 /** Throws the errors of Cluster.call(), except `agent-unreachable`. */
 export async function readStatus(control: Control, cluster: Cluster): Promise<StatusDocument> {

@@ -74,7 +74,6 @@ export function coordinatorOf(
 /** The part of a group's status that a URI needs. */
 export interface Reachable {
   members: readonly Place[];
-  /** Absent if the agent runs an older version of pgorbit. */
   routers?: readonly Pick<RouterStatus, 'address' | 'ports'>[];
 }
 

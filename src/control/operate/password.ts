@@ -5,11 +5,12 @@ import { PgorbitError } from '../../system/errors.ts';
 import { fetchLogins } from '../observe/access.ts';
 import { withCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
+import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 
 /**
- * Sets the password on the primary of every group, then stores it. If a step fails, the same call
- * can be repeated. On a standby site the password is only stored, because its servers get it from
- * the primary site.
+ * Sets the password on the primary of every group, then stores it. If a step fails, the servers get
+ * the former password back, because nobody may know the new one. On a standby site the password is
+ * only stored, because its servers get it from the primary site.
  * @returns the account's name, and the name of the other site's cluster
  */
 export function changePassword(
@@ -19,22 +20,37 @@ export function changePassword(
   return withCluster(control, async (cluster) => {
     const { groups, site } = await cluster.status();
     const { superuser, agent } = await fetchLogins(control, cluster);
-    control.progress.step(`set the password of ${superuser.user}`);
-    for (const group of site?.role === 'standby' ? [] : groups) {
-      const primary = group.members.find(({ name }) => name === group.primary);
-      if (primary === undefined)
-        throw new PgorbitError('operation-failed', `group ${group.name} has no primary just now`, {
-          hint: 'see `pgorbit status`; then run the command again',
-        });
-      const sql = new SqlSession({ host: primary.address, port: primary.port, ...agent });
+    const primaries = site?.role === 'standby' ? [] : groups.map(primaryOf);
+    const store = (value: string): Promise<unknown> =>
+      cluster.call('POST /v1/password', { password: value }, { signal: control.signal });
+    const setOn = async ({ address, port }: MemberStatus, value: string): Promise<void> => {
+      const sql = new SqlSession({ host: address, port, ...agent });
       try {
-        await setPassword(sql, { user: superuser.user, password });
+        await setPassword(sql, { user: superuser.user, password: value });
       } finally {
         await sql.close();
       }
+    };
+    // This changes nothing, and fails if the agents can't store a password.
+    await store(superuser.password);
+    control.progress.step(`set the password of ${superuser.user}`);
+    try {
+      for (const primary of primaries) await setOn(primary, password);
+      await store(password);
+    } catch (error) {
+      // If the new password was stored after all, the agents set it again.
+      await Promise.allSettled(primaries.map((primary) => setOn(primary, superuser.password)));
+      throw error;
     }
-    await cluster.call('POST /v1/password', { password }, { signal: control.signal });
     control.progress.done();
     return { user: superuser.user, otherSite: site?.peer.cluster ?? null };
+  });
+}
+
+function primaryOf({ name, primary, members }: GroupStatus): MemberStatus {
+  const found = members.find((member) => member.name === primary);
+  if (found !== undefined) return found;
+  throw new PgorbitError('operation-failed', `group ${name} has no primary just now`, {
+    hint: 'see `pgorbit status`; then run the command again',
   });
 }

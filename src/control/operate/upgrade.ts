@@ -6,12 +6,13 @@
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import { unhealthy } from '../../decide/cluster/health.ts';
 import { chooseGroup } from '../../decide/cluster/names.ts';
-import { outdated } from '../../decide/cluster/releases.ts';
+import { hostsWithoutRelease, outdated } from '../../decide/cluster/releases.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { withCluster } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
 import { runOperation } from './operate.ts';
 import { waitFor } from '../observe/wait.ts';
+import { requireRelease } from '../../contract/release.ts';
 
 /** Enough for every member to write a checkpoint, stop, and replay what it missed. */
 const DEFAULT_TIMEOUT_MS = 1_800_000;
@@ -36,10 +37,16 @@ export function upgrade(
   const { progress } = control;
   return withCluster(control, async (cluster) => {
     const deadline = new Deadline(control, DEFAULT_TIMEOUT_MS);
-    const { groups } = await cluster.status();
+    const { groups, agents } = await cluster.status();
     const names = groups.map(({ name }) => name);
     const chosen = group === undefined ? names : [chooseGroup(names, group)];
     const meant = groups.filter(({ name }) => chosen.includes(name));
+    const silent = hostsWithoutRelease(meant);
+    requireRelease(
+      agents.filter(({ host }) => silent.includes(host)),
+      '0.2.0',
+      'finding the installed release of PostgreSQL',
+    );
     if (wanted !== undefined) refuseRelease(meant, wanted);
     const members: Upgraded['members'] = [];
     for (const one of meant) {

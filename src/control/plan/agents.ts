@@ -5,7 +5,7 @@
 import { CONTROL_HOSTS, type AgentAddress } from '../../model/agents.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
-import type { ClusterFile } from '../machine/admin.ts';
+import type { ClusterFile } from '../../contract/home.ts';
 
 export interface AgentPlan {
   /** The port is null if it has not been chosen yet. */

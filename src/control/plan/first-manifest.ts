@@ -1,7 +1,7 @@
 /** Generates the manifest of a new cluster for a detached member or a restored backup. Pure. */
 import { stringify } from 'yaml';
-import type { BackupInfo } from '../../backup/info.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 
 export interface Detached {
   /** The name of the new cluster. */

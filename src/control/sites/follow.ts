@@ -15,7 +15,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
 import { readMarker, writeMarker } from '../../volume/marker.ts';
 import { fetchLogins, type Login } from '../observe/access.ts';
-import { readApplied, readCluster, type ClusterFile } from '../machine/admin.ts';
+import { readApplied, readCluster } from '../machine/admin.ts';
 import { withCluster, runningHosts } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { editManifest } from '../change/change.ts';
@@ -25,6 +25,7 @@ import { chooseGroup, nextHost, nextName } from '../../decide/cluster/names.ts';
 import { placeIn } from '../../agent/host/storage.ts';
 import type { Outcome } from '../change/apply.ts';
 import { requireName } from '../../manifest/names.ts';
+import type { ClusterFile } from '../../contract/home.ts';
 
 export interface FollowRequest {
   /** The name of the old cluster, which must be in this machine's PGORBIT_HOME. */

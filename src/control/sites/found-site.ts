@@ -11,10 +11,10 @@ import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
 import { adminDir } from '../../system/home.ts';
 import { addressesOf, newSite, siteFollowerName } from '../../decide/site/document.ts';
 import type { SiteDocument } from '../../model/site.ts';
-import type { ClusterFile } from '../machine/admin.ts';
 import { withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { ownAuthority } from '../machine/identity.ts';
+import type { ClusterFile } from '../../contract/home.ts';
 
 /**
  * Returns the spec with the PostgreSQL major version of the other site, if the manifest names no

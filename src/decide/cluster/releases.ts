@@ -3,6 +3,7 @@
  */
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import type { Release } from '../../model/report.ts';
+import { isUp } from './health.ts';
 
 /** Two releases of one major version can use the same data files, pre-releases excepted. */
 const MINOR = /^(\d+)\.(\d+)$/;
@@ -19,10 +20,19 @@ export type Outdated = MemberStatus & { release: Release };
 /** The members that would run a later minor release after a restart. */
 export const outdated = ({ members }: Pick<GroupStatus, 'members'>): Outdated[] =>
   members.filter(
-    // An agent of an earlier version reports no release.
     (member): member is Outdated =>
-      member.release != null && isLater(member.release.runs, member.release.installed),
+      member.release !== null && isLater(member.release.runs, member.release.installed),
   );
+
+/** The hosts of servers that work, but whose agents do not report PostgreSQL's release. */
+export const hostsWithoutRelease = (groups: readonly Pick<GroupStatus, 'members'>[]): string[] => [
+  ...new Set(
+    groups
+      .flatMap(({ members }) => members)
+      .filter((member) => member.role !== 'logger' && isUp(member) && member.release === null)
+      .map(({ host }) => host),
+  ),
+];
 
 /** One phrase for each release, such as "n1, n2 run PostgreSQL 18.4, and 18.7 is installed". */
 export function describeOutdated(members: readonly Outdated[]): string[] {

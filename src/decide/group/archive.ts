@@ -35,8 +35,7 @@ const HERE_ALONE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 
 export function archive(context: Context): boolean {
   const before = context.record.archive ?? null;
-  // A spec stored by an earlier version has no `archive` field.
-  const wanted = context.spec.archive ?? null;
+  const wanted = context.spec.archive;
   const after = wanted === null ? off(before) : assigned(context, wanted, before);
   if (after === null || JSON.stringify(after) === JSON.stringify(before)) return false;
   context.change({ archive: after });

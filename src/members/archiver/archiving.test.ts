@@ -8,10 +8,10 @@ import {
   type ReportInput,
   type ArchiverInput,
 } from './archiving.ts';
-import type { ArchiverFile, ArchiverStatus } from '../../backup/archive/files.ts';
 import { ARCHIVE_SLOT } from '../../decide/group/goals.ts';
 import type { ArchiveReport } from '../../model/report.ts';
 import { memberRecord, Scene } from '../../decide/group/testing/build.ts';
+import type { ArchiverFile, ArchiverStatus } from '../../contract/backups.ts';
 
 const account = { user: 'r', password: 'p' };
 

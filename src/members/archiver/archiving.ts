@@ -2,7 +2,6 @@
  * What an agent decides about a group's archiver: its configuration, the next step, the report, and
  * the events. Pure.
  */
-import type { ArchiverFile, ArchiverStatus } from '../../backup/archive/files.ts';
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
 import type { ErrorReport } from '../../system/errors.ts';
 import { ARCHIVE_SLOT } from '../../decide/group/goals.ts';
@@ -10,6 +9,7 @@ import type { GroupRecord } from '../../model/record.ts';
 import type { ArchiveProgress, ArchiveReport } from '../../model/report.ts';
 import type { Account, GroupSpec } from '../../model/spec.ts';
 import type { EventDraft } from '../../system/event.ts';
+import type { ArchiverFile, ArchiverStatus } from '../../contract/backups.ts';
 
 export interface ArchiverInput {
   cluster: string;
@@ -34,6 +34,7 @@ export function archiverFile({
 }: ArchiverInput): ArchiverFile | null {
   const archive = record?.archive;
   if (record === undefined || archive?.host !== host) return null;
+  const remoteTls = remoteTlsOf(serverTls(spec?.settings ?? {}), ca);
   return {
     cluster,
     clusterId,
@@ -43,7 +44,7 @@ export function archiverFile({
     make: !archive.begun,
     flushMs: spec?.archive?.flushMs ?? 1_000,
     account,
-    remoteTls: remoteTlsOf(serverTls(spec?.settings ?? {}), ca),
+    ...(remoteTls && { remoteTls }),
     sources: archive.sources.map((source) => ({
       ...source,
       slot: record.members[source.member]?.role === 'logger' ? null : ARCHIVE_SLOT,

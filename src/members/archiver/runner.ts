@@ -4,14 +4,7 @@
  */
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import {
-  logFile,
-  readConfig,
-  readStatus,
-  writeConfig,
-  type ArchiverFile,
-  type ArchiverStatus,
-} from '../../backup/archive/files.ts';
+import { logFile, readConfig, readStatus, writeConfig } from '../../backup/archive/files.ts';
 import { adoptArchiver, startArchiver, stopArchiver } from '../../backup/archive/process.ts';
 import type { ArchiveReport } from '../../model/report.ts';
 import type { Companion } from '../../system/companion.ts';
@@ -24,6 +17,7 @@ import type { Log } from '../../system/log.ts';
 import { rotateLog } from '../../system/rotate.ts';
 import { backOff } from '../loop.ts';
 import { archiverStep, reportOf, ArchiveEvents } from './archiving.ts';
+import type { ArchiverFile, ArchiverStatus } from '../../contract/backups.ts';
 
 export interface ArchiverRunnerOptions {
   group: string;

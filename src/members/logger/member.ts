@@ -7,13 +7,14 @@ import { join } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
 import type { LoggerClient } from '../../wal/logger/client.ts';
 import type { LoggerStatus } from '../../wal/logger/logger.ts';
-import type { LoggerFile } from '../../wal/logger/main.ts';
 import { MemberBase, type MemberEnvironment, type Orders } from '../base.ts';
 import { holdingOf, type Place } from '../place.ts';
 import type { MemberReport } from '../../model/report.ts';
 import type { Facts, Step } from './next-step.ts';
 import type { LoggerProcess } from './process.ts';
 import { compareSettings, loggerFile, tunablesOf, verifierOf } from './settings.ts';
+import type { LoggerFile } from '../../contract/logger.ts';
+import { ifRuntimeDamaged } from '../postgres/runtime.ts';
 
 export type LoggerEnvironment = Pick<
   MemberEnvironment,
@@ -96,7 +97,7 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
               process === 'none' && !(await machine.lookAtLogger(place.dataDir, account)).begun,
           }
         : null;
-    const runtime = await machine.readRuntime(place.homeDir);
+    const runtime = await machine.readRuntime(place.homeDir).catch(ifRuntimeDamaged(orders.record));
     const demands = JSON.stringify([orders.tls?.remote]);
     const upstream =
       (this.#demanded ?? demands) === demands ? (this.status?.upstream ?? null) : null;

@@ -18,7 +18,8 @@ import { exists, writeDurably } from '../../system/durable.ts';
 import { belongsTo, isAlive, type ProcessId } from '../../system/proc.ts';
 import { reach } from '../../system/reach.ts';
 import { LoggerClient } from '../../wal/logger/client.ts';
-import type { LoggerFile } from '../../wal/logger/main.ts';
+import { LOGGER_FILE, type LoggerFile } from '../../contract/logger.ts';
+import { decodeIfSound } from '../../contract/format.ts';
 
 export type LoggerProcess = Companion;
 
@@ -51,7 +52,7 @@ const look = task('logger-data', async ({ dir }: { dir: string }): Promise<Logge
 /** Reads the configuration that a logger was started with, or null if it is missing or damaged. */
 export const readLoggerFile = (file: string): Promise<LoggerFile | null> =>
   readFile(file, 'utf8').then(
-    (text) => JSON.parse(text) as LoggerFile,
+    (text) => decodeIfSound(LOGGER_FILE, text, file),
     () => null,
   );
 

@@ -4,11 +4,11 @@
  */
 import { createHmac } from 'node:crypto';
 import type { LoggerTunables } from '../../wal/logger/logger.ts';
-import type { LoggerFile } from '../../wal/logger/main.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import type { Account, LoggerSettings } from '../../model/spec.ts';
 import type { MemberTls } from '../base.ts';
+import type { LoggerFile } from '../../contract/logger.ts';
 
 /** Maximum interval between keepalive messages to a follower. */
 const KEEPALIVE_MS = 2_000;

@@ -8,12 +8,18 @@ import { writeDurably, readText } from '../../system/durable.ts';
 import { readMarker } from '../../volume/marker.ts';
 import type { Place } from '../place.ts';
 import type { Detachment } from '../../model/report.ts';
+import { decodeText } from '../../contract/format.ts';
+import { DETACHMENT } from '../../contract/member-files.ts';
 
 const fileOf = (homeDir: string): string => join(homeDir, 'detached.json');
 
 export async function readDetachment(homeDir: string): Promise<Detachment | null> {
-  const text = await readText(fileOf(homeDir));
-  return text === null ? null : (JSON.parse(text) as Detachment);
+  // The second name is that of the first release.
+  for (const file of [fileOf(homeDir), join(homeDir, 'parted.json')]) {
+    const text = await readText(file);
+    if (text !== null) return decodeText(DETACHMENT, text, file);
+  }
+  return null;
 }
 
 /**

@@ -6,15 +6,14 @@
 import { withSettings } from '../../engine/accounts.ts';
 import type { DataLook } from '../../engine/data-directory.ts';
 import { allEnded } from '../../system/all-ended.ts';
-import type { Marker } from '../../volume/marker.ts';
 import type { Holding } from '../place.ts';
 import { mayKeepWriting, mayWrite, mustStop } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Facts } from './next-step.ts';
-import type { PromiseFile } from './promises.ts';
-import { isAstray, processKey, type Runtime } from './runtime.ts';
+import { isAstray, processKey, ifRuntimeDamaged } from './runtime.ts';
 import { sameSlots } from './slots.ts';
 import { howItStopped, type Stopped } from './stopped.ts';
+import type { Marker, PromiseFile, Runtime } from '../../contract/member-files.ts';
 
 export type Examined = Facts & { systemIdentifier: string | null };
 
@@ -95,8 +94,8 @@ async function read(member: Member, holding: Holding, looked: DataLook | null): 
   const whole = holding.kind === 'data' && holding.marker.incarnation > 0 ? holding.marker : null;
   const [answer, runtime, promise, fencedTerm, data, asked, space] = await allEnded([
     whole !== null && mustStop(member) ? { process: 'ready' as const } : observer.observe(),
-    machine.readRuntime(place.homeDir),
-    machine.readPromise(place.homeDir),
+    runtimeOf(member),
+    promiseOf(member),
     there ? machine.readFenced(place.dir) : null,
     there ? (looked ?? folder.look()) : null,
     runs ? machine.readPromotionAsked(place.homeDir) : null,
@@ -109,6 +108,23 @@ async function read(member: Member, holding: Holding, looked: DataLook | null): 
   const debris = there && whole === null;
   const free = space?.free ?? null;
   return { ...answer, whole, debris, data, stopped, runtime, promise, fencedTerm, asked, free };
+}
+
+/**
+ * While the file is damaged, the server is neither started nor promoted, and its stopped data take
+ * no part in an election. It can still run on, and be stopped or removed.
+ */
+function runtimeOf({ environment, orders, place, server }: Member): Promise<Runtime> {
+  const reading = environment.machine.readRuntime(place.homeDir);
+  const isNeeded = server.postmaster === null && !['stop', 'remove'].includes(orders.goal.kind);
+  return isNeeded ? reading : reading.catch(ifRuntimeDamaged(orders.record));
+}
+
+/** A promise that can't be read must not keep a server without a lease running, or prevent a removal. */
+function promiseOf(member: Member): Promise<PromiseFile> {
+  const reading = member.environment.machine.readPromise(member.place.homeDir);
+  const isNeeded = !mustStop(member) && member.orders.goal.kind !== 'remove';
+  return isNeeded ? reading : reading.catch(() => ({ term: 0, position: null }));
 }
 
 /** Restores pgorbit's accounts if the server has refused the agent. */

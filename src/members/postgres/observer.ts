@@ -10,8 +10,8 @@ import type { Member } from './member.ts';
 import type { Facts } from './next-step.ts';
 import type { Observation } from './observe.ts';
 import { ProblemList } from './problem-list.ts';
-import type { Runtime } from './runtime.ts';
 import { SettingsInForce } from './settings-in-force.ts';
+import type { Runtime } from '../../contract/member-files.ts';
 
 export class Observer {
   /** The settings of the running server, as they were read last. */

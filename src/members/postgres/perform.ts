@@ -18,6 +18,7 @@ import { stopServer } from './steps/stop.ts';
 import { takeOverElected } from './steps/take-over-elected.ts';
 import { takeOver } from './steps/take-over.ts';
 import { installViews } from './views/install.ts';
+import { ifRuntimeDamaged } from './runtime.ts';
 
 export interface Attached extends AttachTimes {
   /** When the copy of the data was complete, according to the member's clock. */
@@ -167,6 +168,6 @@ async function holdAtLogger({ orders: { goal, tls }, environment }: Member): Pro
 
 /** Records that the data are unusable, because the server accepted writes instead of following. */
 async function noteAstray({ environment: { machine }, place, orders }: Member): Promise<void> {
-  const runtime = await machine.readRuntime(place.homeDir);
+  const runtime = await machine.readRuntime(place.homeDir).catch(ifRuntimeDamaged(orders.record));
   await machine.writeRuntime(place.homeDir, { ...runtime, astray: orders.record.incarnation });
 }

@@ -13,8 +13,8 @@ import type { SessionSettings } from '../../engine/accounts.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import { LIMITS } from './configuration.ts';
 import type { Refusal } from './new-clients.ts';
-import type { RefusedSettings } from './runtime.ts';
 import type { ForeignSetting, InForce, Observation } from './observe.ts';
+import type { RefusedSettings } from '../../contract/member-files.ts';
 
 /** A problem without the time at which it was first found. */
 export type Finding = Omit<MemberProblem, 'since'>;

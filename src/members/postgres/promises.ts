@@ -4,18 +4,8 @@
  */
 import { join } from 'node:path';
 import { readText, writeDurably } from '../../system/durable.ts';
-import type { PromisedPosition } from '../../model/record.ts';
-import { PgorbitError } from '../../system/errors.ts';
-
-export interface PromiseFile {
-  /** The member no longer acknowledges WAL, or obeys orders, of a lower term. */
-  term: number;
-  /**
-   * The member's WAL position, read after the member could no longer send such acknowledgements.
-   * Null until it has been read.
-   */
-  position: PromisedPosition | null;
-}
+import { PROMISE, type PromiseFile } from '../../contract/member-files.ts';
+import { decodeText } from '../../contract/format.ts';
 
 export const promiseFile = (homeDir: string): string => join(homeDir, 'promised.json');
 
@@ -25,18 +15,9 @@ export const promiseFile = (homeDir: string): string => join(homeDir, 'promised.
  */
 export async function readPromise(homeDir: string): Promise<PromiseFile> {
   const text = await readText(promiseFile(homeDir));
-  if (text === null) return { term: 0, position: null };
-  try {
-    const { term, position } = JSON.parse(text) as PromiseFile;
-    if (Number.isSafeInteger(term)) return { term, position: position ?? null };
-  } catch {
-    // Fall through to the error below. The file is replaced atomically, so invalid JSON is damage.
-  }
-  throw new PgorbitError(
-    'state-corrupt',
-    `${promiseFile(homeDir)} is damaged: what this member has promised is not known`,
-    { hint: 'remove the member and add it again' },
-  );
+  return text === null
+    ? { term: 0, position: null }
+    : decodeText(PROMISE, text, promiseFile(homeDir));
 }
 
 export async function savePromise(homeDir: string, promise: PromiseFile): Promise<void> {

@@ -2,34 +2,13 @@
  * What an agent remembers about the last start of a member, so that a restarted agent does not
  * repeat it.
  */
-import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { readText, writeDurably } from '../../system/durable.ts';
 import { replaceFile } from '../../system/files.ts';
 import type { ProcessId } from '../../system/proc.ts';
-
-export interface Runtime {
-  /** The value of `MemberRecord.restarts` that the server was last started for. */
-  restarts: number;
-  incarnation: number;
-  /** Settings whose new values need a restart, with the values in effect until then. */
-  former?: Record<string, string>;
-  /**
-   * Set if the server did not start with changed settings and therefore runs with former values.
-   */
-  refused?: RefusedSettings;
-  /** Whether the server was last started as a standby, and pgorbit has not asked it to promote. */
-  standby?: boolean;
-  /** The last incarnation for which Facts.astray was true. */
-  astray?: number;
-}
-
-export interface RefusedSettings {
-  /** The former values. */
-  settings: Record<string, string>;
-  /** Why the server did not start. */
-  why: string;
-}
+import { RUNTIME, type Runtime } from '../../contract/member-files.ts';
+import { decodeText } from '../../contract/format.ts';
+import { hasCode } from '../../system/errors.ts';
 
 /**
  * Whether the server has accepted writes although it should follow. A missing standby.signal also
@@ -48,19 +27,26 @@ export const isAstray = (
 export const runtimeFile = (homeDir: string): string => join(homeDir, 'runtime.json');
 
 /**
- * A missing or damaged file counts as if the server had never been started. At worst, the server is
- * restarted once more than necessary.
+ * A missing file counts as if the server had never been started.
+ * @throws `state-corrupt` if the file is damaged: it may have said that the data have diverged
  */
 export async function readRuntime(homeDir: string): Promise<Runtime> {
-  try {
-    const { restarts, incarnation, ...rest } = JSON.parse(
-      await readFile(runtimeFile(homeDir), 'utf8'),
-    ) as Partial<Runtime>;
-    return { ...rest, restarts: Number(restarts ?? 0), incarnation: Number(incarnation ?? 0) };
-  } catch {
-    return { restarts: 0, incarnation: 0 };
-  }
+  const text = await readText(runtimeFile(homeDir));
+  return text === null
+    ? { restarts: 0, incarnation: 0 }
+    : decodeText(RUNTIME, text, runtimeFile(homeDir));
 }
+
+/**
+ * For catch(), where nothing depends on `astray` and `standby`: a damaged file counts as if the
+ * process had been started for the present record.
+ */
+export const ifRuntimeDamaged =
+  ({ restarts, incarnation }: Pick<Runtime, 'restarts' | 'incarnation'>) =>
+  (error: unknown): Runtime => {
+    if (hasCode(error, 'state-corrupt')) return { restarts, incarnation };
+    throw error;
+  };
 
 export async function writeRuntime(homeDir: string, runtime: Runtime): Promise<void> {
   await replaceFile(runtimeFile(homeDir), `${JSON.stringify(runtime)}\n`);

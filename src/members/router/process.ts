@@ -1,7 +1,6 @@
 /** Starts, adopts and stops the routers of this host. A router outlives the agent that started it. */
 import { mkdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { SUPERVISOR_VERSION } from '../../router/channel.ts';
 import type { SupervisorFile } from '../../router/main.ts';
 import type { RouterFile } from '../../router/program.ts';
 import type { RouterConfig } from '../../router/router.ts';
@@ -24,6 +23,9 @@ import { reach } from '../../system/reach.ts';
 import { socketIn } from '../../topology/lines.ts';
 import { readTail } from '../../system/files.ts';
 import { readyLine } from '../../router/ready.ts';
+import { VERSIONS } from '../../contract/versions.ts';
+import { decodeText } from '../../contract/format.ts';
+import { COORDINATOR_FILE } from '../../contract/router.ts';
 
 const WHAT = 'the router';
 const RELOAD_MS = 60_000;
@@ -67,7 +69,7 @@ export async function writeConfig(
   if (config.datanodes === undefined) {
     // `dir` is passed so that a process listing shows to which router a worker belongs.
     const worker = [process.execPath, ...WORKER_FLAGS, programFile('router-worker'), dir];
-    const file: SupervisorFile = { ...common, worker, supervisor: SUPERVISOR_VERSION };
+    const file: SupervisorFile = { ...common, worker, supervisor: VERSIONS.supervisor };
     return writeDurably(supervisorFile(dir), textOf(file), { mode: 0o600 });
   }
   await mkdir(runDir(dir), { recursive: true, mode: 0o700 });
@@ -82,7 +84,7 @@ const textOf = (file: object): string => `${JSON.stringify(file, null, 2)}\n`;
 export async function readConfig(dir: string): Promise<RouterConfig | null> {
   const text = await readText(configFile(dir));
   if (text === null) return null;
-  const { dir: _, feed: __, ...config } = JSON.parse(text) as RouterFile;
+  const { dir: _, feed: __, ...config } = decodeText(COORDINATOR_FILE, text, configFile(dir));
   return config;
 }
 

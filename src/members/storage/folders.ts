@@ -2,10 +2,10 @@
 import { basename, dirname, join } from 'node:path';
 import { ifMissing } from '../../system/errors.ts';
 import { lockedError } from '../../volume/lock.ts';
-import type { Marker } from '../../volume/marker.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
 import type { MemberEnvironment } from '../base.ts';
 import { holdingOf, type Place } from '../place.ts';
+import type { Marker } from '../../contract/member-files.ts';
 
 export type StorageEnvironment = Pick<MemberEnvironment, 'machine' | 'account' | 'volume'>;
 

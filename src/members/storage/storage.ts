@@ -5,8 +5,8 @@
  */
 import type { LeftWal, Successor } from '../../engine/left-wal.ts';
 import type { Endpoint } from '../../model/record.ts';
-import type { Marker } from '../../volume/marker.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
+import type { Marker } from '../../contract/member-files.ts';
 
 export interface MemberStorage {
   /**

@@ -1,4 +1,4 @@
-import type { Marker } from '../marker.ts';
+import type { Marker } from '../../contract/member-files.ts';
 
 /** The marker of a member of the cluster `shop`. */
 export const markerOf = (member: string, patch: Partial<Marker> = {}): Marker => ({

@@ -3,6 +3,8 @@ import { connect } from 'node:net';
 import { PgorbitError, type ErrorReport, type ErrorCode } from '../../system/errors.ts';
 import type { LoggerStatus, LoggerTunables, Promised } from './logger.ts';
 import type { Upstream } from './receive.ts';
+import { decode } from '../../contract/format.ts';
+import { PROMISE_ANSWER, STATUS_ANSWER } from '../../contract/logger.ts';
 
 export class LoggerClient {
   readonly #path: string;
@@ -13,13 +15,21 @@ export class LoggerClient {
     this.#timeoutMs = timeoutMs;
   }
 
-  status(): Promise<LoggerStatus> {
-    return this.#call('status');
+  async status(): Promise<LoggerStatus> {
+    return decode(
+      STATUS_ANSWER,
+      await this.#call('status'),
+      `the status of the logger at ${this.#path}`,
+    );
   }
 
   /** After this resolves, the logger acknowledges no WAL of a lower term (Logger.promise). */
-  promise(term: number): Promise<Promised> {
-    return this.#call('promise', { term });
+  async promise(term: number): Promise<Promised> {
+    return decode(
+      PROMISE_ANSWER,
+      await this.#call('promise', { term }),
+      `the promise of the logger at ${this.#path}`,
+    );
   }
 
   async follow(upstream: Omit<Upstream, 'tls'>): Promise<void> {

@@ -9,8 +9,10 @@
 import { rmSync } from 'node:fs';
 import { type Socket, createServer } from 'node:net';
 import { PgorbitError, toReport } from '../../system/errors.ts';
-import type { Logger, LoggerTunables } from './logger.ts';
-import type { Upstream } from './receive.ts';
+import type { Logger } from './logger.ts';
+import { decode, type Format } from '../../contract/format.ts';
+import { CONFIGURE_CALL, FOLLOW_CALL, HOLDS_CALL, PROMISE_CALL } from '../../contract/logger.ts';
+import { knownPart } from '../../contract/schema.ts';
 
 const MAX_LINE = 1 << 20;
 
@@ -75,23 +77,21 @@ export class ControlServer {
   }
 
   async #call(method: string, params: Params): Promise<unknown> {
+    const read = <T>(of: Format<T>): T =>
+      knownPart(of.schema, decode(of, params, `the call "${method}"`));
     switch (method) {
       case 'status':
         return this.#logger.status();
       case 'promise':
-        return this.#logger.promise(numberOf(params, 'term'));
+        return this.#logger.promise(read(PROMISE_CALL).term);
       case 'follow':
-        await this.#logger.follow(upstreamOf(params));
+        await this.#logger.follow(read(FOLLOW_CALL));
         return {};
-      case 'holds': {
-        const { positions } = params;
-        if (positions !== null && !Array.isArray(positions))
-          throw new PgorbitError('usage', 'holds needs a list of positions, or null');
-        this.#logger.setHolds(positions?.map(String) ?? null);
+      case 'holds':
+        this.#logger.setHolds(read(HOLDS_CALL).positions);
         return {};
-      }
       case 'configure':
-        this.#logger.configure(tunablesOf(params));
+        this.#logger.configure(read(CONFIGURE_CALL));
         return {};
       case 'purge':
         return { removed: this.#logger.purge() };
@@ -101,46 +101,4 @@ export class ControlServer {
         });
     }
   }
-}
-
-function numberOf(params: Params, name: string): number {
-  const value = params[name];
-  if (typeof value !== 'number' || !Number.isSafeInteger(value))
-    throw new PgorbitError('usage', `"${name}" has to be a whole number`);
-  return value;
-}
-
-function textOf(params: Params, name: string): string {
-  const value = params[name];
-  if (typeof value !== 'string') throw new PgorbitError('usage', `"${name}" has to be a text`);
-  return value;
-}
-
-function upstreamOf(params: Params): Upstream {
-  return {
-    host: textOf(params, 'host'),
-    port: numberOf(params, 'port'),
-    user: textOf(params, 'user'),
-    term: numberOf(params, 'term'),
-    applicationName: textOf(params, 'applicationName'),
-    ...(params['slot'] === undefined ? {} : { slot: textOf(params, 'slot') }),
-    ...(params['password'] === undefined ? {} : { password: textOf(params, 'password') }),
-    remoteTls: params['remoteTls'] as Upstream['remoteTls'],
-  };
-}
-
-function tunablesOf(params: Params): LoggerTunables {
-  const rules = (params['purge'] ?? {}) as Params;
-  return {
-    keepaliveMs: numberOf(params, 'keepaliveMs'),
-    timeoutMs: numberOf(params, 'timeoutMs'),
-    packetBytes: numberOf(params, 'packetBytes'),
-    purge: {
-      enabled: rules['enabled'] === true,
-      keepBytes: numberOf(rules, 'keepBytes'),
-      keepMs: numberOf(rules, 'keepMs'),
-      maxBytes: numberOf(rules, 'maxBytes'),
-      everyMs: numberOf(rules, 'everyMs'),
-    },
-  };
 }

@@ -8,7 +8,7 @@ import { TestLogger, flushed, streaming, until, upstream, standbyOf } from '../t
 import { TestPostgres, VERSIONS, command, makeDir, suiteVersions } from '../testing/postgres.ts';
 import { cleanUpIn, smallDisk } from '../../system/testing/fixtures.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import type { LoggerFile } from './main.ts';
+import type { LoggerFile } from '../../contract/logger.ts';
 
 const MB = 1 << 20;
 const cleanups = cleanUpIn(afterEach);

@@ -10,31 +10,13 @@ import { endWith, log } from '../../system/companion-log.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { parseVerifier, verifiersOf } from '../../wire/scram.ts';
 import { ControlServer } from './control.ts';
-import { LOGGER_DEFAULTS, Logger, type LoggerTunables } from './logger.ts';
-import type { SendSettings } from './serve.ts';
-
-export interface LoggerFile extends Partial<SendSettings> {
-  dir: string;
-  host: string;
-  port: number;
-  /** The path of the Unix socket through which the agent controls the logger. */
-  control: string;
-  /** The SCRAM verifiers by user name. If omitted, all clients are trusted. */
-  users?: Record<string, string>;
-  /**
-   * The private key and the certificate, in PEM format. The configuration file is read again for
-   * every connection, so that a renewed certificate needs no restart.
-   */
-  tls?: { key: string; cert: string };
-  /** Whether connections without TLS are refused. */
-  requireTls?: boolean;
-  purge?: Partial<LoggerTunables['purge']>;
-  spares?: number;
-}
+import { LOGGER_DEFAULTS, Logger } from './logger.ts';
+import { LOGGER_FILE, type LoggerFile } from '../../contract/logger.ts';
+import { decodeText } from '../../contract/format.ts';
 
 function read(file: string): LoggerFile {
   try {
-    return JSON.parse(readFileSync(file, 'utf8')) as LoggerFile;
+    return decodeText(LOGGER_FILE, readFileSync(file), 'it');
   } catch (error) {
     throw new PgorbitError(
       'usage',

@@ -8,36 +8,9 @@ import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { PgorbitError, errnoOf, isFull } from '../../system/errors.ts';
 import { crc32c } from '../crc32c.ts';
 import { writeDurablySync } from '../../system/durable.ts';
+import { LOGGER_STATE, type LoggerState } from '../../contract/logger.ts';
+import { decodeText, refuseNewer } from '../../contract/format.ts';
 
-export interface LoggerState {
-  /** Null until the first upstream has identified its database system. */
-  systemIdentifier: string | null;
-  segmentSize: number;
-  /** The server_version of the upstream, which the logger reports to its followers. */
-  serverVersion: string;
-  /** The logger acknowledges no WAL of a lower term. */
-  promisedTerm: number;
-  /**
-   * The term in which WAL was last accepted. Of two WAL positions, the position with the higher
-   * term is newer.
-   */
-  walTerm: number;
-  /** The timeline of the newest WAL. */
-  timeline: number;
-  /**
-   * The end of the upstream's WAL (X/Y) when a new logger last connected. Permanently null once the
-   * logger has reached this position. Until then it does not count in elections, because it may
-   * replace a lost logger and lack WAL that the lost logger acknowledged.
-   */
-  floor: string | null;
-  /**
-   * The physical replication slots by name. WAL from `restartLsn` (X/Y) on is not purged. Null
-   * reserves no WAL.
-   */
-  slots: Record<string, { restartLsn: string | null }>;
-}
-
-const VERSION = 1;
 /** The size of the reserve file. The state file and its directory entry need less space. */
 const RESERVE_BYTES = 64 << 10;
 const EMPTY: LoggerState = {
@@ -62,7 +35,7 @@ export class DurableState {
 
   /**
    * Reads the state file. If the file does not exist, the state is empty.
-   * @throws PgorbitError `state-corrupt` if the file is damaged or has another version
+   * @throws PgorbitError `state-corrupt` if the file is damaged, `newer-release`
    */
   static open(file: string): DurableState {
     let text: string;
@@ -118,22 +91,17 @@ export class DurableState {
 
   #write(next: LoggerState): void {
     const body = JSON.stringify(next);
-    const text = `${VERSION} ${crc32c(Buffer.from(body)).toString(16)} ${body}\n`;
+    const text = `${LOGGER_STATE.version} ${crc32c(Buffer.from(body)).toString(16)} ${body}\n`;
     writeDurablySync(this.#file, text);
   }
 }
 
 function decode(file: string, text: string): LoggerState {
   const match = /^(\d+) ([0-9a-f]+) (\{.*\})\n$/s.exec(text);
-  const hint = 'remove the logger and add it again: what it has acknowledged is no longer certain';
+  const hint = LOGGER_STATE.damaged?.hint;
   if (!match) throw new PgorbitError('state-corrupt', `${file} is not a logger's state`, { hint });
-  if (Number(match[1]) !== VERSION)
-    throw new PgorbitError(
-      'state-corrupt',
-      `${file} has version ${match[1]}, and this pgorbit reads ${VERSION}`,
-      { hint: 'start it with the pgorbit that wrote it' },
-    );
+  refuseNewer(file, Number(match[1]), LOGGER_STATE.version);
   if (crc32c(Buffer.from(match[3]!)).toString(16) !== match[2])
     throw new PgorbitError('state-corrupt', `${file} is damaged: its checksum is wrong`, { hint });
-  return { ...EMPTY, ...(JSON.parse(match[3]!) as Partial<LoggerState>) };
+  return decodeText(LOGGER_STATE, match[3]!, file);
 }

@@ -4,12 +4,12 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { LoggerClient } from '../logger/client.ts';
-import type { LoggerFile } from '../logger/main.ts';
 import type { Upstream } from '../logger/receive.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import { programFile } from '../../system/programs.ts';
 import { freePort, type TestPostgres } from './postgres.ts';
 import { sleep } from '../../system/lifecycle.ts';
+import type { LoggerFile } from '../../contract/logger.ts';
 
 export class TestLogger {
   readonly dir: string;

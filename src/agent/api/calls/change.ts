@@ -1,9 +1,7 @@
 /** The calls that change the manifest of the cluster. All of them begin the same operation. */
 import * as z from 'zod';
-import type { ChangeRequest, ClusterDocument, ClusterEdit, HostCheck } from '../../../model/api.ts';
+import type { ChangeRequest, ClusterEdit, HostCheck } from '../../../model/api.ts';
 import type { Change, ChangePlan, ChangeProgress } from '../../../model/change.ts';
-import type { SiteDocument } from '../../../model/site.ts';
-import type { ClusterSpec, SecretsDocument } from '../../../model/spec.ts';
 import type { ErrorReport } from '../../../system/errors.ts';
 import {
   refuseDuringChange,
@@ -16,7 +14,9 @@ import { checkOwnHost } from '../../checks/own-host.ts';
 import { setLock } from '../../leading/change-lock.ts';
 import { byLeader } from '../../leading/leader.ts';
 import { ADMINISTRATOR } from '../../rpc/rights.ts';
-import { call, name, nothing, onlyGroup, opaque, port, text } from '../define.ts';
+import { call, name, nothing, onlyGroup, opaque, port, text, stored } from '../define.ts';
+import { CLUSTER, SECRETS, SITE } from '../../../contract/documents.ts';
+import { clusterSpec } from '../../../contract/spec.ts';
 
 /** Allows the hosts their checks, and the leading agent a look into every database. */
 const FORWARD_MS = 90_000;
@@ -59,12 +59,12 @@ const clusterEdit: z.ZodType<ClusterEdit> = z.discriminatedUnion('kind', [
   }),
 ]);
 
-const spec = opaque<ClusterSpec>('the normalised manifest');
+const spec = stored({ version: 1, schema: clusterSpec });
 
 const founding = {
-  secrets: opaque<SecretsDocument>('the document').exactOptional(),
+  secrets: stored(SECRETS).exactOptional(),
   authority: z.object({ cert: z.string(), key: z.string() }).exactOptional(),
-  site: opaque<SiteDocument>('the document').exactOptional(),
+  site: stored(SITE).exactOptional(),
 };
 
 const edited = {
@@ -191,7 +191,7 @@ export const replaceDocument = call({
   forwardMs: FORWARD_MS,
   request: z.object({
     revision: z.int().min(0).describe('the revision that is replaced; 0: there is none yet'),
-    document: opaque<ClusterDocument>('the document'),
+    document: stored(CLUSTER),
     ...founding,
   }),
   answer: z.object({ revision: z.int() }),

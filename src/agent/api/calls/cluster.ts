@@ -3,12 +3,13 @@ import * as z from 'zod';
 import { changeDocument } from '../../../consensus/change.ts';
 import { SECRETS_KEY } from '../../../consensus/store.ts';
 import { withPassword } from '../../../engine/accounts.ts';
-import type { ClusterDocument, VolumeStatus } from '../../../model/api.ts';
+import type { VolumeStatus } from '../../../model/api.ts';
 import type { OperateRequest } from '../../../model/record.ts';
 import type { SecretsDocument } from '../../../model/spec.ts';
-import { call, name, nothing, opaque } from '../define.ts';
+import { call, name, nothing, opaque, stored } from '../define.ts';
 import { reclaimWal } from '../../host/reclaim.ts';
 import { ADMINISTRATOR } from '../../rpc/rights.ts';
+import { CLUSTER, SECRETS } from '../../../contract/documents.ts';
 
 const members = z.array(name).nullable().describe('null: all members of the group');
 
@@ -53,7 +54,7 @@ export const inForce = call({
   callers: ADMINISTRATOR,
   leader: true,
   request: nothing,
-  answer: z.object({ revision: z.int(), document: opaque<ClusterDocument | null>('the document') }),
+  answer: z.object({ revision: z.int(), document: stored(CLUSTER).nullable() }),
 }).handledBy(async (agent) => {
   const { cluster } = agent.view;
   return { revision: cluster?.revision ?? 0, document: cluster?.document ?? null };
@@ -66,7 +67,7 @@ export const secrets = call({
   callers: ADMINISTRATOR,
   leader: true,
   request: nothing,
-  answer: z.object({ secrets: opaque<SecretsDocument | null>('the document') }),
+  answer: z.object({ secrets: stored(SECRETS).nullable() }),
 }).handledBy(async (agent) => ({
   secrets: agent.view.secrets,
 }));

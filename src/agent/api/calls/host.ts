@@ -1,10 +1,11 @@
 /** The calls about the asked agent's own host. They are answered without a leading agent, too. */
 import * as z from 'zod';
 import { RELEASE } from '../../../contract/release.ts';
-import type { ClusterDocument, DetachedStandby } from '../../../model/api.ts';
-import { call, name, nothing, opaque, port, recoveryPoint } from '../define.ts';
+import type { DetachedStandby } from '../../../model/api.ts';
+import { call, name, nothing, opaque, port, recoveryPoint, stored } from '../define.ts';
 import { findOwnPort } from '../../checks/own-host.ts';
 import { ADMINISTRATOR, HOSTS } from '../../rpc/rights.ts';
+import { CLUSTER } from '../../../contract/documents.ts';
 
 /** On an agent's machine the CLI may have no other certificate than the agent's. */
 const OWN_HOST = ['own-host', 'administrator'] as const;
@@ -45,7 +46,7 @@ export const here = call({
   callers: OWN_HOST,
   request: nothing,
   answer: z.object({
-    document: opaque<ClusterDocument | null>('the document'),
+    document: stored(CLUSTER).nullable(),
     detached: z.array(standby),
     parted: z.array(standby).exactOptional().describe('the earlier name of `detached`'),
   }),

@@ -15,6 +15,7 @@ import {
   opaque,
   recoveryPoint,
   text,
+  stored,
 } from '../define.ts';
 import { isSite, siteNamed } from '../../identity/ca.ts';
 import { ADMINISTRATOR, SITES } from '../../rpc/rights.ts';
@@ -23,6 +24,7 @@ import { receives, recoveryPoints } from '../../site/leading.ts';
 import { isSilence } from '../../site/peer-line.ts';
 import { changeDocument } from '../../../consensus/change.ts';
 import { SITE_KEY } from '../../../consensus/store.ts';
+import { peerSite } from '../../../contract/documents.ts';
 
 /**
  * How long to wait for an answer of the other site. It is longer than usual, because a site that
@@ -61,7 +63,7 @@ export const admit = call({
   leader: true,
   request: z.object({
     request: certificateRequest,
-    peer: opaque<PeerSite>('how to reach that cluster'),
+    peer: stored({ version: 1, schema: peerSite }),
   }),
   answer: opaque<Omit<PeerSite, 'key'> & { epoch: number; secrets: SecretsDocument }>(
     'how to reach this one',

@@ -1,89 +1,15 @@
 /** The calls that show what the cluster does: its status, events and logs. */
 import * as z from 'zod';
 import { join } from 'node:path';
-import type { StatusDocument } from '../../../model/api.ts';
-import type { ChangeProgress } from '../../../model/change.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { memberDir } from '../../../system/home.ts';
 import { readLog } from '../../../system/tail.ts';
-import { call, name, nothing, opaque, text } from '../define.ts';
+import { call, name, nothing, stored } from '../define.ts';
 import { withoutVote } from '../../leading/leader.ts';
 import { ADMINISTRATOR } from '../../rpc/rights.ts';
 import { currentStatus } from '../../status/current-status.ts';
-
-const number = z.number().nullable();
-
-type Group = StatusDocument['groups'][number];
-type Member = Group['members'][number];
-
-const memberStatus = z.object({
-  name,
-  role: z.string().describe('primary, replica, logger or standby'),
-  host: name,
-  address: z.string(),
-  port: z.int(),
-  pid: number,
-  state: z.string(),
-  step: text.describe('what its agent does at present'),
-  timeline: number,
-  lsn: text,
-  lagBytes: number,
-  lagMs: number,
-  upstream: text.describe('the member that it follows'),
-  retainedBytes: number.describe('WAL that its replication slot retains'),
-  voter: z.boolean(),
-  synchronous: z.boolean(),
-  pendingRestart: z.array(z.string()).describe('settings that wait for a restart'),
-  release: z
-    .object({ runs: z.string(), installed: z.string() })
-    .nullable()
-    .describe('of PostgreSQL: the one that runs, and the one that is installed on its host'),
-  problems: opaque<Member['problems']>('an array of { code, level, message }'),
-  error: opaque<Member['error']>('null, or the error that the member reports at present'),
-});
-
-const endpoints = z.object({ rw: text, ro: text, split: text });
-
-const document: z.ZodType<StatusDocument> = z.object({
-  cluster: name,
-  site: opaque<NonNullable<StatusDocument['site']>>(
-    'for a cluster that is one of two sites',
-  ).exactOptional(),
-  agents: z.array(
-    z.object({
-      host: name,
-      address: z.string(),
-      port: z.int(),
-      pid: number,
-      state: z.enum(['leader', 'follower', 'unreachable']),
-      voter: z.boolean(),
-      release: text.describe('of pgorbit; null if it is not known'),
-    }),
-  ),
-  groups: z.array(
-    z.object({
-      name,
-      storage: z.string(),
-      commit: z.string(),
-      term: z.int(),
-      primary: text,
-      state: z.enum(['healthy', 'degraded', 'down']),
-      reason: z.string(),
-      engine: text,
-      operation: text.describe('the operation that runs'),
-      results: opaque<Group['results']>('an array of { id, kind, ok, message }, the latest last'),
-      archive: opaque<Group['archive']>('the state of the WAL archive, or null'),
-      routers: opaque<Group['routers']>('an array of { host, address, ports, pid, error }'),
-      endpoints,
-      members: z.array(memberStatus),
-    }),
-  ),
-  change: opaque<ChangeProgress>(
-    'the change in progress, as GET /v1/change shows it',
-  ).exactOptional(),
-  volumes: opaque<StatusDocument['volumes']>('what each volume holds'),
-  endpoints: endpoints.describe('those of the only group; null if there are several'),
-});
+import { STATUS } from '../../../contract/status.ts';
+import { EVENT } from '../../../contract/home.ts';
 
 export const status = call({
   name: 'GET /v1/status',
@@ -93,7 +19,7 @@ export const status = call({
   public: true,
   leader: true,
   request: nothing,
-  answer: document,
+  answer: stored(STATUS),
 }).handledBy(async (agent) => {
   const now = await currentStatus(agent);
   const change = agent.changes.progress();
@@ -111,19 +37,7 @@ export const readEvents = call({
     waitMs: z.string().describe('how long to wait, ms'),
   }),
   answer: z.object({
-    events: z.array(
-      z.object({
-        time: z.string(),
-        sequence: z.int(),
-        host: name,
-        group: text,
-        member: text,
-        level: z.enum(['info', 'warning', 'error']),
-        kind: z.string(),
-        message: z.string(),
-        operation: text,
-      }),
-    ),
+    events: z.array(stored(EVENT)),
     sequence: z.int().describe('for `after` of the next request'),
   }),
 }).handledBy(async (agent, { after, waitMs }, { signal }) => {

@@ -9,9 +9,9 @@ import { refuseFenced } from '../../../volume/fencemark.ts';
 import { formerSettings } from '../former-settings.ts';
 import { refuseOutdated, refuseUnleased } from '../may-write.ts';
 import type { Member } from '../member.ts';
-import type { RefusedSettings } from '../runtime.ts';
 import { ownTablespaces, placeTablespaces } from '../tablespaces.ts';
 import { FAST_STOP_MS } from './stop.ts';
+import type { RefusedSettings } from '../../../contract/member-files.ts';
 
 /** @throws `fenced`, `locked`, `unsafe`, and the errors of startPostgres() */
 export async function start(member: Member, as: 'primary' | 'standby'): Promise<void> {
@@ -79,8 +79,14 @@ export async function startServer(
     refuseUnleased(member, as, orders.goal);
     const holding = await folder.holding();
     const incarnation = holding.kind === 'data' ? holding.marker.incarnation : 0;
-    const { former = {} } = await machine.readRuntime(place.homeDir);
+    const {
+      former = {},
+      refused: _,
+      astray: __,
+      ...kept
+    } = await machine.readRuntime(place.homeDir);
     await machine.writeRuntime(place.homeDir, {
+      ...kept,
       restarts: orders.record.restarts,
       incarnation,
       former,

@@ -10,11 +10,11 @@ import { allEnded } from '../../../system/all-ended.ts';
 import { PgorbitError, toReport } from '../../../system/errors.ts';
 import { formatLsn, parseLsn } from '../../../system/lsn.ts';
 import type { Goal } from '../../../model/record.ts';
-import type { Marker } from '../../../volume/marker.ts';
 import { acceptingLoss, type Predecessor } from '../../storage/storage.ts';
 import type { Member } from '../member.ts';
 import { notePromotion, promote, reserveTimelines } from './promote.ts';
 import { replayed, replayTo } from './replay.ts';
+import type { Marker } from '../../../contract/member-files.ts';
 
 type Promote = Extract<Goal, { kind: 'promote' }>;
 

@@ -1,12 +1,9 @@
 /** The SQL for the views and for the objects that they need. */
 import { STATUS_FILE } from './file.ts';
+import { VERSIONS } from '../../../contract/versions.ts';
 
-/**
- * To be increased when the objects below change. A database with another version is then updated.
- */
-const VERSION = 3;
-/** The comment on the schema, which contains the version. */
-export const MARK = `pgorbit views ${VERSION}`;
+/** The comment on the schema. Increase the version in it when the objects below change. */
+export const MARK = `pgorbit views ${VERSIONS.views}`;
 export const SCHEMA = 'pgorbit';
 export const READER = 'status_file';
 /**

@@ -1,9 +1,9 @@
 import { appendFileSync, readFileSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
-import type { EventDraft } from './event.ts';
+import type { EventDraft } from '../../system/event.ts';
 import { EventLog } from './event-log.ts';
-import { rethrow, temporaryFolder } from './testing/fixtures.ts';
+import { rethrow, temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const draft = (message: string): EventDraft => ({ level: 'info', kind: 'member-joined', message });
 

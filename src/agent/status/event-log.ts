@@ -3,9 +3,11 @@
  * numbered across restarts.
  */
 import { appendFileSync, readFileSync, renameSync, statSync } from 'node:fs';
-import { errnoOf } from './errors.ts';
-import { Bell } from './lifecycle.ts';
-import type { EventDraft, OrbitEvent } from './event.ts';
+import { errnoOf } from '../../system/errors.ts';
+import { Bell } from '../../system/lifecycle.ts';
+import type { EventDraft, OrbitEvent } from '../../system/event.ts';
+import { decodeText } from '../../contract/format.ts';
+import { EVENT } from '../../contract/home.ts';
 
 export interface EventLogOptions {
   /** The newer file. The older one has the same name with `.1` appended. The folder must exist. */
@@ -128,12 +130,12 @@ export class EventLog {
   }
 }
 
-/** Parses the events, and ignores lines that are incomplete because of a crash or a full disk. */
+/** Parses the events, and ignores lines that can't be read, as after a crash or on a full disk. */
 function parse(text: string): OrbitEvent[] {
   return text.split('\n').flatMap((line) => {
     if (line === '') return [];
     try {
-      return [JSON.parse(line) as OrbitEvent];
+      return [decodeText(EVENT, line, 'an event')];
     } catch {
       return [];
     }

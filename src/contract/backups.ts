@@ -1,0 +1,194 @@
+/** The files of a backup repository, and those through which an agent directs its archiver. */
+import type { Endpoint } from '../model/record.ts';
+import { format, type Decoded } from './format.ts';
+import {
+  account,
+  archiveFields,
+  archiveGap,
+  endpointFields,
+  errorOrNull,
+  positionFields,
+  processFields,
+  processId,
+  remoteTls,
+} from './parts.ts';
+import {
+  boolean,
+  integer,
+  list,
+  map,
+  matching,
+  nullable,
+  number,
+  numberOrNull,
+  object,
+  objectOf,
+  oneOf,
+  optional,
+  text,
+  textOrNull,
+  texts,
+} from './schema.ts';
+
+/** pgorbit-backups.json, which marks a repository. */
+export const REPOSITORY_MARK = format({
+  version: 1,
+  schema: object({ format: oneOf(1) }),
+  damaged: { code: 'not-ours', hint: 'name another folder' },
+});
+
+const lsn = matching(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/);
+/** A label becomes the name of a folder, so it must not be a path. */
+const label = matching(/^\w[\w.-]*$/);
+
+/**
+ * The field `backup` of backup.json. Its checksum covers the fields that a release knows, in the
+ * order of this schema, so an earlier release rejects a backup that has a new field.
+ */
+export const BACKUP_INFO = format({
+  version: 1,
+  schema: object({
+    format: oneOf(1),
+    /** The name of the backup's folder. */
+    label,
+    kind: oneOf('full', 'incremental'),
+    /**
+     * Only for an incremental backup: the label of the backup on which it builds, and the SHA-256 of
+     * that backup's manifest.
+     */
+    parent: optional(object({ label, manifestSha256: text })),
+    cluster: text,
+    group: text,
+    systemIdentifier: text,
+    /** The member from which the backup was taken. */
+    source: text,
+    /** The server's version as it reports it: `15.14`, `18.4`. */
+    version: text,
+    major: integer,
+    segmentSize: integer,
+    /** The timeline on which the backup ends. */
+    timeline: integer,
+    startLsn: lsn,
+    /** A restored server is consistent after it has replayed WAL up to this position. */
+    stopLsn: lsn,
+    /** Start and end of the backup by the server's clock, ISO 8601. */
+    startedAt: text,
+    stoppedAt: text,
+    /** Total size of all files, including WAL. */
+    bytes: integer,
+    manifestSha256: text,
+    /** The files in the backup's pg_wal, which the backup manifest does not list. */
+    wal: list(object({ name: text, size: integer, crc32c: text })),
+    /**
+     * The PostgreSQL settings in the group's manifest when the backup was taken. A restored cluster
+     * gets them again.
+     */
+    settings: map(text),
+    /** The group's rules for pg_hba.conf and pg_ident.conf, which are restored like `settings`. */
+    hba: optional(texts),
+    ident: optional(texts),
+    /**
+     * The folders below `data`, with one character for each byte of a name (Latin-1). Only for stores
+     * that can't keep empty folders.
+     */
+    folders: optional(texts),
+    /**
+     * Set if the backup is a part of the backup of a sharded cluster. The WAL of each part contains
+     * the restore point `point`, which marks the same moment in all of them.
+     */
+    sharded: optional(
+      object({
+        point: text,
+        gtm: text,
+        datanodes: texts,
+        engine: optional(oneOf('postgres', 'citus')),
+      }),
+    ),
+  }),
+  damaged: { code: 'backup-damaged', hint: 'use another backup: `pgorbit backup ls`' },
+});
+export type BackupInfo = Decoded<typeof BACKUP_INFO>;
+
+/** gap.json: WAL that the archive lacks for good. */
+export const GAP = format({ version: 1, schema: archiveGap });
+
+/**
+ * complete.json: all commits up to the time `at` are in the WAL before `lsn`. The time is in
+ * milliseconds since 1970, by the primary's clock, like the timestamps of commits.
+ */
+export const COMPLETE = format({ version: 1, schema: object({ at: number, ...positionFields }) });
+export type Complete = Decoded<typeof COMPLETE>;
+
+/**
+ * The right to hold a lock, which a cluster grants to one of its hosts at a time. A process with a
+ * higher epoch takes the lock from a holder with a lower epoch, even if that holder is running.
+ */
+export const GRANT = format({ version: 1, schema: object({ clusterId: text, epoch: number }) });
+export type Grant = Decoded<typeof GRANT>;
+
+/** A lock in a repository that is a folder. The first release called the grant a lease. */
+export const FOLDER_LOCK = format({
+  version: 1,
+  schema: object({
+    ...processFields,
+    host: text,
+    what: text,
+    since: text,
+    grant: optional(GRANT.schema),
+  }),
+  migrate: (raw) => (raw['lease'] === undefined ? raw : { grant: raw['lease'], ...raw }),
+});
+export type FolderLock = Decoded<typeof FOLDER_LOCK>;
+
+/** A claim of a lock in S3. */
+export const CLAIM = format({
+  version: 1,
+  schema: object({ host: text, machine: nullable(processId), what: text, since: text }),
+});
+export type Claim = Decoded<typeof CLAIM>;
+
+/**
+ * archiver.json: the configuration of an archiver. One process serves one repository and one epoch:
+ * if either changes, a new process is needed.
+ */
+export const ARCHIVER_FILE = format({
+  version: 1,
+  schema: object({
+    cluster: text,
+    clusterId: text,
+    group: text,
+    epoch: number,
+    to: text,
+    /** Whether to create the repository if there is none. */
+    make: boolean,
+    flushMs: number,
+    /**
+     * `slot` is the replication slot on the member, which the members' agents create and drop. Null
+     * for a logger, which needs no slot.
+     */
+    sources: list(
+      objectOf<Endpoint & { slot: string | null }>({ ...endpointFields, slot: textOrNull }),
+    ),
+    account,
+    /** Requirements for TLS connections to sources on other machines. */
+    remoteTls: optional(remoteTls),
+  }),
+});
+export type ArchiverFile = Decoded<typeof ARCHIVER_FILE>;
+
+/** The archiver's status.json. Times are in milliseconds since 1970. */
+export const ARCHIVER_STATUS = format({
+  version: 1,
+  schema: object({
+    ...archiveFields,
+    state: oneOf('starting', 'streaming', 'waiting'),
+    /** All WAL that the source had at this time is archived. */
+    currentAt: numberOrNull,
+    error: errorOrNull,
+    pid: number,
+    epoch: number,
+    /** When this status was written. */
+    at: number,
+  }),
+});
+export type ArchiverStatus = Decoded<typeof ARCHIVER_STATUS>;

@@ -1,0 +1,133 @@
+/** The files of administrators and agents in PGORBIT_HOME, and the tokens. */
+import type { OrbitEvent } from '../system/event.ts';
+import { format, type Decoded } from './format.ts';
+import { agentAddresses } from './parts.ts';
+import {
+  list,
+  nullable,
+  number,
+  object,
+  objectOf,
+  oneOf,
+  text,
+  textOrNull,
+  texts,
+  numberOrNull,
+  type TypeOf,
+} from './schema.ts';
+import { clusterSpec, migrateSpecIn } from './spec.ts';
+
+/** HOST/agent/agent.json: what an agent must know before it can reach any other agent. */
+export const AGENT_CONFIG = format({
+  version: 1,
+  schema: object({
+    format: oneOf(1),
+    cluster: text,
+    clusterId: text,
+    host: text,
+    /** All agents of the cluster, including this one. */
+    agents: agentAddresses,
+    /**
+     * The hosts whose agents founded the cluster. The agent of any other host is added to the
+     * consensus by the agents that are already in it.
+     */
+    founders: texts,
+  }),
+});
+export type AgentConfig = Decoded<typeof AGENT_CONFIG>;
+
+/** A new key and its certificate, while they replace the two PEM files. */
+export const PENDING_IDENTITY = format({ version: 1, schema: object({ key: text, cert: text }) });
+
+/** The content of a join or login token, which agent/identity/token.ts packs into one word. */
+export const TOKEN = format({
+  version: 1,
+  schema: object({
+    kind: oneOf('join', 'login'),
+    cluster: text,
+    /** The name of the new host in a join token, or a random name in a login token. */
+    name: text,
+    /**
+     * In a join token, the new host's address in the manifest and the port of its agent (null: the
+     * agent chooses a port).
+     */
+    address: text,
+    port: numberOrNull,
+    /** The agents that the new machine can ask. */
+    agents: list(object({ address: text, port: number })),
+    /**
+     * The SHA-256 hash of the authority's certificate, in base64url. With it the new machine checks
+     * that it talks to the right cluster.
+     */
+    ca: text,
+    /** 256 random bits, in base64url. */
+    secret: text,
+  }),
+  damaged: { code: 'token-invalid', hint: 'create a new one' },
+});
+
+/** A line of HOST/agent/events.jsonl. */
+export const EVENT = format({
+  version: 1,
+  schema: objectOf<OrbitEvent>({
+    time: text,
+    sequence: number,
+    host: text,
+    group: textOrNull,
+    member: textOrNull,
+    level: oneOf('info', 'warning', 'error'),
+    kind: text,
+    message: text,
+    operation: textOrNull,
+  }),
+});
+
+/** admin/cluster.json */
+export const CLUSTER_FILE = format({
+  version: 1,
+  schema: object({
+    format: oneOf(1),
+    cluster: text,
+    clusterId: text,
+    /** The agents of this machine. */
+    agents: agentAddresses,
+    /** The agents of other machines, with their last known addresses. */
+    remote: agentAddresses,
+    /** The hosts whose agents were the first voters of the cluster's consensus. */
+    founders: texts,
+  }),
+  migrate: (raw) => ({ ...raw, remote: raw['remote'] ?? [] }),
+});
+export type ClusterFile = Decoded<typeof CLUSTER_FILE>;
+
+/** admin/applied.json */
+export const APPLIED_FILE = format({
+  version: 1,
+  schema: object({
+    /** The absolute path of the user's manifest file, or null if there is none, as for the demo. */
+    source: textOrNull,
+    /** The folder that relative paths in the manifest are resolved against. */
+    baseDir: text,
+    /** The SHA-256 of the manifest text that was applied last. */
+    sha256: text,
+    /** The spec that was applied, with all ports; null until the first `up` has applied it. */
+    spec: nullable(clusterSpec),
+  }),
+  migrate: migrateSpecIn,
+});
+export type AppliedFile = Decoded<typeof APPLIED_FILE>;
+
+const madeImage = object({ path: text, file: text, size: number, fs: oneOf('btrfs', 'xfs') });
+export type MadeImage = TypeOf<typeof madeImage>;
+
+/** admin/made.json, which is written before the images and folders are created. */
+export const MADE_FILE = format({
+  version: 1,
+  schema: object({
+    /** Volumes in image files. */
+    images: list(madeImage),
+    /** Folders of volumes outside the cluster's own folder. */
+    folders: texts,
+  }),
+});
+export type MadeFile = Decoded<typeof MADE_FILE>;

@@ -1,0 +1,146 @@
+/** The files that describe a member's data and volume, and what its agent remembers about it. */
+import type { Detachment } from '../model/report.ts';
+import { format, type Decoded } from './format.ts';
+import { positionFields, processId, promisedFields } from './parts.ts';
+import type { PromisedPosition } from '../model/record.ts';
+import {
+  boolean,
+  integer,
+  map,
+  nullable,
+  number,
+  object,
+  objectOf,
+  oneOf,
+  optional,
+  text,
+  textOrNull,
+  type TypeOf,
+} from './schema.ts';
+
+/** pgorbit.json, the marker in every folder that pgorbit creates for a member. */
+export const MARKER = format({
+  version: 1,
+  schema: object({
+    format: oneOf(1),
+    /** The random ID of the cluster document, which distinguishes clusters of the same name. */
+    clusterId: text,
+    cluster: text,
+    group: text,
+    member: text,
+    /** The number of the member's data directory: each new one increments it. */
+    incarnation: number,
+    /** During a rewind, the previous incarnation. `incarnation` is 0 until it is complete. */
+    rewinding: optional(number),
+    /** The term to which the data belong. It is updated when the member enters a new term. */
+    term: number,
+    /** PostgreSQL's system identifier in decimal, or null before initdb has run. */
+    systemIdentifier: textOrNull,
+    /** When the folder was created (ISO 8601). This is for information only. */
+    madeAt: text,
+  }),
+  migrate: (raw) => ({ ...raw, madeAt: raw['madeAt'] ?? '' }),
+});
+export type Marker = Decoded<typeof MARKER>;
+
+/** `fenced`: the term in which another member took over. */
+export const FENCE_MARK = format({ version: 1, schema: object({ term: number }) });
+
+const lockOwner = object({
+  /** The name of the pgorbit host whose agent started the process. */
+  host: text,
+  /** The hostname of the machine, for error messages. */
+  machine: text,
+  /** The PID namespace of `process.pid`, such as `pid:[4026531836]`. Each container has its own. */
+  pidNamespace: text,
+  process: processId,
+  term: number,
+});
+export type LockOwner = TypeOf<typeof lockOwner>;
+
+/** lock.N in a member's folder. */
+export const DATA_LOCK = format({
+  version: 1,
+  schema: object({ format: oneOf(1), owner: nullable(lockOwner) }),
+  damaged: { hint: 'make sure that no postgres runs on that folder, then remove lock.* in it' },
+});
+
+/** IMAGE.json beside an image file. */
+export const IMAGE_RECORD = format({
+  version: 1,
+  schema: object({
+    format: oneOf(1),
+    image: text,
+    mountPoint: text,
+    fs: oneOf('btrfs', 'xfs'),
+    /** The size of the image file in bytes. */
+    size: number,
+    /** The UUID of the file system. It is chosen before the file system is created. */
+    uuid: text,
+    /** `creating` until the image has been mounted for the first time. */
+    state: oneOf('creating', 'ready'),
+    /** Whether pgorbit created the mount point. It is then removed together with the image. */
+    madeMountPoint: boolean,
+    /** When the image was created (ISO 8601). This is for information only. */
+    madeAt: text,
+  }),
+});
+export type ImageRecord = Decoded<typeof IMAGE_RECORD>;
+
+/** promised.json: a member's promise in an election. */
+export const PROMISE = format({
+  version: 1,
+  schema: object({
+    /** The member no longer acknowledges WAL, or obeys orders, of a lower term. */
+    term: integer,
+    /**
+     * The member's WAL position, read after the member could no longer send such acknowledgements.
+     * Null until it has been read.
+     */
+    position: nullable(objectOf<PromisedPosition>(promisedFields)),
+  }),
+  damaged: {
+    hint: 'what this member has promised is not known: remove the member and add it again',
+  },
+});
+export type PromiseFile = Decoded<typeof PROMISE>;
+
+const refusedSettings = object({
+  /** The former values. */
+  settings: map(text),
+  /** Why the server did not start. */
+  why: text,
+});
+export type RefusedSettings = TypeOf<typeof refusedSettings>;
+
+/** runtime.json: what an agent remembers about the last start of a member. */
+export const RUNTIME = format({
+  version: 1,
+  schema: object({
+    /** The value of `MemberRecord.restarts` that the server was last started for. */
+    restarts: number,
+    incarnation: number,
+    /** Settings whose new values need a restart, with the values in effect until then. */
+    former: optional(map(text)),
+    /** Set if the server did not start with changed settings, and runs with former values. */
+    refused: optional(refusedSettings),
+    /** Whether the server was last started as a standby, and pgorbit has not asked it to promote. */
+    standby: optional(boolean),
+    /** The last incarnation for which Facts.astray was true. */
+    astray: optional(number),
+  }),
+  damaged: {
+    hint: 'the file says whether somebody has promoted this member by hand: delete it if you are sure that nobody has, or else remove the member and add it again',
+  },
+});
+export type Runtime = Decoded<typeof RUNTIME>;
+
+/** detached.json, which the first release called parted.json. */
+export const DETACHMENT = format({
+  version: 1,
+  schema: objectOf<Detachment>({
+    owner: objectOf({ cluster: text, clusterId: text }),
+    point: objectOf({ ...positionFields, time: textOrNull }),
+    done: boolean,
+  }),
+});

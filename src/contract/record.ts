@@ -1,0 +1,170 @@
+/** The record of a group, a document of the agents' state. model/record.ts explains the fields. */
+import type {
+  CatchUp,
+  Goal,
+  GroupRecord,
+  MemberRecord,
+  Operation,
+  OperationResult,
+  Predecessor,
+  Promotion,
+} from '../model/record.ts';
+import { eachIn, format } from './format.ts';
+import { endpoint, fork, position, positionFields } from './parts.ts';
+import {
+  boolean,
+  flag,
+  list,
+  map,
+  nullable,
+  number,
+  numberOrNull,
+  objectOf,
+  oneOf,
+  open,
+  optional,
+  text,
+  textOrNull,
+  texts,
+  variants,
+  word,
+} from './schema.ts';
+import { role } from './spec.ts';
+
+const predecessors = list(objectOf<Predecessor>({ member: text, host: text, onlyFollowed: flag }));
+const catchUp = nullable(objectOf<CatchUp>({ ...positionFields, upstream: endpoint }));
+
+/** A member with a goal that this release does not know is left as it is. */
+const goal = open(
+  variants<Goal>({
+    create: {},
+    primary: { slots: texts, synchronousNames: text, change: number },
+    follow: {
+      upstream: endpoint,
+      slot: text,
+      name: text,
+      base: optional(endpoint),
+      rewindFrom: optional(endpoint),
+      makesSlot: flag,
+      slots: optional(texts),
+      synchronousNames: optional(text),
+    },
+    promise: { synchronousNames: optional(text), slots: optional(texts) },
+    promote: {
+      firstTried: optional(map(number)),
+      formerTimeline: optional(number),
+      predecessors,
+      acceptLoss: boolean,
+      synchronousNames: text,
+      timeline: numberOrNull,
+      catchUp,
+      atLeast: nullable(position),
+      acceptAstray: flag,
+      slots: texts,
+    },
+    checkpoint: {},
+    drain: { patient: boolean },
+    stop: {},
+    remove: {},
+  }),
+);
+
+const member = objectOf<MemberRecord>({
+  name: text,
+  host: text,
+  address: text,
+  port: number,
+  role,
+  incarnation: number,
+  restarts: number,
+  reloads: number,
+  removal: optional(number),
+  goal,
+  joined: boolean,
+  provenIn: number,
+  reinitAttempts: number,
+  reinitMethod: oneOf('rewind', 'copy'),
+});
+
+const promotion = objectOf<Promotion>({
+  firstTried: optional(map(number)),
+  phase: oneOf('promise', 'promote'),
+  candidate: text,
+  timeline: numberOrNull,
+  catchUp,
+  atLeast: nullable(position),
+  predecessors,
+  primary: textOrNull,
+  acceptLoss: boolean,
+  planned: boolean,
+  attempts: number,
+  strays: optional(texts),
+  acceptAstray: flag,
+  operation: textOrNull,
+});
+
+const operation = variants<Operation>({
+  switchover: {
+    id: text,
+    from: text,
+    to: text,
+    step: oneOf('checkpoint', 'stop', 'promote'),
+    losesSlots: optional(boolean),
+  },
+  promote: { id: text, to: text, acceptLoss: boolean },
+  restart: { id: text, left: texts, current: textOrNull, switchover: flag },
+  reclone: {
+    id: text,
+    left: texts,
+    current: textOrNull,
+    step: oneOf('drain', 'attach'),
+    drainMs: number,
+    cut: boolean,
+  },
+});
+
+export const operationResults = list(
+  objectOf<OperationResult>({ id: text, kind: word(), ok: boolean, message: text }),
+);
+
+export const GROUP_RECORD = format({
+  version: 1,
+  schema: objectOf<GroupRecord>({
+    group: text,
+    copyOf: optional(text),
+    systemIdentifier: textOrNull,
+    term: number,
+    primary: textOrNull,
+    standbySite: flag,
+    promotion: nullable(promotion),
+    voters: texts,
+    voterChange: nullable(objectOf({ number, to: texts, lsn: textOrNull })),
+    voterChanges: number,
+    strayTimeline: optional(number),
+    timelines: list(fork),
+    members: map(member),
+    removals: optional(number),
+    archive: optional(
+      objectOf({
+        epoch: number,
+        host: textOrNull,
+        to: text,
+        begun: boolean,
+        attempts: number,
+        sources: list(endpoint),
+      }),
+    ),
+    operation: nullable(operation),
+    results: operationResults,
+  }),
+  // The first release had other names for two fields. The second one did not read them, and may
+  // have stored null as the result of counting on from nothing.
+  migrate: (record) => ({
+    ...record,
+    members: eachIn(record['members'], (one) => ({
+      ...one,
+      reinitAttempts: one['reinitAttempts'] ?? one['rebuilds'] ?? 0,
+      reinitMethod: one['reinitMethod'] ?? (one['renewal'] === 'rewind' ? 'rewind' : 'copy'),
+    })),
+  }),
+});

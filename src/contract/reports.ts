@@ -1,0 +1,131 @@
+/** What an agent reports to the leading agent. model/report.ts explains the fields. */
+import type {
+  ArchiveReport,
+  MemberProblem,
+  MemberReport,
+  Release,
+  RouterReport,
+} from '../model/report.ts';
+import { eachIn, format, type Decoded } from './format.ts';
+import { archiveFields, errorOrNull, fork, position, promisedFields } from './parts.ts';
+import { FIRST_RELEASE } from './release.ts';
+import {
+  boolean,
+  integer,
+  list,
+  map,
+  nullable,
+  number,
+  numberOrNull,
+  object,
+  objectOf,
+  oneOf,
+  optional,
+  text,
+  textOrNull,
+  texts,
+  word,
+} from './schema.ts';
+
+export const postgresRelease = nullable(objectOf<Release>({ runs: text, installed: text }));
+export const problems = list(
+  objectOf<MemberProblem>({
+    code: text,
+    level: oneOf('info', 'warning'),
+    message: text,
+    hint: text,
+    since: text,
+  }),
+);
+
+const member = objectOf<MemberReport>({
+  group: text,
+  member: text,
+  host: text,
+  incarnation: number,
+  term: number,
+  empty: boolean,
+  restarts: number,
+  state: word(),
+  step: textOrNull,
+  pid: numberOrNull,
+  ready: boolean,
+  release: postgresRelease,
+  inRecovery: nullable(boolean),
+  systemIdentifier: textOrNull,
+  timeline: numberOrNull,
+  lsn: textOrNull,
+  received: textOrNull,
+  streamingFrom: textOrNull,
+  heardMs: numberOrNull,
+  oldest: textOrNull,
+  retained: map(number),
+  logicalSlots: optional(list(objectOf({ name: text, lasts: boolean }))),
+  followers: list(
+    objectOf({
+      name: text,
+      term: numberOrNull,
+      replay: textOrNull,
+      flush: textOrNull,
+      synchronous: boolean,
+    }),
+  ),
+  promised: nullable(objectOf({ term: number, ...promisedFields })),
+  synchronousNames: textOrNull,
+  change: numberOrNull,
+  history: nullable(list(fork)),
+  lagMs: numberOrNull,
+  synchronous: boolean,
+  pendingRestart: texts,
+  problems,
+  reached: nullable(word()),
+  goalTerm: number,
+  removal: optional(number),
+  sessions: numberOrNull,
+  cleanStop: nullable(boolean),
+  stoppedAt: nullable(position),
+  error: errorOrNull,
+  failures: number,
+});
+
+const archive = objectOf<ArchiveReport>({
+  ...archiveFields,
+  group: text,
+  host: text,
+  epoch: number,
+  pid: numberOrNull,
+  state: word(),
+  behindMs: numberOrNull,
+  error: errorOrNull,
+});
+
+export const REPORT = format({
+  version: 1,
+  schema: object({
+    host: text,
+    /** The agent's release. */
+    release: text,
+    pid: integer,
+    /**
+     * When the agent's process started, in clock ticks since the machine's start, and the sequence
+     * number of the report. With both, the receiver recognizes a report that arrives after a newer
+     * one.
+     */
+    started: integer,
+    number: integer,
+    reports: list(member),
+    archives: optional(list(archive)),
+    routers: optional(
+      list(objectOf<RouterReport>({ group: text, pid: numberOrNull, error: errorOrNull })),
+    ),
+  }),
+  migrate: (raw) =>
+    raw['release'] === undefined
+      ? {
+          ...raw,
+          release: FIRST_RELEASE,
+          reports: eachIn(raw['reports'], (one) => ({ release: null, problems: [], ...one })),
+        }
+      : raw,
+});
+export type ReportRequest = Decoded<typeof REPORT>;

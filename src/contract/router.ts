@@ -1,0 +1,47 @@
+/** The configuration files of routers and coordinators. router/router.ts explains the fields. */
+import { format } from './format.ts';
+import { account, remoteTls } from './parts.ts';
+import {
+  boolean,
+  flag,
+  list,
+  nullable,
+  number,
+  object,
+  oneOf,
+  optional,
+  text,
+  texts,
+} from './schema.ts';
+import { VERSIONS } from './versions.ts';
+
+const config = {
+  group: text,
+  account,
+  datanodes: optional(texts),
+  isShared: optional(boolean),
+  usesCitus: flag,
+  endpoints: list(object({ endpoint: oneOf('write', 'read', 'split'), host: text, port: number })),
+  workers: number,
+  connections: number,
+  clients: number,
+  waitMs: number,
+  maxLagMs: number,
+  consistency: oneOf('session', 'global', 'eventual'),
+  tls: nullable(object({ key: text, cert: text })),
+  requireTls: boolean,
+  hba: texts,
+  remoteTls: nullable(remoteTls),
+  version: text,
+  feed: text,
+};
+
+/** supervisor.json. Its version is that of the calls between the supervisor and its workers. */
+export const SUPERVISOR_FILE = format({
+  version: VERSIONS.supervisor,
+  versionField: 'supervisor',
+  schema: object({ ...config, worker: texts, supervisor: number }),
+});
+
+/** router.json of a coordinator. */
+export const COORDINATOR_FILE = format({ version: 1, schema: object({ ...config, dir: text }) });

@@ -1,0 +1,175 @@
+/**
+ * The status of a cluster, as the leading agent sends it to the other agents and answers it to
+ * callers. The descriptions appear in schema/openapi.json.
+ */
+import type {
+  AgentStatus,
+  Endpoints,
+  GroupStatus,
+  MemberStatus,
+  StatusDocument,
+  VolumeStatus,
+} from '../model/api.ts';
+import type { SiteStatus } from '../model/site.ts';
+import { eachIn, format } from './format.ts';
+import { agentFields, archiveFields, errorOrNull, fork, position } from './parts.ts';
+import { operationResults } from './record.ts';
+import { FIRST_RELEASE } from './release.ts';
+import { postgresRelease, problems } from './reports.ts';
+import {
+  boolean,
+  described,
+  list,
+  nullable,
+  number,
+  numberOrNull,
+  objectOf,
+  oneOf,
+  optional,
+  text,
+  textOrNull,
+  texts,
+  word,
+} from './schema.ts';
+import { routerPorts } from './spec.ts';
+import { changeProgress } from './change.ts';
+
+const endpoints = objectOf<Endpoints>({ rw: textOrNull, ro: textOrNull, split: textOrNull });
+
+const agent = objectOf<AgentStatus>({
+  ...agentFields,
+  pid: numberOrNull,
+  state: oneOf('leader', 'follower', 'unreachable'),
+  voter: boolean,
+  release: described(textOrNull, 'of pgorbit; null if it is not known'),
+});
+
+const member = objectOf<MemberStatus>({
+  name: text,
+  role: described(text, 'primary, replica, logger or standby'),
+  ...agentFields,
+  pid: numberOrNull,
+  state: text,
+  step: described(textOrNull, 'what its agent does at present'),
+  timeline: numberOrNull,
+  lsn: textOrNull,
+  lagBytes: numberOrNull,
+  lagMs: numberOrNull,
+  upstream: described(textOrNull, 'the member that it follows'),
+  retainedBytes: described(numberOrNull, 'WAL that its replication slot retains'),
+  voter: boolean,
+  synchronous: boolean,
+  pendingRestart: described(texts, 'settings that wait for a restart'),
+  release: described(
+    postgresRelease,
+    'of PostgreSQL: the one that runs, and the one that is installed on its host',
+  ),
+  problems,
+  error: errorOrNull,
+});
+
+const group = objectOf<GroupStatus>({
+  name: text,
+  storage: text,
+  commit: text,
+  term: number,
+  primary: textOrNull,
+  state: oneOf('healthy', 'degraded', 'down'),
+  reason: text,
+  engine: textOrNull,
+  operation: described(textOrNull, 'the operation that runs'),
+  results: described(operationResults, 'of finished operations, the latest last'),
+  archive: nullable(
+    objectOf({
+      ...archiveFields,
+      to: text,
+      host: textOrNull,
+      pid: numberOrNull,
+      state: word(),
+      lagBytes: numberOrNull,
+      lagMs: numberOrNull,
+      error: errorOrNull,
+    }),
+  ),
+  routers: list(
+    objectOf({
+      name: optional(text),
+      host: text,
+      address: text,
+      ports: routerPorts,
+      pid: numberOrNull,
+      error: errorOrNull,
+    }),
+  ),
+  sharding: optional(objectOf({ datanodes: texts })),
+  endpoints,
+  members: list(member),
+});
+
+const siteRole = oneOf('primary', 'standby');
+const site = objectOf<SiteStatus>({
+  role: siteRole,
+  epoch: number,
+  peer: objectOf({
+    cluster: text,
+    role: nullable(siteRole),
+    epoch: numberOrNull,
+    contactMs: numberOrNull,
+    answers: boolean,
+    writable: boolean,
+  }),
+  handOver: nullable(word()),
+  note: textOrNull,
+  groups: list(
+    objectOf({
+      name: text,
+      lagBytes: numberOrNull,
+      position: nullable(position),
+      timeline: nullable(fork),
+    }),
+  ),
+});
+
+export const volumeStatus = objectOf<VolumeStatus>({
+  name: text,
+  driver: word(),
+  why: text,
+  path: text,
+  bytes: objectOf({ total: number, free: number, shared: number, logical: number }),
+  members: list(objectOf({ name: text, exclusive: number, logical: number })),
+  warning: textOrNull,
+});
+
+export const STATUS = format({
+  version: 1,
+  schema: objectOf<StatusDocument>({
+    cluster: text,
+    site: optional(described(site, 'for a cluster that is one of two sites')),
+    agents: list(agent),
+    groups: list(group),
+    leaving: optional(described(texts, 'the datanodes whose members are being deleted')),
+    change: optional(
+      described(changeProgress, 'the change in progress, as GET /v1/change shows it'),
+    ),
+    volumes: list(volumeStatus),
+    endpoints: described(endpoints, 'those of the only group; null if there are several'),
+  }),
+  migrate: (status) => ({
+    ...status,
+    // A leading agent that names no releases is of the first one.
+    agents: eachIn(status['agents'], (one) => ({
+      ...one,
+      release: 'release' in one ? one['release'] : one['state'] === 'leader' ? FIRST_RELEASE : null,
+    })),
+    groups: eachIn(status['groups'], (one) => ({
+      ...one,
+      routers: one['routers'] ?? [],
+      endpoints: one['endpoints'] ?? status['endpoints'],
+      members: eachIn(one['members'], (raw) => ({
+        ...raw,
+        release: raw['release'] ?? null,
+        problems: raw['problems'] ?? [],
+      })),
+    })),
+  }),
+});
