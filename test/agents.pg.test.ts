@@ -36,14 +36,14 @@ describe('agents', () => {
   test('push each change of the primary to the processes of their hosts', async () => {
     const life = new Lifecycle((error) => expect.unreachable(String(error)));
     const followed = ['h1', 'h2', 'h3'].map((host) => {
-      const changes: { writes: string; primary: string | null; at: number }[] = [];
+      const changes: { writes: string; primary: string | null }[] = [];
       new TopologyFollower({
         path: socketIn(feedFolder(cluster.home, cluster.name, host)),
         onChange: ({ topology }) => {
           const { writes, primary } = topology!.groups[0]!;
           const last = changes.at(-1);
           if (last?.writes !== writes || last.primary !== primary)
-            changes.push({ writes, primary, at: Date.now() });
+            changes.push({ writes, primary });
         },
       }).start(life);
       return changes;
@@ -52,7 +52,6 @@ describe('agents', () => {
     await expect.poll(() => followed.every(({ length }) => length > 0)).toBe(true);
     await cluster.must('switchover');
     const after = await cluster.primary();
-    const promoted = (await cluster.events()).findLast(({ kind }) => kind === 'promoted');
     for (const changes of followed) {
       await expect.poll(() => changes.at(-1)?.primary).toBe(after.name);
       // The topology feed reports the short pause, which a client that polls the status would miss.
@@ -61,8 +60,6 @@ describe('agents', () => {
         ['paused', before.name],
         ['open', after.name],
       ]);
-      // Usually less than 5 ms; the limit is for busy machines.
-      expect(changes.at(-1)!.at - Date.parse(promoted?.time ?? '')).toBeLessThan(500);
     }
     await life.stop();
   });

@@ -290,7 +290,7 @@ describe.skipIf(!EVERYTHING).each([18, 15])(
     });
 
     test.runIf(version >= 17)(
-      'an incremental backup contains only changes, and is restored together with the earlier ones',
+      'an incremental backup contains only changes, and is restored together with the earlier ones (needs PostgreSQL 17 or later)',
       async () => {
         expect(await cluster.cli('backup', '--incremental', '--to', repository)).toMatchObject({
           code: 2,
@@ -350,7 +350,7 @@ describe.skipIf(!EVERYTHING).each([18, 15])(
     );
 
     test.runIf(version < 17)(
-      'refuses an incremental backup, which this version of PostgreSQL does not support',
+      'refuses an incremental backup, which PostgreSQL does not support (needs a version before 17)',
       async () => {
         expect(await cluster.cli('backup', '--incremental', '--to', repository)).toMatchObject({
           code: 2,

@@ -169,12 +169,15 @@ describe.skipIf(reason !== null)(
       });
     });
 
-    test.skipIf(clones)('driver: reflink on a file system that cannot clone files', async () => {
-      await refused(base.replace('driver: copy', 'driver: reflink'), {
-        code: 1,
-        says: ['no-clone-support', cluster.folder, 'copy', 'volume create'],
-      });
-    });
+    test.skipIf(clones)(
+      'driver: reflink without support for it (needs a file system that cannot clone files)',
+      async () => {
+        await refused(base.replace('driver: copy', 'driver: reflink'), {
+          code: 1,
+          says: ['no-clone-support', cluster.folder, 'copy', 'volume create'],
+        });
+      },
+    );
 
     test('a data directory that pgorbit did not create', async () => {
       const dir = join(cluster.volume, 'test', 'main', 'n1');
@@ -279,7 +282,7 @@ describe.skipIf(reason !== null)(
     });
 
     test.skipIf(!root)(
-      'a volume that is too small, and one that is too large for the disk',
+      'a volume that is too small, and one that is too large for the disk (needs root and btrfs)',
       async ({ skip }) => {
         const noBtrfs = await whyNotHere(SCENES.btrfs);
         if (noBtrfs !== null) skip(noBtrfs);
@@ -294,7 +297,7 @@ describe.skipIf(reason !== null)(
       },
     );
 
-    test.skipIf(!root)('too little shared memory', async () => {
+    test.skipIf(!root)('too little shared memory (needs root)', async () => {
       const file = join(cluster.folder, 'work', 'bad.yaml');
       await writeFile(file, base);
       const before = picture(cluster.folder);
@@ -533,7 +536,7 @@ describe.skipIf(reason !== null)(
       }
     });
 
-    test.skipIf(!root)('a home that is not writable', async () => {
+    test.skipIf(!root)('a home that is not writable (needs root)', async () => {
       const home = join(cluster.folder, 'closed');
       await mkdir(home, { mode: 0o755 });
       await chmod(dirname(home), 0o755);

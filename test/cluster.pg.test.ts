@@ -213,7 +213,7 @@ function life(scene: Scene): void {
   });
 
   test.skipIf(!existsSync('/usr/bin/psql'))(
-    'psql connects directly and with the printed URIs',
+    'psql connects directly and with the printed URIs (needs psql)',
     async () => {
       const inside = await cluster.cli('psql', '--', '-Atc', 'select count(*) from t');
       expect(inside).toMatchObject({ code: 0, stdout: '1\n' });

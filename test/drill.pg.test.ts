@@ -53,7 +53,7 @@ describe.skipIf(!EVERYTHING)(`a drill${EVERYTHING ? '' : ` (${ONLY_WITH_ALL})`}`
   test.skipIf(noImages !== null).each([
     ['btrfs', 'snapshot'],
     ['reflink', 'clone'],
-  ] as const)('of a standby on %s uses a %s', async (driver, how) => {
+  ] as const)('of a standby on %s uses a %s (needs root and disk images)', async (driver, how) => {
     await begin(driver);
     expect(await cluster.must('drill', 's1', '-c', 'select count(*) = 2 from t')).toMatchObject({
       passed: true,

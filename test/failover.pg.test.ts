@@ -226,7 +226,7 @@ for (const scene of EVERYTHING ? [SCENES.btrfs, SCENES.xfs] : [SCENES.btrfs]) {
 
 const manual = await whyNotHere(SCENES.folder);
 describe.skipIf(manual !== null || !EVERYTHING)(
-  `failover: manual, ${SCENES.folder.what}${EVERYTHING ? '' : ` (${ONLY_WITH_ALL})`}`,
+  `failover: manual, ${SCENES.folder.what}${manual === null ? '' : ` (skipped: ${manual})`}${EVERYTHING ? '' : ` (${ONLY_WITH_ALL})`}`,
   play(SCENES.folder, 'manual', (cluster, targets) => {
     test('a dead primary is restarted', async () => {
       const before = await cluster().group();

@@ -174,7 +174,7 @@ test('the status reports that all WAL senders are in use', async () => {
 
 const noDisk = await whyNoImages();
 test.skipIf(noDisk !== null)(
-  'the status reports a frozen file system and a full disk',
+  'the status reports a frozen file system and a full disk (needs root and disk images)',
   async () => {
     const disk = await makeTestVolume({ fs: 'xfs', size: 512 * 1024 * 1024 });
     const alone = await TestCluster.open();

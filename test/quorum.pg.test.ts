@@ -6,6 +6,7 @@ import { readlinkSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { withDescendants } from '../src/system/proc.ts';
+import { parseLsn } from '../src/system/lsn.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
@@ -141,28 +142,66 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
     },
   );
 
-  longTest(
-    'kill -9 during a bulk load: the WAL of the logger is sufficient, even if it ends within a record',
-    async () => {
-      await fromN1();
-      for (const moment of [400, 900]) {
-        const { primary } = await cluster.group();
-        await underWriter(async () => {
-          const loading = askMember(
-            cluster,
-            "select pg_logical_emit_message(false, 'bulk', repeat('x', 30000)) from generate_series(1, 1000000)",
-          ).catch(String);
-          await sleep(moment);
-          await cluster.kill(primary ?? '');
-          await loading;
-        });
-        await whole();
-      }
-    },
-  );
+  longTest('kill -9 during a bulk load: no acknowledged commit is lost', async () => {
+    await fromN1();
+    for (const moment of [400, 900]) {
+      const { primary } = await cluster.group();
+      await underWriter(async () => {
+        const loading = askMember(
+          cluster,
+          "select pg_logical_emit_message(false, 'bulk', repeat('x', 30000)) from generate_series(1, 1000000)",
+        ).catch(String);
+        await sleep(moment);
+        await cluster.kill(primary ?? '');
+        await loading;
+      });
+      await whole();
+    }
+  });
+
+  longTest('the WAL of the logger is sufficient, even if it ends within a record', async () => {
+    await fromN1();
+    // More than a segment, and far more than the socket of the frozen replica holds.
+    const emit = "select pg_logical_emit_message(false, 'bulk', repeat('x', 24000000))";
+    const lsnOf = async (sql: string): Promise<bigint> =>
+      parseLsn((await askMember(cluster, sql, 'n1')) ?? '');
+    const flushers = await askMember(
+      cluster,
+      "select string_agg(pid::text, ' ') from pg_stat_activity where backend_type in ('walwriter', 'background writer', 'checkpointer', 'autovacuum launcher')",
+    );
+    const replica = withDescendants([(await cluster.member('n2')).pid!]);
+    let end: bigint;
+    signal(replica, 'SIGSTOP');
+    try {
+      await lsnOf(emit);
+      await askMember(cluster, 'create table before_torn as select 1 as id', 'n1');
+      // Without these processes, WAL is flushed only up to the end of the last full segment.
+      signal(flushers!.split(' ').map(Number), 'SIGSTOP');
+      end = await lsnOf(emit);
+      const logged = "select flush_lsn from pg_stat_replication where application_name ~ '^n3@'";
+      await expect.poll(() => lsnOf(logged)).toBeGreaterThan(end - 23_000_000n);
+    } finally {
+      // The agent is killed too, so that the old primary cannot take part in the election.
+      signal(await processesOf(cluster, 'h1'), 'SIGKILL');
+      signal(replica, 'SIGCONT');
+    }
+    const group = async () => (await cluster.call('GET /v1/status', {}, 'h2')).groups[0];
+    await expect.poll(group, { timeout: WRITABLE_MS }).toMatchObject({ primary: 'n2' });
+    await cluster.must('up');
+    await cluster.waitHealthy({ members: 3 });
+    const elected = (await cluster.events()).findLast((event) => event.kind === 'elected');
+    expect(elected?.message).toMatch(/elected n2.*streams WAL up to .* from n3/);
+    expect(await askMember(cluster, 'select id from before_torn', 'n2')).toBe('1');
+    // The new timeline begins before the record of which the logger had only a part.
+    const history = "'pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history'";
+    const forks = (await askMember(cluster, `select pg_read_file(${history})`, 'n2'))!.match(
+      /\w+\/\w+/g,
+    );
+    expect(parseLsn(forks!.at(-1)!)).toBeLessThan(end - 24_000_000n);
+  });
 
   test.skipIf(version < 17)(
-    'a logical slot with failover enabled continues on the new primary',
+    'a logical slot with failover enabled continues on the new primary (needs PostgreSQL 17 or later)',
     async () => {
       await fromN1();
       await askMember(
@@ -226,7 +265,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
     );
 
   test.skipIf(version < 17)(
-    'a switchover waits until the new primary has the logical slots',
+    'a switchover waits until the new primary has the logical slots (needs PostgreSQL 17 or later)',
     async () => {
       await fromN1();
       // This common hardening measure must not lock out the slot synchronization worker.

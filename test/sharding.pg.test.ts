@@ -92,8 +92,9 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     },
   );
 
-  if (engine === 'citus')
-    test("a node requires a password, unless the client has the nodes' certificate", async () => {
+  test.runIf(engine === 'citus')(
+    "a node requires a password, unless the client has the nodes' certificate (needs Citus)",
+    async () => {
       const forged = nodeCertificate({ agent: { user: '', password: 'guessed' } });
       const tls = { rejectUnauthorized: false };
       for (const [ssl, message] of [
@@ -111,7 +112,8 @@ describeEngines([EMBEDDED_18], (engine, version) => {
         });
         await expect(client.connect()).rejects.toThrow(message);
       }
-    });
+    },
+  );
 
   test('destroy leaves nothing behind, not even the mount of a coordinator', async () => {
     await cluster.must('destroy', '--yes');

@@ -274,7 +274,7 @@ describe('a standby of a shared group', () => {
   });
 
   test.skipIf(!asRoot)(
-    'reports a full disk, and is completed when there is space again',
+    'reports a full disk, and is completed when there is space again (needs root)',
     async () => {
       const small = join(cluster.folder, 'small');
       await mkdir(small, { mode: 0o755 });

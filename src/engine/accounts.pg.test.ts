@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
+import { TestPostgres, installedVersions } from '../wal/testing/postgres.ts';
 import {
   accountsAreSet,
   drawPassword,
@@ -12,7 +12,7 @@ import { drawSecrets } from '../control/machine/identity.ts';
 
 const secrets = { ...drawSecrets(), superuser: { user: 'somebody', password: drawPassword() } };
 
-describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
+describe.each(installedVersions())('PostgreSQL %i', (version) => {
   let server: TestPostgres;
   let sql: SqlSession;
   beforeAll(async () => {

@@ -140,16 +140,19 @@ describe.each(
     expect(isAlive(first.id)).toBe(true);
   });
 
-  test.skipIf(process.getuid?.() !== 0)('refuses a data directory of another owner', async () => {
-    await chown(instance.dataDir, 0, 0);
-    await expect(start()).rejects.toMatchObject({
-      code: 'permission',
-      hint: expect.stringContaining('chown'),
-    });
-    await chown(instance.dataDir, instance.account.user!.uid, instance.account.user!.gid);
-  });
+  test.skipIf(process.getuid?.() !== 0)(
+    'refuses a data directory of another owner (needs root)',
+    async () => {
+      await chown(instance.dataDir, 0, 0);
+      await expect(start()).rejects.toMatchObject({
+        code: 'permission',
+        hint: expect.stringContaining('chown'),
+      });
+      await chown(instance.dataDir, instance.account.user!.uid, instance.account.user!.gid);
+    },
+  );
 
-  test('has a control file that pgorbit reads as SQL does, and as pg_controldata does if installed', async () => {
+  test('has a control file that pgorbit reads as SQL does', async () => {
     const postmaster = await start();
     await instance.ready();
     const sql = instance.connect();
@@ -170,33 +173,40 @@ describe.each(
     });
     expect(control.limits).toMatchObject({ maxConnections: 30, maxWalSenders: 16 });
     expect(await stopPostgres(postmaster, 'fast', 30_000)).toBe(true);
-    if (!engine.tools.has('pg_controldata')) return;
-
-    const after = await readControlFile(instance.dataDir);
-    const { stdout } = await run(join(engine.bin, 'pg_controldata'), [instance.dataDir], {
-      env: { LC_ALL: 'C', TZ: 'UTC' },
-    });
-    const says = Object.fromEntries(stdout.split('\n').map((line) => line.split(/: */)));
-    expect(says).toMatchObject({
-      'pg_control version number': String(after.pgControlVersion),
-      'Catalog version number': String(after.catalogVersion),
-      'Database system identifier': after.systemIdentifier,
-      'Database cluster state': after.state,
-      'Latest checkpoint location': after.checkpoint,
-      "Latest checkpoint's REDO location": after.redo,
-      "Latest checkpoint's TimeLineID": String(after.timeline),
-      'Minimum recovery ending location': after.minRecoveryPoint,
-      "Min recovery ending loc's timeline": String(after.minRecoveryTimeline),
-      'wal_level setting': after.walLevel,
-      'wal_log_hints setting': after.walLogHints ? 'on' : 'off',
-      'max_connections setting': String(after.limits.maxConnections),
-      'max_worker_processes setting': String(after.limits.maxWorkerProcesses),
-      'max_wal_senders setting': String(after.limits.maxWalSenders),
-      'max_prepared_xacts setting': String(after.limits.maxPreparedTransactions),
-      'max_locks_per_xact setting': String(after.limits.maxLocksPerTransaction),
-      'Database block size': String(after.blockSize),
-      'Bytes per WAL segment': String(after.walSegmentSize),
-      'Data page checksum version': String(after.dataChecksumVersion),
-    });
   });
+
+  test.runIf(engine.tools.has('pg_controldata'))(
+    'has a control file that pgorbit reads as pg_controldata does (needs pg_controldata)',
+    async () => {
+      const postmaster = await start();
+      await instance.ready();
+      expect(await stopPostgres(postmaster, 'fast', 30_000)).toBe(true);
+      const after = await readControlFile(instance.dataDir);
+      const { stdout } = await run(join(engine.bin, 'pg_controldata'), [instance.dataDir], {
+        env: { LC_ALL: 'C', TZ: 'UTC' },
+      });
+      const says = Object.fromEntries(stdout.split('\n').map((line) => line.split(/: */)));
+      expect(says).toMatchObject({
+        'pg_control version number': String(after.pgControlVersion),
+        'Catalog version number': String(after.catalogVersion),
+        'Database system identifier': after.systemIdentifier,
+        'Database cluster state': after.state,
+        'Latest checkpoint location': after.checkpoint,
+        "Latest checkpoint's REDO location": after.redo,
+        "Latest checkpoint's TimeLineID": String(after.timeline),
+        'Minimum recovery ending location': after.minRecoveryPoint,
+        "Min recovery ending loc's timeline": String(after.minRecoveryTimeline),
+        'wal_level setting': after.walLevel,
+        'wal_log_hints setting': after.walLogHints ? 'on' : 'off',
+        'max_connections setting': String(after.limits.maxConnections),
+        'max_worker_processes setting': String(after.limits.maxWorkerProcesses),
+        'max_wal_senders setting': String(after.limits.maxWalSenders),
+        'max_prepared_xacts setting': String(after.limits.maxPreparedTransactions),
+        'max_locks_per_xact setting': String(after.limits.maxLocksPerTransaction),
+        'Database block size': String(after.blockSize),
+        'Bytes per WAL segment': String(after.walSegmentSize),
+        'Data page checksum version': String(after.dataChecksumVersion),
+      });
+    },
+  );
 });

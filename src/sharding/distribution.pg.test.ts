@@ -27,8 +27,9 @@ const VALUES: Record<KeyFamily, { type: string; make: () => string; edges: strin
 
 let server: TestPostgres;
 let client: Client;
+const version = suiteVersions(15)[0]!;
 beforeAll(async () => {
-  server = await TestPostgres.create(suiteVersions(15)[0]!);
+  server = await TestPostgres.create(version);
   client = await server.connect();
 });
 afterAll(async () => {

@@ -199,16 +199,15 @@ describeEngines(suiteVersions(15), (engine, version) => {
     expect(await failure(client.query("select create_distributed_table('t', 'x')"))).toBe('42703');
   });
 
-  if (!isCitus)
-    it('explains where statements run', async () => {
-      const plan = (sql: string): Promise<unknown> => value(client, `explain ${sql}`);
-      expect(await plan('select * from t where id = 1')).toMatch(/^On dn\d:/);
-      expect(await plan('select * from t')).toBe('Append on the coordinator');
-      expect(await plan('(analyze) select count(*) from t')).toBe('Merge on the gtm');
-      expect(await plan('select count(distinct name) from t')).toMatch(/^Run on the gtm/);
-      expect(await plan('delete from t')).toMatch(/^On each of dn1, dn2, dn3/);
-      expect(total(await countsOn('t'))).toBe(90);
-    });
+  it.runIf(!isCitus)('explains where statements run (needs the default engine)', async () => {
+    const plan = (sql: string): Promise<unknown> => value(client, `explain ${sql}`);
+    expect(await plan('select * from t where id = 1')).toMatch(/^On dn\d:/);
+    expect(await plan('select * from t')).toBe('Append on the coordinator');
+    expect(await plan('(analyze) select count(*) from t')).toBe('Merge on the gtm');
+    expect(await plan('select count(distinct name) from t')).toMatch(/^Run on the gtm/);
+    expect(await plan('delete from t')).toMatch(/^On each of dn1, dn2, dn3/);
+    expect(total(await countsOn('t'))).toBe(90);
+  });
 
   it('keeps the copies of a replicated table equal under concurrent changes', async () => {
     await Promise.all(
@@ -262,7 +261,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
 
   // pg_dump cannot dump a newer server, and the embedded PostgreSQL has no client programs.
   it.runIf(version === 15)(
-    'restores a dump of a single server, and produces an equivalent dump',
+    'restores a dump of a single server, and produces an equivalent dump (needs PostgreSQL 15)',
     async () => {
       const tool = (name: string, ...args: string[]): Promise<string> =>
         command(join(VERSIONS[15]!, name), args);
@@ -316,8 +315,9 @@ describeEngines(suiteVersions(15), (engine, version) => {
     expect(await failure(shards.connect({ user: 'stranger' }))).toBe('28000');
   });
 
-  if (!isCitus)
-    it('finishes the transactions of a coordinator that stopped during their commit', async () => {
+  it.runIf(!isCitus)(
+    'finishes the transactions of a coordinator that stopped during their commit (needs the default engine)',
+    async () => {
       const gid = (name: string): string => (name === 'decided' ? gidOf(name) : `pgorbit_${name}`);
       for (const [node, name] of [
         ['dn1', 'decided'],
@@ -346,15 +346,17 @@ describeEngines(suiteVersions(15), (engine, version) => {
       expect(total(await countsOn('t', "name = 'left'"))).toBe(2);
       const { rows } = await client.query('select commits from pgxc_recovered_xacts order by 1');
       expect(rows).toEqual([{ commits: false }, { commits: true }]);
-    });
+    },
+  );
 
   const portOf = (id: number): Promise<unknown> =>
     value(client, `select current_setting('port') from t where id = ${id}`);
   const keyOnOtherNodeThan = async (id: number, other = id + 1): Promise<number> =>
     (await portOf(id)) === (await portOf(other)) ? keyOnOtherNodeThan(id, other + 1) : other;
 
-  if (isCitus)
-    it('sends a statement for one key directly to the datanode that has the key', async () => {
+  it.runIf(isCitus)(
+    'sends a statement for one key directly to the datanode that has the key (needs Citus)',
+    async () => {
       for (const [type, key] of [
         ['int8', 'i * 987654321987'],
         ['text', "'ä' || i"],
@@ -369,13 +371,16 @@ describeEngines(suiteVersions(15), (engine, version) => {
           expect(await value(client, sql, [id])).toMatch(/^pgorbit/);
         await client.query('drop table k');
       }
-    });
+    },
+  );
 
-  if (isCitus)
-    it('finds rows that have moved without the knowledge of the coordinator', async () => {
+  it.runIf(isCitus)(
+    'finds rows that have moved without the knowledge of the coordinator (needs Citus)',
+    async () => {
       await shards.servers.get(GTM)!.value("select undistribute_table('t')");
       expect(await value(client, 'select name from t where id = $1', [7])).toBe('n7');
-    });
+    },
+  );
 
   it('rolls back on all datanodes if the commit fails on one, even one that was first only read', async () => {
     const sql = 'select from t where id = 2; insert into t values (1000)';
@@ -403,8 +408,9 @@ describeEngines(suiteVersions(15), (engine, version) => {
     await client.query('drop table d');
   });
 
-  if (isCitus)
-    it('resolves in-doubt transactions, and makes consistent reads wait until then', async () => {
+  it.runIf(isCitus)(
+    'resolves in-doubt transactions, and makes consistent reads wait until then (needs Citus)',
+    async () => {
       const gtm = shards.servers.get(GTM)!;
       for (const [i, node] of NODES.entries()) {
         const server = shards.servers.get(node)!;
@@ -437,17 +443,20 @@ describeEngines(suiteVersions(15), (engine, version) => {
       expect(await failure(client.query('set pgorbit.consistent_reads = on; table t'))).toBe(
         '25001',
       );
-    });
+    },
+  );
 
-  if (isCitus)
-    it("does not apply a database's search_path to Citus's internal sessions", async () => {
+  it.runIf(isCitus)(
+    "does not apply a database's search_path to Citus's internal sessions (needs Citus)",
+    async () => {
       await client.query('alter database postgres set search_path = public, pg_catalog');
       const paths = await asOwner(shards.sqlOf(GTM), (sql) =>
         sql.query("select distinct result from run_command_on_all_nodes('show search_path')"),
       );
       await client.query('alter database postgres reset search_path');
       expect(paths).toEqual([{ result: 'pg_catalog, pg_temp' }]);
-    });
+    },
+  );
 
   it('resolves a deadlock between datanodes', async () => {
     const [a, b] = await Promise.all([shards.connect(), shards.connect()]);

@@ -9,8 +9,7 @@ const name = `test-cgroup-${process.pid}`;
 const probe = await openCgroup(`${name}/probe`);
 await probe?.remove();
 
-// These tests need a writable cgroup v2 hierarchy.
-describe.skipIf(probe === null)('a cgroup', () => {
+describe.skipIf(probe === null)('a cgroup (needs a writable cgroup v2 hierarchy)', () => {
   afterEach(async () => {
     const left = await findCgroup(`${name}/a`);
     await left?.kill();

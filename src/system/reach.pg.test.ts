@@ -12,7 +12,7 @@ import { run } from './programs.ts';
 
 // Bind mounts and files of other users need root.
 describe.skipIf(process.getuid?.() !== 0)(
-  'reach() as root, below a folder that only root may enter',
+  'reach() as root, below a folder that only root may enter (needs root)',
   () => {
     let closed: string;
     let user: OsUser;

@@ -182,41 +182,48 @@ describe.each(suiteVersions(18))('PostgreSQL %i killed under load', (version) =>
   });
 });
 
-describe.skipIf(VERSIONS[15] === undefined)('compared with pg_waldump', () => {
-  it('finds the same records from any starting record', async () => {
-    const server = await TestPostgres.create(15, {
-      settings: { wal_keep_size: '1GB', max_wal_size: '1GB' },
+describe.skipIf(VERSIONS[15] === undefined)(
+  'compared with pg_waldump (needs PostgreSQL 15)',
+  () => {
+    it('finds the same records from any starting record', async () => {
+      const server = await TestPostgres.create(15, {
+        settings: { wal_keep_size: '1GB', max_wal_size: '1GB' },
+      });
+      cleanup.push(() => server.destroy());
+      const from = redo(server);
+      const load = await startLoad(server, 4);
+      await until(() => load.acknowledged() > 400);
+      await server.kill();
+      await load.ended;
+      const size = 16 * MB;
+      // pg_waldump is expected to exit with an error at the end of the WAL.
+      const dump = await command('/bin/sh', [
+        '-c',
+        `"${join(server.bin, 'pg_waldump')}" -p "${server.walDir}" -s ${formatLsn(segmentStart(from, size) + 40n)} 2>/dev/null || true`,
+      ]);
+      const records = [...dump.matchAll(/ lsn: ([0-9A-F]+\/[0-9A-F]+), prev /g)].map((match) =>
+        parseLsn(match[1]!),
+      );
+      const whole = await scan(server, from, size);
+      expect(records).toContain(whole.start);
+      expect(records.length).toBeGreaterThan(1000);
+      expect(whole.last).toBe(records.at(-1));
+      for (
+        let index = 1;
+        index < records.length;
+        index += Math.ceil(records.length / (EVERYTHING ? 150 : 20))
+      ) {
+        const at = records[index]!;
+        const inside = await scan(server, at + 4n, size);
+        const boundary = await scan(server, at, size);
+        expect([boundary.end, boundary.last, inside.end]).toEqual([
+          whole.end,
+          whole.last,
+          whole.end,
+        ]);
+        // Each scan has counted all records after its start.
+        expect(boundary.records).toBe(records.length - records.indexOf(boundary.start));
+      }
     });
-    cleanup.push(() => server.destroy());
-    const from = redo(server);
-    const load = await startLoad(server, 4);
-    await until(() => load.acknowledged() > 400);
-    await server.kill();
-    await load.ended;
-    const size = 16 * MB;
-    // pg_waldump is expected to exit with an error at the end of the WAL.
-    const dump = await command('/bin/sh', [
-      '-c',
-      `"${join(server.bin, 'pg_waldump')}" -p "${server.walDir}" -s ${formatLsn(segmentStart(from, size) + 40n)} 2>/dev/null || true`,
-    ]);
-    const records = [...dump.matchAll(/ lsn: ([0-9A-F]+\/[0-9A-F]+), prev /g)].map((match) =>
-      parseLsn(match[1]!),
-    );
-    const whole = await scan(server, from, size);
-    expect(records).toContain(whole.start);
-    expect(records.length).toBeGreaterThan(1000);
-    expect(whole.last).toBe(records.at(-1));
-    for (
-      let index = 1;
-      index < records.length;
-      index += Math.ceil(records.length / (EVERYTHING ? 150 : 20))
-    ) {
-      const at = records[index]!;
-      const inside = await scan(server, at + 4n, size);
-      const boundary = await scan(server, at, size);
-      expect([boundary.end, boundary.last, inside.end]).toEqual([whole.end, whole.last, whole.end]);
-      // Each scan has counted all records after its start.
-      expect(boundary.records).toBe(records.length - records.indexOf(boundary.start));
-    }
-  });
-});
+  },
+);

@@ -507,7 +507,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
   });
 });
 
-describe.skipIf(!(15 in VERSIONS))('PostgreSQL 15', () => {
+describe.skipIf(!(15 in VERSIONS))('PostgreSQL 15 (needs it to be installed)', () => {
   it('refuses an incremental backup, and gives the reason', async () => {
     const server = await TestPostgres.small(15, cleanup);
     const options = await takeOptions(server, cleanup, { incremental: { from: null } });

@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { SqlSession } from '../../engine/sql.ts';
-import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
+import { TestPostgres, installedVersions } from '../../wal/testing/postgres.ts';
 import { settleCopy } from './settle.ts';
 import { drawSecrets } from '../../control/machine/identity.ts';
 
 const SECRETS = drawSecrets();
 
-describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
+describe.each(installedVersions())('PostgreSQL %i', (version) => {
   let server: TestPostgres;
   beforeAll(async () => {
     server = await TestPostgres.create(version, {

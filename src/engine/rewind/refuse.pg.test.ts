@@ -62,7 +62,7 @@ const SEGMENT = 1 << 24;
 /** refusedWith() knows the layout of pg_control only up to PostgreSQL 18. */
 const newest = Math.min(18, Math.max(...Object.keys(VERSIONS).map(Number)));
 
-describe.skipIf(!Number.isFinite(newest))('an unsafe rewind', () => {
+describe.skipIf(!Number.isFinite(newest))('an unsafe rewind (needs PostgreSQL)', () => {
   it('is refused before anything is changed, and succeeds when the problem is solved', async () => {
     const { old, next } = await makePair(newest);
     await work(old, 11, 6, { checkpoints: false });

@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
+import { TestPostgres, installedVersions } from '../../wal/testing/postgres.ts';
 import { settingsInForce } from './observe.ts';
 
-test.each(Object.keys(VERSIONS).map(Number))(
+test.each(installedVersions())(
   'PostgreSQL %i: removing max_wal_senders is reported as a pending restart, not as an error',
   async (version) => {
     const server = await TestPostgres.create(version, { settings: { max_wal_senders: 7 } });

@@ -156,7 +156,7 @@ describe('with little disk space', () => {
   });
 });
 
-describe.skipIf(VERSIONS[15] === undefined)('authentication', () => {
+describe.skipIf(VERSIONS[15] === undefined)('authentication (needs PostgreSQL 15)', () => {
   it('a client of the logger needs the password if one is set', async () => {
     const { one } = await pair(15, {
       users: { replicator: formatVerifier(makeVerifier('s3cret')) },

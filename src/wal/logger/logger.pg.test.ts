@@ -182,7 +182,7 @@ describe.each(suiteVersions(18))('a logger beside PostgreSQL %i', (version) => {
   });
 });
 
-describe.skipIf(VERSIONS[15] === undefined)('pg_receivewal of PostgreSQL 15', () => {
+describe.skipIf(VERSIONS[15] === undefined)('pg_receivewal (needs PostgreSQL 15)', () => {
   it('receives identical segments from the logger through a slot', async () => {
     const server = await postgres(15);
     const one = await loggerOf(server);

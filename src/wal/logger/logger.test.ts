@@ -1,7 +1,7 @@
-import { once } from 'node:events';
-import { connect } from 'node:net';
+import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { sslRequest, startup } from '../../wire/frontend.ts';
 import { freePort } from '../testing/postgres.ts';
 import { LOGGER_DEFAULTS, Logger } from './logger.ts';
 import { DurableState } from './state.ts';
@@ -15,14 +15,28 @@ beforeEach(() => {
 const start = (port = 0): Promise<Logger> =>
   Logger.start({ ...LOGGER_DEFAULTS, dir, host: '127.0.0.1', port, log: () => undefined });
 
-it('closes a connection if too many have not logged in', async () => {
+it('closes the oldest connection, and no other, if too many have not logged in', async () => {
   const port = await freePort();
   const logger = await start(port);
-  const sockets = Array.from({ length: 65 }, () => connect(port, '127.0.0.1'));
-  for (const socket of sockets) socket.on('error', () => undefined);
-  await Promise.race(sockets.map((socket) => once(socket.resume(), 'close')));
-  for (const socket of sockets) socket.destroy();
-  await logger.stop();
+  const sockets: Socket[] = [];
+  onTestFinished(async () => {
+    for (const socket of sockets) socket.destroy();
+    await logger.stop();
+  });
+  /** Whether the logger answers a request, rather than closing the connection. */
+  const answers = (socket: Socket, request: Buffer): Promise<boolean> =>
+    new Promise((resolve) => {
+      if (socket.destroyed) return resolve(false);
+      socket.once('data', () => resolve(true)).once('close', () => resolve(false));
+      socket.write(request);
+    });
+  for (let i = 0; i < 65; i += 1) {
+    sockets.push(connect(port, '127.0.0.1').on('error', () => undefined));
+    expect(await answers(sockets[i]!, sslRequest())).toBe(true);
+  }
+  const login = startup({ user: 'ann', replication: 'true' });
+  const served = await Promise.all(sockets.map((socket) => answers(socket, login)));
+  expect(served).toEqual([false, ...Array.from({ length: 64 }, () => true)]);
 });
 
 describe("a logger's promise", () => {

@@ -17,6 +17,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { Client } from 'pg';
+import { test } from 'vitest';
 import { EVERYTHING } from '../../system/testing/long-tests.ts';
 import { fromTemplate } from './template.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -41,10 +42,21 @@ export const VERSIONS: Record<number, string> = Object.fromEntries(
   ].filter(([, bin]) => existsSync(join(bin, 'postgres'))),
 );
 
-/** The versions for a long suite: one by default to save time, all with PGORBIT_TESTS=all. */
+/** The installed versions. Declares a skipped test for each wanted version that is missing. */
+export function installedVersions(wanted: readonly number[] = [15, 18]): number[] {
+  for (const version of wanted)
+    if (!(version in VERSIONS))
+      test(`PostgreSQL ${version} (skipped: it is not installed)`, ({ skip }) => skip());
+  return Object.keys(VERSIONS).map(Number);
+}
+
+/**
+ * The versions for a long suite: one by default to save time, all with PGORBIT_TESTS=all. If the
+ * wanted one is missing, the others take its place.
+ */
 export function suiteVersions(wish: 15 | 18): number[] {
-  const here = Object.keys(VERSIONS).map(Number);
-  return EVERYTHING || !here.includes(wish) ? here : [wish];
+  if (EVERYTHING) return installedVersions();
+  return wish in VERSIONS ? [wish] : installedVersions([wish]);
 }
 
 /** The account under which servers run: `postgres` if this is root, which PostgreSQL refuses. */

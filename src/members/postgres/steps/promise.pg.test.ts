@@ -4,7 +4,7 @@ import { openDataDirectory } from '../../../engine/data-directory.ts';
 import { postgresAccount } from '../../../system/account.ts';
 import { sleep } from '../../../system/lifecycle.ts';
 import { MIXED, startLoad } from '../../../wal/testing/load.ts';
-import { TestPostgres, VERSIONS } from '../../../wal/testing/postgres.ts';
+import { TestPostgres, installedVersions } from '../../../wal/testing/postgres.ts';
 import { SqlClient } from '../client.ts';
 import type { Member } from '../member.ts';
 import { cutUpstream } from './promise.ts';
@@ -18,7 +18,7 @@ function connect({ port }: TestPostgres): SqlClient {
   return client;
 }
 
-describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
+describe.each(installedVersions())('PostgreSQL %i', (version) => {
   test('a session sees the new settings as soon as its reload() returns', async () => {
     const server = await TestPostgres.create(version);
     cleanups.push(() => server.destroy());

@@ -4,7 +4,12 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { SqlSession } from '../../../engine/sql.ts';
-import { TestPostgres, VERSIONS, command } from '../../../wal/testing/postgres.ts';
+import {
+  TestPostgres,
+  installedVersions,
+  VERSIONS,
+  command,
+} from '../../../wal/testing/postgres.ts';
 import { statusFile, type ViewDocument } from './document.ts';
 import { STATUS_FILE, writeStatusFile } from './file.ts';
 import { installViews } from './install.ts';
@@ -54,7 +59,7 @@ const value = (at = '2026-01-02T03:04:05.678Z'): object => ({
   ]),
 });
 
-describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
+describe.each(installedVersions())('PostgreSQL %i', (version) => {
   let server: TestPostgres;
   const open: SqlSession[] = [];
   const connect = (database: string, user = 'postgres', port = server.port): SqlSession => {
@@ -409,7 +414,7 @@ describe.each(Object.keys(VERSIONS).map(Number))('PostgreSQL %i', (version) => {
   });
 
   test.skipIf(version !== 15 || !existsSync(join(VERSIONS[15]!, 'pg_dump')))(
-    "dumps, including pg_upgrade's, omit the views and restore without errors",
+    "dumps, including pg_upgrade's, omit the views and restore without errors (needs PostgreSQL 15 with pg_dump)",
     async () => {
       const at = ['-h', '127.0.0.1', '-p', String(server.port), '-U', 'postgres'];
       const client = (program: string, ...args: string[]) =>
