@@ -12,6 +12,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { StatusDocument } from '../src/model/api.ts';
 import type { Client } from 'pg';
+import { childrenOf } from '../src/system/proc.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { ensureBuilt, ROOT } from '../test/support/built.ts';
 import { cleanUpWith } from '../test/support/cleanup.ts';
@@ -121,7 +122,9 @@ async function killUnderLoad(host: ChaosHost, uris: string[], victim: string): P
     await load.progress();
     const killed = await find();
     const watcher = await connect(uris[1]!);
-    process.kill(killed.pid!, 'SIGKILL');
+    // The sessions of a coordinator are in its worker, which would otherwise end them in order.
+    const workers = killed.name === victim ? childrenOf(killed.pid!) : [];
+    for (const pid of [...workers, killed.pid!]) process.kill(pid, 'SIGKILL');
     const ms = await untilNothingPrepared(watcher).finally(() => watcher.end());
     for (let i = 0; i < 3; i += 1) await load.progress();
     const next = await find();

@@ -3,7 +3,16 @@
 //
 // The output goes to a new directory, which replaces dist only after the build has succeeded. A
 // failed build therefore leaves dist unchanged, and a running agent never sees a partial build.
-import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import {
+  copyFileSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
@@ -11,6 +20,7 @@ const PROGRAMS = {
   cli: 'src/cli/main.ts',
   agent: 'src/agent/main.ts',
   tasks: 'src/members/task-process.ts',
+  signer: 'src/agent/identity/signer-thread.ts',
   logger: 'src/wal/logger/main.ts',
   archiver: 'src/backup/archive/main.ts',
   backup: 'src/control/backup/main.ts',
@@ -20,9 +30,11 @@ const PROGRAMS = {
 };
 
 // CommonJS packages call require() for Node's own modules. Node 20 has no `navigator`, without which
-// pg loads Node's whole HTTP client to find out where it runs.
+// pg loads Node's whole HTTP client to find out where it runs. libpg-query reads its WebAssembly
+// from __dirname, for which DIST is substituted.
 const PRELUDE = `const require = process.getBuiltinModule('module').createRequire(import.meta.url);
-const navigator = { userAgent: 'Node.js' };`;
+const navigator = { userAgent: 'Node.js' };
+const DIST = import.meta.dirname + '/..';`;
 
 const at = (path) => fileURLToPath(new URL(`../${path}`, import.meta.url));
 const fresh = at(`dist.new-${process.pid}`);
@@ -41,8 +53,8 @@ async function bundle([name, main]) {
     // The CLI loads only the command that it runs. The other programs are single files, because they
     // continue to run when pgorbit is updated, and some may not read dist after giving up root.
     splitting: name === 'cli',
-    // libpg-query reads its WebAssembly from its own folder.
-    external: ['libpg-query', 'pg-native'],
+    external: ['pg-native'],
+    define: { __dirname: 'DIST' },
     banner: { js: PRELUDE },
     metafile: true,
   });
@@ -59,9 +71,23 @@ function licenses(files) {
   });
 }
 
+/** The hash of the programs, by which `pgorbit up` recognizes agents of another build. */
+function hashOfPrograms() {
+  const hash = createHash('sha256');
+  for (const name of Object.keys(PROGRAMS))
+    if (name !== 'cli') hash.update(readFileSync(`${fresh}/${name}/main.js`));
+  return hash
+    .update(readFileSync(`${fresh}/libpg-query.wasm`))
+    .digest('hex')
+    .slice(0, 12);
+}
+
 try {
   const files = await Promise.all(Object.entries(PROGRAMS).map(bundle));
   writeFileSync(`${fresh}/THIRD-PARTY-LICENSES`, licenses(files.flat()).join('\n'));
+  const wasm = new URL('libpg-query.wasm', import.meta.resolve('libpg-query'));
+  copyFileSync(wasm, `${fresh}/libpg-query.wasm`);
+  writeFileSync(`${fresh}/BUILD`, hashOfPrograms());
   if (existsSync(at('dist'))) renameSync(at('dist'), old);
   renameSync(fresh, at('dist'));
 } finally {

@@ -7,6 +7,7 @@ import type { DatanodeLoad } from '../src/control/shards/load.ts';
 import { describeEngines } from '../src/sharding/testing/engines.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
+import { childrenOf } from '../src/system/proc.ts';
 import { TestCluster } from './support/cluster.ts';
 import { runProgram } from './support/program.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
@@ -272,7 +273,8 @@ groups:
   });
 
   longTest('a coordinator that was frozen during a rebalance answers correctly', async () => {
-    const { pid } = (await cluster.group()).routers.find(({ name }) => name === 'co2')!;
+    const supervisor = (await cluster.group()).routers.find(({ name }) => name === 'co2')!;
+    const [pid] = childrenOf(supervisor.pid!);
     const client = await connect(uris[1]!);
     await client.query('select from accounts');
     process.kill(pid!, 'SIGSTOP');

@@ -27,6 +27,8 @@ import type { RpcClient } from './rpc/client.ts';
 import { startRpcServer, type CallContext, type RpcServer } from './rpc/server.ts';
 import { AgentStreams } from './rpc/streams.ts';
 import type { Ending } from './process/run.ts';
+import type { Predecessor } from './process/take-over.ts';
+import { replaceOutdated } from './host/outdated.ts';
 import { SiteGate } from './site/gate.ts';
 import { SiteKeeper } from './site/keeper.ts';
 import { reportsOf, servicesOf, type Services } from './host/services.ts';
@@ -62,6 +64,8 @@ import { kindOf } from './rpc/rights.ts';
  * (decide/group/context.ts). That primary therefore keeps running if a minority of agents fails.
  */
 const TIMING = { tickMs: 50, heartbeatMs: 200, electionMs: 500 };
+/** How long an agent that has replaced another one may take to find a leading agent. */
+const TAKE_OVER_MS = 10_000;
 const BULLETIN_EVERY_MS = 2_000;
 const UPKEEP_EVERY_MS = 5_000;
 const ENGINE_EVERY_MS = 1_000;
@@ -87,6 +91,8 @@ export interface AgentOptions {
   config: AgentConfig;
   identity: Identity;
   user: OsUser | null;
+  /** The agent that this one has just stopped in order to replace it; null if there was none. */
+  predecessor: Predecessor | null;
   log: Log;
   /** Called when the agent has to exit: on request, or after a fatal error of the consensus. */
   onShutdown: (ending: Ending) => void;
@@ -130,6 +136,8 @@ export class Agent {
   /** The host of the leading agent, as of the last change of the leadership. */
   #leader: string | null = null;
   readonly #routes = routesOf(this);
+  readonly #began = performance.now();
+  #caughtUp = false;
   #server: RpcServer | null = null;
   #unwatch: () => void = () => undefined;
 
@@ -269,6 +277,7 @@ export class Agent {
       volumes: this.volumes,
       onReport: () => this.#reporter.soon(),
       acknowledgedMsAgo: () => this.#reporter.acknowledgedMsAgo(),
+      excused: () => this.#isTakingOver(),
       superseded: () => this.#gate.superseded(),
     });
     this.services = servicesOf(common);
@@ -347,12 +356,19 @@ export class Agent {
       },
       log: this.log,
     });
+    const { predecessor } = this.#options;
     this.#life.every(FEED_RETRY_MS, 'opening the topology feed', async () => {
+      // The predecessor's routers keep their topology until this agent knows all of it. An
+      // incomplete one would make them give up their connections to the servers.
+      const { signal } = this.#life;
+      while (!this.#caughtUp && this.#isSuccessor() && !signal.aborted) await sleep(10, signal);
       await this.#topology.listen();
       return false;
     });
-    this.transport.start();
+    this.transport.start(predecessor !== null);
     this.store.start();
+    if (predecessor !== null)
+      this.#life.run('campaigning', () => this.store.campaignAsSuccessor(predecessor.led));
     this.#unwatch = this.store.onLeadership((leadership) => this.#led(leadership));
     await this.#serverCertificate.load();
     this.#standing.start(this.#life, this.view, this.enrolment);
@@ -431,6 +447,7 @@ export class Agent {
         await this.members.update();
         this.members.nowCurrent();
         for (const service of Object.values(this.services)) await service.nowCurrent();
+        this.#caughtUp = true;
         return;
       } catch (error) {
         this.log.warn(
@@ -440,6 +457,26 @@ export class Agent {
         await sleep(CATCH_UP_MS, signal);
       }
     }
+  }
+
+  /**
+   * Whether this agent has just replaced another one, and is connected to all voters. Its reports
+   * are then late because of an election, not because the host is cut off.
+   */
+  #isTakingOver(): boolean {
+    const connected = new Set([this.config.host, ...this.transport.connected()]);
+    return this.#isSuccessor() && this.voters().every((host) => connected.has(host));
+  }
+
+  #isSuccessor(): boolean {
+    return this.#options.predecessor !== null && this.now() - this.#began < TAKE_OVER_MS;
+  }
+
+  /** See host/outdated.ts. Returns null while this agent has no contact with a leading agent. */
+  replaceOutdated(): string[] | null {
+    return this.#caughtUp && this.#reporter.acknowledgedMsAgo() < BULLETIN_EVERY_MS
+      ? replaceOutdated(this.members.loggers(), this.services, this.#bulletin.newest)
+      : null;
   }
 
   /** Stops the agent. Its members keep running unless `halt` is true. */

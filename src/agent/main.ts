@@ -1,6 +1,8 @@
 /**
- * The agent's program: `main.js --home DIR --cluster NAME --host NAME [--replace]`. It exits on
- * SIGTERM and SIGINT; its members keep running.
+ * The agent's program: `main.js --home DIR --cluster NAME --host NAME [--replace | --take-over]`.
+ * With either option it replaces a running agent. `--replace` is for systemd units, and tells
+ * `pgorbit up` that the agent is restarted when it exits. The agent exits on SIGTERM and SIGINT; its
+ * members keep running.
  */
 import { parseArgs } from 'node:util';
 import { runAgent } from './process/run.ts';
@@ -13,15 +15,17 @@ const { values } = parseArgs({
     cluster: { type: 'string' },
     host: { type: 'string' },
     replace: { type: 'boolean' },
+    'take-over': { type: 'boolean' },
   },
 });
 const log = createLog({ fields: { host: values.host } });
 
 try {
-  const { home, cluster, host, replace } = values;
+  const { home, cluster, host } = values;
+  const replace = values.replace === true || values['take-over'] === true;
   if (home === undefined || cluster === undefined || host === undefined)
     throw new PgorbitError('usage', 'an agent needs --home, --cluster and --host');
-  process.exitCode = await runAgent({ home, cluster, host, replace: replace === true, log });
+  process.exitCode = await runAgent({ home, cluster, host, replace, log });
 } catch (error) {
   log.error(
     { err: error, ...(error instanceof PgorbitError ? { hint: error.hint } : {}) },

@@ -258,3 +258,41 @@ describe('RaftStore', () => {
     await expect(cluster.store(leader).read('k')).rejects.toMatchObject({ code: 'agent-failed' });
   });
 });
+
+describe('a node that has replaced its former process', () => {
+  /** Replaces a node, and returns who leads before any election timeout can have passed. */
+  async function replace(host: string, led: boolean): Promise<string[]> {
+    await cluster.crash(host);
+    cluster.restart(host);
+    await cluster.during(cluster.store(host).campaignAsSuccessor(led));
+    await cluster.advance(200);
+    cluster.checkLeaders();
+    return cluster.names().filter((name) => cluster.store(name).leadership().self);
+  }
+
+  it('leads at once if that process was the leader', async () => {
+    const leader = await start(THREE);
+    expect(await replace(leader, true)).toEqual([leader]);
+  });
+
+  it('leads at once if it is one of two voters', async () => {
+    const [follower] = others(await start(['a', 'b'])) as [string];
+    expect(await replace(follower, false)).toEqual([follower]);
+  });
+
+  it('does not disturb the leader of three voters', async () => {
+    const leader = await start(THREE);
+    expect(await replace(others(leader)[0]!, false)).toEqual([leader]);
+  });
+
+  it('does not disturb a leader that was elected in the meantime', async () => {
+    const former = await start(THREE);
+    await cluster.crash(former);
+    const leader = await cluster.leader();
+    cluster.restart(former);
+    await cluster.during(cluster.store(former).campaignAsSuccessor(true));
+    await cluster.advance(200);
+    expect(cluster.store(leader).leadership().self).toBe(true);
+    cluster.checkLeaders();
+  });
+});

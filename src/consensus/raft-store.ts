@@ -143,6 +143,25 @@ export class RaftStore implements StateStore {
     this.#driver.start();
   }
 
+  /**
+   * For a node whose former process has just stopped: begins an election at once, as after a
+   * transfer of the leadership. The voters then disregard their promise to the leader. That is safe
+   * if the former process was this leader, and among two voters, where the leader itself has to
+   * vote. Otherwise, and once a later term has begun, nothing happens.
+   * @param led whether the former process is known to have been the leader of the stored term
+   */
+  async campaignAsSuccessor(led: boolean): Promise<void> {
+    const { self, storage, clock } = this.#options;
+    const { term, commit } = storage.start.hardState;
+    // A node does not campaign before it has applied the changes of the membership.
+    while (!this.#stopped && this.#driver!.brief().applied < commit)
+      await new Promise<void>((resolve) => void clock.after(1, resolve));
+    // A learner may have become a third voter, and the leader, without this node knowing it.
+    const { voters, learners } = this.#driver!.status().conf;
+    if (led || (voters.length === 2 && learners.length === 0))
+      this.#driver!.receive({ type: 'timeout-now', from: self, to: self, term });
+  }
+
   /** Stops and waits until nothing runs any more. A leader gives up its leadership first. */
   async stop(): Promise<void> {
     this.#stopped = true;

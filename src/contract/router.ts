@@ -42,6 +42,3 @@ export const SUPERVISOR_FILE = format({
   versionField: 'supervisor',
   schema: object({ ...config, worker: texts, supervisor: number }),
 });
-
-/** router.json of a coordinator. */
-export const COORDINATOR_FILE = format({ version: 1, schema: object({ ...config, dir: text }) });

@@ -39,7 +39,9 @@ async function packageFolder(home: string, major: number | null): Promise<string
   const added = join(home, `postgres-${major}`, 'node_modules', embeddedPackage());
   if (major !== null && (await isFolder(added))) return added;
   try {
-    return dirname(dirname(createRequire(import.meta.url).resolve(embeddedPackage())));
+    const folder = dirname(dirname(createRequire(import.meta.url).resolve(embeddedPackage())));
+    // Node remembers the path even if the package has been removed since.
+    return (await isFolder(folder)) ? folder : null;
   } catch {
     return null;
   }
@@ -91,8 +93,8 @@ async function copyFolder(source: string, target: string): Promise<void> {
 }
 
 /**
- * Returns the folder with the programs of the embedded PostgreSQL, or null if the package is not
- * installed. If the user has installed no package for `major`, the version may differ. The first
+ * Returns the folder with the programs of the embedded PostgreSQL, or null if there is neither the
+ * package nor an earlier copy. If the user has installed no package for `major`, the version may differ. The first
  * call copies the programs to `home`, as clones if the file system supports this. The copy gets its
  * final name by a single rename, so that several processes may do this at the same time and none
  * sees an incomplete copy.
@@ -102,7 +104,7 @@ export async function installEmbedded(
   major: number | null = null,
 ): Promise<string | null> {
   const source = await packageFolder(home, major);
-  if (source === null) return null;
+  if (source === null) return newestCopy(home, major);
   const { version } = JSON.parse(await readFile(join(source, 'package.json'), 'utf8')) as {
     version: string;
   };
@@ -123,6 +125,16 @@ export async function installEmbedded(
     if (!(await isFolder(bin))) throw error;
   }
   return bin;
+}
+
+/** The programs of the newest complete copy. A running agent may outlive its installation. */
+async function newestCopy(home: string, major: number | null): Promise<string | null> {
+  const complete = new RegExp(`^postgres-${major ?? '\\d+'}\\.\\d+\\.\\d+(-[a-z]+\\.\\d+)?$`);
+  const newest = (await readdir(enginesDir(home)).catch(ifMissing<string[]>([])))
+    .filter((name) => complete.test(name))
+    .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+    .at(-1);
+  return newest === undefined ? null : join(enginesDir(home), newest, 'bin');
 }
 
 /**

@@ -7,6 +7,9 @@ import type { Table } from './admin.ts';
 import type { Endpoint } from './listener.ts';
 import type { RouterConfig } from './router.ts';
 
+/** The environment variable with the process from which a new supervisor takes its ports, as JSON. */
+export const PREDECESSOR = 'PGORBIT_PREDECESSOR';
+
 export interface WorkerStart {
   config: RouterConfig;
   /** The agent's topology feed, as the worker reaches it. */
@@ -20,6 +23,8 @@ export type WorkerCalls = {
   start(start: WorkerStart): void;
   accept(endpoint: Endpoint, socket: Socket): void;
   useTls(tls: RouterConfig['tls']): void;
+  /** Gives a coordinator the settings that can change while clients are connected. */
+  configure(config: RouterConfig): void;
   /** @param key in base64 */
   cancel(key: string): Promise<void>;
   cancelOwn(own: OwnProcess): Promise<boolean>;

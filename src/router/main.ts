@@ -9,6 +9,8 @@ import { dirname } from 'node:path';
 import { claimFolder } from '../system/companion.ts';
 import { endWith, fatalLine, log } from '../system/companion-log.ts';
 import { PgorbitError, toReport, hasCode } from '../system/errors.ts';
+import type { ProcessId } from '../system/proc.ts';
+import { PREDECESSOR } from './channel.ts';
 import { readyLine } from './ready.ts';
 import { Supervisor, type SupervisorConfig } from './supervisor.ts';
 import { decodeText } from '../contract/format.ts';
@@ -48,6 +50,9 @@ async function run(file: string | undefined): Promise<void> {
   process.on('SIGHUP', () => void load(false).catch(report));
   process.on('SIGUSR2', () => void load(true).catch(report));
   for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => void stop().catch(endWith));
+  const predecessor = process.env[PREDECESSOR];
+  if (predecessor !== undefined)
+    await supervisor.takePortsFrom(JSON.parse(predecessor) as ProcessId);
   await load(false);
 }
 

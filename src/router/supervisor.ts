@@ -2,13 +2,18 @@
  * Keeps a router's ports open and passes each client to a worker process, so that workers can be
  * replaced without refusing connections. The supervisor needs the agent's account to start the
  * workers. Because it has these privileges, it never reads what a client sends.
+ *
+ * A coordinator has one worker, which may assume that no other one commits. Its old worker therefore
+ * exits before the new one gets clients, and new clients wait meanwhile.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
+import { stopCompanion } from '../system/companion.ts';
 import { errnoOf, PgorbitError } from '../system/errors.ts';
 import { Bell, Lifecycle, sleep } from '../system/lifecycle.ts';
+import { isAlive, type ProcessId } from '../system/proc.ts';
 import { Channel, type SupervisorCalls, type WorkerCalls } from './channel.ts';
 import type { Endpoint } from './listener.ts';
 import type { RouterConfig } from './router.ts';
@@ -30,6 +35,7 @@ interface Worker {
 
 /** How long the transactions of a replaced worker may continue. */
 const DRAIN_MS = 30_000;
+const COORDINATOR_DRAIN_MS = 10_000;
 /** How long a worker may take to exit after its sessions were ended. */
 const EXIT_MS = 5_000;
 const RETRY_MS = 1_000;
@@ -39,11 +45,22 @@ const POLL_MS = 10;
 /** The listen() backlog. The kernel may limit it further. */
 const BACKLOG = 4096;
 
+const isCoordinator = ({ datanodes }: RouterConfig): boolean => datanodes !== undefined;
+
 /** Divides the server connections among the workers, omitting workers that would get none. */
-function sharesOf({ connections, workers }: RouterConfig): number[] {
-  const length = Math.min(workers, connections);
+function sharesOf(config: RouterConfig): number[] {
+  const { connections, workers } = config;
+  const length = isCoordinator(config) ? 1 : Math.min(workers, connections);
   return Array.from({ length }, (_, i) => Math.floor((connections + i) / length));
 }
+
+/** A configuration without the values that can change while the workers run. */
+const fixed = (config: RouterConfig): object => ({
+  ...config,
+  tls: null,
+  isShared: null,
+  datanodes: isCoordinator(config),
+});
 
 const addressOf = ({ host, port }: { host: string; port: number }): string => `${host}:${port}`;
 
@@ -79,16 +96,37 @@ export class Supervisor {
   }
 
   /**
-   * Reads the configuration. If more than the certificate has changed, or with `restart`, new
-   * workers replace the current ones. After an error everything continues as before.
+   * Stops a coordinator of pgorbit 0.1.0, which has no supervisor and can't pass its port on. The
+   * port is opened again as soon as that process has closed it. Call this before load().
+   */
+  async takePortsFrom(id: ProcessId): Promise<void> {
+    const { endpoints } = this.#read();
+    const listen = async (): Promise<void> => {
+      while (isAlive(id) && (await this.#listenOn(endpoints).catch(() => 'in use')) === 'in use')
+        await sleep(1);
+    };
+    await Promise.all([stopCompanion({ id }, 'the former coordinator'), listen()]);
+  }
+
+  /**
+   * Reads the configuration. If more than the certificate or a coordinator's view of the other nodes
+   * has changed, or with `restart`, new workers replace the current ones. After an error everything continues as before.
    * @throws `port-in-use`, and `operation-failed` if a worker does not start
    */
   load({ restart = false } = {}): Promise<void> {
     return this.#inTurn(async () => {
       const config = this.#read();
-      if (!restart && isDeepStrictEqual({ ...this.#config, tls: config.tls }, config)) {
+      if (
+        !restart &&
+        this.#config !== null &&
+        isDeepStrictEqual(fixed(this.#config), fixed(config))
+      ) {
         this.#config = config;
-        await this.#askAll(({ channel }) => channel.call('useTls', config.tls));
+        await this.#askAll(({ channel }) =>
+          isCoordinator(config)
+            ? channel.call('configure', config)
+            : channel.call('useTls', config.tls),
+        );
         return;
       }
       let leaving: Worker[] = [];
@@ -98,6 +136,8 @@ export class Supervisor {
         if (this.#config === null) await this.#listenOn(config.endpoints);
         for (const share of sharesOf(config)) leaving.push(await this.#start(config, share));
         await this.#listenOn(config.endpoints);
+        if (isCoordinator(config))
+          await Promise.all(this.#serving.splice(0).map((one) => end(one, COORDINATOR_DRAIN_MS)));
         [this.#config, this.#serving, leaving] = [config, leaving, this.#serving];
       } catch (error) {
         await this.#listenOn(this.#config?.endpoints ?? []);
@@ -177,7 +217,8 @@ export class Supervisor {
         )?.endpoint;
         const worker = this.#serving[(this.#turn += 1) % this.#serving.length];
         try {
-          if (endpoint !== undefined) return await worker!.channel.call('accept', endpoint, socket);
+          if (endpoint !== undefined && worker !== undefined)
+            return await worker.channel.call('accept', endpoint, socket);
         } catch (error) {
           if (runs(worker!)) throw error;
         }

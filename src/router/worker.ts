@@ -1,15 +1,10 @@
 /** The program of a router's worker, which serves the clients that the supervisor hands to it. */
-import { endWith, log } from '../system/companion-log.ts';
-import { giveUpRoot } from '../system/give-up-root.ts';
-import { Channel, type Peer, type SupervisorCalls, type WorkerCalls } from './channel.ts';
+import { log } from '../system/companion-log.ts';
 import { Router } from './router.ts';
-import { loadParser } from './statement.ts';
-
-await loadParser();
-giveUpRoot();
+import { serveSupervisor } from './worker-process.ts';
 
 let router: Router | undefined;
-const calls: WorkerCalls = {
+const supervisor = await serveSupervisor({
   start: (start) => {
     router = new Router(start, supervisor, (text) => log('warning', text));
   },
@@ -24,9 +19,4 @@ const calls: WorkerCalls = {
     await router?.stop(drainMs);
     process.exit();
   },
-};
-const supervisor = new Channel<SupervisorCalls>(process as unknown as Peer, calls);
-// Exit with the supervisor, because nothing else could find or stop this worker.
-if (!process.connected) process.exit();
-for (const event of ['disconnect', 'SIGTERM'])
-  process.on(event, () => void calls.stop(0).catch(endWith));
+});

@@ -2,7 +2,7 @@
  * A coordinator accepts clients, and executes their statements on the gtm and the datanodes. It
  * stores nothing, so a cluster can have any number of coordinators.
  */
-import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
 import { admission, type AccessRules } from '../router/access.ts';
 import { serverErrorOf } from '../router/session.ts';
@@ -11,7 +11,7 @@ import type { Login, Servers } from '../router/servers.ts';
 import { NO_STATE } from '../router/session-state.ts';
 import type { Backend } from '../router/backend.ts';
 import type { Users } from '../router/users.ts';
-import type { Lifecycle } from '../system/lifecycle.ts';
+import { sleep, type Lifecycle } from '../system/lifecycle.ts';
 import { errorResponse } from '../wire/backend.ts';
 import { CancelKeys } from '../wire/cancel.ts';
 import type { RemoteTls } from '../wire/remote-tls.ts';
@@ -66,11 +66,13 @@ interface Used {
  * DATABASE waits five seconds for that (CountOtherDBBackends() in storage/ipc/procarray.c).
  */
 const LINGER_MS = 2_000;
+/** When the coordinator closes, a client that has just connected has this long for a request. */
+const FIRST_REQUEST_MS = 1_000;
+const COMMIT_MS = 2_000;
+const CLOSING_MS = 10;
 
 export class Coordinator {
   readonly #options: CoordinatorOptions;
-  /** One listening socket for each address. */
-  readonly #servers: Server[] = [];
   readonly #cancelKeys = new CancelKeys();
   readonly #barrier: Barrier;
   readonly #datanodeLock: DatanodeLock;
@@ -96,20 +98,6 @@ export class Coordinator {
     );
   }
 
-  /** @returns the port */
-  async listen(port: number, address: string): Promise<number> {
-    const server = createServer((socket) => void this.#accept(socket));
-    this.#servers.push(server);
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', reject);
-      server.listen({ port, host: address }, () => {
-        server.off('error', reject);
-        resolve();
-      });
-    });
-    return (server.address() as AddressInfo).port;
-  }
-
   /** Extends the barrier between commits and snapshots to the cluster's other coordinators. */
   share(): void {
     this.#barrier.share(new SharedLock(() => this.#options.connect(GTM, 'postgres')));
@@ -120,22 +108,32 @@ export class Coordinator {
     this.#options.tls = tls;
   }
 
-  /** Stops accepting clients, and ends the sessions. */
-  async close(): Promise<void> {
-    const closed = Promise.all(
-      this.#servers.map((server) => new Promise<void>((resolve) => server.close(() => resolve()))),
+  /** Terminates the sessions, giving transactions `drainMs` to finish. */
+  async close(drainMs = 0): Promise<void> {
+    const shutdown = new ClientError(
+      '57P01',
+      'terminating connection due to administrator command',
     );
-    for (const session of this.#sessions)
-      session.end(new ClientError('57P01', 'terminating connection due to administrator command'));
+    const began = performance.now();
+    while (this.#sessions.size + this.#strangers.size > 0 && performance.now() < began + drainMs) {
+      for (const session of this.#sessions)
+        if (session.hasAsked || performance.now() > began + FIRST_REQUEST_MS)
+          session.endWhenAtRest(shutdown);
+      await sleep(CLOSING_MS);
+    }
+    for (const session of this.#sessions) session.end(shutdown);
     for (const socket of this.#strangers) socket.destroy();
-    await closed;
+    // A commit that has begun is completed.
+    const until = performance.now() + COMMIT_MS;
+    while (this.#sessions.size > 0 && performance.now() < until) await sleep(CLOSING_MS);
     await this.#deadlocks.stop();
     this.#barrier.close();
     this.#datanodeLock.close();
     for (const name of this.#databases.keys()) this.#closeDatabase(name);
   }
 
-  async #accept(socket: Socket): Promise<void> {
+  /** Serves a client until it disconnects. */
+  async accept(socket: Socket): Promise<void> {
     this.#strangers.add(socket);
     socket.once('close', () => this.#strangers.delete(socket));
     const client = new ServerConnection(socket);

@@ -1,5 +1,17 @@
-/** The coordinator's program: `node main.js CONFIG.json`. */
-import { runProgram } from '../router/program.ts';
+/** The program of a coordinator's worker. Its supervisor is that of a router (router/main.ts). */
+import { serveSupervisor } from '../router/worker-process.ts';
+import { log } from '../system/companion-log.ts';
 import { ShardedRouter } from './sharded-router.ts';
 
-runProgram((config, _reload, log) => ShardedRouter.start(config, config.feed, log));
+let router: ShardedRouter | undefined;
+await serveSupervisor({
+  start: ({ config, feed }) => {
+    router = new ShardedRouter(config, feed, (text) => log('warning', text));
+  },
+  accept: (_endpoint, socket) => router!.accept(socket),
+  configure: (config) => router!.use(config),
+  stop: async (drainMs) => {
+    await router?.stop(drainMs);
+    process.exit();
+  },
+});

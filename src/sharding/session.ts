@@ -40,6 +40,12 @@ const BATCH_BYTES = 1024 * 1024;
 
 export class Session implements Waiting {
   waitsSince: number | null = null;
+  /** Whether the client has sent a message since its login. */
+  hasAsked = false;
+  /** Whether the session is outside a transaction, and has answered all that it has read. */
+  #rests = true;
+  /** The error with which the session ends as soon as it rests. */
+  #farewell: ClientError | null = null;
   readonly #client: ClientStream;
   readonly #transaction: Transaction;
   readonly #view: SessionView;
@@ -128,6 +134,11 @@ export class Session implements Waiting {
     this.#client.end(error.response('FATAL'));
   }
 
+  endWhenAtRest(error: ClientError): void {
+    if (this.#farewell === null && this.#rests) this.end(error);
+    this.#farewell = error;
+  }
+
   async breakDeadlock(): Promise<void> {
     // A second cancel request could reach the next statement.
     if (this.#isVictim || this.waitsSince === null) return;
@@ -150,6 +161,10 @@ export class Session implements Waiting {
       if (next === null || next.type === 'X') return;
       const { type, payload } = next;
       if ('dcf'.includes(type) || (hasFailed && type !== 'S')) continue;
+      // The client has been told that its session has ended, so nothing more may be executed.
+      if (this.#rests && this.#farewell !== null) return;
+      this.hasAsked = true;
+      this.#rests = false;
       if ('PBDEC'.includes(type)) {
         batch.push(next);
         bytes += payload.length + 5;
@@ -183,6 +198,8 @@ export class Session implements Waiting {
       hasFailed &&= !endsRequest;
       this.waitsSince = null;
       this.#isVictim = false;
+      this.#rests = endsRequest && this.#transaction.status === 'I';
+      if (this.#rests && this.#farewell !== null) throw this.#farewell;
     }
   }
 

@@ -1,6 +1,7 @@
 /**
  * The router of a sharded cluster: a coordinator with its connections to the gtm and all datanodes.
  */
+import type { Socket } from 'node:net';
 import { serversOf, openProbe, type RouterConfig } from '../router/router.ts';
 import { AccessRules } from '../router/access.ts';
 import { Servers } from '../router/servers.ts';
@@ -18,7 +19,8 @@ export class ShardedRouter {
   #groups: readonly GroupTopology[] = [];
   readonly #life: Lifecycle;
 
-  private constructor(config: RouterConfig, log: (text: string) => void) {
+  /** @param feed the agent's topology feed, as this process reaches it */
+  constructor(config: RouterConfig, feed: string, log: (text: string) => void) {
     this.#life = new Lifecycle((error, what) => log(`${what}: ${String(error)}`));
     this.#useNodes(config);
     const gtm = this.#servers.get(GTM)!;
@@ -51,32 +53,17 @@ export class ShardedRouter {
       citus: config.usesCitus && { waitMs: config.waitMs },
       isEventual: config.consistency === 'eventual',
     });
-  }
-
-  /**
-   * @param feed the agent's topology feed, as this process reaches it
-   * @throws the errors of listen()
-   */
-  static async start(
-    config: RouterConfig,
-    feed: string,
-    log: (text: string) => void,
-  ): Promise<ShardedRouter> {
-    const router = new ShardedRouter(config, log);
-    try {
-      for (const { host, port } of config.endpoints) await router.#coordinator.listen(port, host);
-    } catch (error) {
-      await router.stop();
-      throw error;
-    }
     new TopologyFollower({
       path: feed,
       onChange: ({ topology }) => {
-        router.#groups = topology?.groups ?? [];
-        router.#usePrimaries(config);
+        this.#groups = topology?.groups ?? [];
+        this.#usePrimaries(config);
       },
-    }).start(router.#life);
-    return router;
+    }).start(this.#life);
+  }
+
+  accept(socket: Socket): void {
+    void this.#coordinator.accept(socket);
   }
 
   use(config: RouterConfig): void {
@@ -110,9 +97,10 @@ export class ShardedRouter {
         ?.use({ ...serversOf(group), replicas: [] });
   }
 
-  async stop(): Promise<void> {
+  /** Terminates the sessions, giving transactions `drainMs` to finish. */
+  async stop(drainMs: number): Promise<void> {
+    await this.#coordinator.close(drainMs);
     await this.#life.stop();
-    await this.#coordinator.close();
     await Promise.all([...this.#servers.values()].map((servers) => servers.close()));
   }
 }

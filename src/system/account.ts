@@ -193,8 +193,16 @@ class OtherAccount implements Account {
     };
     child.once('exit', gone);
     await new Promise<void>((resolve, reject) => {
-      child.once('error', reject);
-      child.once('exit', () => reject(ended(this.user)));
+      // The code `agent-failed` tells the decider that a member's data are not at fault.
+      const fail = (cause: unknown): void =>
+        reject(
+          new PgorbitError('agent-failed', `could not start ${programFile('tasks')}`, {
+            hint: "see the agent's log, or the command's standard error",
+            cause,
+          }),
+        );
+      child.once('error', fail);
+      child.once('exit', fail);
       child.once('message', () => resolve());
     });
     child.on('message', (news) => this.#hear(child, news as News));

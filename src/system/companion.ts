@@ -15,9 +15,12 @@ import { type WatchedProcess, launch, watch } from './watched-process.ts';
 import { readTail } from './files.ts';
 import type { OsUser } from './os-user.ts';
 import { identify, isAlive, sendSignal, type ProcessId } from './proc.ts';
-import { programFile, type Program } from './programs.ts';
+import { programFile, runsFrom, type Program } from './programs.ts';
 
-export type Companion = WatchedProcess;
+export interface Companion extends WatchedProcess {
+  /** True if an earlier agent has started it from another build of pgorbit. */
+  outdated?: boolean;
+}
 
 export interface CompanionOptions {
   /** The name for messages, such as `the logger`. */
@@ -33,8 +36,6 @@ export interface CompanionOptions {
   /** The account to which the program switches (give-up-root.ts), or null for that of the agent. */
   user: OsUser | null;
   cgroup: Cgroup | null;
-  /** The limit of the JavaScript heap in MB, if the program needs more than HEAP_MB. */
-  heapMb?: number;
   /** Environment variables in addition to those of all programs (environment.ts). */
   environment?: Record<string, string>;
   /** Whether the process with this ID reports that it is ready. */
@@ -67,7 +68,7 @@ export async function startCompanion(options: CompanionOptions): Promise<Compani
     const started = await launch({
       command: [
         process.execPath,
-        `--max-old-space-size=${options.heapMb ?? HEAP_MB}`,
+        `--max-old-space-size=${HEAP_MB}`,
         programFile(options.program),
         options.configFile,
       ],
@@ -128,7 +129,7 @@ export const companionOf = (dir: string): ProcessId | null => ownerOf(dir, PID_F
 
 /** Watches a companion that another process has started. Its exit is noticed within 50 ms. */
 export function adoptCompanion(id: ProcessId): Companion {
-  return watch(id, lives);
+  return { ...watch(id, lives), outdated: !runsFrom(id.pid) };
 }
 
 /**
@@ -136,7 +137,7 @@ export function adoptCompanion(id: ProcessId): Companion {
  * has acknowledged is durable.
  * @throws `operation-failed` if the process does not exit.
  */
-export async function stopCompanion({ id }: Companion, what: string): Promise<void> {
+export async function stopCompanion({ id }: Pick<Companion, 'id'>, what: string): Promise<void> {
   if (isAlive(id)) sendSignal(id.pid, 'SIGTERM');
   if (await ends(id, TERM_MS)) return;
   if (isAlive(id)) sendSignal(id.pid, 'SIGKILL');

@@ -20,7 +20,7 @@ interface Stat {
 }
 
 let boot: string | undefined;
-function bootId(): string {
+export function bootId(): string {
   boot ??= readFileSync('/proc/sys/kernel/random/boot_id', 'latin1').trim();
   return boot;
 }
@@ -70,6 +70,15 @@ export function allPids(): number[] {
   return readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))
     .map(Number);
+}
+
+/** The program and the arguments of a process; none if it has exited. */
+export function commandOf(pid: number): string[] {
+  try {
+    return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').slice(0, -1);
+  } catch {
+    return [];
+  }
 }
 
 /** The running direct children of a process. */

@@ -1,24 +1,49 @@
 /** Finds pgorbit's programs, which scripts/build.mjs builds, and runs other programs. */
 import { execFile } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { commandOf } from './proc.ts';
 
 /** Runs a program and returns its output. If it fails, the error has the field `stderr`. */
 export const run = promisify(execFile);
 
-export type Program =
-  | 'agent'
-  | 'tasks'
-  | 'logger'
-  | 'archiver'
-  | 'backup'
-  | 'router'
-  | 'router-worker'
-  | 'sharding';
+/** The programs that an agent starts. */
+export const AGENTS_PROGRAMS = [
+  'tasks',
+  'signer',
+  'logger',
+  'archiver',
+  'backup',
+  'router',
+  'router-worker',
+  'sharding',
+] as const;
+
+export type Program = (typeof AGENTS_PROGRAMS)[number];
 
 /**
- * The built file of a program. Tests that run from the sources start the built programs, too: the
+ * The built programs of this installation. Tests that run from the sources start them, too: the
  * relative path is the same from src and from dist.
  */
-export const programFile = (name: Program): string =>
-  fileURLToPath(new URL(`../../dist/${name}/main.js`, import.meta.url));
+export const INSTALLED = fileURLToPath(new URL('../../dist', import.meta.url));
+
+/** An agent is always started from the installation. */
+export const AGENT_PROGRAM = join(INSTALLED, 'agent', 'main.js');
+
+let folder = INSTALLED;
+
+/** Makes this process start its programs from a copy (agent/process/own-programs.ts). */
+export function useProgramsIn(copy: string): void {
+  folder = copy;
+}
+
+export const programFile = (name: Program): string => join(folder, name, 'main.js');
+
+/** Whether the process runs a program from this folder, by whatever path it was reached. */
+export const runsFrom = (pid: number, programs: string = folder): boolean =>
+  commandOf(pid).some((word) => word.includes(`/${basename(programs)}/`));
+
+/** The hash of all programs that are installed now. It tells two builds of one release apart. */
+export const installedBuild = (): string => readFileSync(join(INSTALLED, 'BUILD'), 'utf8');

@@ -13,6 +13,8 @@ export interface LeaseOptions {
   clock: Clock;
   /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
   acknowledgedMsAgo: () => number;
+  /** True while a new agent may wait for its first lease longer than usual. */
+  excused?: () => boolean;
 }
 
 export class Lease {
@@ -49,8 +51,9 @@ export class Lease {
    * report is acknowledged during a whole lease, but not earlier.
    */
   justStarted(group: string): boolean {
-    const { clock, acknowledgedMsAgo } = this.#options;
-    return acknowledgedMsAgo() === Infinity && clock.now() - this.#began < this.#length(group);
+    const { clock, acknowledgedMsAgo, excused } = this.#options;
+    if (acknowledgedMsAgo() !== Infinity) return false;
+    return clock.now() - this.#began < this.#length(group) || excused?.() === true;
   }
 
   #length(group: string): number {

@@ -10,6 +10,7 @@ import type { HostVolumes } from './volumes.ts';
 import { dirname } from 'node:path';
 import { buildOf, findEngine, type Engine } from '../../engine/find.ts';
 import { needsCertificate, remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { LoggerRunner } from '../../members/logger/runner.ts';
 import { MACHINE } from '../../members/machine.ts';
 import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/record.ts';
 import type { MemberReport, DrillCheck, DrillResult, ClusterRef } from '../../model/report.ts';
@@ -40,6 +41,8 @@ export interface HostMembersOptions extends HostOptions {
   onReport: () => void;
   /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
   acknowledgedMsAgo: () => number;
+  /** True while a new agent may wait for its first lease longer than usual. */
+  excused: () => boolean;
   /** True if the other site has become the primary site, and the documents do not say so yet. */
   superseded: () => boolean;
 }
@@ -94,6 +97,12 @@ export class HostMembers {
 
   get engine(): Engine | null {
     return this.#engine?.found ?? null;
+  }
+
+  loggers(): LoggerRunner[] {
+    return [...this.#running.values()].flatMap(({ runner }) =>
+      runner instanceof LoggerRunner ? [runner] : [],
+    );
   }
 
   reports(): MemberReport[] {

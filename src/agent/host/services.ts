@@ -30,6 +30,8 @@ interface ServiceRunner<O> {
   start(life: Lifecycle): void;
   /** @param orders null to stop the process and remove its files from this host */
   obey(orders: O | null): void;
+  /** Names the process, until one of this agent's build runs or has failed to start. */
+  outdated(): string | null;
   /** Stops the process. The Lifecycle given to start() must have been stopped. */
   halt(): Promise<void>;
 }
@@ -67,6 +69,11 @@ class HostServices<O, R extends ServiceRunner<O>> {
 
   runners(): R[] {
     return [...this.#running.values()].map(({ runner }) => runner);
+  }
+
+  /** The names of the processes that may still belong to another build of pgorbit. */
+  outdated(): string[] {
+    return this.runners().flatMap((runner) => runner.outdated() ?? []);
   }
 
   /** Starts and updates runners to match the documents. Calls run one after the other. */

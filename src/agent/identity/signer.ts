@@ -4,18 +4,11 @@
  * agent until the agent loses its leadership and a primary loses its lease.
  */
 import { once } from 'node:events';
-import { createRequire } from 'node:module';
 import { Worker } from 'node:worker_threads';
 import type { generate } from 'selfsigned';
+import { programFile } from '../../system/programs.ts';
 
 type Signed = Awaited<ReturnType<typeof generate>>;
-
-/** The worker's code. An error terminates the thread, and arrives as the `error` event. */
-const PROGRAM = `
-const { parentPort, workerData } = require('node:worker_threads');
-const { generate } = require(workerData);
-parentPort.on('message', async (request) => parentPort.postMessage(await generate(...request)));
-`;
 
 let worker: Worker | null = null;
 let previous: Promise<unknown> = Promise.resolve();
@@ -23,11 +16,7 @@ let previous: Promise<unknown> = Promise.resolve();
 /** Like generate() of `selfsigned`. Requests are carried out one after the other. */
 export function sign(...request: Parameters<typeof generate>): Promise<Signed> {
   const ask = async (): Promise<Signed> => {
-    worker ??= new Worker(PROGRAM, {
-      eval: true,
-      execArgv: [],
-      workerData: createRequire(import.meta.url).resolve('selfsigned'),
-    });
+    worker ??= new Worker(programFile('signer'), { execArgv: [] });
     worker.ref();
     try {
       worker.postMessage(request, []);

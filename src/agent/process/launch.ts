@@ -1,10 +1,10 @@
 /** Starts an agent in the background, and stops it. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir } from 'node:fs/promises';
+import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isAlive, sendSignal } from '../../system/proc.ts';
-import { programFile } from '../../system/programs.ts';
+import { AGENT_PROGRAM } from '../../system/programs.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir } from '../../system/home.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -29,6 +29,7 @@ export interface LaunchOptions {
 
 const POLL_MS = 50;
 const KILL_MS = 10_000;
+const TAKE_OVER_MS = 60_000;
 const LOG_TAIL_LINES = 15;
 
 /**
@@ -82,13 +83,38 @@ export async function launchAgent(options: LaunchOptions): Promise<number> {
     }
     // If an agent runs but does not answer yet, wait. It may be our child, the child of another
     // launch, or an agent that is about to exit.
-    if (agent === null && child === null) child = await start(options, dir);
+    if (agent === null && child === null)
+      child = await start(agentCommand(options), agentEnv(process.env), dir);
     else if (agent === null && child !== null && hasEnded(child))
       throw await failed(options.host, dir, endOf(child));
     await sleep(POLL_MS);
   }
   if (child !== null && !hasEnded(child)) child.kill('SIGKILL');
   throw await failed(options.host, dir, 'did not answer in time');
+}
+
+/**
+ * Starts an agent that takes the place of `former` (take-over.ts), and waits until it listens. It
+ * gets the environment of `former`, so that it finds the same PostgreSQL and the same credentials.
+ * @throws `agent-failed` with the end of the agent's log
+ */
+export async function replaceAgent(options: LaunchOptions, former: AgentProcess): Promise<void> {
+  const dir = agentDir(options.home, options.cluster, options.host);
+  const variables = (await readFile(`/proc/${former.pid}/environ`, 'utf8')).matchAll(
+    /([^\0=]+)=([^\0]*)/g,
+  );
+  const env = Object.fromEntries([...variables].map(([, name, value]) => [name!, value]));
+  const child = await start([...agentCommand(options), '--take-over'], env, dir);
+  child.unref();
+  const deadline = performance.now() + (options.timeoutMs ?? TAKE_OVER_MS);
+  for (; performance.now() < deadline; await sleep(POLL_MS)) {
+    const agent = await runningAgent(dir);
+    // This may also be an agent that systemd has started in the meantime.
+    const isNew = agent !== null && agent.pid !== former.pid;
+    if (isNew && agent.listens !== null) return;
+    if (!isNew && hasEnded(child)) throw await failed(options.host, dir, endOf(child));
+  }
+  throw await failed(options.host, dir, 'did not take over in time');
 }
 
 /**
@@ -125,14 +151,17 @@ async function ends(agent: AgentProcess, withinMs: number): Promise<boolean> {
   return true;
 }
 
-async function start(options: LaunchOptions, dir: string): Promise<ChildProcess> {
-  const [program = '', ...args] = agentCommand(options);
+async function start(
+  [program = '', ...args]: string[],
+  env: NodeJS.ProcessEnv,
+  dir: string,
+): Promise<ChildProcess> {
   return withFile(join(dir, 'agent.log'), 'a', async (log) => {
     const child = spawn(program, args, {
       detached: true,
       stdio: ['ignore', log.fd, log.fd],
       cwd: '/',
-      env: agentEnv(process.env),
+      env,
     });
     // After a failed spawn the child has no pid, which hasEnded() recognizes.
     child.on('error', () => undefined);
@@ -147,7 +176,7 @@ export function agentCommand(
   return [
     process.execPath,
     ...NODE_FLAGS,
-    ...(options.entry ?? [programFile('agent')]),
+    ...(options.entry ?? [AGENT_PROGRAM]),
     '--home',
     options.home,
     '--cluster',

@@ -1,33 +1,50 @@
 /**
- * The file `agent.pid` in an agent's folder: the agent's process, and the address on which it
- * listens.
+ * The file `agent.pid` in an agent's folder: the agent's process and release, and the address on
+ * which it listens. The command line of every release reads it, so fields may only be added.
  */
-import { alreadyRuns, lockFolder, ownerOf, type ProcessLock } from '../../system/process-lock.ts';
+import { FIRST_RELEASE, RELEASE } from '../../contract/release.ts';
+import { alreadyRuns, lockFolder, ownerOf } from '../../system/process-lock.ts';
 import type { ProcessId } from '../../system/proc.ts';
 
-interface Listens {
+interface Details {
   /** Null until the agent listens. */
   listens: { address: string; port: number } | null;
+  release: string;
+  /** The installedBuild() at the agent's start; null for pgorbit 0.1.0. */
+  build: string | null;
+  /** What the agent still waits for before everything on its host runs this build. */
+  waitsFor: string[];
 }
 
-export type AgentProcess = ProcessId & Listens;
+export type AgentProcess = ProcessId & Details;
+
+export interface AgentClaim {
+  /** Changes these details in the file, and keeps the others. Calls must not overlap. */
+  publish(details: Partial<Details>): Promise<void>;
+  release(): Promise<void>;
+}
 
 const FILE = 'agent.pid';
 
+/** What a new agent waits for first. */
+export const LEADER = 'the leading agent';
+
 /** The agent that runs in `dir`, or null. */
 export async function runningAgent(dir: string): Promise<AgentProcess | null> {
-  const owner = ownerOf<Listens>(dir, FILE);
-  return owner === null ? null : { ...owner, listens: owner.listens ?? null };
+  const owner = ownerOf<Details>(dir, FILE);
+  return owner && { listens: null, release: FIRST_RELEASE, build: null, waitsFor: [], ...owner };
 }
 
 /**
  * Makes this process the agent of `dir`.
  * @throws `locked` while another agent runs there.
  */
-export const claimAgentDir = (dir: string): Promise<ProcessLock<Listens>> =>
-  lockFolder<Listens>(dir, {
-    file: FILE,
-    details: { listens: null },
-    mode: 0o700,
-    refusal: alreadyRuns('agent', dir),
-  });
+export async function claimAgentDir(dir: string, build: string): Promise<AgentClaim> {
+  const details: Details = { listens: null, release: RELEASE, build, waitsFor: [LEADER] };
+  const refusal = alreadyRuns('agent', dir);
+  const lock = await lockFolder<Details>(dir, { file: FILE, details, mode: 0o700, refusal });
+  return {
+    publish: (changed) => lock.publish(Object.assign(details, changed)),
+    release: lock.release,
+  };
+}

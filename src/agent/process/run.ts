@@ -1,12 +1,17 @@
 /** Runs the process of an agent, from locking the agent's folder until it exits. */
 import { rm } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
 import { Agent } from '../agent.ts';
 import { agentOf, readAgentConfig } from './config.ts';
 import { readIdentity } from '../identity/files.ts';
-import { stopAgent } from './launch.ts';
-import { claimAgentDir } from './pid-file.ts';
+import { copyPrograms, removeUnusedPrograms } from './own-programs.ts';
+import { type AgentClaim, claimAgentDir, LEADER } from './pid-file.ts';
+import { takeOver } from './take-over.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
 import { agentDir } from '../../system/home.ts';
+import { Lifecycle, sleep } from '../../system/lifecycle.ts';
+import { hurry } from '../../system/priority.ts';
+import { INSTALLED, installedBuild, useProgramsIn } from '../../system/programs.ts';
 import { feedFolder } from '../../topology/lines.ts';
 import type { Log } from '../../system/log.ts';
 
@@ -23,11 +28,15 @@ export interface Ending {
 /** The exit status after a requested stop. The systemd unit has it in RestartPreventExitStatus. */
 export const ASKED_TO_END = 10;
 
+const POLL_MS = 100;
+/** After a take-over, the agent keeps its precedence until it has examined its members. */
+const HURRY_MS = 3_000;
+
 export interface RunOptions {
   home: string;
   cluster: string;
   host: string;
-  /** Stop an agent of this host that is already running. */
+  /** Take the place of an agent of this host that is already running. */
   replace?: boolean;
   log: Log;
 }
@@ -37,11 +46,27 @@ export interface RunOptions {
  * @returns the exit status
  */
 export async function runAgent({ home, cluster, host, replace, log }: RunOptions): Promise<number> {
+  const build = installedBuild();
   const dir = agentDir(home, cluster, host);
-  const config = await readAgentConfig(dir);
-  const identity = await readIdentity(dir);
-  if (replace === true) await stopAgent(dir);
-  const claim = await claimAgentDir(dir);
+  const user = await postgresOsUser();
+  let config = await readAgentConfig(dir);
+  let identity = await readIdentity(dir);
+  // A full disk must not keep the agent from starting.
+  const ownPrograms = (): Promise<string> =>
+    copyPrograms(dir, build).catch((error: unknown) => {
+      log.warn({ err: error }, 'could not copy the programs: using the installed ones');
+      return INSTALLED;
+    });
+  // The host has no agent during the take-over, so the copy is made beforehand.
+  if (replace === true) await ownPrograms();
+  const relax = replace === true ? hurry() : () => undefined;
+  const predecessor = replace === true ? await takeOver(dir, host, identity) : null;
+  const claim = await claimAgentDir(dir, build);
+  // The predecessor may have changed these files until its end.
+  if (predecessor !== null)
+    [config, identity] = await Promise.all([readAgentConfig(dir), readIdentity(dir)]);
+  const programs = await ownPrograms();
+  useProgramsIn(programs);
   let end: (ending: Ending) => void = () => undefined;
   const ended = new Promise<Ending>((resolve) => {
     end = resolve;
@@ -50,7 +75,8 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
     home,
     config,
     identity,
-    user: await postgresOsUser(),
+    user,
+    predecessor,
     log,
     onShutdown: end,
   });
@@ -61,13 +87,38 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
   );
   const port = await agent.start();
   await claim.publish({ listens: { address: agentOf(config, host).address, port } });
-  log.info({ port }, 'the agent is up');
+  log.info({ port, build, predecessor }, 'the agent is up');
+  const life = new Lifecycle((error, what) => log.warn({ err: error, what }, 'a task failed'));
+  life.run('restoring the priority', async (signal) => {
+    await sleep(HURRY_MS, signal);
+    relax();
+  });
+  life.run('replacing outdated programs', async (signal) => {
+    await replaceAll(agent, claim, signal);
+    if (!signal.aborted) await removeUnusedPrograms(dir, programs);
+  });
   const ending = await ended;
   log.info({ ...ending }, 'the agent ends');
+  await life.stop();
   await agent.stop(ending.stopMembers);
   if (ending.leave)
     for (const folder of [feedFolder(home, cluster, host), dir])
       await rm(folder, { recursive: true, force: true });
   await claim.release();
   return ending.asked ? ASKED_TO_END : 0;
+}
+
+/** Has the agent replace outdated processes, and shows its progress to the command line. */
+async function replaceAll(agent: Agent, claim: AgentClaim, signal: AbortSignal): Promise<void> {
+  let shown = [LEADER];
+  while (shown.length > 0 && !signal.aborted) {
+    const waitsFor = agent.replaceOutdated() ?? [LEADER];
+    // With a full disk the file can't be written, but the processes are still replaced.
+    if (!isDeepStrictEqual(waitsFor, shown))
+      await claim
+        .publish({ waitsFor })
+        .catch((error: unknown) => agent.log.warn({ err: error }, 'could not update agent.pid'));
+    shown = waitsFor;
+    await sleep(POLL_MS, signal);
+  }
 }

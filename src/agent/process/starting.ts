@@ -3,10 +3,8 @@
  * their command line shows that they exist. When a cluster is removed, these agents have to be
  * killed first: an agent that a killed `up` had just started would otherwise run without its files.
  */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { agentDir } from '../../system/home.ts';
-import { allPids, identify, isAlive, sendSignal } from '../../system/proc.ts';
+import { allPids, commandOf, identify, isAlive, sendSignal } from '../../system/proc.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { runningAgent } from './pid-file.ts';
 
@@ -31,7 +29,7 @@ export function agentHostIn(argv: readonly string[], home: string, cluster: stri
  */
 export async function endStarting(home: string, cluster: string): Promise<void> {
   for (const pid of allPids()) {
-    const host = agentHostIn(argvOf(pid), home, cluster);
+    const host = agentHostIn(commandOf(pid), home, cluster);
     const id = host === null ? null : identify(pid);
     if (
       host === null ||
@@ -41,15 +39,5 @@ export async function endStarting(home: string, cluster: string): Promise<void> 
       continue;
     sendSignal(pid, 'SIGKILL');
     while (isAlive(id)) await sleep(POLL_MS);
-  }
-}
-
-function argvOf(pid: number): string[] {
-  try {
-    return readFileSync(join('/proc', String(pid), 'cmdline'), 'utf8')
-      .split('\0')
-      .slice(0, -1);
-  } catch {
-    return []; // the process has exited, or belongs to another user
   }
 }

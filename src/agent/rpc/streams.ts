@@ -70,6 +70,11 @@ interface Peer {
   connection: StreamConnection | null;
   /** Whether the peer's certificate on that connection is one of a control host. */
   control: boolean;
+  /**
+   * Until this time, connections from the peer are refused, because this agent opens one out of
+   * turn. If both sides opened one, each could keep the one that the other closes.
+   */
+  refusesUntil: number;
   /** Keeps the connection open; stopped when the peer leaves or its address changes. */
   life: Lifecycle;
 }
@@ -145,10 +150,11 @@ export class AgentStreams implements RaftTransport {
   /**
    * Begins to open the connections for which this agent is responsible, and to check all
    * connections.
+   * @param atOnce opens all connections, without waiting for the other agents to do so
    */
-  start(): void {
+  start(atOnce = false): void {
     this.#started = true;
-    for (const peer of this.#peers.values()) this.#call(peer);
+    for (const peer of this.#peers.values()) this.#call(peer, atOnce);
     let checked = this.#options.now();
     this.#life.every(CHECK_MS, 'checking the streams', () => {
       const late = this.#options.now() - checked > 2 * CHECK_MS;
@@ -170,6 +176,7 @@ export class AgentStreams implements RaftTransport {
     // even lead it by now, while this agent was not running.
     const peer = this.#peers.get(caller) ?? this.#stranger(caller);
     if (this.#life.stopping) return 'this agent is stopping';
+    if (this.#options.now() < peer.refusesUntil) return 'this agent opens the stream itself';
     this.#adopt(peer, upgraded);
     return null;
   }
@@ -245,23 +252,25 @@ export class AgentStreams implements RaftTransport {
       outbox: new Outbox(),
       connection: null,
       control: false,
+      refusesUntil: -Infinity,
       life: this.#newLife(),
     };
     this.#peers.set(target.host, peer);
     return peer;
   }
 
-  #call(peer: Peer): void {
+  #call(peer: Peer, atOnce = false): void {
     const { host } = peer.target;
     if (!this.#life.stopping)
-      peer.life.run(`the stream to ${host}`, (signal) => this.#keepOpen(peer, signal));
+      peer.life.run(`the stream to ${host}`, (signal) => this.#keepOpen(peer, atOnce, signal));
   }
 
-  async #keepOpen(peer: Peer, signal: AbortSignal): Promise<void> {
+  async #keepOpen(peer: Peer, atOnce: boolean, signal: AbortSignal): Promise<void> {
     let pause = RETRY_MS;
     let told = false;
-    while (!signal.aborted) {
-      if (peer.connection === null && this.#options.self > peer.target.host)
+    if (atOnce && peer.connection === null) peer.refusesUntil = this.#options.now() + OPEN_MS;
+    for (let hurries = atOnce; !signal.aborted; hurries = false) {
+      if (!hurries && peer.connection === null && this.#options.self > peer.target.host)
         await sleep(OTHERS_TURN_MS, signal);
       if (signal.aborted) return;
       try {
@@ -281,6 +290,7 @@ export class AgentStreams implements RaftTransport {
           );
         told = true;
       }
+      peer.refusesUntil = -Infinity;
       await sleep(pause, signal);
       pause = Math.min(2 * pause, RETRY_LIMIT_MS);
     }

@@ -19,7 +19,7 @@ if (host === 'broken') {
   process.exit(7);
 }
 const dir = agentDir(home, cluster, host);
-const claim = await claimAgentDir(dir);
+const claim = await claimAgentDir(dir, 'fake');
 const server = await startRpcServer({
   address: '127.0.0.1',
   port: 0,

@@ -5,6 +5,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { createLog } from '../../system/log.ts';
 import { findAgents } from '../../control/machine/agents.ts';
 import type { Context } from '../context.ts';
+import { startAgents } from '../start-agents.ts';
 import { readToken } from '../token.ts';
 import { joinCluster } from '../../control/hosts/join.ts';
 import { installServices } from '../../control/machine/service.ts';
@@ -24,7 +25,7 @@ export const define: Define = (command) => {
       'join the cluster that issued the token, then run in the background; `-` reads the token from standard input, `@FILE` from a file',
     )
     .option('--foreground', 'with --join: run here')
-    .option('--background', 'start every agent of this machine that does not run, and return')
+    .option('--background', 'start the agents of this machine, replace outdated ones, and return')
     .option('--home <folder>', 'another PGORBIT_HOME')
     .option('--host <name>', 'the host whose agent to run (default: the only one here)');
   command.example(
@@ -34,7 +35,8 @@ export const define: Define = (command) => {
     const home = options.home ?? context.home;
     if (options.join !== undefined) return join(context, options.join, options.foreground === true);
     const agents = await findAgents(home, context.wantedCluster, options.host);
-    if (options.background === true) return startAll(context, home, agents);
+    if (options.background === true)
+      return startAgents(context, agents, { home, only: options.host });
     const [only, ...more] = agents;
     if (only === undefined || more.length > 0)
       throw new PgorbitError('usage', `${home} has several agents`, {
@@ -55,25 +57,6 @@ async function join(context: Context, token: string, foreground: boolean): Promi
     `This machine is host ${agent.host} of cluster ${cluster} now. \`pgorbit agent install-service\` starts its agent at every boot.\n`,
   );
   context.out.document({ cluster, ...agent, pid });
-}
-
-async function startAll(
-  context: Context,
-  home: string,
-  agents: readonly { cluster: string; host: string }[],
-): Promise<void> {
-  const started: { cluster: string; host: string; pid: number }[] = [];
-  for (const { cluster, host } of agents)
-    started.push({ cluster, host, pid: await launchAgent({ home, cluster, host }) });
-  context.out.text(
-    started
-      .map(
-        ({ cluster, host, pid }) =>
-          `The agent of host ${host} of cluster ${cluster} runs (process ${pid}).\n`,
-      )
-      .join(''),
-  );
-  context.out.document({ agents: started });
 }
 
 /** Runs the agent in this process until it is asked to stop. */

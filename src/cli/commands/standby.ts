@@ -10,7 +10,7 @@ export const define: Define = (command) => {
       'make the data of an old cluster a standby of the cluster that replaced it: rewind them, or copy them again',
     ),
   );
-  reinit(command.sub('reinit', 'reinitialize a standby from its source'));
+  reinit(command.sub('reinit', 'reinitialize a standby from its source').alias('rebuild'));
 };
 
 function reinit(command: Command): void {

@@ -15,6 +15,7 @@ import {
   shownPath,
   type ManifestInput,
 } from '../../control/change/manifest.ts';
+import { replaceAgents } from '../../control/machine/replace-agents.ts';
 import { chooseCluster } from '../../control/cluster.ts';
 import { formatMs } from '../../control/units.ts';
 import { endpointUri, withoutPassword } from '../../control/observe/uri.ts';
@@ -22,6 +23,7 @@ import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
 import { superuserOf } from '../connect.ts';
 import type { Context } from '../context.ts';
+import { joinedAgents, startAgents } from '../start-agents.ts';
 import { renderWelcome } from '../print/welcome.ts';
 import { clientGroups } from '../../decide/cluster/names.ts';
 
@@ -43,9 +45,13 @@ export const define: Define = (command) => {
     .option('--dry-run', 'print what would change, and change nothing')
     .option('--no-restart', 'do not restart members if a changed setting requires it');
   command.example('pgorbit up\npgorbit up shop.yaml --dry-run');
-  command.run<Options>(async (context, [file], options) => {
+  command.run<Options>(async (context, [operand], options) => {
     const started = performance.now();
-    if (options.dryRun !== true) await finishDestroys(context);
+    const dryRun = options.dryRun === true;
+    if (!dryRun) await finishDestroys(context);
+    const file = operand ?? (await defaultFile(context));
+    const joined = file === undefined ? await joinedAgents(context) : [];
+    if (joined.length > 0) return startAgents(context, joined, { dryRun });
     const { input, demo } = await chooseInput(context, file);
     const manifest = parseManifest(input);
     const { cluster } = manifest.spec;
@@ -56,9 +62,10 @@ export const define: Define = (command) => {
         { hint: 'leave out --cluster and PGORBIT_CLUSTER, or name the right manifest' },
       );
     }
+    await replaceAgents(context, cluster, { dryRun });
     const { status, changes } = await applyManifest(context, manifest, {
       command: 'up',
-      dryRun: options.dryRun === true,
+      dryRun,
       restart: options.restart !== false,
       demo: demo ? await chooseDemoVolume(context.home) : null,
       awaitHosts: true,
@@ -98,15 +105,18 @@ export const define: Define = (command) => {
   });
 };
 
+const defaultFile = ({ cwd }: Context): Promise<string | undefined> =>
+  stat(join(cwd, DEFAULT_FILE)).then(
+    () => DEFAULT_FILE,
+    () => undefined,
+  );
+
 /** Selects the manifest. `demo` is true for the first `up` of the demo cluster. */
 async function chooseInput(
   context: Context,
   file: string | undefined,
 ): Promise<{ input: ManifestInput; demo: boolean }> {
   if (file !== undefined) return { input: await readManifestFile(context, file), demo: false };
-  const byDefault = join(context.cwd, DEFAULT_FILE);
-  if ((await stat(byDefault).catch(() => null)) !== null)
-    return { input: await readManifestFile(context, DEFAULT_FILE), demo: false };
   const clusters = await listClusters(context.home);
   if (clusters.length === 0 && (context.wantedCluster ?? DEMO) === DEMO)
     return { input: demoInput(context.home), demo: true };

@@ -11,7 +11,7 @@
  */
 import { mkdir, open, readdir, readFile, rm, type FileHandle } from 'node:fs/promises';
 import { join } from 'node:path';
-import { isFull, PgorbitError } from '../../system/errors.ts';
+import { ifMissing, isFull, PgorbitError } from '../../system/errors.ts';
 import {
   EMPTY_HARD_STATE,
   EMPTY_SNAPSHOT,
@@ -80,6 +80,11 @@ export class FileLog implements RaftStorage {
       throw error;
     }
     return log;
+  }
+
+  /** The stored term and vote in their encoded form, for comparisons. The log may be in use. */
+  static termAndVote(dir: string): Promise<Buffer | null> {
+    return readFile(join(dir, 'control')).catch(ifMissing(null));
   }
 
   get blank(): boolean {

@@ -97,6 +97,11 @@ export class ArchiverRunner {
     });
   }
 
+  outdated(): string | null {
+    const isCurrent = this.#process === null ? this.#error !== null : !this.#process.outdated;
+    return this.#wanted === null || isCurrent ? null : `the archiver of ${this.#options.group}`;
+  }
+
   /** Stops the process. The loop must have ended. */
   async halt(): Promise<void> {
     this.#adopt();
@@ -120,7 +125,10 @@ export class ArchiverRunner {
     this.#adopt();
     this.#status = await readStatus(dir);
     if (wanted === undefined) return;
-    const step = archiverStep(wanted, await readConfig(dir), this.#process !== null);
+    const step =
+      this.#process?.outdated === true
+        ? 'stop'
+        : archiverStep(wanted, await readConfig(dir), this.#process !== null);
     if (step === 'stop' && this.#process !== null) {
       const process = this.#process;
       await stopArchiver(process);

@@ -46,6 +46,8 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
   since = 0;
   /** True if the process is being stopped, or was stopped: its exit is then expected. */
   stopping = false;
+  /** True once commits can do without this logger, so that an outdated process may restart. */
+  spared = false;
   readonly #client: LoggerRequests;
   readonly #quick: LoggerRequests;
   /** The configuration that the process runs with. */
@@ -107,10 +109,7 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
       aside: orders.goal.kind === 'remove' && (await this.storage.hasAside()),
       process,
       startedFor: data !== null && runtime.incarnation === data.incarnation ? runtime.restarts : 0,
-      settings:
-        this.#running === null
-          ? 'restart'
-          : compareSettings(this.#running, this.#wanted(this.#running)),
+      settings: this.#settings(),
       promisedTerm: this.status?.term ?? 0,
       answeredTerm: this.promised?.term ?? 0,
       current: this.environment.current(),
@@ -125,6 +124,13 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
               term: upstream.term,
             },
     };
+  }
+
+  #settings(): Facts['settings'] {
+    if (this.process?.outdated === true) return this.spared ? 'restart' : 'same';
+    return this.#running === null
+      ? 'restart'
+      : compareSettings(this.#running, this.#wanted(this.#running));
   }
 
   async #look(): Promise<Facts['process']> {

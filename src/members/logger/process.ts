@@ -15,6 +15,7 @@ import {
 import type { OsUser } from '../../system/os-user.ts';
 import { task, type Account } from '../../system/account.ts';
 import { exists, writeDurably } from '../../system/durable.ts';
+import { PgorbitError, toReport, type ErrorCode } from '../../system/errors.ts';
 import { belongsTo, isAlive, type ProcessId } from '../../system/proc.ts';
 import { reach } from '../../system/reach.ts';
 import { LoggerClient } from '../../wal/logger/client.ts';
@@ -35,6 +36,14 @@ export interface StartOptions {
 }
 
 const WHAT = 'the logger';
+
+/** The errors with which a start fails if the program does not get as far as its data. */
+const NOT_STARTED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  'operation-failed',
+  'timed-out',
+  'usage',
+  'program-missing',
+]);
 
 /** The contents of a logger's data directory. */
 interface LoggerData {
@@ -71,7 +80,8 @@ export const lookAtLogger = async (dir: string, account: Account): Promise<Logge
 /**
  * Starts the logger in a session of its own, and waits until it answers on its control socket.
  * @throws the error that the logger reports (such as `port-in-use`, `state-corrupt`, `locked` or
- * `volume-full`), `operation-failed` if it reports none, `timed-out`
+ * `volume-full`), or `agent-failed` if the program does not run. For that code, the decider of
+ * every release leaves the logger's WAL alone.
  */
 export async function startLogger({ control, ...options }: StartOptions): Promise<LoggerProcess> {
   const client = new LoggerClient(control);
@@ -84,6 +94,11 @@ export async function startLogger({ control, ...options }: StartOptions): Promis
         (status) => status.pid,
         () => null,
       )) === pid,
+  }).catch((cause: unknown) => {
+    const { code, message, hint } = toReport(cause);
+    throw NOT_STARTED.has(code)
+      ? new PgorbitError('agent-failed', message, { hint, cause })
+      : cause;
   });
 }
 

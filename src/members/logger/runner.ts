@@ -55,6 +55,21 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
     await this.member.stop();
   }
 
+  /** How far the replacement of a process of another build has got. */
+  get replacement(): 'unknown' | 'due' | 'begun' | 'done' {
+    const { process, spared, status, orders } = this.member;
+    if (this.facts === null) return 'unknown';
+    if (process?.outdated === true) return spared ? 'begun' : 'due';
+    const isBack = orders.goal.kind !== 'follow' || status?.upstream?.state === 'streaming';
+    return spared && !isBack ? 'begun' : 'done';
+  }
+
+  /** Restarts the process if it belongs to another build. */
+  replace(): void {
+    this.member.spared = true;
+    this.look();
+  }
+
   report(): MemberReport {
     const { member } = this;
     return reportOf({

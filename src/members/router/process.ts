@@ -1,8 +1,8 @@
 /** Starts, adopts and stops the routers of this host. A router outlives the agent that started it. */
-import { mkdir, stat } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { PREDECESSOR } from '../../router/channel.ts';
 import type { SupervisorFile } from '../../router/main.ts';
-import type { RouterFile } from '../../router/program.ts';
 import type { RouterConfig } from '../../router/router.ts';
 import { task, type Account } from '../../system/account.ts';
 import {
@@ -12,11 +12,10 @@ import {
   stopCompanion,
   type Companion,
 } from '../../system/companion.ts';
-import { exists, readText, writeDurably } from '../../system/durable.ts';
+import { exists, writeDurably } from '../../system/durable.ts';
 import { fatalIn } from '../../system/companion-log.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { giveTo } from '../../system/os-user.ts';
 import { belongsTo, isAlive, sendSignal, type ProcessId } from '../../system/proc.ts';
 import { programFile } from '../../system/programs.ts';
 import { reach } from '../../system/reach.ts';
@@ -24,8 +23,6 @@ import { socketIn } from '../../topology/lines.ts';
 import { readTail } from '../../system/files.ts';
 import { readyLine } from '../../router/ready.ts';
 import { VERSIONS } from '../../contract/versions.ts';
-import { decodeText } from '../../contract/format.ts';
-import { COORDINATOR_FILE } from '../../contract/router.ts';
 
 const WHAT = 'the router';
 const RELOAD_MS = 60_000;
@@ -38,11 +35,10 @@ const POLL_MS = 20;
 const WORKER_FLAGS = ['--max-old-space-size=2048', '--max-semi-space-size=2', '--liftoff-only'];
 
 /** A coordinator holds the rows that statements copy between nodes (sharding/collect.ts). */
-const COORDINATOR_HEAP_MB = 4096;
+const COORDINATOR_FLAGS = ['--max-old-space-size=4096'];
 
-/** The folder that belongs to a coordinator's account. Root does not open anything in it. */
+/** The folder of a coordinator of pgorbit 0.1.0. Root does not open anything in it. */
 const runDir = (dir: string): string => join(dir, 'run');
-const configFile = (dir: string): string => join(dir, 'router.json');
 const supervisorFile = (dir: string): string => join(dir, 'supervisor.json');
 export const logFile = (dir: string): string => join(dir, 'router.log');
 
@@ -61,58 +57,48 @@ export interface RouterPlace {
 }
 
 /** Writes the configuration, which contains a password and a key. */
-export async function writeConfig(
+async function writeConfig(
   { dir, feed, account: { user } }: RouterPlace,
   config: RouterConfig,
 ): Promise<void> {
-  const common = { ...config, feed: socketIn(await reach(feed, user)) };
-  if (config.datanodes === undefined) {
+  const program =
+    config.datanodes === undefined
+      ? [...WORKER_FLAGS, programFile('router-worker')]
+      : [...COORDINATOR_FLAGS, programFile('sharding')];
+  const file: SupervisorFile = {
+    ...config,
+    feed: socketIn(await reach(feed, user)),
     // `dir` is passed so that a process listing shows to which router a worker belongs.
-    const worker = [process.execPath, ...WORKER_FLAGS, programFile('router-worker'), dir];
-    const file: SupervisorFile = { ...common, worker, supervisor: VERSIONS.supervisor };
-    return writeDurably(supervisorFile(dir), textOf(file), { mode: 0o600 });
-  }
-  await mkdir(runDir(dir), { recursive: true, mode: 0o700 });
-  await giveTo(runDir(dir), user);
-  const file: RouterFile = { ...common, dir: await reach(runDir(dir), user) };
-  await writeDurably(configFile(dir), textOf(file), { mode: 0o600, owner: user });
+    worker: [process.execPath, ...program, dir],
+    supervisor: VERSIONS.supervisor,
+  };
+  await writeDurably(supervisorFile(dir), `${JSON.stringify(file, null, 2)}\n`, { mode: 0o600 });
 }
 
-const textOf = (file: object): string => `${JSON.stringify(file, null, 2)}\n`;
-
-/** The configuration that was written last for a coordinator, or null. */
-export async function readConfig(dir: string): Promise<RouterConfig | null> {
-  const text = await readText(configFile(dir));
-  if (text === null) return null;
-  const { dir: _, feed: __, ...config } = decodeText(COORDINATOR_FILE, text, configFile(dir));
-  return config;
-}
-
-/** @throws the error that the router reports, such as `port-in-use` */
-export async function startRouter(place: RouterPlace, config: RouterConfig): Promise<Companion> {
-  const {
-    dir,
-    account: { user },
-  } = place;
+/**
+ * @param predecessor a coordinator of pgorbit 0.1.0, which the new router stops
+ * @throws the error that the router reports, such as `port-in-use`
+ */
+export async function startRouter(
+  place: RouterPlace,
+  config: RouterConfig,
+  predecessor?: ProcessId,
+): Promise<Companion> {
   await writeConfig(place, config);
-  const log = logFile(dir);
+  const log = logFile(place.dir);
   return startCompanion({
     what: WHAT,
-    ...(config.datanodes === undefined
-      ? { program: 'router', configFile: supervisorFile(dir) }
-      : {
-          program: 'sharding',
-          configFile: configFile(await reach(dir, user)),
-          heapMb: COORDINATOR_HEAP_MB,
-        }),
+    program: 'router',
+    configFile: supervisorFile(place.dir),
     logFile: log,
-    user,
+    user: place.account.user,
     cgroup: null,
+    environment: predecessor ? { [PREDECESSOR]: JSON.stringify(predecessor) } : {},
     ready: async (pid) => (await readTail(log)).includes(readyLine(pid)),
   });
 }
 
-/** Whether the process is a router's supervisor, which can reload any configuration change. */
+/** False for a coordinator of pgorbit 0.1.0, which is a single process. */
 export const isSupervisor = (dir: string, { id }: Companion): boolean =>
   companionOf(dir)?.pid === id.pid;
 

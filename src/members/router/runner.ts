@@ -15,7 +15,6 @@ import { removeTree } from '../../system/files.ts';
 import { agentDir } from '../../system/home.ts';
 import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
-import { sendSignal } from '../../system/proc.ts';
 import { rotateLog } from '../../system/rotate.ts';
 import { ClientConnection } from '../../wire/client.ts';
 import { backOff } from '../loop.ts';
@@ -23,11 +22,9 @@ import {
   adoptRouter,
   isSupervisor,
   logFile,
-  readConfig,
   reloadRouter,
   startRouter,
   stopRouter,
-  writeConfig,
   type RouterPlace,
 } from './process.ts';
 
@@ -91,6 +88,11 @@ export class RouterRunner {
     this.#bell.ring();
   }
 
+  outdated(): string | null {
+    const isCurrent = this.#config !== null || this.#error !== null;
+    return this.#wanted === null || isCurrent ? null : `the router of ${this.#options.group}`;
+  }
+
   /** Stops the process. The Lifecycle must have ended. */
   async halt(): Promise<void> {
     if (this.#process !== null) await stopRouter(this.#process);
@@ -108,8 +110,7 @@ export class RouterRunner {
     try {
       if (this.#process === null && (await exists(dir))) {
         const found = await adoptRouter(this.#options);
-        if (found !== null)
-          this.#watch(found, isSupervisor(dir, found) ? null : await readConfig(dir));
+        if (found !== null) this.#watch(found, null);
       }
       if (this.#process !== null && (wanted === null || !isDeepStrictEqual(this.#config, wanted))) {
         if (wanted !== null && performance.now() < this.#notBefore) return;
@@ -152,32 +153,19 @@ export class RouterRunner {
     }
   }
 
-  /**
-   * Applies a new configuration. A router reloads it with its ports open. A coordinator is stopped,
-   * unless only `tls`, `datanodes` or `isShared` have changed.
-   */
+  /** Applies a new configuration, with the router's ports open, or stops the router. */
   async #change(process: Companion, wanted: RouterConfig | null): Promise<void> {
-    if (
-      wanted !== null &&
-      wanted.datanodes === undefined &&
-      isSupervisor(this.#options.dir, process)
-    ) {
-      this.#config = null;
+    this.#config = null;
+    if (wanted !== null && isSupervisor(this.#options.dir, process)) {
       await reloadRouter(this.#options, wanted, process);
       this.#config = wanted;
       this.#failures = 0;
       return;
     }
-    const live = { tls: wanted?.tls, datanodes: wanted?.datanodes, isShared: wanted?.isShared };
-    if (wanted !== null && isDeepStrictEqual({ ...this.#config, ...live }, wanted)) {
-      await writeConfig(this.#options, wanted);
-      sendSignal(process.id.pid, 'SIGHUP');
-      this.#config = wanted;
-      return;
-    }
     this.#process = null;
     process.release();
-    await stopRouter(process);
+    if (wanted === null) await stopRouter(process);
+    else this.#watch(await startRouter(this.#options, wanted, process.id), wanted);
   }
 
   #watch(process: Companion, config: RouterConfig | null): void {

@@ -1,4 +1,6 @@
 /** A sharded cluster of real servers, without agents, and a coordinator. */
+import { once } from 'node:events';
+import { createServer, type AddressInfo } from 'node:net';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Client, type ClientConfig } from 'pg';
@@ -93,7 +95,10 @@ export class TestShards {
   }
 
   /** @returns the port of the new coordinator */
-  addCoordinator({ isShared = false, isEventual = false }: CoordinatorChoices): Promise<number> {
+  async addCoordinator({
+    isShared = false,
+    isEventual = false,
+  }: CoordinatorChoices): Promise<number> {
     const pools = new Map<string, Servers>();
     for (const name of [...this.servers.keys()].sort()) {
       const pool = new Servers({
@@ -131,7 +136,9 @@ export class TestShards {
           ),
     });
     this.#coordinators.push(coordinator);
-    return coordinator.listen(0, '127.0.0.1');
+    const server = createServer((socket) => void coordinator.accept(socket)).unref();
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    return (server.address() as AddressInfo).port;
   }
 
   get uri(): string {

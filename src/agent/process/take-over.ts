@@ -1,0 +1,80 @@
+/**
+ * A new agent takes the place of the one that runs on its host, so quickly that no lease expires.
+ * It has loaded its code before it stops its predecessor. If that was the leading agent, it is
+ * elected at once, without the usual timeout. docs/upgrade.md describes what users see.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { FileLog } from '../../consensus/log/file-log.ts';
+import { isOlder, RELEASE } from '../../contract/release.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { raftDir } from '../../system/home.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import type { Identity } from '../identity/ca.ts';
+import { Seal } from '../identity/seal.ts';
+import { RpcClient } from '../rpc/client.ts';
+import { stopAgent } from './launch.ts';
+import { type AgentProcess, runningAgent } from './pid-file.ts';
+
+export interface Predecessor {
+  /** Whether it was the leader of the term that it has left on disk. */
+  led: boolean;
+}
+
+const POLL_MS = 5;
+const ASK_MS = 5_000;
+
+/** @throws `unsafe` if the agent belongs to a later release than this program */
+export function refuseDowngrade(host: string, { release }: AgentProcess): void {
+  if (isOlder(RELEASE, release))
+    throw new PgorbitError(
+      'unsafe',
+      `the agent of ${host} runs pgorbit ${release}, which is newer than this pgorbit ${RELEASE}`,
+      { hint: `use pgorbit ${release}, or see "Going back" in docs/upgrade.md` },
+    );
+}
+
+/**
+ * Stops the agent that runs in `dir`, and returns as soon as it has given up the folder.
+ * @returns null if no agent was running
+ * @throws the errors of refuseDowngrade() and stopAgent()
+ */
+export async function takeOver(
+  dir: string,
+  host: string,
+  identity: Identity,
+): Promise<Predecessor | null> {
+  const agent = await runningAgent(dir);
+  if (agent === null) return null;
+  refuseDowngrade(host, agent);
+  const vote = await FileLog.termAndVote(raftDir(dir));
+  const led = await leads(agent, dir, host, identity);
+  const stopping = stopAgent(dir);
+  while ((await runningAgent(dir))?.pid === agent.pid)
+    await Promise.race([stopping, sleep(POLL_MS)]);
+  // Terms only grow. If the term is still the same, it is the one in which the agent was leading.
+  return { led: led && isDeepStrictEqual(vote, await FileLog.termAndVote(raftDir(dir))) };
+}
+
+/**
+ * Repeats what the agent has announced about itself. This changes nothing, and with a host's
+ * certificate it succeeds only on the leading agent, in every release.
+ */
+async function leads(
+  { listens }: AgentProcess,
+  dir: string,
+  host: string,
+  identity: Identity,
+): Promise<boolean> {
+  if (listens === null) return false;
+  const client = new RpcClient({ ...listens, host }, identity);
+  try {
+    const { publicKey: seal } = await Seal.open(dir);
+    await client.call('POST /v1/announce', { ...listens, seal }, { timeoutMs: ASK_MS });
+    return true;
+  } catch (error) {
+    if (error instanceof PgorbitError) return false;
+    throw error;
+  } finally {
+    client.close();
+  }
+}
