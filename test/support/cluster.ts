@@ -54,6 +54,8 @@ export class TestCluster {
   readonly volume: string;
   /** The first of 40 ports that no other test uses. */
   readonly firstPort: number;
+  /** The command line that is run. */
+  bin = BIN;
   readonly #environment: NodeJS.ProcessEnv;
   readonly #volumes: readonly string[];
   readonly #undo: () => Promise<void>;
@@ -157,7 +159,7 @@ export class TestCluster {
   /** Starts `pgorbit …` in the background, for tests that interrupt it. */
   start(args: readonly string[], options: ProgramOptions = {}): Running {
     const [file, ...before] = [...this.#runAs, process.execPath];
-    return startProgram(file as string, [...before, BIN, ...args], {
+    return startProgram(file as string, [...before, this.bin, ...args], {
       env: this.#environment,
       cwd: join(this.folder, 'work'),
       timeoutMs: args[0] === 'up' ? UP_MS : COMMAND_MS,

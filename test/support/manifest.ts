@@ -74,6 +74,26 @@ export function quorumManifest(options: QuorumManifestOptions): string {
   );
 }
 
+/** A sharded cluster without replicas: the gtm, a coordinator and dn1 on h1, and dn2 on h2. */
+export const shardedManifest = ({ version, firstPort }: { version: number; firstPort: number }) =>
+  `cluster: test
+engine: { kind: postgres, version: ${version} }
+hosts:
+  h1: { address: 127.0.0.1, port: ${firstPort} }
+  h2: { address: 127.0.0.1, port: ${firstPort + 1} }
+groups:
+  gtm:
+    storage: local
+    sharding: { datanodes: [dn1, dn2], coordinators: { co1: { host: h1, port: ${firstPort + 35} } } }
+    members: { g1: { host: h1, role: primary, port: ${firstPort + 20} } }
+  dn1:
+    storage: local
+    members: { d1: { host: h1, role: primary, port: ${firstPort + 21} } }
+  dn2:
+    storage: local
+    members: { d2: { host: h2, role: primary, port: ${firstPort + 22} } }
+`;
+
 /**
  * @param group the lines of the group before its settings
  * @param before the lines before the groups

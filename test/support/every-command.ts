@@ -1,0 +1,92 @@
+/** Runs every command of the CLI against a quorum group with the members n1, n2 and n3. */
+import { join } from 'node:path';
+import { expect } from 'vitest';
+import { Command } from '../../src/cli/command.ts';
+import { COMMANDS } from '../../src/cli/commands/index.ts';
+import type { TestCluster } from './cluster.ts';
+
+/** The names of all commands and subcommands that do something, such as `backup ls`. */
+async function allCommands(): Promise<string[]> {
+  const program = new Command('pgorbit', () => expect.unreachable()).enablePositionalOptions();
+  for (const { name, summary, load } of COMMANDS) (await load()).define(program.sub(name, summary));
+  return program.commands.flatMap((command) => [
+    ...(command.options.some(({ long }) => long === '--json') ? [command.name()] : []),
+    ...command.commands.map((sub) => `${command.name()} ${sub.name()}`),
+  ]);
+}
+
+/** The arguments of each command. A new command needs a row here. */
+const argumentsFor = (folder: string): Record<string, string> => ({
+  status: '',
+  up: '--dry-run',
+  // These two would end the cluster. Other tests run them with mixed agents.
+  down: '--cluster other',
+  destroy: '',
+  doctor: '',
+  version: '',
+  sql: '-c table\tvisits',
+  psql: '-c select',
+  uri: '',
+  logs: 'n1',
+  events: '',
+  password: '--generate',
+  agent: '--background --host h2',
+  'agent install-service': '--print',
+  login: 'no-token',
+  'host ls': '',
+  'host admin-token': '',
+  'host add': 'h4 127.0.0.1',
+  'host token': 'h4',
+  'host remove': 'h4',
+  'rotate certificates': '',
+  'add replica': '',
+  'add logger': '',
+  'add standby': '--name s1',
+  'add datanode': '',
+  'add coordinator': '',
+  rebalance: '',
+  drill: 's1',
+  'standby reinit': 's1',
+  'standby follow': 'other',
+  remove: 'n3',
+  scale: '--replicas 2',
+  promote: 'n2',
+  switchover: '',
+  restart: 'n2',
+  upgrade: '',
+  reload: '',
+  set: 'work_mem=5MB',
+  'site switchover': '',
+  'site promote': '',
+  'site detach': '--yes',
+  'volume create': `${join(folder, 'image')} --size 1kB`,
+  'volume grow': `${join(folder, 'image')} --size 1GB`,
+  'volume list': '',
+  'volume du': '',
+  'volume reclaim': '',
+  'volume check': '',
+  'wal ls': '--member n3',
+  'wal verify': '--member n3',
+  backup: '',
+  'backup archive': `--forget --to ${join(folder, 'other-archive')}`,
+  'backup ls': '',
+  'backup verify': '',
+  'backup rm': '--keep 5',
+  restore: '--as test',
+});
+
+/** Expects each command to work, or to refuse with a proper error and an unchanged manifest. */
+export async function runEveryCommand(cluster: TestCluster): Promise<void> {
+  const table = argumentsFor(cluster.folder);
+  expect(Object.keys(table).sort()).toEqual((await allCommands()).sort());
+  const revision = async () => (await cluster.call('GET /v1/cluster', {})).revision;
+  for (const [name, rest] of Object.entries(table)) {
+    const before = await revision();
+    const { code, stdout, stderr } = await cluster.cli(...`${name} ${rest}`.trim().split(' '));
+    const said = `pgorbit ${name} ended with ${code}:\n${stdout}${stderr}`;
+    expect.soft(said).not.toMatch(/undefined|NaN|a defect of pgorbit|does not know the call/);
+    expect.soft(said).not.toMatch(/unknown (option|command)|required (option|argument)/);
+    expect.soft([0, 1, 2, 3], said).toContain(code);
+    if (code !== 0) expect.soft(await revision(), said).toBe(before);
+  }
+}
