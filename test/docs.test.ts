@@ -130,6 +130,33 @@ describe('docs/manifest.md', () => {
   });
 });
 
+describe('tables', () => {
+  it.each(PAGES)('in %s have no row with more cells than the head', (page) => {
+    const cells = (row: string): number => row.split(/(?<!\\)\|/).length;
+    const tooLong = (prose(page).match(/(?:^\|.*\n)+/gm) ?? []).flatMap((table) => {
+      const [head, ...rest] = table.trimEnd().split('\n');
+      return rest.filter((row) => cells(row) > cells(head!));
+    });
+    expect(tooLong).toEqual([]);
+  });
+});
+
+describe('Chinese pages', () => {
+  /** What each line outside code is: a heading, an item of a list, a row, or a paragraph. */
+  const outline = (page: string): string[] =>
+    prose(page)
+      .split('\n')
+      .filter((line) => line !== '')
+      .map((line) => /^(#+|-|\d+\.|\|) /.exec(line)?.[1] ?? 'text');
+
+  it.each(PAGES.filter((page) => page.endsWith('.zh-CN.md')))(
+    '%s has the headings, paragraphs, items and rows of the English page',
+    (page) => {
+      expect(outline(page)).toEqual(outline(page.replace('.zh-CN', '')));
+    },
+  );
+});
+
 describe('manifests', () => {
   const shown = PAGES.flatMap((page) =>
     [...text(page).matchAll(/```yaml\n([\s\S]*?)```/g)].map((match) => ({
