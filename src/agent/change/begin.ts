@@ -104,6 +104,8 @@ export function refuseDuringChange({ pending, running }: ChangeDocument): void {
 function begin(agent: Agent, request: ChangeRequest, manner: Manner): Promise<ChangePlan> {
   const { changes: runner, view } = agent;
   return runner.inTurn(async () => {
+    const obstacle = view.obstacle();
+    if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
     await runner.applyPending();
     // A caller that has lost the answer repeats its request with the same id.
     const known = requestsIn(runner.document).find(({ id }) => id === request.id);

@@ -92,6 +92,15 @@ function withOwnPorts(wanted: ClusterSpec, { file }: Cluster): ClusterSpec {
   return spec;
 }
 
+/**
+ * Whether `text` is the manifest in force. This release may have other defaults for it than the one
+ * that applied it. They wait until all agents are upgraded, so that `up` can upgrade them.
+ */
+export function isAsApplied(text: string, { manifest }: ClusterDocument): boolean {
+  const plain = (one: string): string => one.replace(/^\uFEFF/, '').replace(/\r\n?/g, '\n');
+  return plain(text) === plain(manifest);
+}
+
 /** While a cluster has agents of 0.1.0, `up` can start it and wait for it, but not change it. */
 async function startUnchanged(
   cluster: Cluster,
@@ -99,7 +108,8 @@ async function startUnchanged(
   { revision, document }: { revision: number; document: ClusterDocument },
   status: StatusDocument,
 ): Promise<ChangePlan> {
-  const wanted = wantedBy(request, document, status);
+  const isKept = request.manifest !== undefined && isAsApplied(request.manifest, document);
+  const wanted = wantedBy(isKept ? {} : request, document, status);
   if (wanted.changes.length > 0) requireChanges(status);
   if (document.stopped)
     await cluster.call('POST /v1/apply', { revision, document: { ...document, stopped: false } });

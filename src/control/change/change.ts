@@ -7,7 +7,7 @@
  * 3. hands the change over and updates this machine's files (`apply.ts`),
  * 4. shows the progress (`follow.ts`). The change does not depend on this.
  */
-import { requireChanges } from '../../agent/change/plan.ts';
+import { knowsChanges, requireChanges } from '../../agent/change/plan.ts';
 import { removesDatanodes } from '../../decide/cluster/shards.ts';
 import type { ChangeRequest, ClusterEdit, StatusDocument } from '../../model/api.ts';
 import type { ChangePlan, ChangeProgress } from '../../model/change.ts';
@@ -27,6 +27,7 @@ import {
   ASK_MS,
   type ChangeOptions,
   handOver,
+  isAsApplied,
   type Outcome,
   record,
 } from './apply.ts';
@@ -54,20 +55,22 @@ export async function applyManifest(
   const { cluster } = given.spec;
   const check = async (): Promise<Checked> => {
     const present = await readPresent(control, cluster);
-    const manifest = inForce(given, present.document);
+    const { document, status } = present;
+    const isKept = document !== null && !knowsChanges(status!) && isAsApplied(given.text, document);
+    const manifest = inForce(isKept ? { ...given, copy: true } : given, document);
     const spec =
       specInForce(present) === null ? await withOthersMajor(control, manifest.spec) : manifest.spec;
     const plan = await planHere(control, present, { ...manifest, spec }, options);
     const request = {
       ...requestOf(options),
       ...(given.copy !== true && { manifest: manifest.text, spec: plan.manifest.spec }),
-      ...(given.copy !== true && present.document !== null && { revision: present.revision! }),
+      ...(given.copy !== true && document !== null && { revision: present.revision! }),
     };
-    const mayCancel = present.status?.change?.phase === 'drain';
+    const mayCancel = status?.change?.phase === 'drain';
     const asked =
-      present.document === null || (plan.changes.length === 0 && !mayCancel)
+      document === null || (plan.changes.length === 0 && !mayCancel)
         ? null
-        : await askForPlan(control, present.status!, request);
+        : await askForPlan(control, status!, request);
     await show(control, plan, asked, options);
     return { plan, request };
   };
