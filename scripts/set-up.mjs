@@ -1,22 +1,34 @@
-// Makes a fresh checkout ready to run: installs the packages and builds the programs, where that has
-// not been done. `bin/pgorbit` and `npm test` call it. It writes to standard error only, because
-// standard output may have to hold one JSON document.
+// Makes a checkout ready to run: installs the packages and builds the programs, where that has not
+// been done. `bin/pgorbit` and `npm test` call it, and npm calls it with `--prepare` before it packs
+// pgorbit or installs it from a git URL. It writes to standard error only, because standard output
+// may have to hold one JSON document.
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
+const { env } = process;
+const preparing = process.argv[2] === '--prepare';
 
-function npm(...args) {
-  console.error(`Setting up pgorbit in ${root}: npm ${args.join(' ')}`);
-  const { status, error } = spawnSync('npm', args, { cwd: root, stdio: ['ignore', 2, 2] });
-  if (status === 0) return;
-  const cause = error === undefined ? '' : `: ${error.message}`;
-  console.error(`npm failed${cause}. Correct the cause, and run the command again.`);
+function fail(message) {
+  console.error(message);
   process.exit(1);
 }
 
-// npm writes this file last, so it is missing after an interrupted installation.
-if (!existsSync(`${root}node_modules/.package-lock.json`))
-  npm('ci', '--include=dev', '--no-audit', '--no-fund');
-if (!existsSync(`${root}dist/cli/main.js`)) npm('run', 'build');
+function run(program, ...args) {
+  const { status, error } = spawnSync(program, args, { cwd: root, stdio: ['ignore', 2, 2] });
+  if (status !== 0) fail(`${program} ${args[0]} failed${error ? `: ${error.message}` : '.'}`);
+}
+
+// npm would report success, and leave a link to its temporary clone, which it then deletes.
+const fromGit = env['_PACOTE_NO_PREPARE_'] !== undefined;
+if (fromGit && env.npm_config_global === 'true' && env.npm_config_install_links !== 'true')
+  fail('To install pgorbit from a git URL, run: npm install --global --install-links URL');
+
+// npm writes .package-lock.json last, so that file is missing after an interrupted installation.
+if (!existsSync(`${root}node_modules/${preparing ? 'esbuild' : '.package-lock.json'}`)) {
+  console.error(`Installing the packages that pgorbit needs into ${root}node_modules`);
+  const here = ['--global=false', '--location=project', `--prefix=${root}`];
+  run('npm', 'ci', ...here, '--include=dev', '--ignore-scripts', '--no-audit', '--no-fund');
+}
+if (preparing || !existsSync(`${root}dist/cli/main.js`)) run(process.execPath, 'scripts/build.mjs');

@@ -36,7 +36,7 @@ try 'a checkout' "$work/checkout/bin/pgorbit"
 install --global --prefix "$work/tarball" "$work"/pgorbit-*.tgz
 try 'a tarball' "$work/tarball/bin/pgorbit"
 
-install --global --prefix "$work/git" "git+file://$work/checkout"
+install --global --install-links --prefix "$work/git" "git+file://$work/checkout"
 try 'a git URL' "$work/git/bin/pgorbit"
 
 echo 'pgorbit runs from a checkout, a tarball and a git URL.'
