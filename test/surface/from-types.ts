@@ -1,0 +1,132 @@
+/** The names that only the compiler can list completely: JSON fields, event kinds and API routes. */
+import { basename, dirname, join, resolve } from 'node:path';
+import type { CallExpression, Node, SourceFile } from 'typescript/unstable/ast';
+import * as is from 'typescript/unstable/ast/is';
+import { API, type Checker, type Type } from 'typescript/unstable/sync';
+import type { Name } from './surface.ts';
+
+/** @param root the checkout of a release, with its packages installed */
+export function namesInTypes(root: string): Name[] {
+  const api = new API({ cwd: root });
+  try {
+    const config = join(root, 'tsconfig.json');
+    const { program, checker } = api.updateSnapshot({ openProject: config }).getProject(config)!;
+    const files = program
+      .getSourceFileNames()
+      .filter((file) => file.startsWith(`${root}/src/`) && !/\.test\.ts$|\/testing\//.test(file))
+      .map((file) => program.getSourceFile(file)!);
+    return [
+      ...jsonFields(files, checker),
+      ...eventKinds(files, checker),
+      ...routes(files, checker),
+    ];
+  } finally {
+    api.close();
+  }
+}
+
+function find<T extends Node>(node: Node, test: (node: Node) => node is T, found: T[] = []): T[] {
+  if (test(node)) found.push(node);
+  node.forEachChild((child) => void find(child, test, found));
+  return found;
+}
+
+/** The name of a function, or of a property that holds one. */
+function nameOf(node: Node): string | undefined {
+  if (is.isIdentifier(node) || is.isPrivateIdentifier(node)) return node.text;
+  const { name } = node as { name?: Node };
+  return name === undefined ? undefined : nameOf(name);
+}
+
+const callsOf = (file: SourceFile, name: string): CallExpression[] =>
+  find(file, is.isCallExpression).filter((call) => nameOf(call.expression) === name);
+
+const variants = (type: Type): readonly Type[] => (type.isUnionType() ? type.getTypes() : [type]);
+
+/** What each command passes to `out.document`, in its own file or in one that it imports. */
+function jsonFields(files: SourceFile[], checker: Checker): Name[] {
+  function fields(place: string, whole: Type, above: readonly Type[]): Name[] {
+    return variants(whole).flatMap((type): Name[] => {
+      if (above.includes(type) || !(type.isObjectType() || type.isIntersectionType())) return [];
+      const below = (step: string, inner: Type) => fields(place + step, inner, [...above, type]);
+      if (type.isTypeReference() && checker.isArrayLikeType(type))
+        return checker.getTypeArguments(type).flatMap((item) => below('[]', item));
+      return [
+        ...checker.getIndexInfosOfType(type).flatMap(({ valueType }) => below('.*', valueType)),
+        ...checker
+          .getPropertiesOfType(type)
+          .flatMap((field): Name[] => [
+            [place, field.name],
+            ...below(`.${field.name}`, checker.getTypeOfSymbol(field)!),
+          ]),
+      ];
+    });
+  }
+  const cli = files.filter(({ fileName }) => fileName.includes('/src/cli/'));
+  return cli
+    .filter(({ fileName }) => fileName.includes('/commands/'))
+    .flatMap((command) => {
+      const imported = new Set(
+        find(command, is.isImportDeclaration)
+          .flatMap((declaration) => find(declaration, is.isStringLiteral))
+          .map(({ text }) => resolve(dirname(command.fileName), text)),
+      );
+      return cli
+        .filter((file) => file === command || imported.has(file.fileName))
+        .flatMap((file) => callsOf(file, 'document'))
+        .flatMap((call) => call.arguments.slice(0, 1))
+        .flatMap((value) =>
+          fields(
+            `json ${basename(command.fileName, '.ts')} $`,
+            checker.getTypeAtLocation(value)!,
+            [],
+          ),
+        );
+    });
+}
+
+/** The `kind` of each object with a `level`, and the arguments that reach it through a parameter. */
+function eventKinds(files: SourceFile[], checker: Checker): Name[] {
+  function values(node: Node): string[] {
+    const literals = variants(checker.getTypeAtLocation(node)!).flatMap((type) =>
+      type.isStringLiteralType() ? [type.value] : [],
+    );
+    if (literals.length > 0 || !is.isIdentifier(node)) return literals;
+    for (let owner = node.parent; !is.isSourceFile(owner); owner = owner.parent) {
+      const { parameters = [] } = owner as { parameters?: readonly Node[] };
+      const index = parameters.findIndex((parameter) => nameOf(parameter) === node.text);
+      const name = nameOf(owner) ?? nameOf(owner.parent);
+      if (index === -1 || name === undefined) continue;
+      // Other functions may have the same name. Only that of an event has a level, or a message.
+      return files
+        .filter(({ text }) => text.includes(`${name}(`))
+        .flatMap((file) => callsOf(file, name))
+        .filter((call) => call.arguments.length > Math.max(index, 1))
+        .map((call) => call.arguments[index]!)
+        .flatMap((argument) => (is.isIdentifier(argument) ? [] : values(argument)));
+    }
+    return [];
+  }
+  return files
+    .filter(({ text }) => text.includes('level'))
+    .flatMap((file) => find(file, is.isObjectLiteralExpression))
+    .filter(({ properties }) => properties.some((property) => nameOf(property) === 'level'))
+    .flatMap(({ properties }) => properties.filter((property) => nameOf(property) === 'kind'))
+    .flatMap((kind) =>
+      values(
+        is.isPropertyAssignment(kind) ? kind.initializer : (kind as Node & { name: Node }).name,
+      ),
+    )
+    .map((kind): Name => ['event', kind]);
+}
+
+/** The keys of the type `Calls`, which the agents' server and their clients are checked against. */
+function routes(files: SourceFile[], checker: Checker): Name[] {
+  return files
+    .flatMap(({ statements }) => statements.filter((statement) => nameOf(statement) === 'Calls'))
+    .flatMap((calls) => checker.getPropertiesOfType(checker.getTypeAtLocation(calls)!))
+    .flatMap(({ name }): Name[] => {
+      const [method, path] = name.split(' ');
+      return path === undefined ? [] : [[`route ${method}`, path]];
+    });
+}
