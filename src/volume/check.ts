@@ -7,11 +7,16 @@ import { fileSystemOf } from './filesystem.ts';
 import { isMounted } from './image.ts';
 import { requireImageRecord } from './image-record.ts';
 
-export interface CheckReport {
+interface Findings {
   /** True if no errors were found. */
   sound: boolean;
   /** What was checked, what was found, and what could not be checked, one sentence each. */
   lines: string[];
+}
+
+export interface CheckReport extends Findings {
+  /** Whether the file system was mounted, so that it could only be checked in part. */
+  online: boolean;
 }
 
 /**
@@ -25,8 +30,8 @@ export async function checkImage(imageFile: string): Promise<CheckReport> {
       ? (['btrfs', ['check', '--readonly', record.image]] as const)
       : (['xfs_repair', ['-n', '-f', record.image]] as const);
   const result = await run(program, args);
-  if (result.code === 0) return { sound: true, lines: [`${program} found nothing wrong`] };
-  return { sound: false, lines: [`${program} found: ${complaint(result)}`] };
+  if (result.code === 0) return { online: false, sound: true, lines: [`${program} found nothing wrong`] };
+  return { online: false, sound: false, lines: [`${program} found: ${complaint(result)}`] };
 }
 
 /**
@@ -36,12 +41,12 @@ export async function checkImage(imageFile: string): Promise<CheckReport> {
  */
 export async function checkMounted(path: string): Promise<CheckReport> {
   const fs = await fileSystemOf(path);
-  if (fs === 'btrfs') return checkBtrfs(path);
-  if (fs === 'xfs') return checkXfs(path);
-  return { sound: true, lines: [`${fs} cannot be checked while it is mounted`] };
+  if (fs === 'btrfs') return { online: true, ...(await checkBtrfs(path)) };
+  if (fs === 'xfs') return { online: true, ...(await checkXfs(path)) };
+  return { online: true, sound: true, lines: [`${fs} cannot be checked while it is mounted`] };
 }
 
-async function checkBtrfs(path: string): Promise<CheckReport> {
+async function checkBtrfs(path: string): Promise<Findings> {
   const stats = await run('btrfs', ['device', 'stats', path]);
   if (stats.code !== 0)
     throw new PgorbitError(
@@ -76,7 +81,7 @@ export function nonZeroStats(text: string): string[] {
     .filter((line) => /\s[1-9]\d*$/.test(line));
 }
 
-async function checkXfs(path: string): Promise<CheckReport> {
+async function checkXfs(path: string): Promise<Findings> {
   const onlyOffline =
     'an XFS volume is checked in full only while it is unmounted (then this command runs xfs_repair -n)';
   if ((await which('xfs_scrub')) === null)

@@ -2,8 +2,11 @@
 import { basename, dirname, join, resolve } from 'node:path';
 import type { CallExpression, Node, SourceFile } from 'typescript/unstable/ast';
 import * as is from 'typescript/unstable/ast/is';
-import { API, type Checker, type Type } from 'typescript/unstable/sync';
+import { API, type Checker, type Type, TypeFlags } from 'typescript/unstable/sync';
 import type { Name } from './surface.ts';
+
+/** Stands for the fields of a value of the type `object`, which the compiler can't list. */
+export const UNTYPED = '(untyped)';
 
 /** @param root the checkout of a release, with its packages installed */
 export function namesInTypes(root: string): Name[] {
@@ -47,6 +50,7 @@ const variants = (type: Type): readonly Type[] => (type.isUnionType() ? type.get
 function jsonFields(files: SourceFile[], checker: Checker): Name[] {
   function fields(place: string, whole: Type, above: readonly Type[]): Name[] {
     return variants(whole).flatMap((type): Name[] => {
+      if (type.flags & TypeFlags.NonPrimitive) return [[place, UNTYPED]];
       if (above.includes(type) || !(type.isObjectType() || type.isIntersectionType())) return [];
       const below = (step: string, inner: Type) => fields(place + step, inner, [...above, type]);
       if (type.isTypeReference() && checker.isArrayLikeType(type))

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { ROOT } from '../support/built.ts';
 import { apiFields, commands, errorCodes, manifestKeys } from './from-files.ts';
 import { views } from './from-servers.ts';
-import { namesInTypes } from './from-types.ts';
+import { namesInTypes, UNTYPED } from './from-types.ts';
 import { missing } from './surface.ts';
 
 test('commands and their options', async () => {
@@ -24,6 +24,7 @@ test('fields of the API', () => {
 
 test('fields of --json, routes, and event kinds except the three that were renamed', () => {
   const names = namesInTypes(ROOT);
+  expect.soft(names.filter(([, name]) => name === UNTYPED)).toEqual([]);
   expect.soft(missing('json', names)).toEqual([]);
   expect.soft(missing('route', names)).toEqual([]);
   expect

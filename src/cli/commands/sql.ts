@@ -113,7 +113,9 @@ async function runAll(
  * Converts a result to JSON. The columns are separate from the rows, because objects with column
  * names as keys would lose columns with equal names.
  */
-function plain(result: ResultTable): object {
+function plain(
+  result: ResultTable,
+): Pick<ResultTable, 'rowCount' | 'rows'> & { command: string | null; columns: string[] } {
   return {
     command: result.tag,
     rowCount: result.rowCount,

@@ -5,7 +5,8 @@ import { sleep } from '../../system/lifecycle.ts';
 import type { Define } from '../command.ts';
 import type { Context } from '../context.ts';
 import { renderStatus } from '../print/status.ts';
-import { measureDatanodes } from '../../control/shards/load.ts';
+import type { StatusDocument } from '../../model/api.ts';
+import { type DatanodeLoad, measureDatanodes } from '../../control/shards/load.ts';
 import { renderDatanodes } from '../print/datanodes.ts';
 
 /** How often `--watch` refreshes the status. */
@@ -33,7 +34,7 @@ export const define: Define = (command) => {
 async function look(
   context: Context,
   cluster: Cluster,
-): Promise<{ text: string; document: object }> {
+): Promise<{ text: string; document: StatusDocument & { datanodes?: DatanodeLoad[] } }> {
   const status = await readStatus(context, cluster);
   const text = renderStatus(status, context.style);
   const datanodes = await measureDatanodes(context, cluster, status);

@@ -92,7 +92,15 @@ export const bytesOf = (lineage: readonly BackupInfo[]): number =>
   lineage.reduce((sum, { bytes }) => sum + bytes, 0);
 
 /** A listed backup as `--json` and the API show it. */
-export const plainBackup = ({ info, chain, lineage }: Listed): object => ({
+export interface PlainBackup extends BackupInfo {
+  lineage: string[] | null;
+  bytesInAll: number | null;
+  walTo: string | null;
+  walTimeline: number | null;
+  walMissing: Chain['missing'];
+}
+
+export const plainBackup = ({ info, chain, lineage }: Listed): PlainBackup => ({
   ...info,
   lineage: lineage?.map(({ label }) => label) ?? null,
   bytesInAll: lineage === null ? null : bytesOf(lineage),
