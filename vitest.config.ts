@@ -27,7 +27,7 @@ const servers = {
  * idle at the end.
  */
 const SLOW =
-  /\/(sim\/(bites|run)|rewind\/\w+\.pg|test\/(chaos|majority-lost|mishaps|sharding)\.pg)\.test\.ts$/;
+  /\/(sim\/(bites|run)|rewind\/\w+\.pg|test\/(earlier-releases|chaos|majority-lost|mishaps|sharding)\.pg)\.test\.ts$/;
 
 /** Starts the slow files first, then the other whole clusters, so that short files fill the end. */
 class SlowFirst extends BaseSequencer {

@@ -30,7 +30,8 @@ export async function checkImage(imageFile: string): Promise<CheckReport> {
       ? (['btrfs', ['check', '--readonly', record.image]] as const)
       : (['xfs_repair', ['-n', '-f', record.image]] as const);
   const result = await run(program, args);
-  if (result.code === 0) return { online: false, sound: true, lines: [`${program} found nothing wrong`] };
+  if (result.code === 0)
+    return { online: false, sound: true, lines: [`${program} found nothing wrong`] };
   return { online: false, sound: false, lines: [`${program} found: ${complaint(result)}`] };
 }
 
