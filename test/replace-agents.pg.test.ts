@@ -77,7 +77,7 @@ test('a coordinator is replaced between transactions, and nothing is downgraded'
   await busy.query('begin; insert into visits values (1)');
 
   await installNext(cluster, '99.0.0');
-  const load = new Transfers([uri]);
+  const load = new Transfers([uri], 100);
   try {
     await undisturbed(cluster, [uri], async () => {
       const upgraded = cluster.must('agent', '--background');

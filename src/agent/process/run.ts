@@ -5,12 +5,14 @@ import { Agent } from '../agent.ts';
 import { agentOf, readAgentConfig } from './config.ts';
 import { readIdentity } from '../identity/files.ts';
 import { copyPrograms, removeUnusedPrograms } from './own-programs.ts';
-import { type AgentClaim, claimAgentDir, LEADER } from './pid-file.ts';
+import { type AgentClaim, claimAgentDir, LEADER, runningAgent } from './pid-file.ts';
 import { takeOver } from './take-over.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
 import { agentDir } from '../../system/home.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { hurry } from '../../system/priority.ts';
+import type { ProcessId } from '../../system/proc.ts';
+import type { AgentConfig } from '../../contract/home.ts';
 import { INSTALLED, installedBuild, useProgramsIn } from '../../system/programs.ts';
 import { feedFolder } from '../../topology/lines.ts';
 import type { Log } from '../../system/log.ts';
@@ -59,7 +61,9 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
     });
   // The host has no agent during the take-over, so the copy is made beforehand.
   if (replace === true) await ownPrograms();
-  const relax = replace === true ? hurry() : () => undefined;
+  const relax = replace === true ? hurry(await agentsHere(home, config)) : () => undefined;
+  // Do not leave other processes with a raised priority if this agent fails to start.
+  process.once('exit', relax);
   const predecessor = replace === true ? await takeOver(dir, host, identity) : null;
   const claim = await claimAgentDir(dir, build);
   // The predecessor may have changed these files until its end.
@@ -91,6 +95,7 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
   const life = new Lifecycle((error, what) => log.warn({ err: error, what }, 'a task failed'));
   life.run('restoring the priority', async (signal) => {
     await sleep(HURRY_MS, signal);
+    process.off('exit', relax);
     relax();
   });
   life.run('replacing outdated programs', async (signal) => {
@@ -106,6 +111,14 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
       await rm(folder, { recursive: true, force: true });
   await claim.release();
   return ending.asked ? ASKED_TO_END : 0;
+}
+
+/** The running agents of the cluster on this machine. */
+async function agentsHere(home: string, { cluster, agents }: AgentConfig): Promise<ProcessId[]> {
+  const found = await Promise.all(
+    agents.map(({ host }) => runningAgent(agentDir(home, cluster, host))),
+  );
+  return found.filter((agent) => agent !== null);
 }
 
 /** Has the agent replace outdated processes, and shows its progress to the command line. */
