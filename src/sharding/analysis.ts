@@ -10,7 +10,7 @@ import {
 import { literalsIn, shapeOf, traitsOf } from '../router/statement.ts';
 import { ClientError } from '../wire/server.ts';
 import { citusCallIn } from './citus-functions.ts';
-import { nodeOf } from './distribution.ts';
+import { keyText, nodeOf } from './distribution.ts';
 import {
   CHANGES,
   checkDefinition,
@@ -26,7 +26,7 @@ import { callsIn, DEFINES } from './routines.ts';
 import { depthOf } from './sql-text.ts';
 import { readClusterCommand } from './syntax.ts';
 import type { SearchPath, Tables } from './tables.ts';
-import { kindOf, lastName, walk, type Fields } from './tree.ts';
+import { kindOf, lastName, locksRows, walk, type Fields } from './tree.ts';
 
 export type Analysis =
   | { kind: 'transaction'; statement: TransactionStmt }
@@ -37,6 +37,7 @@ export type Analysis =
   | {
       kind: 'gtm';
       writes: boolean;
+      takesAdvisoryLocks: boolean;
       /** Null unless it may change settings; then the source code of the functions it calls. */
       changesSession: string | null;
       /** The name of the prepared statement that it deallocates, or `all`. */
@@ -48,6 +49,7 @@ export type Analysis =
       pins: readonly Pin[];
       nodes: readonly string[];
       writes: boolean;
+      locksRows: boolean;
       /** Whether its result may have types whose OIDs differ between the nodes. */
       hasUserTypes: boolean;
     }
@@ -215,6 +217,7 @@ export class Analyst {
     return {
       kind: 'gtm',
       writes: writes || routines.writeOnGtm(functions),
+      takesAdvisoryLocks: routines.takeAdvisoryLocks(functions),
       changesSession:
         sets || reached.includes('set_config') || /\b(?:re)?set\s/i.test(code) ? code : null,
       deallocates: /deallocate|discard/i.test(text) ? traitsOf(text).deallocates : null,
@@ -247,8 +250,7 @@ export class Analyst {
         ? this.#pinsOfInsert(statement.InsertStmt, relations, keyOf)
         : pinsOf(statement, relations, keyOf);
     if (pins?.length !== all.length - copied.length) return PLANNED;
-    let locks = false;
-    walk([statement], (kind) => void (locks ||= kind === 'LockingClause'));
+    const locks = locksRows(statement);
     // Row locks on a replicated table conflict only on the same copy, so lock the first copy.
     const nodes =
       copied.length === 0
@@ -259,7 +261,14 @@ export class Analyst {
       !CHANGES.has(kindOf(statement)) || 'returningClause' in Object.values(statement)[0]!;
     const hasUserTypes =
       returnsRows && all.some(({ columns }) => columns.some(({ hasUserType }) => hasUserType));
-    return { kind: 'routed', pins, nodes, writes: targets.length > 0, hasUserTypes };
+    return {
+      kind: 'routed',
+      pins,
+      nodes,
+      writes: targets.length > 0,
+      locksRows: locks,
+      hasUserTypes,
+    };
   }
 
   /** One datanode can execute an INSERT of one row that needs no value from the gtm. */
@@ -328,20 +337,29 @@ function keysIn(shape: string): KeyOf {
   };
 }
 
+/** Returns the value of each pin as text; undefined if it is not known. */
+function valuesOf(pins: readonly Pin[], request: Request): (string | null | undefined)[] {
+  let literals: { text: string }[] | null = null;
+  return pins.map(({ distribution, key }) => {
+    if ('value' in key) return key.value;
+    if ('parameter' in key) return keyParameter(request, key.parameter, distribution.family!);
+    literals ??= literalsIn(request.text);
+    const written = literals[key.literal]?.text ?? '';
+    const value = written.startsWith("'") ? written.slice(1, -1).replaceAll("''", "'") : written;
+    return key.negative ? `-${value}` : value;
+  });
+}
+
+/** Returns the keys of a statement that has been routed, so that equal values have equal texts. */
+export const keysOf = (pins: readonly Pin[], request: Request): string[] =>
+  valuesOf(pins, request).map((value, i) => keyText(pins[i]!.distribution, value ?? ''));
+
 /** Returns the datanode that all pins select, or null if they differ or a value is not known. */
 function nodeOfPins(pins: readonly Pin[], request: Request): string | null {
-  let literals: { text: string }[] | null = null;
+  const values = valuesOf(pins, request);
   let node: string | null = null;
-  for (const { distribution, key } of pins) {
-    let value: string | null | undefined;
-    if ('value' in key) value = key.value;
-    else if ('parameter' in key) value = keyParameter(request, key.parameter, distribution.family!);
-    else {
-      literals ??= literalsIn(request.text);
-      const written = literals[key.literal]?.text ?? '';
-      value = written.startsWith("'") ? written.slice(1, -1).replaceAll("''", "'") : written;
-      if (key.negative) value = `-${value}`;
-    }
+  for (let i = 0; i < pins.length; i += 1) {
+    const [{ distribution }, value] = [pins[i]!, values[i]];
     const found = value === undefined ? null : nodeOf(distribution, value);
     if (found === null || (node !== null && node !== found)) return null;
     node = found;

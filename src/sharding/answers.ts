@@ -71,6 +71,7 @@ export async function lockCopies(table: Relation, { transaction }: Context): Pro
 
 /**
  * Executes a statement that changes `table` on all of its datanodes, in the open transaction.
+ * @param run executes it on one datanode
  * @returns CommandComplete with the number of rows
  */
 export async function runOnAll(
@@ -78,12 +79,13 @@ export async function runOnAll(
   sql: string,
   wanted: Wanted,
   context: Context,
+  run = runOn,
 ): Promise<Buffer> {
   const { method, nodes } = table.distribution!;
   const silent = method === 'replication' ? { ...context, write: () => true } : context;
   const ends = await onAll(
     nodes.map((node, i) =>
-      runOn(node, sql, { ...wanted, maxRows: 0 }, i === 0 ? context : silent, true),
+      run(node, sql, { ...wanted, maxRows: 0 }, i === 0 ? context : silent, true),
     ),
   );
   if (method !== 'replication') return sumOfTags(ends);

@@ -7,9 +7,11 @@ import { dependsOnStyle } from './exact-text.ts';
 import type { Wanted } from './exchange.ts';
 import { fill, gather, type Plan } from './gather.ts';
 import { inspect, nodesWithCopies, notSupported } from './inspect.ts';
+import { inOneSnapshot, notLast } from './one-snapshot.ts';
 import { levelOf } from './pins.ts';
 import { joinedByKey } from './scatter.ts';
 import { headingOf } from './select.ts';
+import { runWithSignal, withSignal } from './signal.ts';
 import type { Relation, Tables } from './tables.ts';
 import { GTM } from './transaction.ts';
 import { parseStatement, walk } from './tree.ts';
@@ -35,7 +37,10 @@ export function checkFunctions(names: string[], mustAgree: boolean, { routines }
  * Each datanode of the table executes the statement on its own rows. If it needs rows that are on
  * other nodes, they are sent as a part of the statement.
  */
-export function planChange(text: string, context: Context): Plan & { target: Relation } {
+export function planChange(
+  text: string,
+  context: Context,
+): Plan & { target: Relation; readsOthers: boolean } {
   const scope = context.analyst();
   const statement = parseStatement(text);
   const fields = Object.values(statement)[0] as UpdateStmt & DeleteStmt;
@@ -60,15 +65,38 @@ export function planChange(text: string, context: Context): Plan & { target: Rel
   const isThere = (node: RangeVar, relation: Relation): boolean =>
     together.some((source) => source.node.location === node.location) ||
     (method !== 'replication' && nodes.every((one) => nodesWithCopies([relation]).includes(one)));
-  return { target, ...gather(text, scope, !dependsOnStyle(text, context.transaction), isThere) };
+  const readsOthers = relations.size > 1 || target.hasRowSecurity;
+  return {
+    target,
+    readsOthers,
+    ...gather(text, scope, !dependsOnStyle(text, context.transaction), isThere),
+  };
 }
 
-/** @returns CommandComplete */
-export async function change(text: string, wanted: Wanted, context: Context): Promise<Buffer> {
+/**
+ * @param isNew whether the transaction consists of this statement
+ * @returns CommandComplete
+ */
+export async function change(
+  text: string,
+  wanted: Wanted,
+  context: Context,
+  isNew: boolean,
+): Promise<Buffer> {
   const plan = planChange(text, context);
   for (const part of plan.parts)
     if (part.nodes[0] === GTM) part.columns = await headingOf(part.query, context);
-  await lockCopies(plan.target, context);
-  const sql = fill(plan, await collect(plan.parts, context, false));
-  return runOnAll(plan.target, sql, wanted, context);
+  const { target, parts, readsOthers } = plan;
+  const run = async (inner: Context): Promise<Buffer> => {
+    await lockCopies(target, inner);
+    const rows = await collect(parts, notLast(inner), false);
+    if (inner.snapshot === undefined) return runOnAll(target, fill(plan, rows), wanted, inner);
+    const sql = fill({ ...plan, text: withSignal(plan.text) }, rows);
+    return runWithSignal(target, sql, wanted, inner, inner.snapshot);
+  };
+  const { method, nodes } = target.distribution!;
+  // After lockCopies(), no other transaction changes the copies of a replicated table.
+  const isConsistent =
+    parts.length === 0 && (nodes.length === 1 || (method === 'replication' && !readsOthers));
+  return isConsistent ? run(context) : inOneSnapshot(context, isNew, run);
 }

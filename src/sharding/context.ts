@@ -1,4 +1,5 @@
 /** What the modules that execute the statements of a session share. */
+import type { Backend } from '../router/backend.ts';
 import type { Analyst } from './analysis.ts';
 import type { Barrier } from './barrier.ts';
 import type { Message } from './client-stream.ts';
@@ -13,10 +14,28 @@ export interface DefinitionChange {
   isLast: boolean;
 }
 
+/** The snapshots of a statement's steps, which have to contain the same transactions. */
+export interface Snapshot {
+  /**
+   * Runs `work`, which resolves when the step has taken its snapshots on these datanodes.
+   * @throws Late if the statement has to begin again
+   */
+  take(datanodes: readonly Backend[], work: () => Promise<unknown>): Promise<void>;
+  /**
+   * To be called after a step has taken all its snapshots. After the last, commits continue.
+   * @throws like take()
+   */
+  end(): Promise<void>;
+}
+
 export interface Context {
   transaction: Transaction;
   barrier: Barrier;
   database: Database;
+  /** Set within a statement whose steps share a snapshot (one-snapshot.ts). */
+  snapshot?: Snapshot;
+  /** Whether the session waits for a lock on any node. It never fails. */
+  waitsForLock(): Promise<boolean>;
   /** Returns the analyst for the session's search path and the definitions that it sees. */
   analyst(): Analyst;
   /** Returns the client's next message, for example with COPY data; null if it has disconnected. */

@@ -17,7 +17,8 @@ import { CancelKeys } from '../wire/cancel.ts';
 import type { RemoteTls } from '../wire/remote-tls.ts';
 import { ClientError, ServerConnection } from '../wire/server.ts';
 import { Barrier } from './barrier.ts';
-import { watchDeadlocks } from './deadlocks.ts';
+import { Commits } from './commits.ts';
+import { waitsForLock, watchDeadlocks } from './deadlocks.ts';
 import { Database } from './database.ts';
 import { Session } from './session.ts';
 import { SharedLock } from './shared-lock.ts';
@@ -46,7 +47,7 @@ export interface CoordinatorOptions {
   isDown?: (node: string) => boolean;
   /** Whether the cluster has other coordinators. */
   isShared: boolean;
-  /** Whether queries may see a part of a transaction, so that commits never wait for them. */
+  /** Whether queries may see a part of a transaction, so that commits do not wait for them. */
   isEventual?: boolean;
   /** Set if the engine is Citus: how long a statement waits until Citus can use a datanode. */
   citus?: { waitMs: number } | undefined;
@@ -75,6 +76,7 @@ export class Coordinator {
   readonly #options: CoordinatorOptions;
   readonly #cancelKeys = new CancelKeys();
   readonly #barrier: Barrier;
+  readonly #commits: Commits | null;
   readonly #datanodeLock: DatanodeLock;
   readonly #deadlocks: Lifecycle;
   readonly #databases = new Map<string, Used>();
@@ -87,6 +89,7 @@ export class Coordinator {
     // Citus commits distributed transactions, and ends their deadlocks, without the coordinator.
     const isCitus = options.citus !== undefined;
     this.#barrier = new Barrier(null, isCitus || options.isEventual);
+    this.#commits = isCitus ? null : new Commits(this.#barrier);
     if (options.isShared) this.share();
     this.#datanodeLock = new DatanodeLock(
       () => options.connect(GTM, 'postgres'),
@@ -182,6 +185,8 @@ export class Coordinator {
         client: client.detach(),
         nodes,
         barrier: this.#barrier,
+        commits: this.#commits,
+        waitsForLock: (id) => waitsForLock(id, (ask) => this.#onNodes(ask)),
         database,
         engine,
         datanodeLock: this.#datanodeLock,

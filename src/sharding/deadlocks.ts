@@ -77,31 +77,45 @@ export function victimsOf(
   return [...victims];
 }
 
+type Row = (string | null)[];
+/** Runs a query on each node that answers, with an account that sees all sessions. */
+type OnNodes = <T>(ask: (backend: Backend, isGtm: boolean) => Promise<T>) => Promise<T[]>;
+
+/** Returns the ID of the session to which a server process belongs. */
+function sessionOf([pid, name, user]: Row, backend: Backend, isGtm: boolean): string {
+  if (isGtm) return `${pid} ${user}`;
+  // The leading space marks a process that is no coordinator's session, and so cannot be a victim.
+  return name?.startsWith(SESSION_NAME)
+    ? `${name.slice(SESSION_NAME.length)} ${user}`
+    : ` ${backend.connection.where} ${pid}`;
+}
+
+/** Whether a session waits for a lock. Unlike in WAITING, the holder may be prepared. */
+export async function waitsForLock(id: string, onNodes: OnNodes): Promise<boolean> {
+  const answers = await onNodes(async (backend, isGtm) => {
+    const rows = await backend.run(
+      `select pid, application_name, usename from pg_catalog.pg_stat_activity
+      where wait_event_type operator(pg_catalog.=) 'Lock'`,
+    );
+    return rows.some((row) => sessionOf(row, backend, isGtm) === id);
+  });
+  return answers.includes(true);
+}
+
 /** @param movers receives the sessions that wait in order to move rows (redistribute.ts) */
 async function waitsOn(
   backend: Backend,
   isGtm: boolean,
   movers: Set<string>,
 ): Promise<[string, string][]> {
-  const idOf = ([pid, name, user]: (string | null)[]): string => {
-    if (isGtm) return `${pid} ${user}`;
-    // The leading space marks a process that is no coordinator's session, and so cannot be a
-    // victim.
-    return name?.startsWith(SESSION_NAME)
-      ? `${name.slice(SESSION_NAME.length)} ${user}`
-      : ` ${backend.connection.where} ${pid}`;
-  };
+  const idOf = (row: Row): string => sessionOf(row, backend, isGtm);
   const rows = await backend.run(WAITING);
   for (const row of rows) if (row.at(-1) === 't') movers.add(idOf(row));
   return rows.map((row) => [idOf(row), idOf(row.slice(3))]);
 }
 
 /** Looks for deadlocks while a session of this coordinator waits for longer than the timeout. */
-export function watchDeadlocks(
-  sessions: () => Iterable<Waiting>,
-  /** Runs a query on each node that answers, with an account that sees all sessions. */
-  onNodes: <T>(ask: (backend: Backend, isGtm: boolean) => Promise<T>) => Promise<T[]>,
-): Lifecycle {
+export function watchDeadlocks(sessions: () => Iterable<Waiting>, onNodes: OnNodes): Lifecycle {
   const life = new Lifecycle(() => undefined);
   life.every(LOOK_MS, 'looking for deadlocks', async () => {
     const limit = performance.now() - DEADLOCK_TIMEOUT_MS;

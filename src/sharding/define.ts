@@ -28,6 +28,7 @@ import {
 import type { Request } from './request.ts';
 import { callsIn } from './routines.ts';
 import { headingOf } from './select.ts';
+import { beginIsolated } from './snapshot.ts';
 import { SqlText } from './sql-text.ts';
 import { runStatement, targetOf } from './statement.ts';
 import type { DistributionClause } from './syntax.ts';
@@ -62,6 +63,8 @@ export async function define(
   // Let the gtm raise the error for LOCK outside a transaction block.
   if (transaction.status === 'I' && kind === 'LockStmt') await gtm.run(text);
   const end = await transaction.within(async (isNew) => {
+    if (isNew) await beginIsolated(context);
+    if (kind === 'LockStmt') transaction.noteLocking();
     if (!isQuery) return defineEverywhere(text, clause, context, isNew);
     const { parameters } = await describe(gtm, text, request.types);
     return createAs(

@@ -78,6 +78,13 @@ export function nodeOf(distribution: Distribution, key: string | null): string |
   return nodeOfHash(distribution, hashBytes(Buffer.from(stored)));
 }
 
+/** Returns the same text for all spellings of a valid key. Different keys may share one, too. */
+export function keyText({ family, length }: Distribution, key: string): string {
+  if (family === 'integer') return String(Number(key));
+  if (family === 'uuid') return key.replaceAll(/[-{}]/g, '').toLowerCase();
+  return (length === undefined ? key : [...key].slice(0, length).join('')).trimEnd();
+}
+
 const nodeOfHash = ({ nodes, shards }: Distribution, hash: number): string =>
   shards?.findLast(({ from }) => from <= (hash | 0))?.node ?? nodes[hash % nodes.length]!;
 

@@ -48,6 +48,9 @@ export abstract class Executor {
   async run(request: Request): Promise<Buffer> {
     const context = this.context;
     const { transaction } = context;
+    transaction.beginStatement();
+    // This comes first, because refresh() runs a query on the gtm.
+    if (transaction.awaitsSnapshot) await this.takeSnapshot(request.text);
     if (this.view.isStale && transaction.status !== 'E' && !BEFORE_SNAPSHOT.test(request.text))
       await this.view.refresh();
     const analysis = this.view.analyst.analyse(request.text);
@@ -65,6 +68,9 @@ export abstract class Executor {
   }
 
   protected abstract execute(request: Request, statement: Statement): Promise<Buffer>;
+
+  /** Takes the snapshots of an isolated transaction, if PostgreSQL would for this statement. */
+  async takeSnapshot(_text: string): Promise<void> {}
 
   /** Called before a savepoint and before a FunctionCall message, which execute() does not see. */
   async prepareTransaction(_writesOnGtm: boolean): Promise<void> {}
@@ -101,6 +107,7 @@ export abstract class Executor {
       return done(request, 'DEALLOCATE');
     }
     this.noteSettings(request, changesSession);
+    if (analysis.takesAdvisoryLocks) this.context.transaction.mayHoldAdvisoryLocks = true;
     const end = await this.forward(GTM, request, writes);
     if (deallocates === 'all') for (const name of this.prepared.keys()) await this.deallocate(name);
     return end;

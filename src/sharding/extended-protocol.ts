@@ -73,12 +73,15 @@ export class ExtendedProtocol {
     const { prepared } = this.#executor;
     if (one.type === 'P') {
       const statement = readParse(one);
+      await this.#takeSnapshot(statement);
       await this.#describe(statement);
       prepared.set(statement.name, statement);
       return parseComplete();
     }
     if (one.type === 'B') {
-      this.#bound.set(nameAt(one, 0), readBind(one, prepared));
+      const bound = readBind(one, prepared);
+      await this.#takeSnapshot(bound.statement);
+      this.#bound.set(nameAt(one, 0), bound);
       return bindComplete();
     }
     if (one.type === 'E' || one.payload[0] === PORTAL) return this.#onPortal(one);
@@ -118,6 +121,14 @@ export class ExtendedProtocol {
         ? Buffer.from(`P${portal}\0`)
         : Buffer.concat([Buffer.from(portal), one.payload.subarray(-5)]);
     return line.pass({ bytes: Buffer.concat([encode({ ...one, payload }), SYNC]), dues: ['sync'] });
+  }
+
+  /** In PostgreSQL, Parse and Bind take the snapshot of an isolated transaction, too. */
+  async #takeSnapshot({ text }: Prepared): Promise<void> {
+    const { transaction } = this.#context;
+    if (!transaction.awaitsSnapshot) return;
+    transaction.beginStatement();
+    await this.#executor.takeSnapshot(text);
   }
 
   async #describe({ text, types }: Prepared): Promise<Description> {

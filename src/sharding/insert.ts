@@ -11,8 +11,10 @@ import { nodeOf, type Distribution } from './distribution.ts';
 import { dependsOnStyle, exactly } from './exact-text.ts';
 import { ALL_AS_TEXT, type Wanted } from './exchange.ts';
 import { functionsIn, inspect, nodesWithCopies, notSupported } from './inspect.ts';
+import { inOneSnapshot, notLast } from './one-snapshot.ts';
 import { literal } from './parameter.ts';
 import { constantOf } from './pins.ts';
+import { NOTHING } from './request.ts';
 import { callsIn } from './routines.ts';
 import { prepareQuery } from './select.ts';
 import { SqlText } from './sql-text.ts';
@@ -34,14 +36,46 @@ const DATA_ROW = 'D'.charCodeAt(0);
 const isIdentity = (column: Column): boolean =>
   column.default?.startsWith('pg_catalog.pgxc_nextval(') === true;
 
-/** @returns CommandComplete */
-export async function insert(text: string, wanted: Wanted, context: Context): Promise<Buffer> {
-  const scope = context.analyst();
+/**
+ * @param isNew whether the transaction consists of this statement
+ * @returns CommandComplete
+ */
+export async function insert(
+  text: string,
+  wanted: Wanted,
+  context: Context,
+  isNew: boolean,
+): Promise<Buffer> {
   const tree = parseStatement(text) as { InsertStmt: InsertStmt };
   const statement = tree.InsertStmt;
-  const { relations } = inspect(tree, scope);
+  const { relations } = inspect(tree, context.analyst());
   const table = relations.get(statement.relation!)!;
-  checkClauses(statement, table, context);
+  const readsOthers = relations.size > 1;
+  if (!checkClauses(statement, table, context))
+    return (await prepareRows(text, statement, table, readsOthers, context))(wanted);
+  return inOneSnapshot(context, isNew, async (inner) => {
+    const store = await prepareRows(text, statement, table, readsOthers, notLast(inner));
+    if (inner.snapshot === undefined) return store(wanted);
+    // Nothing tells when a datanode has the snapshot for the subqueries, so commits wait to the end.
+    const lines = await onAll(table.distribution!.nodes.map((node) => inner.transaction.on(node)));
+    let end = NOTHING;
+    await inner.snapshot.take(
+      lines.map(({ backend }) => backend),
+      async () => (end = await store(wanted)),
+    );
+    await inner.snapshot.end();
+    return end;
+  });
+}
+
+/** Computes the new rows, and returns a function that stores those that are not stored yet. */
+async function prepareRows(
+  text: string,
+  statement: InsertStmt,
+  table: Relation,
+  readsOthers: boolean,
+  context: Context,
+): Promise<(wanted: Wanted) => Promise<Buffer>> {
   const sql = new SqlText(text);
   const nameAt = sql.at(statement.relation!.location);
   const nameEnd = sql.afterName(nameAt) + (statement.relation!.alias === undefined ? 0 : 2);
@@ -51,7 +85,7 @@ export async function insert(text: string, wanted: Wanted, context: Context): Pr
       : sql.at(statement.onConflictClause.location);
   const clauses = sql.slice(clausesAt);
   await lockCopies(table, context);
-  let found = relations.size === 1 ? await listedRows(statement, sql, table, context) : null;
+  let found = readsOthers ? null : await listedRows(statement, sql, table, context);
   if (found === null) {
     const name = context.newName();
     const stage = `pg_temp.${name}`;
@@ -66,25 +100,30 @@ export async function insert(text: string, wanted: Wanted, context: Context): Pr
     // COPY is faster, but supports neither these clauses nor row security.
     if (clauses === '' && !table.hasRowSecurity && parseTag(end).count > ASKED_AT_ONCE) {
       await distributeRows(stage, table, table.distribution!, context);
-      return end;
+      return async () => end;
     }
     found = await stagedRows(stage, table, context);
   }
-  const { columns } = found;
+  const { columns, rows: all } = found;
   // The gtm has checked whether the statement may override the values of identity columns.
   const statementFor = (rows: NewRows['rows']): string =>
     columns.length === 0
       ? `insert into ${sql.slice(nameAt, nameEnd)} select from pg_catalog.generate_series(1, ${rows.length}) ${clauses}`
       : `insert into ${sql.slice(nameAt, nameEnd)} (${columns.map(quoteIdent).join(', ')}) overriding system value
         values ${rows.map(({ values }) => `(${values.join(', ')})`).join(', ')} ${clauses}`;
-  if (found.rows.length === 0) return commandComplete('INSERT 0 0');
-  if (table.distribution!.method === 'replication')
-    return runOnAll(table, statementFor(found.rows), wanted, context);
-  return insertByKey(found.rows, statementFor, table.distribution!, wanted, context);
+  return async (wanted) => {
+    if (all.length === 0) return commandComplete('INSERT 0 0');
+    if (table.distribution!.method === 'replication')
+      return runOnAll(table, statementFor(all), wanted, context);
+    return insertByKey(all, statementFor, table.distribution!, wanted, context);
+  };
 }
 
-/** Datanodes execute ON CONFLICT and RETURNING, so these clauses cannot depend on other nodes. */
-function checkClauses(statement: InsertStmt, table: Relation, context: Context): void {
+/**
+ * Datanodes execute ON CONFLICT and RETURNING, so these clauses cannot depend on other nodes.
+ * @returns whether they read tables
+ */
+function checkClauses(statement: InsertStmt, table: Relation, context: Context): boolean {
   const scope = context.analyst();
   const { relations, unknown, functions } = inspect(
     [statement.onConflictClause, statement.returningClause],
@@ -95,6 +134,7 @@ function checkClauses(statement: InsertStmt, table: Relation, context: Context):
   if (unknown.length > 0 || (relations.size > 0 && !isThere))
     throw notSupported('subqueries in ON CONFLICT and RETURNING can read only replicated tables');
   checkFunctions(functions, table.distribution!.method === 'replication', scope.tables);
+  return relations.size > 0;
 }
 
 /**

@@ -1,7 +1,8 @@
 /** Executes a session's statements with the default engine, which decides what runs on which node. */
-import type { ExecuteStmt } from 'libpg-query';
+import type { ExecuteStmt, Node } from 'libpg-query';
 import { quoteLiteral } from '../engine/quote.ts';
 import { ClientError } from '../wire/server.ts';
+import { keysOf } from './analysis.ts';
 import { runOn } from './answers.ts';
 import { citusCallIn, runCitusCall } from './citus-functions.ts';
 import { runClusterCommand } from './cluster.ts';
@@ -10,16 +11,17 @@ import { define } from './define.ts';
 import { describe } from './exchange.ts';
 import { Executor, type Engine, type Statement } from './executor.ts';
 import { explain } from './explain.ts';
+import { functionsIn } from './inspect.ts';
 import { maintain } from './maintain.ts';
 import { isOldMap } from './old-map.ts';
 import { literal } from './parameter.ts';
 import { rewritten, type Request } from './request.ts';
 import { prepareQuery } from './select.ts';
-import { beginIsolated } from './snapshot.ts';
+import { beginIsolated, takesSnapshot } from './snapshot.ts';
 import { replaceParameters, SqlText } from './sql-text.ts';
 import { runStatement } from './statement.ts';
 import { GTM } from './transaction.ts';
-import { parseStatement } from './tree.ts';
+import { locksRows, parseStatement } from './tree.ts';
 
 const ROUTING_ATTEMPTS = 5;
 
@@ -46,23 +48,35 @@ class PostgresExecutor extends Executor {
       }
   }
 
+  override async takeSnapshot(text: string): Promise<void> {
+    if (takesSnapshot(text)) await beginIsolated(this.context);
+  }
+
+  override async prepareTransaction(writesOnGtm: boolean): Promise<void> {
+    if (!writesOnGtm) return;
+    this.context.transaction.beginStatement();
+    await beginIsolated(this.context);
+  }
+
   protected async execute(request: Request, analysis: Statement): Promise<Buffer> {
     const { context } = this;
     const { transaction } = context;
     if (analysis.kind === 'refused') return this.#analyseAgain(request);
     if (analysis.kind === 'gtm') return this.onGtm(request, analysis);
     if (analysis.kind === 'execute') return this.#executePrepared(request, analysis.statement);
-    if (transaction.isolated) await beginIsolated(context);
     if (analysis.kind === 'define') return define(request, context);
     if (analysis.kind === 'cluster') return runClusterCommand(request, context);
     if (analysis.kind === 'maintain') return maintain(request, context);
     const node = this.view.analyst.route(analysis, request, transaction);
     if (node === null || analysis.kind !== 'routed') return this.#planned(request);
     const forwarded = analysis.hasUserTypes ? { ...request, messagesFor: null } : request;
-    const { writes } = analysis;
+    const { writes, pins } = analysis;
+    transaction.limitStatement(() => keysOf(pins, request));
+    if (analysis.locksRows) transaction.noteLocking();
     // Outside a transaction block, the datanode would commit without the barrier. With REPEATABLE
     // READ, it could also take its snapshot before rows that are being moved have arrived.
-    const needsBarrier = (writes && !context.barrier.isOff) || transaction.isIsolatedByDefault;
+    const needsCommit = writes && (!context.barrier.isOff || transaction.mayHoldAdvisoryLocks);
+    const needsBarrier = needsCommit || transaction.isIsolatedByDefault;
     if (transaction.status !== 'I' || !needsBarrier) return this.forward(node, forwarded, writes);
     return transaction.within(async () => {
       await beginIsolated(context, [node]);
@@ -89,6 +103,7 @@ class PostgresExecutor extends Executor {
     const context = this.context;
     return this.described(request, (text, description) => {
       const statement = parseStatement(text);
+      this.#noteLocks(statement);
       if ('CopyStmt' in statement) return copy(text, statement.CopyStmt, context);
       const call = citusCallIn(statement);
       if (call !== null) return runCitusCall(call, context);
@@ -101,6 +116,14 @@ class PostgresExecutor extends Executor {
         return runStatement(text, request, context, { description, isNew });
       });
     });
+  }
+
+  #noteLocks(statement: Node): void {
+    const { transaction } = this.context;
+    const { tables } = this.view.analyst;
+    if (locksRows(statement)) transaction.noteLocking();
+    if (tables.routines.takeAdvisoryLocks(functionsIn(statement, tables)))
+      transaction.mayHoldAdvisoryLocks = true;
   }
 
   /** Declares the cursor on the gtm, after copying there all rows that its query needs. */

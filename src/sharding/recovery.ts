@@ -4,8 +4,8 @@
  * rollback is first recorded on the gtm, so that no coordinator can commit them any more.
  */
 import { quoteLiteral } from '../engine/quote.ts';
+import { GID_PREFIX } from './commits.ts';
 import { databasesOf, within, type Connect } from './servers.ts';
-import { GID_PREFIX } from './transaction.ts';
 
 /** A transaction that has been prepared for more than this many seconds counts as abandoned. */
 const PATIENCE_S = 3;

@@ -112,6 +112,11 @@ export class Routines {
     );
   }
 
+  /** Whether one of the functions may take an advisory lock. */
+  takeAdvisoryLocks(names: Iterable<string>): boolean {
+    return this.reachedFrom(names).some((name) => /^pg_(?:try_)?advisory_(?!unlock)/.test(name));
+  }
+
   /** Whether source code itself may use distributed tables, apart from the functions it calls. */
   mentionsTables(code: string): boolean {
     const from = code.search(BEFORE_TABLE);

@@ -126,9 +126,7 @@ export class SessionView {
     if (transaction.status === 'I' || former === String(map)) return String(map);
     this.#isProvisional = true;
     // Snapshots from before a move do not match the new map, so they keep the old version.
-    const hasSnapshots =
-      transaction.isolated && this.#database.datanodes.some((node) => transaction.has(node));
-    return hasSnapshots ? former! : String(map);
+    return String(transaction.snapshotMap ?? map);
   }
 
   async refresh(): Promise<void> {

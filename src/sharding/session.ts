@@ -11,6 +11,7 @@ import type { DetachedSocket } from '../wire/forward.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Barrier } from './barrier.ts';
 import { ClientStream, type Message } from './client-stream.ts';
+import type { Commits } from './commits.ts';
 import type { Context } from './context.ts';
 import type { Database } from './database.ts';
 import { DEADLOCK, type Waiting } from './deadlocks.ts';
@@ -27,6 +28,9 @@ export interface SessionOptions {
   client: DetachedSocket;
   nodes: Nodes;
   barrier: Barrier;
+  commits: Commits | null;
+  /** Whether the session with this ID waits for a lock on any node. */
+  waitsForLock(id: string): Promise<boolean>;
   database: Database;
   datanodeLock: DatanodeLock;
   engine: Engine;
@@ -60,7 +64,8 @@ export class Session implements Waiting {
   #hasCopied = false;
   #names = 0;
 
-  constructor({ client, nodes, barrier, database, datanodeLock, engine }: SessionOptions) {
+  constructor(options: SessionOptions) {
+    const { client, nodes, barrier, commits, database, datanodeLock, engine } = options;
     this.#datanodeLock = datanodeLock;
     const owner: LineOwner = {
       write: (bytes) => {
@@ -74,8 +79,7 @@ export class Session implements Waiting {
       copyIn: (backend) => void this.#copyIn(backend),
     };
     const transaction = new Transaction(
-      nodes,
-      barrier,
+      { nodes, barrier, commits, hasCommitted: (gids) => database.hasCommitted(gids) },
       (node, backend) => new Line(node, backend, owner),
     );
     this.#transaction = transaction;
@@ -92,6 +96,7 @@ export class Session implements Waiting {
       transaction,
       barrier,
       database,
+      waitsForLock: () => options.waitsForLock(this.id),
       analyst: () => view.analyst,
       next: () => {
         this.#hasCopied = true;

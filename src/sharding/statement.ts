@@ -7,11 +7,14 @@ import { exactly } from './exact-text.ts';
 import { ALL_AS_TEXT, type Description, type Wanted } from './exchange.ts';
 import { insert } from './insert.ts';
 import { CHANGES, inspect, notSupported, type Scope } from './inspect.ts';
+import { inOneSnapshot, notLast } from './one-snapshot.ts';
 import { headingOf, planQuery, select } from './select.ts';
 import { SqlText, type Replacement } from './sql-text.ts';
 import type { Relation } from './tables.ts';
 import { GTM } from './transaction.ts';
 import { isTime, kindOf, parseStatement, walk, type Fields } from './tree.ts';
+
+const NO_SHARED_DATA = /^(?:pg_temp|pg_catalog|information_schema|pgorbit)$/;
 
 /**
  * Executes the statement in the open transaction, and sends its rows without their description.
@@ -29,12 +32,30 @@ export async function runStatement(
   const target = targetOf(statement, context);
   if (target !== null && 'MergeStmt' in statement)
     throw notSupported('MERGE cannot change distributed tables', 'Use INSERT with ON CONFLICT.');
-  if (withQueriesOf(statement).some(({ ctequery }) => CHANGES.has(kindOf(ctequery!))))
-    return runStatement(await runWithQueries(original, statement, context), wanted, context);
+  const { description, isNew = false } = known;
+  if (withQueriesOf(statement).some(({ ctequery }) => CHANGES.has(kindOf(ctequery!)))) {
+    const lastRead = lastReadIn(new SqlText(original), statement, context.analyst());
+    const run = async (inner: Context): Promise<Buffer> =>
+      runStatement(await runWithQueries(original, statement, lastRead, inner), wanted, inner);
+    return lastRead < 0 ? run(context) : inOneSnapshot(context, isNew, run);
+  }
   const text = await withTime(original, statement, context);
-  if (target === null)
-    return select(await planQuery(text, context, known.description), wanted, context, known.isNew);
-  return ('InsertStmt' in statement ? insert : change)(text, wanted, context);
+  if (target !== null && !('InsertStmt' in statement)) return change(text, wanted, context, isNew);
+  const run = async (inner: Context, isAlone: boolean): Promise<Buffer> =>
+    target === null
+      ? select(await planQuery(text, inner, description), wanted, inner, isAlone)
+      : insert(text, wanted, inner, isAlone);
+  if (!readsGtmAndDatanodes(statement, context.analyst())) return run(context, isNew);
+  // The gtm reads its own rows last, so the statement keeps its snapshot to the end.
+  return inOneSnapshot(context, isNew, (inner) => run(notLast(inner), false));
+}
+
+/** Whether a statement reads both distributed tables and shared data that is stored on the gtm. */
+function readsGtmAndDatanodes(statement: Node, scope: Scope): boolean {
+  const relations = [...inspect(statement, scope).relations.values()];
+  const isData = ({ kind, schema, name }: Relation): boolean =>
+    kind === 'local' && (!NO_SHARED_DATA.test(schema) || name.startsWith('pg_largeobject'));
+  return relations.some(isData) && relations.some(({ kind }) => kind !== 'local');
 }
 
 /** Returns the distributed table that a statement changes, not counting its WITH queries. */
@@ -105,15 +126,30 @@ export function refuseSeenChanges(sql: SqlText, statement: Node, scope: Scope): 
   }
 }
 
+/** Returns the last token that names a relation whose rows need a snapshot; -1 if there is none. */
+function lastReadIn(sql: SqlText, statement: Node, scope: Scope): number {
+  const read = [...inspect(statement, scope).relations]
+    .filter(([, { kind }]) => kind !== 'local')
+    .map(([{ location }]) => sql.at(location))
+    .filter((at) => sql.word(at - 2) !== 'insert' || sql.word(at - 1) !== 'into');
+  return Math.max(-1, ...read);
+}
+
 /** Types whose text may not be exact (exact-text.ts). */
 const INEXACT =
   /^(?:real|double|timestamp.* with time|tstz|point|line|lseg|box|path|polygon|circle)/;
 
 /**
  * Executes the WITH queries one by one, up to the last one that changes rows.
+ * @param lastRead the result of lastReadIn()
  * @returns the statement with their results in place of these queries
  */
-async function runWithQueries(text: string, statement: Node, context: Context): Promise<string> {
+async function runWithQueries(
+  text: string,
+  statement: Node,
+  lastRead: number,
+  context: Context,
+): Promise<string> {
   const sql = new SqlText(text);
   refuseSeenChanges(sql, statement, context.analyst());
   const queries = withQueriesOf(statement);
@@ -141,7 +177,10 @@ async function runWithQueries(text: string, statement: Node, context: Context): 
       if ((bytes += message.length) <= TEXT_BYTES) rows.push(message);
       return true;
     };
-    await runStatement(query, ALL_AS_TEXT, { ...context, write });
+    await runStatement(query, ALL_AS_TEXT, {
+      ...(close < lastRead ? notLast(context) : context),
+      write,
+    });
     if (bytes > TEXT_BYTES) throw tooManyRows(TEXT_BYTES);
     const result = queryFor(rows, columns);
     results.push(`${sql.slice(sql.at(location), open)} (${result})`);

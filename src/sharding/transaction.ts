@@ -14,6 +14,7 @@ import { UpstreamError } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Barrier } from './barrier.ts';
+import { GID_PREFIX, type Commits, type Progress, type Reader } from './commits.ts';
 import { quoteIdent } from '../engine/quote.ts';
 import { SESSION_NAME } from './deadlocks.ts';
 import type { OutputStyle } from './exact-text.ts';
@@ -21,8 +22,6 @@ import type { Line } from './line.ts';
 
 /** The name of the gtm among the nodes. */
 export const GTM = 'gtm';
-/** The prefix of the identifiers with which datanodes prepare distributed transactions. */
-export const GID_PREFIX = 'pgorbit_';
 
 /** Returns the identifier of the transaction whose outcome pgxc_commit(secret) records. */
 export const gidOf = (secret: string): string => GID_PREFIX + hash('sha256', secret);
@@ -36,8 +35,22 @@ export interface Nodes {
   isUp(node: string): boolean;
 }
 
+/** What a transaction uses of its coordinator. */
+export interface Surroundings extends Pick<Reader, 'hasCommitted'> {
+  nodes: Nodes;
+  barrier: Barrier;
+  /** Null with Citus, which commits distributed transactions itself. */
+  commits: Commits | null;
+}
+
+const ANY_KEYS: Reader['keys'] = () => null;
+/** A transaction that has written more keys than this counts as having written any. */
+const KEPT_KEYS = 100;
 const ISOLATED = /(?:repeatable|serializable)(?!.*committed)/;
 const READ_ONLY = /read only(?!.*read write)/;
+const ADVISORY_LOCK = `
+select from pg_catalog.pg_lock_status() where locktype operator(pg_catalog.=) 'advisory'
+  and pid operator(pg_catalog.=) pg_catalog.pg_backend_pid() limit 1`;
 const RETRY_MS = 50;
 /** SQLSTATE undefined_object: recovery.ts has already finished the prepared transaction. */
 const UNDEFINED_OBJECT = '42704';
@@ -102,12 +115,26 @@ export class Transaction {
   beforeCommit = '';
   /** The notices of a failed single-node commit. Citus's executor reads and resets this. */
   failedCommit: ServerError[] | null = null;
+  /** The version of the map when the transaction took its snapshots; null if it has none. */
+  snapshotMap: number | null = null;
+  /** Whether the session has taken advisory locks since it was last found to hold none. */
+  mayHoldAdvisoryLocks = false;
   readonly #nodes: Nodes;
   readonly #barrier: Barrier;
+  readonly #commits: Commits | null;
+  readonly #reader: Reader;
+  /** The datanodes that have finished the commits that the current statement has to see. */
+  #caughtUp: string[] = [];
+  #isCanceled = false;
+  #isLocking = false;
+  /** The values of the distribution columns in the rows that it has changed; null if unknown. */
+  #writtenKeys: Set<string> | null = new Set();
   readonly #newLine: (node: string, backend: Backend) => Line;
   readonly #lines = new Map<string, Line>();
   readonly #joined = new Set<Line>();
   readonly #writers = new Set<Line>();
+  /** The nodes on which the client has locked rows or tables explicitly. */
+  readonly #lockers = new Set<Line>();
   /** Each savepoint stores the transaction modes that RELEASE or ROLLBACK TO restores. */
   #savepoints: { name: string; modes: string }[] = [];
   #defaultModes = '';
@@ -115,7 +142,12 @@ export class Transaction {
   #stateBefore: SessionState | null = null;
   #isCommitting = false;
 
-  constructor(nodes: Nodes, barrier: Barrier, newLine: (node: string, backend: Backend) => Line) {
+  constructor(
+    { nodes, barrier, commits, hasCommitted }: Surroundings,
+    newLine: (node: string, backend: Backend) => Line,
+  ) {
+    this.#commits = commits;
+    this.#reader = { keys: ANY_KEYS, hasCommitted, pause: (ms) => this.pause(ms) };
     this.#nodes = nodes;
     this.#barrier = barrier;
     this.#newLine = newLine;
@@ -132,6 +164,11 @@ export class Transaction {
   /** Whether all statements of the transaction use the same snapshot. */
   get isolated(): boolean {
     return this.status === 'T' && ISOLATED.test(`${this.#defaultModes} ${this.modes}`);
+  }
+
+  /** Whether it is isolated, and has not taken its snapshots yet. */
+  get awaitsSnapshot(): boolean {
+    return this.snapshotMap === null && this.isolated;
   }
 
   get isIsolatedByDefault(): boolean {
@@ -166,6 +203,75 @@ export class Transaction {
     this.state = { settings, tie: null };
   }
 
+  // ------------------------------------------------------------------ statements
+
+  /** To be called before each statement. It will see all commits that have been shown so far. */
+  beginStatement(): void {
+    this.#caughtUp = [];
+    this.#isCanceled = this.#isLocking = false;
+    this.#reader.keys = ANY_KEYS;
+  }
+
+  /** Declares that the statement uses only rows with these keys, and replicated tables. */
+  limitStatement(keys: Reader['keys']): void {
+    this.#reader.keys = keys;
+  }
+
+  /** Declares that the statement locks rows or tables on the nodes that it uses. */
+  noteLocking(): void {
+    this.#isLocking = true;
+  }
+
+  /** Waits for the datanode as commits.ts describes, once in each statement. */
+  catchUp(node: string, backend: Backend): Promise<void> | undefined {
+    if (this.#caughtUp.includes(node)) return undefined;
+    this.#caughtUp.push(node);
+    return this.#commits?.catchUp(node, backend, this.#reader);
+  }
+
+  /** @throws ClientError 57014 if the statement has been canceled */
+  async pause(ms: number): Promise<void> {
+    await sleep(ms);
+    if (this.#isCanceled) throw new ClientError('57014', 'canceling statement due to user request');
+  }
+
+  /**
+   * Runs a statement that may have to begin again.
+   * @param isNew whether the transaction consists of this statement, and so needs no savepoint
+   * @param work gets a function that undoes all that it has done
+   */
+  async undoable<T>(isNew: boolean, work: (undo: () => Promise<void>) => Promise<T>): Promise<T> {
+    const name = 'pgorbit_statement';
+    const undo = (): Promise<void> => {
+      if (isNew) return this.restart();
+      this.#caughtUp = [];
+      return this.rollBackTo(name);
+    };
+    if (isNew) return work(undo);
+    const { length } = this.#savepoints;
+    await this.savepoint(name);
+    try {
+      const result = await work(undo);
+      await this.release(name);
+      return result;
+    } finally {
+      // After an error, fail() has to return to the client's own savepoint.
+      this.#savepoints.length = length;
+    }
+  }
+
+  /** Raises a transaction that has done nothing yet to REPEATABLE READ, unless `work` fails. */
+  async isolate<T>(work: () => Promise<T>): Promise<T> {
+    const { modes } = this;
+    this.modes += ' isolation level repeatable read';
+    try {
+      return await work();
+    } catch (error) {
+      this.modes = modes;
+      throw error;
+    }
+  }
+
   // ------------------------------------------------------------------ connections
 
   /** Returns a connection to a node, but does not make the node a part of the transaction. */
@@ -186,8 +292,32 @@ export class Transaction {
         });
       }
     }
-    if (node !== GTM && line.backend.state !== this.state) await this.#applyState(line.backend);
+    if (node === GTM || line.backend.state === this.state) return line;
+    // The query that applies the settings would take the snapshot on this datanode alone.
+    if (this.#commits !== null && this.#joined.has(line) && this.awaitsSnapshot)
+      throw new ClientError(
+        '0A000',
+        'settings cannot change between the LOCK statements that begin a REPEATABLE READ or SERIALIZABLE transaction',
+        { hint: 'Run SET before the first LOCK or SET CONSTRAINTS.' },
+      );
+    await this.#applyState(line.backend);
     return line;
+  }
+
+  /** Runs `work` with a further connection to each of the nodes, outside the transaction. */
+  async withSpares(
+    nodes: readonly string[],
+    work: (spares: readonly Pick<Line, 'node' | 'backend'>[]) => Promise<void>,
+  ): Promise<void> {
+    const spares: Pick<Line, 'node' | 'backend'>[] = [];
+    try {
+      // In one order, so that sessions cannot deadlock over the last connections.
+      for (const node of nodes.toSorted())
+        spares.push({ node, backend: await this.#nodes.acquire(node, this.state) });
+      await work(spares);
+    } finally {
+      for (const { node, backend } of spares) this.#nodes.release(node, backend, true);
+    }
   }
 
   async #applyState(backend: Backend): Promise<void> {
@@ -206,11 +336,14 @@ export class Transaction {
   }
 
   /**
-   * Returns a connection to a node. If a transaction is open, the node becomes a part of it.
+   * Returns a connection to a node, on which the statement sees every commit that has been shown
+   * before it began. If a transaction is open, the node becomes a part of it.
    * @param writes whether the caller may write there
    */
   async on(node: string, writes = false): Promise<Line> {
     const line = await this.reach(node);
+    if (node !== GTM && !(this.#joined.has(line) && this.isolated))
+      await this.catchUp(node, line.backend);
     if (this.status === 'I') return line;
     if (!this.#joined.has(line)) {
       this.#joined.add(line);
@@ -219,8 +352,20 @@ export class Transaction {
       // The server executes this before the caller's statements. If it fails, they must not run.
       backend.run(this.#opening()).catch(() => backend.close());
     }
-    if (writes && !this.isReadOnly) this.#writers.add(line);
+    if (this.#isLocking) this.#lockers.add(line);
+    if (writes && !this.isReadOnly) {
+      this.#writers.add(line);
+      if (node !== GTM) this.#noteKeys();
+    }
     return line;
+  }
+
+  #noteKeys(): void {
+    const written = this.#writtenKeys;
+    if (written === null) return;
+    const keys = this.#reader.keys();
+    if (keys === null || written.size >= KEPT_KEYS) this.#writtenKeys = null;
+    else for (const key of keys) written.add(key);
   }
 
   /** Returns the statements with which a node joins the transaction. */
@@ -244,12 +389,14 @@ export class Transaction {
   /** Cancels the running statements, unless the transaction is committing. */
   async cancel(): Promise<void> {
     if (this.#isCommitting) return;
+    this.#isCanceled = true;
     const busy = [...this.lines].filter(({ backend }) => !backend.isAnswered);
     await Promise.all(busy.map(({ backend }) => backend.connection.cancel()));
   }
 
   /** Makes the running statement fail, because the client has disconnected. */
   abandon(): void {
+    this.#isCanceled = true;
     for (const line of this.lines) {
       line.backend.resume();
       if (!this.#isCommitting && !line.backend.isAnswered) line.backend.cut();
@@ -296,18 +443,19 @@ export class Transaction {
   }
 
   /**
-   * Rolls the transaction back on some nodes, by default on all, but does not end it: each of them
-   * begins it again when it is used, with a new snapshot.
+   * Rolls the transaction back on all nodes, but does not end it: each of them begins it again when
+   * it is used, with a new snapshot.
    */
-  async restart(lines: readonly Line[] = [...this.#joined]): Promise<void> {
+  async restart(): Promise<void> {
     this.#forgetStates();
     await Promise.all(
-      lines.map(({ backend }) => backend.run('rollback').catch(() => backend.close())),
+      [...this.#joined].map(({ backend }) => backend.run('rollback').catch(() => backend.close())),
     );
-    for (const line of lines) {
-      this.#joined.delete(line);
-      this.#writers.delete(line);
-    }
+    this.#joined.clear();
+    this.#writers.clear();
+    this.#lockers.clear();
+    this.#caughtUp = [];
+    this.snapshotMap = null;
   }
 
   /** Marks the connections' settings as unknown if a rollback is about to undo changes to them. */
@@ -328,6 +476,11 @@ export class Transaction {
         backend.run(`rollback to ${quoteIdent(savepoint.name)}`).catch(() => backend.close()),
       ),
     );
+  }
+
+  /** Makes the error of the current statement end the whole transaction. */
+  dropSavepoints(): void {
+    this.#savepoints = [];
   }
 
   async runOnJoined(statement: string): Promise<void> {
@@ -375,6 +528,13 @@ export class Transaction {
       // Check nodes that were only read, too, because the transaction may rely on its locks there.
       for (const { backend } of this.#joined)
         if (backend.status === 'E' || (backend.closed && only !== undefined)) throw rolledBack();
+      // If the coordinator stopped during the commit, any other node would release its locks at
+      // once, before the changes are visible. Two phases keep them until the outcome is decided.
+      if (only !== undefined && this.#commits !== null) {
+        writers.push(...[...this.#lockers].filter((line) => !this.#writers.has(line)));
+        if (this.mayHoldAdvisoryLocks && writers.length === 1 && only.node !== GTM)
+          writers.push(...(await this.#withAdvisoryLocks()));
+      }
       if (writers.length > 1) await this.#commitInTwoPhases(writers);
       else if (only !== undefined)
         await this.#barrier.run('commit', () => this.#commitOn(only.backend));
@@ -393,6 +553,15 @@ export class Transaction {
       throw error;
     }
     this.#end();
+  }
+
+  /** Returns the connection to the gtm if it holds advisory locks. */
+  async #withAdvisoryLocks(): Promise<Line[]> {
+    const gtm = this.#lines.get(GTM);
+    const held =
+      gtm === undefined || gtm.backend.closed ? [] : await gtm.backend.run(ADVISORY_LOCK);
+    this.mayHoldAdvisoryLocks = held.length > 0;
+    return this.mayHoldAdvisoryLocks ? [gtm!] : [];
   }
 
   async #commitOn(backend: Backend): Promise<void> {
@@ -416,8 +585,11 @@ export class Transaction {
     this.#stateBefore = null;
     this.#joined.clear();
     this.#writers.clear();
+    if (this.#lockers.size > 0) this.#lockers.clear();
     if (this.portals.size > 0) this.portals.clear();
     this.#savepoints = [];
+    this.snapshotMap = null;
+    if (this.#writtenKeys?.size !== 0) this.#writtenKeys = new Set();
   }
 
   async #commitInTwoPhases(writers: readonly Line[]): Promise<void> {
@@ -425,6 +597,21 @@ export class Transaction {
     const gid = gidOf(secret);
     const datanodes = writers.filter(({ node }) => node !== GTM);
     const { backend: gtm } = await this.reach(GTM);
+    const nodes = datanodes.map(({ node }) => node);
+    const progress = this.#commits!.begin(gid, nodes, this.#writtenKeys);
+    try {
+      await this.#prepare(datanodes, gid);
+      await this.#barrier.runDistributed(async () => {
+        progress.deciding();
+        await this.#decide(secret, gtm, datanodes);
+        await Promise.all(datanodes.map((line) => this.#commitPrepared(line, gid, progress)));
+      });
+    } finally {
+      progress.end();
+    }
+  }
+
+  async #prepare(datanodes: readonly Line[], gid: string): Promise<void> {
     const prepared = await Promise.allSettled(
       datanodes.map(({ backend }) => backend.run(`prepare transaction '${gid}'`)),
     );
@@ -438,10 +625,6 @@ export class Transaction {
       );
       throw isConnectionLost(failed.reason) ? rolledBack() : failed.reason;
     }
-    await this.#barrier.run('commit', async () => {
-      await this.#decide(secret, gtm, datanodes);
-      await Promise.all(datanodes.map((line) => this.#commitPrepared(line, gid)));
-    });
   }
 
   /** Records on the gtm that the transaction is committed. This decides its outcome. */
@@ -491,9 +674,13 @@ export class Transaction {
 
   /**
    * Commits a prepared transaction on a datanode, and waits for the datanode if it is down.
-   * Meanwhile, snapshot.ts keeps queries from seeing only a part of the transaction.
+   * Meanwhile, commits.ts and snapshot.ts keep statements from seeing only a part of the transaction.
    */
-  async #commitPrepared({ node, backend: first }: Line, gid: string): Promise<void> {
+  async #commitPrepared(
+    { node, backend: first }: Line,
+    gid: string,
+    progress: Progress,
+  ): Promise<void> {
     let backend = first;
     for (;;) {
       try {
@@ -509,6 +696,7 @@ export class Transaction {
         backend = next;
       }
     }
+    progress.committedOn(node);
     if (backend !== first) this.#nodes.release(node, backend, true);
   }
 }

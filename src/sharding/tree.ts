@@ -89,3 +89,10 @@ export function usesIn(statement: unknown, tables: Tables, path: SearchPath): Us
   visit(statement, new Set());
   return { relations, unknown };
 }
+
+/** Whether a statement has FOR UPDATE or one of its relatives. */
+export function locksRows(statement: Node): boolean {
+  let found = false;
+  walk([statement], (kind) => void (found ||= kind === 'LockingClause'));
+  return found;
+}
