@@ -10,7 +10,9 @@ import {
   crashedPrimaryComesBackAsItIs,
   electsByTheOldSetAlone,
   everybodyCounts,
+  everyDiskIsBelieved,
   everyPositionIsTheSame,
+  everyProcessIsTheSame,
   namesAreForEver,
   oneVoteElects,
   onlyTheFirstPredecessor,
@@ -245,6 +247,16 @@ describe('the simulation finds a violation: without', () => {
       'verifying its WAL, a member that missed the election is counted too early',
       { ...quorum, decide: everybodyCounts, faults: ['forgotten'] },
       ['false-acknowledgement'],
+    ],
+    [
+      'an election before a restart, a primary whose disk went back in time loses commits',
+      { ...quorum, decide: everyDiskIsBelieved, faults: ['revert-disk'] },
+      LOST,
+    ],
+    [
+      'witnesses, an election believes a voter whose disk went back in time',
+      { ...quorum, decide: everyProcessIsTheSame, faults: ['revert-disk'] },
+      LOST,
     ],
     [
       'flushing before acknowledging, a power failure loses acknowledged commits',

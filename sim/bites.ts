@@ -186,3 +186,19 @@ export const anyLoggerWillDo: Decide = (input) => {
       : report;
   })(input);
 };
+
+/** A primary that is down is restarted in place, as if its data were known to be complete. */
+export const everyDiskIsBelieved: Decide = (input) => {
+  const decision = reporting((report) => ({ ...report, verified: true }))(input);
+  const { record } = decision;
+  if (record === null) return decision;
+  const members = Object.entries(record.members).map(([name, member]) => {
+    if (member.goal.kind !== 'primary') return [name, member];
+    const { verify: _verify, ...goal } = member.goal;
+    return [name, { ...member, goal }];
+  });
+  return { ...decision, record: { ...record, members: Object.fromEntries(members) } };
+};
+
+/** A member that has restarted still counts as a witness. */
+export const everyProcessIsTheSame = reporting((report) => ({ ...report, process: 'the same' }));

@@ -30,6 +30,24 @@ describe('simulated groups', () => {
     expect(await runSeed({ seed: 7 })).toEqual(await runSeed({ seed: 7, trace: () => undefined }));
   });
 
+  it.each([
+    ['revert-disk', false],
+    ['revert-stopped', false],
+    ['revert-unheard', true],
+  ])(
+    'lose commits to a reverted disk only if a voter is absent, too: %s',
+    async (fault, loses) => {
+      const lives: Outcome[] = [];
+      for (let seed = 1; seed <= 8; seed += 1)
+        lives.push(
+          await runSeed({ seed, topology: 'local-quorum', faults: [fault], wishes: 'none' }),
+        );
+      expect(lives.flatMap(({ violation }) => violation ?? [])).toEqual([]);
+      expect(lives.some(({ forfeited }) => forfeited > 0)).toBe(loses);
+    },
+    120_000,
+  );
+
   it('include standbys that follow a logger', async () => {
     let streaming = 0;
     for (let seed = 1; seed <= 20; seed += 1) {

@@ -32,6 +32,8 @@ export interface Outcome {
   /** The duration in ms of virtual time. */
   time: number;
   commits: number;
+  /** How many commits were lost, because a disk went back in time while a voter was absent. */
+  forfeited: number;
   term: number;
 }
 
@@ -55,6 +57,7 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
     violation,
     time: world.clock.now,
     commits: world.invariants.acknowledged.length,
+    forfeited: world.invariants.forfeited.length,
     term: world.store.documents.record?.value.term ?? 0,
   });
   try {
@@ -119,4 +122,5 @@ async function settle(world: World, clientsRest: () => void): Promise<void> {
   if (world.store.documents.record!.value.term !== term)
     throw new Violation('unsteady', 'the primary changed after the faults had ended');
   for (const server of world.disks.servers) if (server.open) world.invariants.opened(server);
+  world.invariants.lossesReported();
 }

@@ -7,7 +7,7 @@ import { Violation } from '../kernel/violation.ts';
 import type { Server } from '../model/server.ts';
 import type { Stream } from '../model/stream.ts';
 import { beginOf, timelineOf, type Wal, type WalRecord } from '../model/wal.ts';
-import type { Folder } from '../world/disks.ts';
+import { isKept, type Folder } from '../world/disks.ts';
 import type { World } from '../world/world.ts';
 
 /** A commit that was acknowledged to its client, and its position in the WAL. */
@@ -21,14 +21,19 @@ interface Acknowledged {
 /** Whether a starting server was killed while it accepted writes, and has not recovered since. */
 const isTorn = ({ data }: Server): boolean => data.state === 'in production';
 
+const holds = ({ data }: Folder, { record, at }: Acknowledged): boolean => data?.wal[at] === record;
+
 export class Invariants {
   readonly #world: World;
-  readonly acknowledged: Acknowledged[] = [];
+  acknowledged: Acknowledged[] = [];
+  /** Commits that a reverted disk and an absent voter have cost. Their loss must be reported. */
+  readonly forfeited: Acknowledged[] = [];
   readonly #timelines = new Map<number, string>();
   readonly #primaries = new Map<number, string>();
   /** The first record of each timeline that began because somebody promoted a member by hand. */
   readonly strays = new Set<WalRecord>();
   #record: GroupRecord | null = null;
+  #excused = false;
 
   constructor(world: World) {
     this.#world = world;
@@ -77,7 +82,7 @@ export class Invariants {
     const missing = this.acknowledged.filter(
       ({ record, at, term }) => term <= own && server.data.wal[at] !== record,
     );
-    if (missing.length > 0) {
+    if (missing.length > 0 && !this.#forfeit(missing)) {
       throw this.#violation(
         'lost-commit',
         `${server.member} ${what} without ${missing.length} acknowledged commits (${missing
@@ -86,6 +91,46 @@ export class Invariants {
           .join(', ')})`,
       );
     }
+  }
+
+  /** Gives commits up if a disk went back in time, and the record knows who may still have them. */
+  #forfeit(missing: readonly Acknowledged[]): boolean {
+    const unheard = this.#world.disks
+      .inUse()
+      .filter(({ marker }) => this.#record?.members[marker.member]?.unheard !== undefined);
+    if (
+      !this.#world.reverted ||
+      !missing.every((commit) => unheard.some((one) => holds(one, commit)))
+    )
+      return false;
+    this.#world.trace(() => `${missing.length} commits are lost, because a voter is absent`);
+    this.forfeited.push(...missing);
+    this.acknowledged = this.acknowledged.filter((commit) => !missing.includes(commit));
+    return true;
+  }
+
+  /**
+   * At the end of a run: each forfeited commit is in a folder that is kept, and its member reports
+   * that. This no longer holds if a member was removed, or if another disk went back.
+   */
+  lossesReported(): void {
+    if (this.#excused || (this.#record?.removals ?? 0) > 0) return;
+    const reported = [...this.#world.disks.folders].flatMap(([path, folder]) => {
+      const report = this.#world.agents
+        .get(folder.host)
+        ?.runners.get(folder.marker.member)
+        ?.report();
+      return isKept(path) && report?.problems.some(({ code }) => code === 'wal-lost')
+        ? [folder]
+        : [];
+    });
+    if (!this.forfeited.every((commit) => reported.some((folder) => holds(folder, commit))))
+      throw this.#violation('silent-loss', 'lost commits are not reported, or their data not kept');
+  }
+
+  /** A disk has gone back in time. */
+  reverted(): void {
+    this.#excused = this.forfeited.length > 0;
   }
 
   /**

@@ -1,5 +1,5 @@
 /** The liveness check: has the group recovered completely after all faults have ended? */
-import { isAside } from '../world/disks.ts';
+import { isAside, isKept } from '../world/disks.ts';
 import { ModelLogger } from '../model/logger.ts';
 import type { World } from '../world/world.ts';
 
@@ -18,7 +18,7 @@ export function unsettled(world: World): string | null {
     if (reason !== null) return `${name} ${reason}`;
   }
   for (const [path, { marker }] of world.disks.folders)
-    if (marker.incarnation > 0 && (isAside(path) || !wanted.has(marker.member)))
+    if (marker.incarnation > 0 && ((isAside(path) && !isKept(path)) || !wanted.has(marker.member)))
       return `${path} still exists`;
   if (voterChange !== null) return `the voters change to ${voterChange.to.join()}`;
   const electorate =

@@ -223,7 +223,12 @@ function giveBack(world: World, member: string): void {
 }
 
 /** Cuts the network between the given hosts and all others for a while. */
-function cutOff(world: World, side: readonly string[], all: readonly string[], ms: number): void {
+export function cutOff(
+  world: World,
+  side: readonly string[],
+  all: readonly string[],
+  ms: number,
+): void {
   const pairs = side.flatMap((one) =>
     all
       .filter((other) => !side.includes(other))

@@ -10,12 +10,14 @@ import { DISK_FAULTS } from './disks.ts';
 import type { Fault } from './fault.ts';
 import { HOST_FAULTS, crashAgent, freezeAgent, kill, later, powerOn, standStill } from './hosts.ts';
 import { NETWORK_FAULTS } from './network.ts';
+import { mayRevert, REVERTS } from './reverts.ts';
 
 export const FAULTS: Record<FaultName, Fault> = {
   ...HOST_FAULTS,
   ...NETWORK_FAULTS,
   ...DISK_FAULTS,
   ...CONSPIRACIES,
+  ...REVERTS,
 };
 
 export type FaultName = string;
@@ -42,6 +44,7 @@ export class Faults {
     this.#world = world;
     this.#random = random;
     const mix = Object.keys(FAULTS)
+      .filter((name) => !(name in REVERTS) || (only === null && mayRevert(world)))
       .filter(() => random.chance(0.5))
       .map((name) => [random.gap(1), name] as const);
     const mean = random.pick([400, 1_500, 4_000]);

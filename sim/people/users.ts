@@ -12,9 +12,9 @@ import type { World } from '../world/world.ts';
  * logger and a standby of it, `switchovers` only switches over, and `hectic` requests reloads
  * in quick succession while there is no primary, so that they race with the decisions.
  */
-export type Wishes = 'all' | 'edits' | 'loggers' | 'switchovers' | 'hectic';
+export type Wishes = 'all' | 'edits' | 'loggers' | 'switchovers' | 'hectic' | 'none';
 
-const PACES: Record<Wishes, readonly number[]> = {
+const PACES: Record<Exclude<Wishes, 'none'>, readonly number[]> = {
   all: [1_500, 6_000, 20_000],
   edits: [1_000, 3_000],
   loggers: [4_000],
@@ -26,6 +26,7 @@ export class Users {
   #on = true;
 
   constructor(world: World, random: Prng, wishes: Wishes) {
+    if (wishes === 'none') return;
     const mean = random.pick(PACES[wishes]);
     const careless = random.chance(0.3);
     const act = (): void => {

@@ -60,6 +60,14 @@ export interface Home {
   logger: LoggerFile | null;
 }
 
+/** A copy of everything that is durable on a host's disk, by path. */
+export interface Snapshot {
+  folders: [string, Folder][];
+  homes: [string, Home][];
+}
+
+const isOn = (host: string, path: string): boolean => path.startsWith(join('/', host, '/'));
+
 export class Disks {
   /** The members' folders by path. */
   readonly folders = new Map<string, Folder>();
@@ -124,7 +132,31 @@ export class Disks {
         data.logger = { ...data.logger, promised: data.logger.promisedDurably };
     }
     for (const [path, home] of this.#homes)
-      if (path.startsWith(join('/', host, '/'))) home.promised = home.promisedDurably;
+      if (isOn(host, path)) home.promised = home.promisedDurably;
+  }
+
+  snapshot(host: string): Snapshot {
+    const copy = (data: Data): Data => ({
+      ...data,
+      wal: data.wal.slice(0, data.flushed),
+      slots: new Set(data.slots),
+    });
+    return {
+      folders: [...this.folders]
+        .filter(([path]) => isOn(host, path))
+        .map(([path, folder]) => [path, { ...folder, data: folder.data && copy(folder.data) }]),
+      homes: [...this.#homes]
+        .filter(([path]) => isOn(host, path))
+        .map(([path, home]) => [path, { ...home }]),
+    };
+  }
+
+  /** Replaces the disk of a host without power by a snapshot, or by an empty one. */
+  restore(host: string, snapshot: Snapshot | null): void {
+    for (const files of [this.folders, this.#homes])
+      for (const path of files.keys()) if (isOn(host, path)) files.delete(path);
+    for (const [path, folder] of snapshot?.folders ?? []) this.folders.set(path, folder);
+    for (const [path, home] of snapshot?.homes ?? []) this.#homes.set(path, home);
   }
 }
 
@@ -142,3 +174,6 @@ export function parentOf(path: string): string {
 
 /** Whether the folder has old data that were set aside when the member was reinitialized. */
 export const isAside = (path: string): boolean => basename(path).includes('.aside-');
+
+/** Whether these data are kept until a person deletes them. */
+export const isKept = (path: string): boolean => basename(path).includes('.aside-kept-');

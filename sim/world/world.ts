@@ -62,6 +62,8 @@ export class World {
   /** Hosts without power, and hosts with slow disks. */
   readonly off = new Set<string>();
   readonly slow = new Set<string>();
+  /** Whether a disk has gone back in time in this run. */
+  reverted = false;
   hazard: Hazard = () => {};
   /** False after the faults have ended. */
   troubled = true;

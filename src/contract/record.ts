@@ -38,7 +38,7 @@ const catchUp = nullable(objectOf<CatchUp>({ ...positionFields, upstream: endpoi
 const goal = open(
   variants<Goal>({
     create: {},
-    primary: { slots: texts, synchronousNames: text, change: number },
+    primary: { slots: texts, synchronousNames: text, change: number, verify: flag },
     follow: {
       upstream: endpoint,
       slot: text,
@@ -60,6 +60,7 @@ const goal = open(
       catchUp,
       atLeast: nullable(position),
       acceptAstray: flag,
+      verify: flag,
       slots: texts,
     },
     checkpoint: {},
@@ -68,6 +69,8 @@ const goal = open(
     remove: {},
   }),
 );
+
+const loss = oneOf('likely', 'possible');
 
 const member = objectOf<MemberRecord>({
   name: text,
@@ -84,6 +87,16 @@ const member = objectOf<MemberRecord>({
   provenIn: number,
   reinitAttempts: number,
   reinitMethod: oneOf('rewind', 'copy'),
+  caughtUp: optional(text),
+  unheard: optional(loss),
+  kept: optional(
+    objectOf<NonNullable<MemberRecord['kept']>>({
+      number,
+      incarnation: number,
+      loss,
+      message: text,
+    }),
+  ),
 });
 
 const promotion = objectOf<Promotion>({
@@ -97,6 +110,7 @@ const promotion = objectOf<Promotion>({
   primary: textOrNull,
   acceptLoss: boolean,
   planned: boolean,
+  restart: flag,
   attempts: number,
   strays: optional(texts),
   acceptAstray: flag,

@@ -49,6 +49,8 @@ const member = objectOf<MemberReport>({
   state: word(),
   step: textOrNull,
   pid: numberOrNull,
+  process: optional(text),
+  verified: optional(boolean),
   ready: boolean,
   release: postgresRelease,
   inRecovery: nullable(boolean),

@@ -7,10 +7,11 @@ import { toReport, type ErrorReport } from '../system/errors.ts';
 import type { Clock } from '../system/clock.ts';
 import { Bell, sleep, type Lifecycle } from '../system/lifecycle.ts';
 import { same } from '../system/same.ts';
-import type { MemberReport } from '../model/report.ts';
+import type { MemberProblem, MemberReport } from '../model/report.ts';
 import { isNews } from '../decide/group/report-filter.ts';
 import type { SecretsDocument } from '../model/spec.ts';
 import type { MemberBase, Orders } from './base.ts';
+import { keptProblems } from './kept.ts';
 
 /** There is no step to take: the goal is reached (`reached`), or the member has to wait. */
 export interface Rest {
@@ -57,6 +58,8 @@ export abstract class MemberLoop<F, S extends { do: string }> {
   protected failures = 0;
   protected error: ErrorReport | null = null;
   protected halted = false;
+  /** The problem that data with lost WAL are kept, if there are any. */
+  protected kept: MemberProblem[] = [];
   protected readonly clock: Clock;
   readonly #bell: Bell;
   readonly #publish: (report: MemberReport) => void;
@@ -178,6 +181,9 @@ export abstract class MemberLoop<F, S extends { do: string }> {
       const { orders } = member;
       const known = this.knownFacts?.(orders) ?? null;
       const facts = known ?? (await this.examine());
+      const { kept } = orders.record;
+      if (kept !== undefined && known === null)
+        this.kept = await keptProblems(member, kept, this.kept);
       // There are newer orders, or the loop is being stopped: begin no step.
       if (member.orders !== orders || signal.aborted) return 0;
       this.facts = facts;

@@ -35,8 +35,9 @@ export type Goal =
   | { kind: 'create' }
   /**
    * Accept writes. `slots` are the replication slots to keep; other slots of pgorbit's are dropped.
+   * With `verify`, the server is started only on verified data (`MemberReport.verified`).
    */
-  | { kind: 'primary'; slots: string[]; synchronousNames: string; change: number }
+  | { kind: 'primary'; slots: string[]; synchronousNames: string; change: number; verify?: true }
   /**
    * Follow `upstream` as a standby. A member without data of its current incarnation first gets a
    * clone or a base backup.
@@ -89,6 +90,8 @@ export type Goal =
       atLeast: WalPosition | null;
       /** Promote the member even though somebody has already promoted it by hand. */
       acceptAstray?: true;
+      /** As in the goal `primary`. */
+      verify?: true;
       slots: string[];
     }
   /**
@@ -174,7 +177,25 @@ export interface MemberRecord {
   reinitAttempts: number;
   /** How the member is reinitialized: by rewinding its data, or by replacing them with a copy. */
   reinitMethod: 'rewind' | 'copy';
+  /** The last process of this member (`MemberReport.process`) that caught up with the primary. */
+  caughtUp?: string;
+  /**
+   * Present if the voter has missed an election that could not rely on the other voters' disks,
+   * until its WAL has been compared. Says what it would mean if it had more than the group.
+   */
+  unheard?: Loss;
+  /**
+   * Present once the member was found with WAL that the group lacks. Its data up to `incarnation`
+   * are then never deleted by a reinitialization. `number` counts such findings in the group.
+   */
+  kept?: { number: number; incarnation: number; loss: Loss; message: string };
 }
+
+/**
+ * Whether WAL that the group lacks contains acknowledged commits. `likely`: a primary has lost WAL
+ * that it had sent. `possible`: only if a disk went back in time, which nothing shows.
+ */
+export type Loss = 'likely' | 'possible';
 
 /** A change of primary in progress. */
 export interface Promotion {
@@ -221,6 +242,8 @@ export interface Promotion {
    * reinitialization.
    */
   planned: boolean;
+  /** Present if the old primary only has to start again. It does, unless a member has more WAL. */
+  restart?: true;
   /** Number of candidates that have failed. Each further attempt waits longer. */
   attempts: number;
   /**

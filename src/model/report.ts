@@ -80,6 +80,14 @@ export interface MemberReport {
   step: string | null;
   /** The postmaster's process id; null if it does not run. */
   pid: number | null;
+  /** Identifies that process, also across reboots. Absent in reports of earlier versions. */
+  process?: string | undefined;
+  /**
+   * Whether the agent knows that the data of a stopped server have not gone back in time: in this
+   * term, this agent process has read them for a promise or has shut the primary down. Absent for
+   * loggers, and in reports of earlier versions.
+   */
+  verified?: boolean;
   /** Whether the server accepts SQL. */
   ready: boolean;
   /** Null if the server does not answer, and for a logger. */

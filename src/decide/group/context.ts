@@ -14,8 +14,9 @@ export interface Seen {
 }
 
 /**
- * For each named condition, the time in milliseconds at which it became true. Passed from one
- * decision to the next, and lost when another agent becomes the leader.
+ * For each named condition, the time in milliseconds at which it became true, and the numbers that
+ * rules remember. Passed from one decision to the next, and lost when another agent becomes the
+ * leader.
  */
 export type Timers = Readonly<Record<string, number>>;
 
@@ -108,6 +109,15 @@ export class Context {
     const since = this.input.timers[name] ?? this.input.now;
     this.#timers[name] = since;
     return this.input.now - since;
+  }
+
+  /** Keeps a number until the next decision, which has to remember it again. */
+  remember(name: string, value: number): void {
+    this.#timers[name] = value;
+  }
+
+  recall(name: string): number | undefined {
+    return this.#timers[name] ?? this.input.timers[name];
   }
 
   get timers(): Timers {

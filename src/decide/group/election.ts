@@ -15,9 +15,18 @@ import {
   type Context,
 } from './context.ts';
 import { endpoint } from './goals.ts';
+import { markUnheard, tellIfBehind } from './lost-wal.ts';
 import { proveByPromise } from './proof.ts';
+import { callOff, resume } from './resume.ts';
 import { beforeStraying, forkBefore, nextTimeline } from './timelines.ts';
 import { mayElect } from './quorum.ts';
+import {
+  areConclusive,
+  awaitsMembers,
+  hasHeardMajority,
+  hasSeveralDisks,
+  voterSets,
+} from './witnesses.ts';
 import type {
   MemberRecord,
   Predecessor,
@@ -36,6 +45,8 @@ const ASYNC_WAIT_MS = 1_000;
  * predecessor (a member that may have accepted writes).
  */
 const WRITERS_WAIT_MS = 2_000;
+/** After this many failed promotions, the other members do without a predecessor's WAL. */
+const ATTEMPTS_WITH_WRITERS = 3;
 /** The pause before the next election. It doubles with each failed promotion, up to the limit. */
 const ATTEMPT_MS = 250;
 const ATTEMPT_LIMIT_MS = 10_000;
@@ -143,6 +154,14 @@ const isStrayed = ({ position, has }: PromisedMember): boolean => position !== h
 const byWal = (a: PromisedMember, b: PromisedMember): number =>
   comparePositions(b.has, a.has) || Number(isStrayed(a)) - Number(isStrayed(b));
 
+/** Sorts the old primary first, if it only has to start again. */
+const byRestart = (promotion: Promotion, a: PromisedMember, b: PromisedMember): number =>
+  promotion.restart === true && promotion.attempts === 0
+    ? Number(b.member.name === promotion.primary) - Number(a.member.name === promotion.primary)
+    : 0;
+
+const namesOf = (set: PromisedMember[]): string[] => set.map(({ member }) => member.name);
+
 /**
  * Whether a predecessor can no longer acknowledge commits: in this term it has promised or its agent
  * has reported it as stopped, or its lease has expired without having been renewed.
@@ -170,12 +189,14 @@ export function elect(context: Context): boolean {
   const pause =
     promotion.attempts === 0 ? 0 : Math.min(ATTEMPT_LIMIT_MS, ATTEMPT_MS * 2 ** promotion.attempts);
   if (context.heldFor(`pause:${context.record.term}`, true) < pause) return false;
+  if (callOff(context, promotion)) return true;
   const promised = promisedMembers(context);
   const set =
     electors(context, promotion, promised) ?? electorsWithAstray(context, promotion, promised);
   if (set === null || !promotion.predecessors.every((writer) => cannotAcknowledge(context, writer)))
     return false;
-  const best = set.toSorted(byWal)[0];
+  if (resume(context, promotion, promised)) return true;
+  const best = set.toSorted((a, b) => byWal(a, b) || byRestart(promotion, a, b))[0];
   // After a hand-over between sites, wait for a member that has all WAL of the other site.
   const end = context.input.site?.end ?? null;
   if (best === undefined || (end !== null && comparePositions(best.has, end) < 0)) return false;
@@ -190,6 +211,8 @@ export function elect(context: Context): boolean {
   const behind = comparePositions(candidate.has, best.has) < 0;
   if (behind && !serves) return false;
   proveByPromise(context, promised, best.position);
+  markUnheard(context, promotion, namesOf(set), best.has);
+  tellIfBehind(context, promotion, best);
   // The WAL of `source` now becomes the group's history, so `source` no longer counts as a stray.
   const source = (behind ? best : candidate).member.name;
   const { strays: known, acceptAstray: _earlier, ...lasting } = promotion;
@@ -216,7 +239,7 @@ export function elect(context: Context): boolean {
         : null,
     },
   });
-  const names = [...new Set([...promised, ...set])].map(({ member }) => member.name);
+  const names = namesOf([...new Set([...promised, ...set])]);
   const how = behind
     ? `; it first streams WAL up to ${best.position.lsn} from ${best.member.name}`
     : '';
@@ -241,20 +264,19 @@ function isTimelineTaken({ input }: Context, { timeline, predecessors }: Promoti
 
 /**
  * The members whose positions decide the election, or null while there are too few. Predecessors
- * are included only if the others are not enough: they are usually down, and starting one after a
- * crash takes time.
+ * are included only if the others are not enough, or are no witnesses (witnesses.ts): they are
+ * usually down, and starting one after a crash takes time.
  */
 function electors(
   context: Context,
   promotion: Promotion,
   promised: PromisedMember[],
 ): PromisedMember[] | null {
-  const { voters, voterChange } = context.record;
   const writers = promotion.predecessors.map(({ member }) => member);
   const others = promised.filter(({ member }) => !writers.includes(member.name));
-  const sets = [voters, voterChange?.to ?? []].filter((set) => set.length > 0);
+  const sets = voterSets(context);
   const enough = (set: PromisedMember[]): boolean => {
-    const names = set.map(({ member }) => member.name);
+    const names = namesOf(set);
     const agreed =
       sets.length === 0
         ? everyoneAnswered(context, names, writers)
@@ -268,7 +290,18 @@ function electors(
       )
     );
   };
-  if (enough(others)) return others;
+  const restarts = promotion.restart === true && promotion.attempts === 0;
+  const believed = (set: PromisedMember[]): boolean =>
+    !hasSeveralDisks(context) || (!restarts && areConclusive(context, namesOf(set)));
+  if (enough(others) && believed(others)) return others;
+  if (!believed(promised)) {
+    if (awaitsMembers(context) || !hasHeardMajority(context)) return null;
+    const [best] = promised.toSorted(byWal);
+    const needsWriters = restarts || !others.some((one) => best && byWal(one, best) <= 0);
+    if (enough(others) && (!needsWriters || promotion.attempts >= ATTEMPTS_WITH_WRITERS))
+      return others;
+    return enough(promised) ? promised : null;
+  }
   // A running member may promise in a moment, and to wait for it is faster than to start a crashed
   // one.
   const awaited = Object.keys(context.record.members).some(
@@ -338,7 +371,10 @@ function choose(
   );
   const able = (named.length > 0 ? named : replicas).toSorted(
     (a, b) =>
-      failedAt(a) - failedAt(b) || byWal(a, b) || a.member.name.localeCompare(b.member.name),
+      failedAt(a) - failedAt(b) ||
+      byWal(a, b) ||
+      byRestart(promotion, a, b) ||
+      a.member.name.localeCompare(b.member.name),
   );
   const wished =
     able.find(({ member }) => promotion.planned && member.name === promotion.candidate) ?? able[0];

@@ -7,6 +7,7 @@ import { covers, positionOf, type Context } from './context.ts';
 import { followerName, startNewIncarnation } from './proof.ts';
 import { synchronousNames } from './quorum.ts';
 import { baseOf, upstreamOf } from './source.ts';
+import { hasSeveralDisks } from './witnesses.ts';
 import type { Endpoint, Goal, MemberRecord } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
 
@@ -54,6 +55,12 @@ function goalOf(context: Context, member: MemberRecord): Goal {
     return { kind: context.input.site?.role === 'standby' ? 'stop' : 'create' };
   // On a standby site one member follows the other site, and the rest follow that member.
   if (record.standbySite === true) return standbySiteGoal(context, member);
+  // Following would overwrite the WAL that has yet to be compared with the group's.
+  if (
+    member.unheard !== undefined &&
+    member.name !== (record.promotion?.candidate ?? record.primary)
+  )
+    return { kind: 'promise' };
   if (record.promotion !== null) {
     const { candidate, phase, predecessors, acceptLoss, timeline, catchUp, atLeast } =
       record.promotion;
@@ -85,6 +92,7 @@ function goalOf(context: Context, member: MemberRecord): Goal {
           formerTimeline: record.timelines.at(-1)?.timeline ?? 1,
         }),
         slots: slots(context, candidate, candidate),
+        ...(hasSeveralDisks(context) && { verify: true }),
       };
     }
     if (elects && predecessors.some((one) => one.member === member.name))
@@ -138,6 +146,7 @@ function goalOf(context: Context, member: MemberRecord): Goal {
       slots: slots(context, record.primary, record.primary),
       synchronousNames: namesFor(context, record.primary),
       change: record.voterChanges,
+      ...(hasSeveralDisks(context) && { verify: true }),
     };
   if (record.primary === null)
     return member.goal.kind === 'follow' ? member.goal : { kind: 'stop' };

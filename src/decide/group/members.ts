@@ -10,7 +10,8 @@ import {
 } from './context.ts';
 import { startNewIncarnation } from './proof.ts';
 import { forkBefore } from './timelines.ts';
-import type { ErrorCode } from '../../system/errors.ts';
+import { hasSeveralDisks } from './witnesses.ts';
+import type { ErrorCode, ErrorReport } from '../../system/errors.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import { REPLICAS_REFUSED } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -42,6 +43,8 @@ const NOT_THE_DATA: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'agent-failed',
   'host-unreachable',
 ]);
+
+export const mayBeTheData = ({ code }: ErrorReport): boolean => !NOT_THE_DATA.has(code);
 
 /** The initial record of a member. */
 export function newMember(context: Context, name: string): MemberRecord {
@@ -91,7 +94,7 @@ export function created(context: Context): boolean {
   return false;
 }
 
-function hasReadyPrimary(context: Context): boolean {
+export function hasReadyPrimary(context: Context): boolean {
   const { primary, promotion } = context.record;
   return primary !== null && promotion === null && context.report(primary)?.ready === true;
 }
@@ -255,8 +258,7 @@ export function reinitialize(context: Context): boolean {
       upstream !== null &&
       (context.report(upstream)?.error != null ||
         problemOf(context, upstream, REPLICAS_REFUSED) !== undefined);
-    const newDataMayHelp =
-      !refused && (report.error === null || !NOT_THE_DATA.has(report.error.code));
+    const newDataMayHelp = !refused && (report.error === null || mayBeTheData(report.error));
     const patience =
       (followsOtherSite ? OTHER_SITE_FACTOR : 1) *
       REJOIN_MS *
@@ -276,7 +278,11 @@ export function reinitialize(context: Context): boolean {
       ? (report.error?.message ?? 'it does not start')
       : `it has not streamed for ${Math.round(patience / 1000)} s`;
     const rewinds = traitsOf(spec).rewinds || member.role === 'standby' || followsOtherSite;
-    const reinitMethod = rewinds && member.reinitAttempts === 0 ? 'rewind' : 'copy';
+    // On the primary's timeline a rewind finds no fork, and would take different WAL for the same.
+    const hasNoFork =
+      hasSeveralDisks(context) &&
+      report.timeline === context.report(record.primary ?? '')?.timeline;
+    const reinitMethod = rewinds && member.reinitAttempts === 0 && !hasNoFork ? 'rewind' : 'copy';
     startNewIncarnation(context, member.name, {
       reinitAttempts: member.reinitAttempts + 1,
       reinitMethod,

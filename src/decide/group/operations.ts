@@ -6,6 +6,8 @@ import { candidates, isElectable, problemOf, streams, type Context } from './con
 import { finish } from './finish.ts';
 import { startPromotionAcceptingLoss, startPromotion } from './promotion.ts';
 import { startNewIncarnation } from './proof.ts';
+import { hasReadyPrimary } from './members.ts';
+import { hasSeveralDisks } from './witnesses.ts';
 import type { Rule } from './rules.ts';
 import type { Operation, WalPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
@@ -178,11 +180,13 @@ function warnOfSlots(context: Context, { id, from, to }: Of<'switchover'>): void
 
 /**
  * Where the WAL of the stopped primary ends. Null if that is not sufficient to promote `to` without
- * an election: on shared storage, or if `to` is not a confirmed voter.
+ * an election: on shared storage, if `to` is not a confirmed voter, or if the primary's disk may
+ * have gone back in time since it was stopped.
  */
 function endOf({ record, spec }: Context, to: string, from: MemberReport): WalPosition | null {
   const votes =
-    record.voters.length === 0 || (record.voters.includes(to) && record.voterChange === null);
+    record.voters.length === 0 ||
+    (record.voters.includes(to) && record.voterChange === null && from.verified !== false);
   const elects = !traitsOf(spec).readsLeftWal;
   return elects && votes && from.goalTerm === record.term ? from.stoppedAt : null;
 }
@@ -335,7 +339,17 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
   const report = context.report(current);
   const waited = context.heldFor(`${operation.id}:${current}:${operation.step}`, true);
   if (operation.step === 'drain') {
-    if (report !== null && report.pid === null) {
+    const drained = report !== null && report.pid === null;
+    // Until a primary runs again, this member may have commits that no other one has.
+    if (
+      (drained || waited > operation.drainMs) &&
+      hasSeveralDisks(context) &&
+      !hasReadyPrimary(context)
+    ) {
+      finish(context, false, `${current} was not recloned, because the primary is unavailable`);
+      return true;
+    }
+    if (drained) {
       startNewIncarnation(context, current, { reinitMethod: 'copy' });
       context.change({ operation: { ...operation, step: 'attach' } });
       return true;

@@ -6,6 +6,7 @@ import { candidates, leaseOverMs, type Context } from './context.ts';
 import { finish } from './finish.ts';
 import { carryProofOver, startNewIncarnation } from './proof.ts';
 import { assignTimeline, nextTimeline, withTimelines } from './timelines.ts';
+import { hasSeveralDisks } from './witnesses.ts';
 import type { Promotion, WalPosition } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
 
@@ -74,7 +75,7 @@ export function primarySilent(context: Context): boolean {
 export function startPromotion(
   context: Context,
   candidate: string,
-  how: { planned: boolean; operation: string | null; atLeast?: WalPosition | null },
+  how: { planned: boolean; operation: string | null; atLeast?: WalPosition | null; restart?: true },
 ): void {
   const { record } = context;
   const old = record.primary === null ? null : context.member(record.primary);
@@ -173,8 +174,12 @@ export function primaryDown(context: Context): boolean {
   const primary = context.member(record.primary);
   const report = context.report(primary.name);
   const asked = primary.goal.kind === 'stop';
-  // The data directory is lost, so there is nothing to restart.
-  const gone = report?.empty === true;
+  const compares = hasSeveralDisks(context);
+  // The data directory is lost, or replaced by an earlier one, so there is nothing to restart.
+  const gone =
+    report !== null &&
+    (report.empty ||
+      (compares && report.incarnation > 0 && report.incarnation < primary.incarnation));
   // The voters can promise while the last processes of a crashed primary are being killed, because
   // elect() waits for the end of these processes.
   const mayBeginElection = !traitsOf(spec).readsLeftWal && report?.cleanStop === false;
@@ -193,12 +198,16 @@ export function primaryDown(context: Context): boolean {
   )
     return false;
   // A requested restart is in progress until the report shows that it was attempted.
-  if (report.restarts < primary.restarts && report.failures === 0 && !gone) return false;
+  const refuses = gone || (compares && report.verified === false);
+  if (report.restarts < primary.restarts && report.failures === 0 && !refuses) return false;
   const next = candidates(context)[0];
   // During `election_delay` the primary is restarted in place.
   const patient = context.heldFor(`lost:${record.term}`, true) < spec.electionDelayMs;
   const mayFailOver =
-    next !== undefined && spec.failover === 'automatic' && report.cleanStop !== true && !patient;
+    next !== undefined &&
+    spec.failover === 'automatic' &&
+    (gone || report.cleanStop !== true) &&
+    !patient;
   if (mayFailOver) {
     const interrupted = record.operation;
     startPromotion(context, next, { planned: false, operation: null });
@@ -217,7 +226,11 @@ export function primaryDown(context: Context): boolean {
   // in a tight loop.
   const patience = Math.min(30_000, report.failures * 2_000);
   if (context.heldFor(`restart:${primary.name}:${primary.restarts}`, true) < patience) return false;
-  context.changeMember(primary.name, { restarts: primary.restarts + 1 });
+  // Its disk may have gone back in time, so an election compares its WAL with the others' first.
+  const elects = compares && report.verified !== true;
+  if (elects)
+    startPromotion(context, primary.name, { planned: false, operation: null, restart: true });
+  else context.changeMember(primary.name, { restarts: primary.restarts + 1 });
   const why =
     report.cleanStop === true
       ? 'it was shut down cleanly'
@@ -230,7 +243,7 @@ export function primaryDown(context: Context): boolean {
     level: report.cleanStop === true ? 'info' : 'warning',
     kind: 'primary-restart',
     member: primary.name,
-    message: `the primary ${primary.name} is down; restarting it in place because ${why}`,
+    message: `the primary ${primary.name} is down; restarting it in place because ${why}${elects ? ', unless another member has more WAL' : ''}`,
   });
   return true;
 }

@@ -9,7 +9,7 @@ function elections(): Scene {
   const scene = new Scene(VOTERS);
   Object.assign(scene.spec, { storage: 'local', volume: null, commit: 'quorum' });
   scene.record!.voters = VOTERS;
-  scene.report('n1', down(false));
+  scene.witness(...VOTERS.slice(1)).report('n1', down(false));
   scene.decide();
   return scene.report('n1', { goalTerm: 2 });
 }
@@ -71,6 +71,7 @@ describe('after a promotion in which the new primary has all WAL of the old one'
         voters: VOTERS,
         operation: { id: 'op', kind: 'switchover', from: 'n1', to: 'n2', step: 'stop' },
       });
+      scene.member('n1').goal = { kind: 'stop' };
       scene.record!.members['n5'] = memberRecord('n5', { provenIn: 0 });
       scene
         .report('n5', { ready: false, timeline: null })

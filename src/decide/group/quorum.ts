@@ -31,6 +31,11 @@ export function synchronousNames(voters: readonly string[], primary: string, ter
     : `ANY ${needed} (${others.map((name) => `"${name}@${term}"`).join(', ')})`;
 }
 
+/** Whether `names` include V - k of the V voters, where a commit needs k acknowledgements. */
+export const isMajority = (voters: readonly string[], names: readonly string[]): boolean =>
+  names.filter((name) => voters.includes(name)).length >=
+  voters.length - acknowledgementsOf(voters.length);
+
 /**
  * Whether these promises are enough for an election. Let there be V voters, and let a commit need k
  * acknowledgements. Then an acknowledged commit is on the primary of its term and on k other
@@ -45,9 +50,8 @@ export function mayElect(
   writers: readonly string[],
   promised: readonly string[],
 ): boolean {
-  const count = promised.filter((name) => voters.includes(name)).length;
-  const enough = voters.length - acknowledgementsOf(voters.length);
   return (
-    count >= enough || (writers.length > 0 && writers.every((name) => promised.includes(name)))
+    isMajority(voters, promised) ||
+    (writers.length > 0 && writers.every((name) => promised.includes(name)))
   );
 }

@@ -30,7 +30,7 @@ class Quorum extends Scene {
     super();
     Object.assign(this.spec, { storage: 'local', volume: null, commit: 'quorum' });
     Object.assign(this.record!, patch);
-    this.add('n3', 'logger');
+    this.add('n3', 'logger').witness('n2', 'n3');
     this.followed('ANY 1 ("n2@1", "n3@1")');
   }
 
@@ -66,6 +66,47 @@ class Quorum extends Scene {
 
 /** One test for each rule, keyed by the rule's name. A test below checks that none is missing. */
 const TESTS: Record<string, () => void> = {
+  'caught-up'() {
+    const scene = new Quorum().report('n2', { process: 'new', received: '0/100' });
+    scene.decide();
+    expect(scene.member('n2').caughtUp, 'it lacks WAL that it may have acknowledged').toBe('100');
+    scene.report('n1', { lsn: '0/900' }).report('n2', { received: '0/200' }).decide(100);
+    expect(scene.member('n2').caughtUp).toBe('new');
+  },
+
+  unheard() {
+    const scene = new Quorum({
+      voters: ['n1', 'n2', 'n3'],
+      timelines: [{ timeline: 2, begin: '0/100' }],
+    });
+    for (const name of ['n2', 'n3']) scene.member(name).unheard = 'likely';
+    scene.decide();
+    expect(scene.goals()).toEqual({ n1: 'primary', n2: 'promise', n3: 'promise' });
+    scene.report('n2', { promised: { term: 1, timeline: 1, lsn: '0/100' } });
+    scene.report('n3', { promised: { term: 1, timeline: 1, lsn: '0/180' } }).decide();
+    expect(scene.events).toEqual(['wal-lost']);
+    expect(scene.goals()).toEqual({ n1: 'primary', n2: 'follow', n3: 'follow' });
+    expect(scene.member('n2')).toMatchObject({ incarnation: 1 });
+    expect(scene.member('n3')).toMatchObject({
+      incarnation: 2,
+      reinitMethod: 'copy',
+      kept: { incarnation: 1, loss: 'likely' },
+    });
+  },
+
+  'went-back'() {
+    const scene = new Quorum().followed('', '0/280');
+    scene.wait(100);
+    scene.report('n1', { lsn: '0/300' }).decide();
+    expect(scene.events, 'a follower may be ahead within one observation').toEqual([]);
+    scene.report('n1', { lsn: '0/150' }).decide();
+    expect(scene.events).toEqual(['wal-lost', 'wal-lost']);
+    expect(scene.member('n2')).toMatchObject({ incarnation: 2, kept: { incarnation: 1 } });
+    scene.flush = null;
+    scene.report('n1', { lsn: '0/160' }).decide();
+    expect(scene.events).toEqual([]);
+  },
+
   created() {
     const scene = new Scene(['n1', 'n2']);
     scene.record = null;
@@ -749,7 +790,7 @@ describe('an election on local storage', () => {
   }
 
   it('ignores WAL written after a manual promotion when it compares the members', () => {
-    const scene = new Quorum().add('n3', 'replica').lose();
+    const scene = new Quorum().add('n3', 'replica').witness('n3').lose();
     const byHand = (begin: string): PromisedPosition => ({
       timeline: 2,
       lsn: '0/400',

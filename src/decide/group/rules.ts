@@ -15,12 +15,14 @@ import {
   recloneNeeded,
 } from './members.ts';
 import { elect } from './election.ts';
+import { hearUnheard, wentBack } from './lost-wal.ts';
 import { operationRules } from './operations.ts';
 import { primaryDown, primarySilent, promoted, promotionFailed } from './promotion.ts';
 import { proven } from './proof.ts';
 import { demoted, leaderLost, takeOverSite } from './standby-site.ts';
 import { learnTimelines } from './timelines.ts';
 import { settleVoters } from './voters.ts';
+import { caughtUp } from './witnesses.ts';
 
 /**
  * Selects the rules that apply now. A standby site has rules of its own, and while a site hands
@@ -57,6 +59,12 @@ export const RULES: Rule[] = [
   { name: 'primary-down', apply: primaryDown },
   // Neither the primary nor its agent can be reached: fail over.
   { name: 'primary-silent', apply: primarySilent },
+  // A voter that missed an election has returned, perhaps with WAL that the group lacks.
+  { name: 'unheard', apply: hearUnheard },
+  // The running primary has less WAL than it has sent.
+  { name: 'went-back', apply: wentBack },
+  // A member's new process has all WAL that its former ones may have acknowledged.
+  { name: 'caught-up', apply: caughtUp },
   // A member is healthy for the first time in its current incarnation.
   { name: 'joined', apply: joined },
   // A member has reached the primary's timeline, so its acknowledgements may count for commits.

@@ -183,7 +183,7 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
       case 'make-folder':
         return await this.#makeFolder();
       case 'set-aside':
-        return await this.storage.setAside();
+        return await this.storage.setAside(this.orders.record.kept);
       case 'start':
         return await this.#start();
       case 'stop':

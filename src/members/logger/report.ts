@@ -14,6 +14,8 @@ export interface ReportInput {
   status: LoggerStatus | null;
   promised: MemberReport['promised'];
   pid: number | null;
+  process?: string | undefined;
+  problems?: MemberReport['problems'];
   step: Step | null;
   error: ErrorReport | null;
   failures: number;
@@ -34,6 +36,7 @@ export function reportOf(input: ReportInput): MemberReport {
     state: stateOf(input),
     step: step === null ? null : DOING[step.do],
     pid: input.pid,
+    process: input.process,
     ready: input.pid !== null && status !== null,
     release: null,
     inRecovery: null,
@@ -55,7 +58,7 @@ export function reportOf(input: ReportInput): MemberReport {
     lagMs: null,
     synchronous: false,
     pendingRestart: [],
-    problems: [],
+    problems: input.problems ?? [],
     reached: step?.do === 'nothing' && step.reached ? orders.goal.kind : null,
     goalTerm: orders.term,
     removal: orders.record.removal,

@@ -4,6 +4,7 @@ import { backOff, MemberLoop, UNREACHED_MS, type Rest } from '../loop.ts';
 import type { Orders } from '../base.ts';
 import type { Place } from '../place.ts';
 import type { MemberReport } from '../../model/report.ts';
+import { processKey } from '../postgres/runtime.ts';
 import { LoggerMember, type LoggerEnvironment } from './member.ts';
 import { nextStep, type Facts, type Step } from './next-step.ts';
 import { reportOf } from './report.ts';
@@ -79,6 +80,8 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
       status: member.status,
       promised: member.promised,
       pid: member.process?.id.pid ?? null,
+      process: member.process === null ? undefined : processKey(member.process.id),
+      problems: this.kept,
       step: this.step,
       error: this.error,
       failures: this.failures,

@@ -59,6 +59,7 @@ export async function examine(member: Member): Promise<Examined> {
   if (server.postmaster !== postmaster) return examine(member);
   const { observation } = observer;
   const { goal } = member.orders;
+  if (found.process === 'ready' && observation?.inRecovery === false) memory.forgetVerified();
   await observer.updateHistory();
   const configured =
     found.process === 'ready' && found.data !== null && (await configurator.isInForce(goal));
@@ -166,6 +167,10 @@ function factsOf(
   const { postmaster } = member.server;
   const { secrets } = environment;
   const slots = goal.kind === 'primary' || goal.kind === 'follow' ? (goal.slots ?? []) : [];
+  const verified = memory.verified !== null;
+  // A position that an earlier agent has read may be that of other data, so it is read again.
+  const position =
+    goal.kind === 'promise' && process === 'none' && !verified ? null : promise.position;
   return {
     data:
       whole === null
@@ -191,7 +196,8 @@ function factsOf(
     sessions: observation?.sessions ?? null,
     checkpointed: memory.checkpointed,
     promisedTerm: promise.term,
-    promised: promise.position === null ? null : { term: promise.term, ...promise.position },
+    promised: position === null ? null : { term: promise.term, ...position },
+    verified,
     current: environment.current(),
     leased: mayWrite(member),
     mayKeepWriting: mayKeepWriting(member),

@@ -19,6 +19,25 @@ const next = (kind: Goal['kind'], patch: Partial<Facts> = {}): Step =>
   nextStep({ goal: goalOf(kind), member, term: TERM, facts: postgresFacts(patch) });
 const standby = { incarnation: 2, term: TERM, standbySignal: true, cleanStop: null };
 
+describe('with `verify`, a stopped server', () => {
+  const stopped = { process: 'none' as const, inRecovery: null, startedFor: 0 };
+  const step = (goal: Goal, patch: Partial<Facts>): Step =>
+    nextStep({ goal, member, term: TERM, facts: postgresFacts({ ...stopped, ...patch }) });
+
+  it('starts as the primary only on verified data, even if a restart is due', () => {
+    const goal: Goal = { ...GOAL.primary, verify: true };
+    expect(step(goal, {})).toEqual({ do: 'nothing', reached: false });
+    expect(step(goal, { verified: true })).toEqual({ do: 'start', as: 'primary' });
+  });
+
+  it('continues a promotion only as a standby with verified data', () => {
+    const goal: Goal = { ...GOAL.promote, verify: true };
+    expect(step(goal, { data: standby, verified: true })).toEqual({ do: 'start', as: 'standby' });
+    for (const patch of [{ data: standby }, { verified: true }])
+      expect(step(goal, patch)).toMatchObject({ error: { code: 'unsafe' } });
+  });
+});
+
 /** The facts after a step has succeeded. */
 function after(before: Facts, step: Step): Facts {
   const running = { process: 'ready' as const, startedFor: member.restarts };

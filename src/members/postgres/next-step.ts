@@ -60,6 +60,8 @@ export interface Facts {
    */
   promisedTerm: number;
   promised: ({ term: number } & PromisedPosition) | null;
+  /** See `MemberReport.verified`. */
+  verified: boolean;
   /**
    * Whether the agent has received the newest orders that a majority of the agents knows, at least
    * once since it started.
@@ -111,6 +113,8 @@ export type Step =
   | { do: 'take-over' }
   | { do: 'remove' };
 
+type Of<K extends Goal['kind']> = Extract<Goal, { kind: K }>;
+
 const reached: Step = { do: 'nothing', reached: true };
 const waiting: Step = { do: 'nothing', reached: false };
 /**
@@ -156,13 +160,13 @@ export function nextStep(input: StepInput): Step {
     case 'create':
       return create(input);
     case 'primary':
-      return primary(input);
+      return primary(input, goal);
     case 'follow':
       return follow(input);
     case 'promise':
       return promise(input);
     case 'promote':
-      return promote(input, goal.acceptAstray === true);
+      return promote(input, goal);
     case 'checkpoint':
       if (facts.process !== 'ready') return waiting;
       return facts.checkpointed ? reached : { do: 'checkpoint' };
@@ -212,7 +216,7 @@ function create({ facts, member }: StepInput): Step {
  * The data of a primary are never reinitialized here. The server is started only on request, once
  * for each value of `restarts`.
  */
-function primary({ facts, member, term }: StepInput): Step {
+function primary({ facts, member, term }: StepInput, goal: Of<'primary'>): Step {
   const { data } = facts;
   if (data === null || data.incarnation !== member.incarnation) {
     return refused(
@@ -226,10 +230,13 @@ function primary({ facts, member, term }: StepInput): Step {
       `${member.name} was fenced in term ${facts.fencedTerm}: it may not accept writes in term ${term}`,
     );
   }
-  // Data marked with the current term have already been promoted. If they contain standby.signal,
-  // somebody created it by hand, and the server may still be started as the primary.
+  // Data that are marked with the current term, or verified in it, have already been promoted. If
+  // they contain standby.signal, somebody created it by hand, and they may still be the primary's.
+  const promoted = data.term === term || (goal.verify === true && facts.verified);
   if (facts.process === 'none') {
-    if (data.standbySignal && data.term !== term)
+    // The leading agent has the WAL compared with that of the other members, by an election.
+    if (goal.verify && !facts.verified) return waiting;
+    if (data.standbySignal && !promoted)
       return refused(
         'unsafe',
         `${member.name} holds a standby's data: it becomes a primary only by a promotion`,
@@ -241,7 +248,7 @@ function primary({ facts, member, term }: StepInput): Step {
   if (facts.process === 'stopping') return finishStop;
   if (facts.process !== 'ready') return waiting;
   if (facts.inRecovery)
-    return data.term === term
+    return promoted
       ? { do: 'stop', mode: 'fast' }
       : refused(
           'unsafe',
@@ -302,7 +309,7 @@ function promise({ facts, term }: StepInput): Step {
  * standby.signal have therefore been promoted already. A primary of an earlier term is first
  * restarted as a standby, so that it can replay the WAL of later primaries.
  */
-function promote({ facts, member, term }: StepInput, acceptAstray: boolean): Step {
+function promote({ facts, member, term }: StepInput, goal: Of<'promote'>): Step {
   const { data } = facts;
   if (data === null || data.incarnation !== member.incarnation)
     return refused('unsafe', `${member.name} has no data of its own to promote`);
@@ -313,13 +320,16 @@ function promote({ facts, member, term }: StepInput, acceptAstray: boolean): Ste
     );
   }
   // Starting the server as a standby would hide that its WAL has diverged from the group's.
-  if (facts.astray && !acceptAstray)
+  if (facts.astray && !goal.acceptAstray)
     return refused(
       'unsafe',
       `${member.name} has accepted writes without being promoted by pgorbit`,
     );
   if (facts.process === 'none') {
     const standby = data.standbySignal || data.term !== term;
+    // Its disk may have gone back in time since it was elected.
+    if (goal.verify && !(standby && facts.verified))
+      return refused('unsafe', `${member.name} has stopped since it was elected`);
     return standby || facts.leased ? { do: 'start', as: standby ? 'standby' : 'primary' } : waiting;
   }
   if (facts.process === 'stopping') return finishStop;

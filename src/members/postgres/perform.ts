@@ -4,6 +4,7 @@
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { traitsOf } from '../../model/storage.ts';
+import { covers } from '../../decide/group/context.ts';
 import { withSettings } from '../../engine/accounts.ts';
 import { mayKeepWriting, mustStop, whyNoWrites } from './may-write.ts';
 import type { Member } from './member.ts';
@@ -85,16 +86,17 @@ export async function perform(
       await rewindMember(member, signal);
       return null;
     case 'set-aside':
-      await member.storage.setAside();
+      await member.storage.setAside(orders.record.kept);
       return null;
     case 'start':
       member.nowDoing('starting');
       await holdAtLogger(member);
-      await start(member, step.as);
+      if (await isStillVerified(member, signal)) await start(member, step.as);
       return null;
     case 'stop': {
       member.nowDoing(step.mode === 'smart' ? 'waiting for its sessions to end' : 'stopping');
       if (step.astray) await noteAstray(member);
+      else if (step.mode === 'fast') noteOwnShutdown(member);
       const why = step.mode === 'immediate' && mustStop(member) ? whyNoWrites(member) : null;
       // An adopted server's exit is noticed with a delay. Wait for it, or the step would repeat.
       if (await stopServer(member, step.mode, signal)) await member.server.postmaster?.exited;
@@ -164,6 +166,26 @@ async function holdAtLogger({ orders: { goal, tls }, environment }: Member): Pro
   const { replication } = environment.secrets;
   if (goal.kind === 'follow' && goal.makesSlot === true)
     await environment.machine.makeLoggerSlot(goal.upstream, goal.slot, replication, tls?.remote);
+}
+
+/** False if the data of a primary were replaced by earlier ones after the agent had verified them. */
+async function isStillVerified(member: Member, signal: AbortSignal): Promise<boolean> {
+  const { goal } = member.orders;
+  const { verified } = member.memory;
+  if (goal.kind !== 'primary' || !goal.verify) return true;
+  if (verified !== null && covers(await member.data.walEnd(null, signal), verified)) return true;
+  member.memory.forgetVerified();
+  return false;
+}
+
+/** A primary that this agent shuts down may start again in the same term without an election. */
+function noteOwnShutdown({ observation, orders, memory }: Member): void {
+  if (
+    observation?.inRecovery === false &&
+    observation.lsn !== null &&
+    orders.goal.kind !== 'promise'
+  )
+    memory.noteVerified(orders.term, { timeline: observation.timeline, lsn: observation.lsn });
 }
 
 /** Records that the data are unusable, because the server accepted writes instead of following. */

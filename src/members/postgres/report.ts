@@ -13,6 +13,8 @@ export interface ReportInput {
   facts: Facts | null;
   observation: Observation | null;
   pid: number | null;
+  process?: string | undefined;
+  verified?: boolean;
   /** True while the remaining processes of a crashed primary are being killed. */
   crashed?: boolean;
   step: Step | null;
@@ -42,6 +44,8 @@ export function reportOf(input: ReportInput): MemberReport {
     state: stateOf(input),
     step: input.doing,
     pid: input.pid,
+    process: input.process,
+    verified: input.verified ?? false,
     ready: input.pid !== null && observation !== null,
     release:
       observation === null ? null : { runs: observation.release, installed: orders.engine.version },

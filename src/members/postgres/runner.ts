@@ -14,6 +14,7 @@ import { Reach } from './reach.ts';
 import { reportOf } from './report.ts';
 import type { Place } from '../place.ts';
 import { IDLE_MS, restAsFollower, restAsPrimary } from './rest.ts';
+import { processKey } from './runtime.ts';
 import { promise } from './steps/promise.ts';
 import { stopServer } from './steps/stop.ts';
 
@@ -57,12 +58,15 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
 
   report(): MemberReport {
     const { member } = this;
+    const { postmaster } = member.server;
     return reportOf({
       place: member.place,
       orders: this.seenUnder ?? member.orders,
       facts: this.facts,
       observation: member.observation,
       pid: member.server.pid,
+      process: postmaster === null ? undefined : processKey(postmaster.id),
+      verified: member.memory.verified !== null,
       crashed: member.server.crashed,
       step: this.step,
       doing: member.doing,
@@ -74,7 +78,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       failures: this.failures,
       systemIdentifier: this.facts?.systemIdentifier ?? member.orders.systemIdentifier,
       pendingRestart: member.observer.settings.value?.pendingRestart ?? [],
-      problems: member.observer.problems.present,
+      problems: [...member.observer.problems.present, ...this.kept],
       history: member.observer.history,
     });
   }
@@ -118,6 +122,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     const { term } = this.member.orders;
     this.member.nowDoing('promising', { publish: false });
     await promise(this.member, term, signal, (position) => {
+      this.member.memory.noteVerified(term, position);
       if (this.facts === null) return;
       this.facts = { ...this.facts, promisedTerm: term, promised: { term, ...position } };
       this.tell();

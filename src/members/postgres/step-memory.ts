@@ -1,4 +1,5 @@
 /** The outcomes of steps that can't be read from the member's files or from its server. */
+import type { WalPosition } from '../../model/record.ts';
 import type { Member } from './member.ts';
 
 export class StepMemory {
@@ -8,6 +9,7 @@ export class StepMemory {
   /** The incarnation for which a rewind failed. */
   #rewindFailedFor = 0;
   #removed = false;
+  #verified: { term: number; position: WalPosition } | null = null;
 
   constructor(member: Pick<Member, 'orders'>) {
     this.#member = member;
@@ -35,6 +37,23 @@ export class StepMemory {
    */
   get removed(): boolean {
     return this.#removed;
+  }
+
+  /**
+   * The position that the WAL had reached when this agent promised the present term or shut the
+   * primary down; null if it did neither, or if the server has accepted writes since. This must
+   * never be stored on disk, where it would go back in time together with the data.
+   */
+  get verified(): WalPosition | null {
+    return this.#verified?.term === this.#member.orders.term ? this.#verified.position : null;
+  }
+
+  noteVerified(term: number, position: WalPosition): void {
+    this.#verified = { term, position };
+  }
+
+  forgetVerified(): void {
+    this.#verified = null;
   }
 
   noteCheckpoint(): void {

@@ -4,7 +4,7 @@
  * files, locks or processes. model/storage.ts has the properties that decisions ask for.
  */
 import type { LeftWal, Successor } from '../../engine/left-wal.ts';
-import type { Endpoint } from '../../model/record.ts';
+import type { Endpoint, MemberRecord } from '../../model/record.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
 import type { Marker } from '../../contract/member-files.ts';
 
@@ -33,8 +33,11 @@ export interface MemberStorage {
    * Makes room for new data. The present ones remain until dropAside(). This includes data whose
    * rewind was interrupted: their WAL may contain commits that no other member has. Only an
    * unfinished copy of another member's data is deleted.
+   * @param kept data up to this incarnation remain until a person deletes them, or until remove()
    */
-  setAside(): Promise<void>;
+  setAside(kept?: MemberRecord['kept']): Promise<void>;
+  /** Where the data are that remain in this way. */
+  kept(): Promise<string[]>;
   /** Whether data that were set aside exist. */
   hasAside(): Promise<boolean>;
   /**

@@ -53,6 +53,7 @@ export const postgresFacts = (patch: Partial<Facts> = {}): Facts => ({
   checkpointed: false,
   promisedTerm: 0,
   promised: null,
+  verified: false,
   current: true,
   leased: true,
   mayKeepWriting: true,

@@ -225,6 +225,12 @@ export class Scene {
       ({ record: this.record } = acceptRequest(this.input(), this.record, request, 'op'));
   }
 
+  /** Records that the present processes of these members have caught up with the primary. */
+  witness(...names: string[]): this {
+    for (const name of names) this.member(name).caughtUp = String(this.reports[name]?.pid);
+    return this;
+  }
+
   member(name: string): MemberRecord {
     const member = this.record?.members[name];
     if (member === undefined) throw new Error(`no member ${name}`);

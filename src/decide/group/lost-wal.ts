@@ -1,0 +1,158 @@
+/**
+ * Finds WAL that a quorum group has lost, reports it, and keeps the data of the members that have
+ * it. Such a loss takes a disk that went back in time and a second fault, such as an absent voter.
+ */
+import { comparePositions, isStray, lsnNumber, type Context } from './context.ts';
+import { mayBeTheData } from './members.ts';
+import { startNewIncarnation } from './proof.ts';
+import { forkBefore } from './timelines.ts';
+import { areConclusive, askedMembers, hasSeveralDisks, voterSets } from './witnesses.ts';
+import type { Loss, MemberRecord, Promotion, WalPosition } from '../../model/record.ts';
+
+/** How many times in a row the promise of an unheard voter may fail. */
+const FAILURES_BEFORE_KEEPING = 5;
+
+/**
+ * After an election without enough witnesses: marks the voters that may have more WAL than the
+ * new primary. They follow nobody until the rule `unheard` has seen their WAL.
+ * @param electors the members whose positions have decided the election
+ * @param best the highest of these positions
+ */
+export function markUnheard(
+  context: Context,
+  promotion: Promotion,
+  electors: readonly string[],
+  best: WalPosition,
+): void {
+  if (!hasSeveralDisks(context) || areConclusive(context, electors)) return;
+  const voters = new Set(voterSets(context).flat());
+  // A crashed primary usually has WAL that nobody has acknowledged. But no member has more WAL than
+  // the primaries that sent it, unless one of these has lost some.
+  const loss = promotion.predecessors.every(({ member }) => electors.includes(member))
+    ? 'likely'
+    : 'possible';
+  for (const { name, unheard } of askedMembers(context)) {
+    const promised = context.report(name)?.promised;
+    const heard = promised?.term === context.record.term && comparePositions(promised, best) <= 0;
+    if (voters.has(name) && !heard && !electors.includes(name) && unheard !== 'likely')
+      context.changeMember(name, { unheard: loss });
+  }
+}
+
+/** Reports it if an election has found the old primary behind another member. */
+export function tellIfBehind(
+  context: Context,
+  { primary, attempts }: Promotion,
+  best: { member: MemberRecord; has: WalPosition },
+): void {
+  const own = primary === null ? null : context.report(primary)?.promised;
+  if (primary === null || attempts > 0 || own?.term !== context.record.term) return;
+  if (own.timeline === 0 || comparePositions(own, best.has) >= 0) return;
+  context.tell({
+    level: 'warning',
+    kind: 'primary-behind',
+    member: primary,
+    message: `the WAL of the old primary ${primary} ends at ${where(own)}, but ${best.member.name} has WAL up to ${where(best.has)}: the disk of ${primary} may have gone back in time`,
+  });
+}
+
+/** The rule that compares the WAL of unheard voters with the group's history. */
+export function hearUnheard(context: Context): boolean {
+  const { record } = context;
+  if (record.primary === null || record.promotion !== null) return false;
+  let changed = false;
+  for (const { unheard: loss, ...member } of Object.values(record.members)) {
+    if (loss === undefined) continue;
+    const found = member.name === record.primary ? 'nothing' : findings(context, member.name, loss);
+    if (found === null) continue;
+    context.change({ members: { ...context.record.members, [member.name]: member } });
+    if (found !== 'nothing') keep(context, member.name, found.loss, found.why);
+    changed = true;
+  }
+  return changed;
+}
+
+/** What an unheard voter has that the group lacks; null while this is not known. */
+function findings(
+  context: Context,
+  name: string,
+  loss: Loss,
+): { loss: Loss; why: string } | 'nothing' | null {
+  const { term, timelines } = context.record;
+  const report = context.report(name);
+  if (report?.goalTerm !== term) return null;
+  const { promised, error } = report;
+  if (promised?.term === term) {
+    const fork = forkBefore(timelines, promised);
+    if (promised.astray || isStray(timelines, promised.timeline))
+      return { loss: 'possible', why: `its WAL ends at ${where(promised)}, which the group lacks` };
+    return fork === undefined
+      ? 'nothing'
+      : {
+          loss,
+          why: `its WAL ends at ${where(promised)}, but the group continued from ${fork.begin} while it was absent`,
+        };
+  }
+  // A logger that has lost its WAL refuses to promise, and one that has none yet does nothing.
+  const isNew = context.member(name).role === 'logger' && !context.member(name).joined;
+  if (report.empty || isNew || error?.code === 'unsafe') return 'nothing';
+  return error !== null && mayBeTheData(error) && report.failures >= FAILURES_BEFORE_KEEPING
+    ? { loss: 'possible', why: `its WAL can't be compared with the group's (${error.message})` }
+    : null;
+}
+
+/**
+ * The rule for a primary that went back in time without an election, because somebody started it
+ * by hand on old data. It then reports a position before one that its followers have confirmed.
+ * Their WAL differs from what it writes from now on, on the same timeline, so none of them may
+ * continue.
+ */
+export function wentBack(context: Context): boolean {
+  const { record } = context;
+  if (record.primary === null || record.promotion !== null || !hasSeveralDisks(context))
+    return false;
+  const others = Object.values(record.members).filter(({ name }) => name !== record.primary);
+  // The record changes this key, so the finding is repeated until it has been stored.
+  const key = `${record.term}:${Math.max(...others.map(({ kept }) => kept?.number ?? 0))}`;
+  const confirmed = context.recall(`confirmed:${key}`) ?? 0;
+  const last = context.recall(`written:${key}`) ?? 0;
+  context.remember(`confirmed:${key}`, confirmed);
+  context.remember(`written:${key}`, last);
+  const report = context.report(record.primary);
+  if (report?.inRecovery !== false || report.lsn === null || report.goalTerm !== record.term)
+    return false;
+  const written = lsnNumber(report.lsn);
+  // Within one observation a follower may be ahead, because the positions are read one by one.
+  if (written === last || written >= confirmed) {
+    const flushed = report.followers.flatMap(({ name, term, flush }) =>
+      term === record.term && record.members[name]?.joined ? [lsnNumber(flush)] : [],
+    );
+    context.remember(`confirmed:${key}`, Math.max(confirmed, ...flushed));
+    context.remember(`written:${key}`, written);
+    return false;
+  }
+  const why = `the primary ${record.primary} went back to ${report.lsn}, before WAL that it had sent`;
+  for (const { name } of others) keep(context, name, 'likely', why);
+  return others.length > 0;
+}
+
+/** Gives the member new data, and has its agent keep the present ones until a person deletes them. */
+function keep(context: Context, name: string, loss: Loss, why: string): void {
+  const { members } = context.record;
+  const number = Math.max(...Object.values(members).map(({ kept }) => kept?.number ?? 0)) + 1;
+  const message =
+    loss === 'likely'
+      ? `acknowledged commits are probably lost: ${why}`
+      : `acknowledged commits are lost if another voter's disk went back in time: ${why}`;
+  const { incarnation } = context.member(name);
+  context.changeMember(name, { kept: { number, incarnation, loss, message } });
+  startNewIncarnation(context, name, { reinitMethod: 'copy' });
+  context.tell({
+    level: loss === 'likely' ? 'error' : 'warning',
+    kind: 'wal-lost',
+    member: name,
+    message: `${name}: ${message}; its data are kept aside, and it gets a new copy`,
+  });
+}
+
+const where = ({ lsn, timeline }: WalPosition): string => `${lsn} of timeline ${timeline}`;

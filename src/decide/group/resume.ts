@@ -1,0 +1,66 @@
+/**
+ * Ends an election by giving the group back to its old primary. Nobody is promoted: the server is
+ * started in place, so it keeps its timeline and the contents of its unlogged tables.
+ */
+import { comparePositions, positionOf, type Context } from './context.ts';
+import { proveByPromise } from './proof.ts';
+import { ABSENT_MS, askedMembers, hasAnswered, hasSeveralDisks } from './witnesses.ts';
+import type { MemberRecord, Promotion, WalPosition } from '../../model/record.ts';
+
+/**
+ * Resumes the old primary if no member has more WAL. All members must have answered: if an absent
+ * one had more, the timeline would get two histories, which PostgreSQL can't tell apart.
+ * @param promised the members whose promise counts
+ */
+export function resume(
+  context: Context,
+  promotion: Promotion,
+  promised: readonly { member: MemberRecord; position: WalPosition }[],
+): boolean {
+  const { record } = context;
+  const old = promised.find(({ member }) => member.name === promotion.primary);
+  if (old === undefined || promotion.attempts > 0 || !hasSeveralDisks(context)) return false;
+  const { name, restarts } = old.member;
+  // A failover also ends here if the primary turns out to have been shut down, as for a reboot.
+  const rebooted = promotion.operation === null && context.report(name)?.cleanStop === true;
+  const hasMore = (other: string): boolean => {
+    const report = context.report(other);
+    const position = report?.promised?.term === record.term ? report.promised : positionOf(report);
+    return comparePositions(position, old.position) > 0;
+  };
+  if (
+    !(promotion.restart === true || rebooted) ||
+    !askedMembers(context).every((member) => hasAnswered(context, member.name)) ||
+    Object.keys(record.members).some(hasMore) ||
+    record.timelines.some(({ timeline }) => timeline > old.position.timeline)
+  )
+    return false;
+  proveByPromise(context, promised, old.position);
+  context.change({ primary: name, promotion: null });
+  context.changeMember(name, { restarts: restarts + 1 });
+  context.tell({
+    level: 'info',
+    kind: 'primary-resumed',
+    member: name,
+    message: `no member has more WAL than ${name}, which remains the primary in term ${record.term}`,
+  });
+  return true;
+}
+
+/**
+ * With `failover: manual`, calls off the election for a restart if the old primary's agent falls
+ * silent. The new term keeps that member from starting on the strength of its promise.
+ */
+export function callOff(context: Context, { restart, primary, attempts }: Promotion): boolean {
+  if (restart !== true || primary === null || attempts > 0 || context.spec.failover !== 'manual')
+    return false;
+  if (context.silence(primary) < ABSENT_MS) return false;
+  context.change({ term: context.record.term + 1, primary, promotion: null });
+  context.tell({
+    level: 'warning',
+    kind: 'primary-lost',
+    member: primary,
+    message: `lost contact with the primary ${primary} before it was restarted; no replica is promoted, because failover is manual`,
+  });
+  return true;
+}
