@@ -98,7 +98,7 @@ groups:
 
   test('the first coordinator has not been restarted since the cluster was created', async () => {
     const log = logFile(join(routersDir(cluster.home, 'test', 'h1'), 'gtm.co1'));
-    expect((await readFile(log, 'utf8')).match(/accepts clients/g)).toHaveLength(1);
+    expect((await readFile(log, 'utf8')).match(/worker \d+ has started/g)).toHaveLength(1);
   });
 
   test('removing the last datanode is refused', async () => {

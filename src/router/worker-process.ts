@@ -1,5 +1,5 @@
 /** What the workers of routers and of coordinators have in common. */
-import { endWith } from '../system/companion-log.ts';
+import { endWith, log } from '../system/companion-log.ts';
 import { giveUpRoot } from '../system/give-up-root.ts';
 import { Channel, type Peer, type SupervisorCalls, type WorkerCalls } from './channel.ts';
 import { loadParser } from './statement.ts';
@@ -15,5 +15,6 @@ export async function serveSupervisor(
   if (!process.connected) process.exit();
   for (const event of ['disconnect', 'SIGTERM'])
     process.on(event, () => void calls.stop(0).catch(endWith));
+  log('info', `worker ${process.pid} has started`);
   return supervisor;
 }
