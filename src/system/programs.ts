@@ -1,7 +1,7 @@
 /** Finds pgorbit's programs, which scripts/build.mjs builds, and runs other programs. */
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { commandOf } from './proc.ts';
@@ -41,9 +41,14 @@ export function useProgramsIn(copy: string): void {
 
 export const programFile = (name: Program): string => join(folder, name, 'main.js');
 
-/** Whether the process runs a program from this folder, by whatever path it was reached. */
-export const runsFrom = (pid: number, programs: string = folder): boolean =>
-  commandOf(pid).some((word) => word.includes(`/${basename(programs)}/`));
+/**
+ * Whether the process runs a program from this folder. PGORBIT_HOME may be reached by several paths,
+ * so only CLUSTER/HOST/agent/programs/NAME is compared.
+ */
+export function runsFrom(pid: number, programs: string = folder): boolean {
+  const end = `${programs.split('/').slice(-5).join('/')}/`;
+  return commandOf(pid).some((word) => word.includes(end));
+}
 
 /** The hash of all programs that are installed now. It tells two builds of one release apart. */
 export const installedBuild = (): string => readFileSync(join(INSTALLED, 'BUILD'), 'utf8');
