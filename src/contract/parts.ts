@@ -22,7 +22,7 @@ import {
   type Fields,
 } from './schema.ts';
 
-export const errorReport = objectOf<ErrorReport>({
+const errorReport = objectOf<ErrorReport>({
   code: described(word(), 'a stable word: docs/errors.md explains each'),
   message: text,
   hint: optional(text),

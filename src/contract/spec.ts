@@ -18,7 +18,7 @@ import {
 } from './schema.ts';
 
 export const role = oneOf('primary', 'replica', 'logger', 'standby');
-export const consistency = oneOf('session', 'global', 'eventual');
+const consistency = oneOf('session', 'global', 'eventual');
 export const routerPorts = objectOf<RouterSettings['ports']>({
   rw: numberOrNull,
   ro: numberOrNull,

@@ -1,5 +1,4 @@
 /** The documents that the calls of the agents' API (agent/api/calls) take and return. */
-import type { AgentAddress } from './agents.ts';
 import type { ChangeProgress } from './change.ts';
 import type { ErrorReport } from '../system/errors.ts';
 import type { OperationResult } from './record.ts';
@@ -178,15 +177,6 @@ export interface DetachedStandby {
   /** Whether `dir` is inside the agent's home, and so must be moved to the new cluster's home. */
   inHome: boolean;
   secrets: SecretsDocument;
-}
-
-/** What a host or an administrator gets when joining the cluster. Certificates are PEM. */
-export interface Admission {
-  ca: string;
-  cert: string;
-  clusterId: string;
-  founders: string[];
-  agents: AgentAddress[];
 }
 
 /** A change of a running cluster that leaves everything else in its manifest as it is. */
