@@ -202,6 +202,16 @@ describe.each(suiteVersions(18))('prepared statements on PostgreSQL %i', (versio
       ],
       '0A000',
     ],
+    [
+      'Describe of a statement without a result in a failed transaction',
+      [
+        [0, parse('s', WRITE), SYNC],
+        EVICT,
+        [0, q('begin; select 1/0'), describeStatement('s'), SYNC, q('rollback')],
+        [0, call('s', [BINARY_250]), SYNC, q(READ)],
+      ],
+      '(250)',
+    ],
     ['a Close that is skipped', [S, [0, FAIL, close('s'), SYNC], EVICT, USE], '(100)'],
     [
       "a skipped Close of another session's statement",

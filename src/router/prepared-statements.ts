@@ -116,7 +116,7 @@ export class PreparedStatements {
     return 'drop';
   }
 
-  /** Returns the statement for a Bind or Describe message, or `queue`. */
+  /** Returns the statement for a Bind message, or `queue`. */
   use(name: string, backend: Backend | null): Prepared | undefined | 'queue' {
     if (this.#isUndecided(name)) return 'queue';
     let named = this.#named(name, backend);
@@ -126,6 +126,20 @@ export class PreparedStatements {
       named = this.#named(name, backend);
     }
     return this.#restore(name, named, backend) ? named.own : 'queue';
+  }
+
+  /**
+   * Like use(), for a Describe message. PostgreSQL describes a statement without a result even where
+   * Parse would fail, as in a failed transaction. An empty statement with its parameters does, too.
+   */
+  describe(name: string, backend: Backend | null): Prepared | undefined | 'queue' {
+    if (this.#isUndecided(name)) return 'queue';
+    const { own, copy } = this.#named(name, backend);
+    const hasNoResult = own !== undefined && own.types !== null && own.rows?.length === 0;
+    if (backend === null || !hasNoResult || isCopyOf(own, copy)) return this.use(name, backend);
+    this.#remove(name, backend);
+    this.#occupy(name, backend);
+    return own;
   }
 
   /** For a Close message, which is no error if there is no such statement. */
@@ -146,9 +160,7 @@ export class PreparedStatements {
       if (name !== '' && this.#isUndecided(name)) return false;
     for (const name of backend.prepared.keys()) {
       const { own, copy } = this.#named(name, backend);
-      const isOwn =
-        own !== undefined && (copy === own || copy?.restores === own || copy?.standsFor(own));
-      if (name !== '' && isOwn !== true) this.#remove(name, backend);
+      if (name !== '' && (own === undefined || !isCopyOf(own, copy))) this.#remove(name, backend);
     }
     const seen = new Set<string>();
     for (const { verb, name: text } of prepared) {
@@ -226,7 +238,7 @@ export class PreparedStatements {
   #occupy(name: string, backend: Backend): void {
     const { own, copy } = this.#named(name, backend);
     if (own === undefined || copy !== undefined) return;
-    const empty = message('P', own.name, cstring(''), int16(0));
+    const empty = message('P', own.name, cstring(''), own.types ?? int16(0));
     this.#prepare(name, new Prepared(empty, own.traits), empty, backend);
   }
 
@@ -285,6 +297,9 @@ export class PreparedStatements {
     this.#expected.set(name, { own, copy, request: this.#conversation.request });
   }
 }
+
+const isCopyOf = (own: Prepared, copy: Prepared | undefined): boolean =>
+  copy !== undefined && (copy === own || copy.restores === own || copy.standsFor(own));
 
 /** Returns what records the answer to a Describe message, or null if the answer is known. */
 export function learning(prepared: Prepared | undefined): Watch | null {

@@ -637,7 +637,7 @@ export class Session implements BackendUser {
         conversation.add('close');
       }
     } else if (bytes[body] === STATEMENT) {
-      const statement = prepared.use(nameAt(bytes, body + 1, end), backend);
+      const statement = prepared.describe(nameAt(bytes, body + 1, end), backend);
       if (statement === 'queue') return statement;
       conversation.add('describe-statement', statement?.traits.steps, learning(statement));
     } else {
