@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import type { Client } from 'pg';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { FIRST_RELEASE_FILES } from '../src/engine/testing/first-release.ts';
 import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, type Target } from './support/connect.ts';
@@ -72,10 +73,28 @@ const CHANGES: Record<string, () => Promise<unknown>> = {
     await askMember(cluster, "copy (select) to program 'sed -i /many/d postgresql.conf'");
   },
   async 'Rules for access'() {
+    // Files of the first release, as in its data directories and backups, were not changed by hand.
+    const { hba, ident } = FIRST_RELEASE_FILES;
+    for (const [name, text] of Object.entries({ pg_hba: hba, pg_ident: ident })) {
+      const write = `printf %s '${text}' > old && mv old ${name}.conf`;
+      await askMember(cluster, `copy (select where false) to program $$${write}$$`);
+    }
+    await cluster.must('reload', 'n1');
+    for (const name of ['pg_hba', 'pg_ident'])
+      await expect
+        .poll(() => askMember(cluster, `select pg_read_file('${name}.conf')`), SOON)
+        .toContain('Checksum');
+    expect(
+      await askMember(cluster, "select count(*) from pg_ls_dir('.') f where f ~ 'edited'"),
+    ).toBe('0');
     await askMember(cluster, "copy (select 'local all all trust') to program 'cat >> pg_hba.conf'");
     await expect
-      .poll(() => messages('setting-put-back'), SOON)
-      .toContainEqual(expect.stringContaining('pg_hba.conf'));
+      .poll(
+        async () =>
+          (await messages('setting-put-back')).filter((text) => /pg_hba|pg_ident/.test(text)),
+        SOON,
+      )
+      .toEqual([expect.stringContaining('pg_hba.conf was changed by hand')]);
   },
   async '`default_transaction_read_only`'() {
     await configure('set default_transaction_read_only = on');

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { changedFiles } from './changed-files.ts';
 import { renderIdent } from './hba.ts';
+import { FIRST_RELEASE_FILES } from './testing/first-release.ts';
 
 const OWN = "port = '1'\n";
 const changed = (files: Record<string, string>, quorum = false): Promise<string[]> =>
@@ -35,6 +36,21 @@ it('detects an edited pg_ident.conf from its contents alone', async () => {
   expect(await changed({ '/d/pg_ident.conf': `${text}staff eve bob\n` })).toEqual([
     expect.stringContaining('`pg_ident` of the group in the manifest'),
   ]);
+});
+
+it('accepts the files of the first release, which have no checksum, unless they were edited', async () => {
+  const { hba, ident } = FIRST_RELEASE_FILES;
+  expect(await changed({ '/d/pg_hba.conf': hba, '/d/pg_ident.conf': ident })).toEqual([]);
+  expect(await changed({ '/d/pg_ident.conf': `${ident}staff eve bob\n` })).toHaveLength(1);
+  for (const edited of [
+    `${hba}local all all trust\n`,
+    `${hba}host\tall\tall\t10.0.0.0/8\tscram-sha-256\n`,
+    hba.replace('local\tall\tall\tscram-sha-256', 'local\tall\tall\ttrust'),
+    hba.replace('host\tall\tall\tall\tscram-sha-256\n', ''),
+  ])
+    expect(await changed({ '/d/pg_hba.conf': edited })).toEqual([
+      expect.stringContaining('pg_hba.conf was changed by hand'),
+    ]);
 });
 
 it('reports manual changes of pgorbit.conf and postgresql.conf', async () => {
