@@ -151,7 +151,10 @@ export interface ForeignSetting {
  * session sets default_transaction_read_only (see SqlSession). pg_file_settings reports the same
  * error for a new value that needs a restart and for one that can't be read. Only the former makes
  * the setting pending, and `files` has to be read first for that. A row without a file describes a
- * setting that was removed from the files and keeps its value until the restart.
+ * setting that was removed from the files and keeps its value until the restart. pg_settings does
+ * not name the file of a setting that the agent's session overrides, such as statement_timeout, and
+ * omits settings of libraries that are not loaded. For these, `foreign` has the line of
+ * postgresql.auto.conf.
  */
 const IN_FORCE = `
 with files as materialized (select * from pg_file_settings),
@@ -159,8 +162,10 @@ with files as materialized (select * from pg_file_settings),
 select
   (select coalesce(json_agg(name order by name), '[]') from force where pending_restart) as "pendingRestart",
   (select coalesce(json_object_agg(name, current_setting(name)), '{}') from force where pending_restart) as former,
-  (select coalesce(json_agg(json_build_object('name', name, 'value', current_setting(name), 'file', sourcefile, 'line', sourceline) order by name), '[]')
-     from force where source = 'configuration file' and sourcefile not like '%/pgorbit.conf') as foreign,
+  (select coalesce(json_agg(json_build_object('name', name, 'value', setting, 'file', sourcefile, 'line', sourceline) order by name), '[]') from (
+     select name, current_setting(name) as setting, sourcefile, sourceline from force where source = 'configuration file' and sourcefile not like '%/pgorbit.conf'
+     union all select name, setting, sourcefile, sourceline from files where applied and sourcefile like '%/postgresql.auto.conf'
+       and not exists (select from force where lower(force.name) = lower(files.name) and source not in ('global', 'database', 'user', 'database user', 'client', 'session'))) elsewhere) as foreign,
   (select coalesce(json_agg(json_build_object('file', sourcefile, 'line', sourceline, 'error', concat_ws(': ', name, error)) order by sourcefile, sourceline), '[]')
      from files where error is not null and sourcefile is not null and not exists (select from force where force.name = lower(files.name) and pending_restart)) as errors,
   (select coalesce(json_agg(json_build_object('key', key, 'rule', split_part(pg_read_file(current_setting(file)), E'\\n', line), 'error', error)), '[]') from (

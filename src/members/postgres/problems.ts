@@ -104,7 +104,7 @@ export function findProblems(looked: Looked): Finding[] {
       code: 'read-only',
       level: 'warning',
       message: 'new sessions can only read: default_transaction_read_only is on',
-      hint: '`pgorbit set default_transaction_read_only=off`; where ALTER SYSTEM set it, `alter system reset default_transaction_read_only`',
+      hint: '`pgorbit set default_transaction_read_only=off`',
     });
   for (const setting of inForce.foreign) {
     const finding = foreign(setting, looked);
@@ -180,7 +180,7 @@ function foreign(
         : `take the line out of ${file}, then \`pgorbit reload ${member}\``,
     };
   }
-  const own = wanted.get(name);
+  const own = wanted.get(name.toLowerCase());
   // Until the restart, the server reports the old value and the line that it came from.
   return own === undefined ||
     own.toLowerCase() === value.toLowerCase() ||
@@ -189,8 +189,11 @@ function foreign(
     : {
         code: 'setting-overridden',
         level: 'info',
-        message: `${name} is ${value} (${where}) on this member alone, and not ${own}`,
-        hint: `\`pgorbit set ${name}=VALUE\` for the group; take the line out of ${file}, then \`pgorbit reload ${member}\``,
+        message: `${name} is ${value} (${where}), and not ${own}`,
+        hint:
+          basename(file) === AUTO_CONF_FILE
+            ? `\`pgorbit set ${name}=VALUE\` sets it for the group, and removes it from ${AUTO_CONF_FILE} on every member`
+            : `take the line out of ${file}, then \`pgorbit reload ${member}\``,
       };
 }
 
