@@ -81,6 +81,7 @@ const member = objectOf<MemberRecord>({
   incarnation: number,
   restarts: number,
   reloads: number,
+  resets: optional(map(text)),
   removal: optional(number),
   goal,
   joined: boolean,

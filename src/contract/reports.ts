@@ -79,6 +79,7 @@ const member = objectOf<MemberReport>({
   lagMs: numberOrNull,
   synchronous: boolean,
   pendingRestart: texts,
+  reloads: optional(number),
   problems,
   reached: nullable(word()),
   goalTerm: number,

@@ -19,6 +19,7 @@ import { postgresRelease, problems } from './reports.ts';
 import {
   boolean,
   described,
+  flag,
   list,
   nullable,
   number,
@@ -60,6 +61,7 @@ const member = objectOf<MemberStatus>({
   voter: boolean,
   synchronous: boolean,
   pendingRestart: described(texts, 'settings that wait for a restart'),
+  reloading: flag,
   release: described(
     postgresRelease,
     'of PostgreSQL: the one that runs, and the one that is installed on its host',

@@ -61,8 +61,11 @@ const accessFile = (key: string, text: string | null | undefined): string[] =>
       ]
     : [];
 
-function describe({ name, value }: SettingLine, quorum: boolean): string {
-  const refusal = refusalOf(name, value, quorum);
-  const to = UNSAID.test(name) ? '' : ` to '${value}'`;
-  return `ALTER SYSTEM had set ${name}${to}; pgorbit has undone this, because ${refusal?.reason}. Instead: ${refusal?.instead}`;
+/** The beginning of a sentence about a setting that is removed from postgresql.auto.conf. */
+export const wasAltered = ({ name, value }: SettingLine): string =>
+  `ALTER SYSTEM had set ${name}${UNSAID.test(name) ? '' : ` to '${value}'`}`;
+
+function describe(setting: SettingLine, quorum: boolean): string {
+  const refusal = refusalOf(setting.name, setting.value, quorum);
+  return `${wasAltered(setting)}; pgorbit has undone this, because ${refusal?.reason}. Instead: ${refusal?.instead}`;
 }

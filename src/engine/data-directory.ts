@@ -26,6 +26,7 @@ import { initdb, type InitdbOptions } from './initdb.ts';
 import { readLeftWal, type LeftWal, type Successor } from './left-wal.ts';
 import { readPidFile, type PidFile } from './pidfile.ts';
 import { forgetReserved, reserveTimelines } from './reserve-timelines.ts';
+import { resetAutoConf } from './resets.ts';
 import { rewind, type RewindOptions, type RewindResult } from './rewind/rewind.ts';
 import type { AskSource } from './rewind/source.ts';
 import { isEdited, sealed } from './sealed-file.ts';
@@ -91,7 +92,7 @@ export interface DataDirectory {
    * Writes the configuration files. The server applies them when it is reloaded or restarted.
    * @param signal whether the file standby.signal is created (true) or removed (false); null to
    * leave it as it is
-   * @returns the changes that somebody had made, as returned by changedFiles()
+   * @returns the changes that somebody had made and that are undone, one sentence for each
    */
   configure(files: Configuration, expected: Expected, signal: boolean | null): Promise<string[]>;
   /** Creates standby.signal, and leaves the configuration unchanged. */
@@ -204,6 +205,8 @@ const configure = task(
     if (signal === true) await replaceFile(file, '');
     else if (signal === false) await rm(file, { force: true });
     const changes = await changedFiles(dataDir, written, quorum, keptText);
+    const before = written ?? (await keptText(join(dataDir, CONFIG_FILE)));
+    const reset = await resetAutoConf(dataDir, before ?? '', settings);
     // An election waits for this task, so files that need no repair are not read again.
     const intact = written !== null && changes.length === 0;
     await allEnded([
@@ -214,7 +217,7 @@ const configure = task(
       replaceAccessFile(join(dataDir, 'pg_hba.conf'), hba),
       replaceAccessFile(join(dataDir, 'pg_ident.conf'), ident),
     ]);
-    return changes;
+    return [...changes, ...reset];
   },
 );
 

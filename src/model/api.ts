@@ -151,6 +151,8 @@ export interface MemberStatus {
   voter: boolean;
   synchronous: boolean;
   pendingRestart: string[];
+  /** Present until the running server has carried out a requested reload. */
+  reloading?: true;
   /** Null if the server does not answer, and for a logger. */
   release: Release | null;
   problems: MemberProblem[];

@@ -158,6 +158,11 @@ export interface MemberRecord {
   /** Counts requested reloads of the configuration. */
   reloads: number;
   /**
+   * The settings that were to be removed from postgresql.auto.conf, each with the ID of the last
+   * such request.
+   */
+  resets?: Record<string, string>;
+  /**
    * Identifies the member's removal, once that has begun. Reports repeat this number, so that a
    * delayed report about a former member of the same name cannot complete the removal.
    */
@@ -396,5 +401,6 @@ export type OperateRequest =
       primaryFirst?: boolean;
       switchover?: boolean;
     }
-  | { kind: 'reload'; group: string; members: string[] | null }
+  /** The settings in `reset` are removed from postgresql.auto.conf first. */
+  | { kind: 'reload'; group: string; members: string[] | null; reset?: string[] }
   | { kind: 'reclone'; group: string; members: string[] | null; drainMs: number };

@@ -140,6 +140,11 @@ export interface MemberReport {
   synchronous: boolean;
   /** Changed settings that take effect only after a restart. */
   pendingRestart: string[];
+  /**
+   * The value of `MemberRecord.reloads` when the server last loaded its configuration. Omitted if
+   * it is not known.
+   */
+  reloads?: number;
   problems: MemberProblem[];
   /** The last goal that the member has fully reached. The decider's rules wait for this value. */
   reached: Goal['kind'] | null;

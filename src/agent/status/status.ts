@@ -204,6 +204,7 @@ function memberStatus(
     voter: record.standbySite !== true && record.voters.includes(member.name),
     synchronous: follower?.synchronous ?? false,
     pendingRestart: report?.pendingRestart ?? [],
+    ...((report?.reloads ?? Infinity) < member.reloads && { reloading: true }),
     release: report?.release ?? null,
     problems: report?.problems ?? [],
     error: report?.error ?? null,

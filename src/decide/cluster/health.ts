@@ -28,7 +28,7 @@ export function missing(
     const members = Object.values(wanted.members).flatMap((member) => {
       const there = group.members.find((one) => one.name === member.name);
       if (there === undefined) return [`${member.name} has not been created yet`];
-      if (isUp(there)) return [];
+      if (isUp(there)) return there.reloading ? [`${member.name} is reloading its settings`] : [];
       return [`${member.name} is ${there.state}${there.step === null ? '' : ` (${there.step})`}`];
     });
     const beingRemoved = group.members

@@ -20,7 +20,9 @@ export function acceptRequest(
 ): { record: GroupRecord; events: Context['events'] } {
   const context = new Context(input, record);
   refuseForSite(context, request);
-  const running = record.operation;
+  // A change of settings, of which a reset is a part, does not wait for operations.
+  const running =
+    request.kind === 'reload' && request.reset !== undefined ? null : record.operation;
   const anyway = request.kind === 'promote' && request.acceptLoss === true;
   // A restart whose member is silent or fails to start gives way to a change of the primary.
   const stalled =
@@ -42,7 +44,7 @@ export function acceptRequest(
       { hint: 'Try again when it is done; `pgorbit events -f` shows its progress.' },
     );
   }
-  if (request.kind === 'reload') reload(context, request.members, id);
+  if (request.kind === 'reload') reload(context, request, id);
   else context.change({ operation: operationFor(context, request, id) });
   return { record: context.record, events: context.events };
 }
@@ -69,9 +71,19 @@ function refuseForSite({ input, record }: Context, request: OperateRequest): voi
  * Reloads the configuration. This is not an operation, since the members need not wait for each
  * other.
  */
-function reload(context: Context, members: string[] | null, id: string): void {
-  for (const name of rolling(context, members))
-    context.changeMember(name, { reloads: context.member(name).reloads + 1 });
+function reload(
+  context: Context,
+  { members, reset }: Extract<OperateRequest, { kind: 'reload' }>,
+  id: string,
+): void {
+  const asked = reset && Object.fromEntries(reset.map((setting) => [setting, id]));
+  for (const name of rolling(context, members)) {
+    const { reloads, resets } = context.member(name);
+    context.changeMember(name, {
+      reloads: reloads + 1,
+      ...(asked && { resets: { ...resets, ...asked } }),
+    });
+  }
   context.change({
     results: [
       {

@@ -45,6 +45,14 @@ export class Configurator {
     return { written: this.#written, quorum: this.#member.orders.spec.commit === 'quorum' };
   }
 
+  /**
+   * The value of `MemberRecord.reloads` when this agent last started or reloaded the running server;
+   * null if it has done neither.
+   */
+  get reloads(): number | null {
+    return this.#loaded?.reloads ?? null;
+  }
+
   /** Whether the running server has the goal's configuration, as of the last look at its data. */
   async isInForce(goal: Goal): Promise<boolean> {
     const { folder, observer, observation, orders } = this.#member;
@@ -110,10 +118,11 @@ export class Configurator {
    */
   async reload(goal: Goal = this.#member.orders.goal, first?: Promise<void>): Promise<void> {
     const member = this.#member;
+    const { reloads } = member.orders.record;
     const written = this.write(member.observation?.inRecovery ?? false, goal);
     const [text] = await allEnded([written, first]);
     await member.sql().reload();
-    this.noteLoaded(text, member.orders.record.reloads);
+    this.noteLoaded(text, reloads);
     member.observer.settings.reloaded();
   }
 
@@ -169,7 +178,7 @@ export class Configurator {
       return { hba, ident, text: [hba, ident, JSON.stringify(ownCredentials(member))].join('\n') };
     });
     const home = this.#reached;
-    return this.#rendered.of([kept, goal, home, limits, from], () => {
+    return this.#rendered.of([kept, goal, home, limits, orders.record.resets, from], () => {
       const settings = kept ?? ownSettings(member, goal, home, limits);
       const { hba, ident, text } = access;
       return { files: { settings, hba, ident }, text: `${settings}\n${text}` };

@@ -15,7 +15,11 @@ import { sameSlots } from './slots.ts';
 import { howItStopped, type Stopped } from './stopped.ts';
 import type { Marker, PromiseFile, Runtime } from '../../contract/member-files.ts';
 
-export type Examined = Facts & { systemIdentifier: string | null };
+export interface Examined extends Facts {
+  systemIdentifier: string | null;
+  /** See Configurator.reloads. The observed settings are at least as new. */
+  reloads: number | null;
+}
 
 /** What the member's files and its server say. */
 interface Readings {
@@ -205,5 +209,6 @@ function factsOf(
     rewindFailed: memory.rewindFailed,
     astray: isAstray(runtime, record, postmaster === null && whole ? data : null),
     systemIdentifier: observation?.systemIdentifier ?? null,
+    reloads: member.configurator.reloads,
   };
 }

@@ -2,6 +2,7 @@
 import type { ControlData } from '../../engine/control.ts';
 import type { Configuration } from '../../engine/data-directory.ts';
 import { renderHba, renderIdent } from '../../engine/hba.ts';
+import { resetNotes } from '../../engine/resets.ts';
 import { slotName } from '../../decide/group/goals.ts';
 import type { Goal } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -20,7 +21,7 @@ export function ownSettings(
   home: string,
   limits: ControlData['limits'] | null,
 ): string {
-  return configurationOf({
+  const settings = configurationOf({
     major: orders.engine.major,
     member: place.member,
     driver: environment.volume.driver,
@@ -39,6 +40,7 @@ export function ownSettings(
     limits,
     citus: orders.spec.usesCitus && { address: orders.record.address },
   });
+  return `${settings}${resetNotes(orders.record.resets ?? {})}`;
 }
 
 /** The files that control who may connect. */

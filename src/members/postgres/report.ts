@@ -24,6 +24,7 @@ export interface ReportInput {
   systemIdentifier: string | null;
   /** Settings of the running server that wait for a restart. */
   pendingRestart?: string[];
+  reloads?: number | null;
   problems?: MemberProblem[];
   /** The history of the running primary's timeline. */
   history: TimelineFork[] | null;
@@ -68,6 +69,7 @@ export function reportOf(input: ReportInput): MemberReport {
     lagMs: observation?.lagMs ?? null,
     synchronous: false,
     pendingRestart: input.pendingRestart ?? [],
+    ...(input.reloads != null && { reloads: input.reloads }),
     problems: input.problems ?? [],
     reached: input.step?.do === 'nothing' && input.step.reached ? orders.goal.kind : null,
     goalTerm: orders.term,

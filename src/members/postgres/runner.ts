@@ -78,6 +78,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       failures: this.failures,
       systemIdentifier: this.facts?.systemIdentifier ?? member.orders.systemIdentifier,
       pendingRestart: member.observer.settings.value?.pendingRestart ?? [],
+      reloads: this.facts?.reloads ?? null,
       problems: [...member.observer.problems.present, ...this.kept],
       history: member.observer.history,
     });
