@@ -10,6 +10,7 @@ import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, type Target } from './support/connect.ts';
 import { quorumManifest } from './support/manifest.ts';
+import { longTest } from './support/versions.ts';
 
 /** How soon the status has to name a problem, or the change has to be undone. */
 const SOON = { timeout: 5_000, interval: 200 };
@@ -212,6 +213,40 @@ test('docs/settings.md lists exactly the changes that are tested here', () => {
   const rows = [...list.split('\n## ')[0]!.matchAll(/^\| ([^|]+) \|/gm)].map(([, name]) => name);
   expect(rows.slice(2)).toEqual(Object.keys(CHANGES));
 });
+
+test('`set` takes settings over from ALTER SYSTEM, on every member and only once', async () => {
+  const onBoth = (sql: string) =>
+    Promise.all(['n1', 'n2'].map((name) => askMember(cluster, sql, name)));
+  const alter = async (...settings: string[]): Promise<void> => {
+    for (const setting of settings) await onBoth(`alter system set ${setting}`);
+    await onBoth('select pg_reload_conf()');
+  };
+  const VALUES = `select concat_ws(' ', current_setting('statement_timeout'), current_setting('work_mem'), current_setting('jit'))`;
+  await alter("statement_timeout = '77min'", "work_mem = '9MB'", 'jit = off');
+  await cluster.must('set', 'statement_timeout=5min', 'work_mem=');
+  expect(await onBoth(VALUES)).toEqual(['5min 4MB off', '5min 4MB off']);
+
+  // The agent's session has a statement_timeout of its own, which must not hide the server's.
+  await alter("statement_timeout = '77min'");
+  await named('setting-overridden', 'n2');
+  await cluster.must('set', 'jit=');
+  expect(await onBoth(VALUES)).toEqual(['77min 4MB on', '77min 4MB on']);
+
+  await cluster.must('set', 'statement_timeout=5min');
+  expect(await onBoth(VALUES)).toEqual(['5min 4MB on', '5min 4MB on']);
+  expect([await codes('n1'), await codes('n2')]).toEqual([[], []]);
+});
+
+longTest(
+  'a member whose host is down during `set` removes the setting when it starts',
+  async () => {
+    await askMember(cluster, "alter system set work_mem = '9MB'", 'n2');
+    await cluster.killWithAgent('n2');
+    await cluster.call('POST /v1/edit', { kind: 'set', settings: { work_mem: null } });
+    await cluster.must('up');
+    expect(await askMember(cluster, 'show work_mem', 'n2')).toBe('4MB');
+  },
+);
 
 test('servers keep their settings if the new ones would prevent them from starting', async () => {
   await askMember(cluster, "begin; create table one (); prepare transaction 'open'");

@@ -13,8 +13,10 @@ import {
   boolean,
   list,
   nullable,
+  object,
   objectOf,
   oneOf,
+  optional,
   text,
   textOrNull,
   texts,
@@ -82,6 +84,7 @@ export const CHANGE = format({
         spec: clusterSpec,
         replaces: textOrNull,
         stopped: nullable(boolean),
+        reset: optional(object({ group: text, names: texts })),
       }),
     ),
     running: nullable(

@@ -112,6 +112,8 @@ export interface PendingChange extends ChangeWork {
   replaces: string | null;
   /** The new value of `stopped` in the cluster's document; null keeps it. */
   stopped: boolean | null;
+  /** The settings that `set` takes over: they are removed from postgresql.auto.conf. */
+  reset?: { group: string; names: string[] };
 }
 
 /** The work for the manifest in force. It completes all `requests`, of which the last is the newest. */

@@ -24,8 +24,8 @@ import { currentStatus } from '../status/current-status.ts';
 import { settlePorts } from './ask-hosts.ts';
 import { newChangeId, NO_CHANGE, requestsIn, withPending } from './document.ts';
 import { conflict, digestOf, found, isSameManifest, setStopped } from './in-force.ts';
-import { checkChange, wantedBy, type Wanted } from './plan.ts';
-import { requestFor, tasksFor } from './tasks.ts';
+import { checkChange, requireChanges, wantedBy, type Wanted } from './plan.ts';
+import { requestFor, resetFor, tasksFor } from './tasks.ts';
 
 /** How the calls differ. */
 interface Manner {
@@ -157,6 +157,8 @@ async function accept(
   const before = agent.view.cluster?.document;
   const { manifest, spec, ...effects } = wanted;
   const accepted = { id: request.id ?? newChangeId(), command, ...effects };
+  const reset = resetFor(request.edit, spec);
+  if (reset !== null) requireChanges(status);
   await settlePorts(agent, spec, status);
   await found(agent, request.founding ?? {});
   const all = tasksFor(accepted.id, wanted.changes, spec);
@@ -177,6 +179,7 @@ async function accept(
       spec,
       replaces: digestOf(before),
       stopped: drains ? null : stopped,
+      ...(reset !== null && { reset }),
       tasks: byCaller ? [] : all.filter((task) => !skipped.includes(task)),
       retiring: byCaller || before === undefined ? [] : retiringAgents(agent, wanted),
     }),

@@ -90,7 +90,14 @@ function mayPass(error: unknown): boolean {
 }
 
 async function apply({ agent, document }: Attempt): Promise<ChangeDocument> {
+  const { request, reset } = document.pending!;
   await putInForce(agent, document.pending!);
+  // The members carry out a request once, even if a new leading agent repeats it with this ID.
+  if (reset !== undefined && agent.view.groups.has(reset.group))
+    await agent.decider.operate(
+      { kind: 'reload', group: reset.group, members: null, reset: reset.names },
+      `reload-${request.id}`,
+    );
   return inForce(document, (task) => outcomeOf(agent, task) !== 'not begun');
 }
 

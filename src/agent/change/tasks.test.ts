@@ -7,7 +7,7 @@ import {
   twoMembers,
 } from '../../decide/cluster/testing/specs.ts';
 import { diffSpecs } from '../../manifest/diff.ts';
-import { mergeTasks, primaryFirst, requestFor, tasksFor } from './tasks.ts';
+import { mergeTasks, primaryFirst, requestFor, resetFor, tasksFor } from './tasks.ts';
 
 const withSettings = (settings: Record<string, string>) =>
   clusterSpec(['h1'], [groupSpec('main', {}, settings)]);
@@ -49,4 +49,15 @@ it('restarts only the members that wait for it, if the change itself needs no re
   const members = [memberStatus('n1'), memberStatus('n2', { pendingRestart: ['port'] })];
   expect(requestFor(task!, groupStatus('main', members))).toMatchObject({ members: ['n2'] });
   expect(requestFor(task!, groupStatus('main', members.slice(0, 1)))).toBeNull();
+});
+
+it('resets the settings of PostgreSQL that `set` names, and nothing else', () => {
+  const spec = withSettings({});
+  const settings = { DateStyle: null, work_mem: '8MB', consistency: 'eventual', 'a\nb': null };
+  expect(resetFor({ kind: 'set', settings }, spec)).toEqual({
+    group: 'main',
+    names: ['datestyle', 'work_mem'],
+  });
+  expect(resetFor({ kind: 'set', settings: { consistency: null } }, spec)).toBeNull();
+  expect(resetFor({ kind: 'scale', replicas: 1 }, spec)).toBeNull();
 });

@@ -1,8 +1,9 @@
-/** The switchovers and restarts that a change needs. Pure. */
+/** The switchovers, reloads and restarts that a change needs. Pure. */
 import { pendingRestarts } from '../../decide/cluster/health.ts';
+import { chooseGroup } from '../../decide/cluster/names.ts';
 import { LIMITS } from '../../members/postgres/configuration.ts';
-import type { GroupStatus } from '../../model/api.ts';
-import type { Change, ChangeTask } from '../../model/change.ts';
+import type { ClusterEdit, GroupStatus } from '../../model/api.ts';
+import type { Change, ChangeTask, PendingChange } from '../../model/change.ts';
 import type { OperateRequest } from '../../model/record.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 
@@ -39,6 +40,21 @@ export function primaryFirst(changes: readonly Change[], group: string): boolean
     const [, , standard] = limit;
     return Number(change.after ?? standard) < Number(change.before ?? standard);
   });
+}
+
+/** The PostgreSQL settings that an edit names, whether or not their values in the manifest change. */
+export function resetFor(
+  edit: ClusterEdit | undefined,
+  spec: ClusterSpec,
+): NonNullable<PendingChange['reset']> | null {
+  if (edit?.kind !== 'set') return null;
+  // The name of a setting that is only reset has not been checked as part of a manifest.
+  const names = Object.keys(edit.settings)
+    .map((name) => name.toLowerCase())
+    .filter((name) => name !== 'consistency' && /^[\w.$]+$/.test(name));
+  return names.length === 0
+    ? null
+    : { group: chooseGroup(Object.keys(spec.groups), edit.group), names };
 }
 
 /** Adds the tasks that an earlier change has not begun to those of the next one. */

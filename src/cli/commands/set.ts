@@ -18,7 +18,9 @@ export const define: Define = (command) => {
       group,
       restart: options.restart !== false,
     });
-    context.out.text(changes.length === 0 ? 'Nothing had to change.\n' : 'Done.\n');
+    context.out.text(
+      changes.length === 0 ? 'Done. The manifest did not have to change.\n' : 'Done.\n',
+    );
     context.out.document({ settings, changes, status });
   });
 };
