@@ -62,7 +62,11 @@ export async function putInForce(agent: Agent, pending: PendingChange): Promise<
     spec,
     stopped: stopped ?? before?.document.stopped ?? false,
   });
-  if ((await store.compareAndSet(SPEC_KEY, before?.revision ?? 0, document)).ok) return;
+  const written = await store.compareAndSet(SPEC_KEY, before?.revision ?? 0, document);
+  if (written.ok) return;
+  // The agent that led a moment ago may have written the same manifest.
+  if (written.current !== null && isSameManifest(written.current.value as ClusterDocument, pending))
+    return;
   if (before !== null) await recallDatanodes(shards, document, before.document);
   throw conflict();
 }
