@@ -48,7 +48,11 @@ function goBack(
   const host = chosen ?? (random.chance(0.5) ? primary : undefined) ?? random.pick(world.hosts);
   const snapshot = to === 'empty' ? null : world.disks.snapshot(host);
   const raft = { ...world.raftDisks.get(host)! };
-  const { removals } = world.store.documents.record?.value ?? {};
+  const { removals, members = {} } = world.store.documents.record?.value ?? {};
+  // A snapshot would bring back the files of a removed member, which no agent deletes any more.
+  const leaves = Object.values(members).some(
+    (one) => one.host === host && one.goal.kind === 'remove',
+  );
   later(world, random.int(300, 9_000), () => {
     // The last disk that went back counts as a fault until the group has repaired it.
     if (world.reverted && (unsettled(world) !== null || !isOnAllVoters(world))) return;
@@ -62,7 +66,7 @@ function goBack(
     later(world, lagMs, () => {
       const record = world.store.documents.record?.value;
       if (world.off.has(host) || record?.removals !== removals || !isElsewhere(world, host)) return;
-      if (!keepsData(world, host, snapshot) && !isReplaceable(world, host)) return;
+      if (leaves || (!keepsData(world, host, snapshot) && !isReplaceable(world, host))) return;
       const all = holder === 'absent' || random.chance(0.5);
       for (const one of all ? world.hosts : [host]) {
         const stays = holder === 'absent' && one !== host && one !== behind && random.chance(0.7);
