@@ -84,6 +84,8 @@ export class PreparedStatements {
     const name = nameAt(bytes, at + HEAD, end);
     const text = endOfName(bytes, at + HEAD, end) + 1;
     const traits = traitsAt(bytes, text, bytes.indexOf(0, text));
+    // Even a Parse that fails destroys the unnamed statement, but one that is skipped does not.
+    if (name === '' && traits.seesPrepared && backend !== null) this.#destroyUnnamed(backend);
     if (!this.showToSql(traits, backend)) return 'queue';
     if (name !== '') {
       if (this.#isUndecided(name)) return 'queue';
@@ -261,6 +263,16 @@ export class PreparedStatements {
     this.#added.push(message('C', STATEMENT, copy.name));
     this.#conversation.addHidden('close', (type) => {
       if (type === '3') backend.prepared.delete(name);
+    });
+  }
+
+  #destroyUnnamed(backend: Backend): void {
+    const { own, copy } = this.#named('', backend);
+    if (own === undefined && copy === undefined) return;
+    this.#expect('', undefined, undefined);
+    this.#added.push(message('C', STATEMENT, cstring('')));
+    this.#conversation.addHidden('close', (type) => {
+      if (type === '3') this.#forget('', backend);
     });
   }
 
