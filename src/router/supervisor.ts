@@ -110,7 +110,8 @@ export class Supervisor {
 
   /**
    * Reads the configuration. If more than the certificate or a coordinator's view of the other nodes
-   * has changed, or with `restart`, new workers replace the current ones. After an error everything continues as before.
+   * has changed, or with `restart`, new workers replace the current ones. After an error
+   * everything continues as before.
    * @throws `port-in-use`, and `operation-failed` if a worker does not start
    */
   load({ restart = false } = {}): Promise<void> {

@@ -1,10 +1,10 @@
 /** Finds pgorbit's programs, which scripts/build.mjs builds, and runs other programs. */
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { commandOf } from './proc.ts';
+import { commandOf, folderKey } from './proc.ts';
 
 /** Runs a program and returns its output. If it fails, the error has the field `stderr`. */
 export const run = promisify(execFile);
@@ -41,13 +41,11 @@ export function useProgramsIn(copy: string): void {
 
 export const programFile = (name: Program): string => join(folder, name, 'main.js');
 
-/**
- * Whether the process runs a program from this folder. PGORBIT_HOME may be reached by several paths,
- * so only CLUSTER/HOST/agent/programs/NAME is compared.
- */
+/** Whether the process runs a program from this folder, by whatever path it was reached. */
 export function runsFrom(pid: number, programs: string = folder): boolean {
-  const end = `${programs.split('/').slice(-5).join('/')}/`;
-  return commandOf(pid).some((word) => word.includes(end));
+  return commandOf(pid)
+    .map((word) => dirname(dirname(word)))
+    .some((dir) => basename(dir) === basename(programs) && folderKey(dir) === folderKey(programs));
 }
 
 /** The hash of all programs that are installed now. It tells two builds of one release apart. */

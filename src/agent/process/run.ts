@@ -33,6 +33,8 @@ export const ASKED_TO_END = 10;
 const POLL_MS = 100;
 /** After a take-over, the agent keeps its precedence until it has examined its members. */
 const HURRY_MS = 3_000;
+/** How long the last processes of a predecessor usually need to exit. */
+const LINGER_MS = 3_000;
 
 export interface RunOptions {
   home: string;
@@ -100,6 +102,7 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
   });
   life.run('replacing outdated programs', async (signal) => {
     await replaceAll(agent, claim, signal);
+    if (predecessor !== null) await sleep(LINGER_MS, signal);
     if (!signal.aborted) await removeUnusedPrograms(dir, programs);
   });
   const ending = await ended;
