@@ -84,7 +84,9 @@ export async function runEveryCommand(cluster: TestCluster): Promise<void> {
     const before = await revision();
     const { code, stdout, stderr } = await cluster.cli(...`${name} ${rest}`.trim().split(' '));
     const said = `pgorbit ${name} ended with ${code}:\n${stdout}${stderr}`;
-    expect.soft(said).not.toMatch(/undefined|NaN|a defect of pgorbit|does not know the call/);
+    expect
+      .soft(said)
+      .not.toMatch(/undefined|NaN|a defect of pgorbit|^\w+: This agent does not know/m);
     expect.soft(said).not.toMatch(/unknown (option|command)|required (option|argument)/);
     expect.soft([0, 1, 2, 3], said).toContain(code);
     if (code !== 0) expect.soft(await revision(), said).toBe(before);
