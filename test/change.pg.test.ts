@@ -1,9 +1,10 @@
 /** The agents check and complete a change by themselves. The tests run in order on one cluster. */
 import { once } from 'node:events';
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { isPortFree } from '../src/agent/host/ports.ts';
 import { runningAgent } from '../src/agent/process/pid-file.ts';
 import { agentDir } from '../src/system/home.ts';
 import { askMember } from './support/ask.ts';
@@ -81,6 +82,42 @@ test('a check that fails on another host refuses the API and the command alike, 
     await expect(cluster.call('POST /v1/change', { edit })).rejects.toMatchObject(same);
   }
   expect(await look()).toEqual(before);
+});
+
+test("a router's port that is in use is refused, and a free one answers when `up` returns", async () => {
+  const before = await userFile();
+  const withRouter = (rw: number) =>
+    before.replace(
+      '    commit: async\n',
+      `$&    router: { rw: ${rw}, ro: ${cluster.firstPort + 34}, split: ${cluster.firstPort + 35} }\n`,
+    );
+  const [taken, first, second] = [31, 32, 33].map((above) => cluster.firstPort + above);
+  await occupy(taken!);
+  await expect(cluster.up(withRouter(taken!))).rejects.toThrow('meant for the router, is in use');
+  for (const port of [first!, second!]) {
+    await cluster.up(withRouter(port));
+    expect(await isPortFree('127.0.0.1', port)).toBe(false);
+  }
+  await cluster.up(before);
+});
+
+test('`up` keeps a change from the API unless it is given the outdated file', async () => {
+  const file = join(cluster.folder, 'work', 'pgorbit.yaml');
+  await writeFile(file, await userFile());
+  await cluster.must('up');
+  const edit = (value: string) => ({ kind: 'set', settings: { work_mem: value } }) as const;
+  await cluster.call('POST /v1/change', { id: 'mine', edit: edit('7MB') });
+  await cluster.call('POST /v1/change', { id: 'mine', edit: edit('7MB') });
+  await expect(cluster.call('POST /v1/change', { id: 'mine', edit: edit('8MB') })).rejects.toThrow(
+    'the id mine belongs to another change',
+  );
+  expect((await cluster.cli('up', file, '--dry-run')).stderr).toContain('undoes those changes');
+  await cluster.must('up');
+  expect(await askMember(cluster, 'show work_mem')).toBe('7MB');
+  const text = await readFile(file, 'utf8');
+  expect(text).toContain('work_mem: 7MB');
+  await rm(file);
+  await cluster.up(text);
 });
 
 test('the members are restarted although the command was killed before', async () => {

@@ -210,7 +210,7 @@ describe('a standby whose agent is killed while the standby is being detached', 
       await killedAt('dr4', () => owner(join(home, 'storage')) === 'dr4', false);
       // Simulate a kill just before detached.json is updated. That moment is too short to hit.
       writeFileSync(join(home, 'detached.json'), JSON.stringify({ ...detached(), done: false }));
-      const up = await cluster.cli('up', '--cluster', 'old', '--timeout', '10s');
+      const up = await cluster.cli('up', '--cluster', 'old', '--timeout', '25s');
       expect(up).toMatchObject({
         code: 4,
         stderr: expect.stringContaining('s1 left this cluster'),

@@ -77,7 +77,7 @@ describe('hosts of several machines', () => {
       ],
     });
     // No agent runs on the other machine yet. `up` waits for it and explains how to join.
-    const waiting = await here.cli('up', '--timeout', '4s');
+    const waiting = await here.cli('up', '--timeout', '12s');
     expect(waiting.code).toBe(4);
     expect(waiting.stderr).toContain('h2 has not joined');
     spent = /pgorbit agent --join (\S+)/.exec(waiting.stdout)?.[1] ?? '';

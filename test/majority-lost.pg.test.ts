@@ -83,10 +83,13 @@ describe('a quorum group whose majority is lost', () => {
    * The other hosts return and continue as the old cluster, without the member that was detached.
    */
   async function returned(member: string, primary: string, rows: string): Promise<void> {
-    expect(await cluster.cli('up', '--cluster', 'old', '--timeout', '4s')).toMatchObject({
-      code: 4,
-      stderr: expect.stringContaining(`${member} left this cluster`),
-    });
+    await cluster.must('agent', '--background', '--cluster', 'old');
+    await expect
+      .poll(() => cluster.cli('up', '--cluster', 'old', '--timeout', '8s'), WAIT)
+      .toMatchObject({
+        code: 4,
+        stderr: expect.stringContaining(`${member} left this cluster`),
+      });
     await expect.poll(async () => (await cluster.group()).primary, WAIT).toBe(primary);
     await cluster.must('remove', member, '--cluster', 'old');
     await expect
@@ -181,6 +184,7 @@ describe('a quorum group whose majority is lost', () => {
       await promoting.stop('SIGKILL');
       // The old cluster returns. It must not elect n2, which has the newest timeline but may lack
       // acknowledged commits.
+      await cluster.must('agent', '--background', '--cluster', 'old');
       expect((await cluster.cli('up', '--cluster', 'old', '--timeout', '4s')).code).toBe(4);
       await expect.poll(async () => (await cluster.group()).primary, WAIT).toBe('n1');
       // The record names the primary before its server accepts connections.

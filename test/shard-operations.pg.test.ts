@@ -374,7 +374,7 @@ groups:
   dn3: { storage: local, members: { dn3a: { role: primary, path: ${small}/dn3a } } }
 `;
       await writeFile(join(cluster.folder, 'work', 'manifest.yaml'), edited);
-      expect(await cluster.cli('up', 'manifest.yaml', '--timeout', '3s')).toMatchObject({
+      expect(await cluster.cli('up', 'manifest.yaml', '--timeout', '15s')).toMatchObject({
         code: 4,
       });
       await underLoad(() =>

@@ -51,6 +51,15 @@ describe('TerminalProgress', () => {
     expect(stopped).toBe(1);
   });
 
+  it('says once what a long step waits for, even if that has not changed since its start', () => {
+    let now = 0;
+    const { text, sink } = recorder(false);
+    const progress = new TerminalProgress({ sink, now: () => now });
+    progress.step('wait');
+    for (now of [1000, 11_000, 30_000]) progress.detail('n2 is failed');
+    expect(text()).toBe('[  0.0 s] wait\n[ 11.0 s]   n2 is failed\n');
+  });
+
   it('prints a warning on a line of its own', () => {
     const { text, sink } = recorder(false);
     const progress = new TerminalProgress({ sink, now: () => 0 });

@@ -36,8 +36,8 @@ export class TerminalProgress implements Progress {
   readonly style: Style;
   readonly #start: number;
   readonly #live: boolean;
-  /** `told` is the time at which a detail was last written to an output that is not a terminal. */
-  #step: { text: string; detail: string; from: number; told: number } | undefined;
+  /** `said` is the last detail that was written to an output that is not a terminal, at `told`. */
+  #step: { text: string; detail: string; said: string; from: number; told: number } | undefined;
   #stop: (() => void) | undefined;
   #frame = 0;
   #drawn = false;
@@ -58,7 +58,13 @@ export class TerminalProgress implements Progress {
 
   step(text: string): void {
     this.done();
-    this.#step = { text, detail: '', from: this.#options.now(), told: this.#options.now() };
+    this.#step = {
+      text,
+      detail: '',
+      said: '',
+      from: this.#options.now(),
+      told: this.#options.now(),
+    };
     if (!this.#live) return this.#say(`${this.#elapsed()}${text}`);
     this.#stop = this.#options.tick?.(() => this.#draw());
     this.#draw();
@@ -68,9 +74,9 @@ export class TerminalProgress implements Progress {
   detail(text: string): void {
     const step = this.#step;
     if (step === undefined) return;
-    const news = step.detail !== text;
     step.detail = text;
-    if (this.#live || !news || this.#options.now() - step.told < DETAIL_MS) return;
+    if (this.#live || text === step.said || this.#options.now() - step.told < DETAIL_MS) return;
+    step.said = text;
     step.told = this.#options.now();
     this.#say(`${this.#elapsed()}  ${text}`);
   }

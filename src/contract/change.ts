@@ -29,6 +29,7 @@ import { clusterSpec } from './spec.ts';
 const accepted = objectOf<Accepted>({
   id: text,
   command: text,
+  digest: optional(text),
   added: texts,
   removed: texts,
   restarts: texts,

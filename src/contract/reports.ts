@@ -119,7 +119,14 @@ export const REPORT = format({
     reports: list(member),
     archives: optional(list(archive)),
     routers: optional(
-      list(objectOf<RouterReport>({ group: text, pid: numberOrNull, error: errorOrNull })),
+      list(
+        objectOf<RouterReport>({
+          group: text,
+          pid: numberOrNull,
+          ports: optional(list(integer)),
+          error: errorOrNull,
+        }),
+      ),
     ),
   }),
   migrate: (raw) =>

@@ -49,6 +49,8 @@ export interface Accepted extends Edited {
   id: string;
   /** Who has asked, for messages: a command such as `pgorbit add replica`, or a call. */
   command: string;
+  /** A hash of what was asked for, which tells a repetition from another request with this id. */
+  digest?: string;
   changes: Change[];
 }
 

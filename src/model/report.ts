@@ -187,6 +187,8 @@ export interface RouterReport {
   group: string;
   /** Null if the router is not running. */
   pid: number | null;
+  /** The ports on which it listens; absent if they are not known. */
+  ports?: number[];
   error: ErrorReport | null;
 }
 

@@ -1,5 +1,5 @@
 /** What the leading agent asks the hosts before it accepts a change: their checks, and free ports. */
-import { newMembers, unaskedPort } from '../../decide/cluster/ports.ts';
+import { newMembers, newRouterPorts, unaskedPort } from '../../decide/cluster/ports.ts';
 import type { HostCheck, StatusDocument } from '../../model/api.ts';
 import type { Change } from '../../model/change.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
@@ -16,7 +16,7 @@ const CALL = { onBehalfOf: ADMIN, connectMs: 3_000 };
 const CHECK_MS = 40_000;
 
 /**
- * The hosts on which the change can fail: those that get a member, and those whose members get other
+ * The hosts on which the change can fail: those that get a member or a port, and those whose members get other
  * settings, another volume or another engine. No host can prevent a removal. Pure.
  */
 export function hostsToCheck(
@@ -31,7 +31,8 @@ export function hostsToCheck(
     ),
   );
   const members = changed.flatMap((group) => Object.values(group.members));
-  return [...new Set([...newMembers(before, after), ...members].map(({ host }) => host))];
+  const added = [...newMembers(before, after), ...newRouterPorts(before, after)];
+  return [...new Set([...added, ...members].map(({ host }) => host))];
 }
 
 /**

@@ -1,4 +1,5 @@
 /** Accepts a request for a change, from whichever call it comes. */
+import { hash } from 'node:crypto';
 import { changeDocument } from '../../consensus/change.ts';
 import { CHANGE_KEY } from '../../consensus/store.ts';
 import { removesDatanodes } from '../../decide/cluster/shards.ts';
@@ -109,6 +110,10 @@ function begin(agent: Agent, request: ChangeRequest, manner: Manner): Promise<Ch
     await runner.applyPending();
     // A caller that has lost the answer repeats its request with the same id.
     const known = requestsIn(runner.document).find(({ id }) => id === request.id);
+    if (known !== undefined && known.digest !== digestOfRequest(request))
+      throw new PgorbitError('usage', `the id ${known.id} belongs to another change`, {
+        hint: 'give each change an id of its own, or none',
+      });
     if (known !== undefined) return answerFor(agent, known);
     const status = await currentStatus(agent);
     const { revision = 0, document = null } = view.cluster ?? {};
@@ -156,7 +161,12 @@ async function accept(
 ): Promise<Accepted> {
   const before = agent.view.cluster?.document;
   const { manifest, spec, ...effects } = wanted;
-  const accepted = { id: request.id ?? newChangeId(), command, ...effects };
+  const accepted = {
+    id: request.id ?? newChangeId(),
+    command,
+    digest: digestOfRequest(request),
+    ...effects,
+  };
   const reset = resetFor(request.edit, spec);
   if (reset !== null) requireChanges(status);
   await settlePorts(agent, spec, status);
@@ -187,6 +197,9 @@ async function accept(
   return accepted;
 }
 
+const digestOfRequest = ({ edit, manifest }: ChangeRequest): string =>
+  hash('sha256', JSON.stringify([edit, manifest]));
+
 function retiringAgents(agent: Agent, { spec }: Wanted): ChangeWork['retiring'] {
   const { document } = agent.view.cluster!;
   return agent
@@ -203,7 +216,7 @@ function retiringAgents(agent: Agent, { spec }: Wanted): ChangeWork['retiring'] 
 }
 
 function answerFor({ view, changes }: Agent, request: Accepted): ChangePlan {
-  const { command: _, ...accepted } = request;
+  const { command: _, digest: __, ...accepted } = request;
   const { pending } = changes.document;
   const { manifest, spec } = pending?.request.id === accepted.id ? pending : view.cluster!.document;
   const revision = view.cluster?.revision ?? 0;

@@ -21,7 +21,7 @@ import { nearestFolder } from '../../system/nearest-folder.ts';
 import { chooseImageFs, imageObstacle } from './image.ts';
 import { judgeMemory, memoryFacts } from './memory.ts';
 import { placeIn } from '../host/storage.ts';
-import { FIRST_AGENT_PORT, newMembers } from '../../decide/cluster/ports.ts';
+import { FIRST_AGENT_PORT, newMembers, newRouterPorts } from '../../decide/cluster/ports.ts';
 
 export interface CheckInput {
   home: string;
@@ -50,6 +50,13 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
     ...newMembers(before, after)
       .filter((member) => hosts.includes(member.host))
       .map((member) => () => checkMember(input, member)),
+    ...newRouterPorts(before, after)
+      .filter(({ host }) => hosts.includes(host))
+      .map(
+        ({ what, address, port }) =>
+          () =>
+            requireFree(what, address, port),
+      ),
     ...volumes.map((volume) => () => checkVolume(input, volume, found.notes)),
     () => checkMemory(input),
     async () => void (await postgresOsUser()),
@@ -131,15 +138,17 @@ const inUse = (what: string, address: string, port: number): PgorbitError =>
     },
   );
 
+async function requireFree(what: string, address: string, port: number): Promise<void> {
+  if (!(await isPortFree(address, port))) throw inUse(what, address, port);
+}
+
 async function checkMember(
   input: CheckInput,
   member: { group: string; member: string; host: string; address: string; port: number | null },
 ): Promise<void> {
   const { home, after, clusterId } = input;
-  if (member.port !== null) {
-    if (!(await isPortFree(member.address, member.port)))
-      throw inUse(`member ${member.member}`, member.address, member.port);
-  }
+  if (member.port !== null)
+    await requireFree(`member ${member.member}`, member.address, member.port);
   const group = after.groups[member.group];
   const wanted = group?.members[member.member];
   if (group === undefined || wanted === undefined) return;

@@ -265,20 +265,24 @@ function archiveStatus(
 /** A host that has not joined has no router yet. It is listed only if no other host has one. */
 function routersOf({ document, router, agents }: StatusInput, group: GroupSpec): RouterStatus[] {
   if (document === null || !group.router) return [];
-  const { ports } = group.router;
-  const stateOf = (id: string, host: string): Omit<RouterStatus, 'ports'> => {
-    const { pid = null, error = null } = router?.(id, host) ?? {};
-    return { host, address: document.spec.hosts[host]!.address, pid, error };
+  const { ports: shared } = group.router;
+  const stateOf = (id: string, host: string, ports: RouterStatus['ports']): RouterStatus => {
+    const report = router?.(id, host);
+    const closed = Object.values(ports).find(
+      (port) => port !== null && report?.ports?.includes(port) === false,
+    );
+    const late: RouterStatus['error'] =
+      closed === undefined
+        ? null
+        : { code: 'operation-failed', message: `it does not listen on port ${closed} yet` };
+    const { address } = document.spec.hosts[host]!;
+    return { host, address, pid: report?.pid ?? null, error: report?.error ?? late, ports };
   };
   const all = [
-    ...routerHosts(document.spec, group).map(({ name }) => ({
-      ...stateOf(group.name, name),
-      ports,
-    })),
+    ...routerHosts(document.spec, group).map(({ name }) => stateOf(group.name, name, shared)),
     ...coordinatorsOf(group).map(({ name, host, port }) => ({
       name,
-      ...stateOf(coordinatorId(group.name, name), host),
-      ports: { rw: port, ro: port, split: port },
+      ...stateOf(coordinatorId(group.name, name), host, { rw: port, ro: port, split: port }),
     })),
   ];
   const joined = all.filter(({ host }) => agents.some((agent) => agent.host === host));

@@ -13,12 +13,14 @@ import {
   decodeInput,
   parseManifest,
   shownPath,
+  unlessEdited,
   type ManifestInput,
 } from '../../control/change/manifest.ts';
 import { replaceAgents } from '../../control/machine/replace-agents.ts';
 import { chooseCluster } from '../../control/cluster.ts';
 import { formatMs } from '../../control/units.ts';
 import { endpointUri, withoutPassword } from '../../control/observe/uri.ts';
+import { lacking, RELEASE } from '../../contract/release.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
 import { superuserOf } from '../connect.ts';
@@ -53,8 +55,9 @@ export const define: Define = (command) => {
     const joined = file === undefined ? await joinedAgents(context) : [];
     if (joined.length > 0) return startAgents(context, joined, { dryRun });
     const { input, demo } = await chooseInput(context, file);
-    const manifest = parseManifest(input);
-    const { cluster } = manifest.spec;
+    const parsed = parseManifest(input);
+    const { cluster } = parsed.spec;
+    const manifest = operand === undefined ? await unlessEdited(context.home, parsed) : parsed;
     if (context.wantedCluster !== undefined && context.wantedCluster !== cluster) {
       throw new PgorbitError(
         'other-cluster',
@@ -75,6 +78,11 @@ export const define: Define = (command) => {
         context.out.text(`Cluster ${cluster} is what the manifest asks for: nothing to change.\n`);
       return context.out.document({ cluster, dryRun: true, changes });
     }
+    const older = lacking(status.agents, RELEASE).filter(({ release }) => release !== null);
+    if (older.length > 0)
+      context.progress.warn(
+        `${older.map(({ host }) => host).join(', ')} must still be upgraded: install pgorbit ${RELEASE} there, and run \`pgorbit up\``,
+      );
     const account = await superuserOf(context, cluster);
     const uris = clientGroups(status.groups).map((group) => {
       const uri = (endpoint: 'rw' | 'ro'): string =>

@@ -72,6 +72,14 @@ export async function applyManifest(
         ? null
         : await askForPlan(control, status!, request);
     await show(control, plan, asked, options);
+    const isOutdated =
+      document !== null &&
+      present.applied?.sha256 === sha256(manifest.text) &&
+      !isAsApplied(manifest.text, document);
+    if (isOutdated && !mayCancel && plan.changes.length > 0)
+      control.progress.warn(
+        `the cluster was changed after ${manifest.shown} had been applied; this undoes those changes`,
+      );
     return { plan, request };
   };
   control.progress.step('check');

@@ -10,7 +10,7 @@ import { formatErrors } from '../../manifest/format.ts';
 import { decodeManifest } from '../../manifest/file.ts';
 import { loadManifest, type ManifestError } from '../../manifest/load.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
-import { sha256 } from '../machine/admin.ts';
+import { readApplied, sha256 } from '../machine/admin.ts';
 import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
 import type { AppliedFile } from '../../contract/home.ts';
 
@@ -74,6 +74,19 @@ export const inForce = (manifest: Manifest, document: ClusterDocument | null): M
   manifest.copy === true && document !== null
     ? { ...manifest, text: document.manifest, spec: document.spec }
     : manifest;
+
+/**
+ * A file that the user has not edited since it was applied asks for nothing new. It then counts as a
+ * copy, so that it takes over the changes that were made elsewhere, and does not undo them.
+ */
+export async function unlessEdited(home: string, manifest: Manifest): Promise<Manifest> {
+  const applied = await readApplied(home, manifest.spec.cluster);
+  const isAsApplied =
+    applied?.source === manifest.source && applied.sha256 === sha256(manifest.text);
+  return isAsApplied && manifest.copy !== true
+    ? { ...manifest, copy: true, edited: true }
+    : manifest;
+}
 
 /** Shortens a path for messages: relative if it is below the current folder. */
 export function shownPath(path: string, cwd: string): string {

@@ -120,3 +120,22 @@ export function newMembers(
       })),
   );
 }
+
+/** The ports of routers and coordinators in `after` that the cluster did not use on their address. */
+export function newRouterPorts(
+  before: ClusterSpec | null,
+  after: ClusterSpec,
+): { what: string; host: string; address: string; port: number }[] {
+  return Object.values(after.groups)
+    .flatMap((group) => [
+      ...routerHosts(after, group).flatMap(({ name: host }) =>
+        Object.values(group.router!.ports).map((port) => ({ what: 'the router', host, port })),
+      ),
+      ...coordinatorsOf(group).map((one) => ({ ...one, what: `coordinator ${one.name}` })),
+    ])
+    .flatMap(({ what, host, port }) => {
+      const { address } = after.hosts[host]!;
+      const isOwn = before !== null && port !== null && usedPorts(before, address).includes(port);
+      return port === null || isOwn ? [] : [{ what, host, address, port }];
+    });
+}

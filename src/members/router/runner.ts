@@ -59,6 +59,8 @@ export class RouterRunner {
   #process: Companion | null = null;
   /** The configuration that the process has; null if that is not known. */
   #config: RouterConfig | null = null;
+  /** The ports of the last configuration that a process has taken. */
+  #ports: number[] | null = null;
   #error: ErrorReport | null = null;
   /** performance.now() when the process was started or adopted, and when it may be started again. */
   #since = 0;
@@ -102,7 +104,8 @@ export class RouterRunner {
   report(): RouterReport | null {
     const { group } = this.#options;
     if (this.#wanted == null) return null;
-    return { group, pid: this.#process?.id.pid ?? null, error: this.#error };
+    const ports = this.#ports === null ? {} : { ports: this.#ports };
+    return { group, pid: this.#process?.id.pid ?? null, ...ports, error: this.#error };
   }
 
   async #round(wanted: RouterConfig | null): Promise<void> {
@@ -126,6 +129,7 @@ export class RouterRunner {
         if (await exists(logFile(dir))) await rotateLog(logFile(dir));
         this.#watch(await startRouter(this.#options, wanted), wanted);
       }
+      this.#ports = this.#config?.endpoints.map(({ port }) => port) ?? this.#ports;
       if (wanted !== null && this.#process !== null) await this.#logIn(wanted);
     } catch (error) {
       this.#failed(error);
