@@ -27,7 +27,10 @@ const servers = {
  * idle at the end.
  */
 const SLOW =
-  /\/(sim\/(bites|run)|rewind\/\w+\.pg|test\/(earlier-releases|chaos|majority-lost|mishaps|sharding)\.pg)\.test\.ts$/;
+  /\/(sim\/(bites|run)|rewind\/\w+\.pg|test\/(chaos|majority-lost|mishaps|sharding)\.pg)\.test\.ts$/;
+
+/** These check that a short interruption costs no lease, which holds only if the cores are free. */
+const UPGRADES = 'test/{earlier-releases,replace-agents}.pg.test.ts';
 
 /** Starts the slow files first, then the other whole clusters, so that short files fill the end. */
 class SlowFirst extends BaseSequencer {
@@ -51,7 +54,7 @@ const CITUS_SUMMARY: Reporter = {
 /**
  * unit: no PostgreSQL, no root, milliseconds; one process runs many files, because starting one for
  * each file takes longer than the tests. Afterwards, side by side, sim: the simulation, pg: real
- * PostgreSQL servers beside the code, and system: whole clusters.
+ * PostgreSQL servers beside the code, and system: whole clusters. Last, and alone, upgrade.
  */
 export default defineConfig({
   test: {
@@ -89,7 +92,17 @@ export default defineConfig({
         test: {
           name: 'system',
           include: ['test/**/*.pg.test.ts'],
+          exclude: [UPGRADES],
           ...servers,
+        },
+      },
+      {
+        test: {
+          name: 'upgrade',
+          include: [UPGRADES],
+          ...servers,
+          maxWorkers: 1,
+          sequence: { groupOrder: 2 },
         },
       },
     ],

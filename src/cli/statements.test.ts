@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { splitStatements } from './statements.ts';
+import { needsPsql, splitStatements } from './statements.ts';
 
 describe('splitStatements', () => {
   it.each<[string, string, string[]]>([
@@ -55,4 +55,13 @@ describe('splitStatements', () => {
   ])('handles %s', (_what, text, statements) => {
     expect(splitStatements(text)).toEqual(statements);
   });
+});
+
+it.each([
+  ['-- dump\n/* a */ \\restrict key\nselect 1', String.raw`\restrict`],
+  ['--\nCOPY public.t (a, b) FROM stdin', 'COPY public.t (a, b) FROM stdin'],
+  ["copy (select ' from stdin') to stdout", null],
+  [String.raw`select '\'`, null],
+])('needsPsql(%j) is %j', (statement, found) => {
+  expect(needsPsql(statement)).toBe(found);
 });

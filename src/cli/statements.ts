@@ -62,6 +62,12 @@ export function splitStatements(text: string): string[] {
   return statements;
 }
 
+/** What only psql can run, if this is such a statement: a backslash command, or COPY with its data. */
+export function needsPsql(statement: string): string | null {
+  const text = statement.replace(/^(?:\s|--[^\n]*|\/\*.*?\*\/)*/s, '');
+  return /^\\\S*|^copy\s[^']*\sfrom\s+stdin\b/i.exec(text)?.[0] ?? null;
+}
+
 /**
  * Returns the nesting depth of BEGIN blocks by psql's rule: in CREATE [OR REPLACE] FUNCTION or
  * PROCEDURE, BEGIN and CASE increase the depth, and END decreases it.

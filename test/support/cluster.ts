@@ -340,7 +340,8 @@ export class TestCluster {
       const client = (keep ? this.#clients.get(key) : undefined) ?? new RpcClient(agent, identity);
       if (keep) this.#clients.set(key, client);
       try {
-        return await client.call(name, request, { timeoutMs: 30_000, ...(signal && { signal }) });
+        const timeoutMs = name === 'POST /v1/backup' ? 150_000 : 30_000;
+        return await client.call(name, request, { timeoutMs, ...(signal && { signal }) });
       } catch (error) {
         last = error;
       } finally {

@@ -5,7 +5,7 @@ import { withCluster } from '../../control/cluster.ts';
 import { Interrupted } from '../../control/control.ts';
 import type { Context } from '../context.ts';
 import { chooseClientGroup, chooseMember } from '../../decide/cluster/names.ts';
-import { splitStatements } from '../statements.ts';
+import { needsPsql, splitStatements } from '../statements.ts';
 import { answering, coordinatorOf, type Place } from '../../control/observe/uri.ts';
 import { renderRows, type ResultTable } from '../print/rows.ts';
 import { renderServerError } from '../print/sql-error.ts';
@@ -160,5 +160,12 @@ async function statementsOf(context: Context, sources: readonly Source[]): Promi
     statements.push(
       'sql' in source ? [source.sql] : splitStatements(await readSql(context, source.file)),
     );
+  for (const statement of statements.flat()) {
+    const found = needsPsql(statement);
+    if (found !== null)
+      throw new PgorbitError('usage', `only psql can run \`${found}\`; nothing was run`, {
+        hint: 'use `pgorbit psql -- -f FILE`',
+      });
+  }
   return statements.flat();
 }

@@ -1,7 +1,21 @@
 import { expect, it, describe } from 'vitest';
-import { mergeEvents } from './events.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { EventReader, mergeEvents } from './events.ts';
 
 describe('events', () => {
+  it('of an agent that answers late begin at the given time', async () => {
+    const events = ['2020-01-01T00:00:00.000Z', '2020-01-03T00:00:00.000Z'].map((time) => ({
+      time,
+    }));
+    let calls = 0;
+    const callHost = async () => {
+      if ((calls += 1) === 1) throw new PgorbitError('agent-unreachable', 'not started yet');
+      return { sequence: 2, events };
+    };
+    const reader = new EventReader({ hosts: ['h1'], callHost } as never, new Date('2020-01-02'));
+    expect([await reader.next(), await reader.next()]).toEqual([[], [events[1]]]);
+  });
+
   it('of several hosts are merged in order of time', () => {
     const event = (time: string, host: string, sequence: number) => ({
       time,

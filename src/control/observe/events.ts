@@ -9,10 +9,13 @@ import type { OrbitEvent } from '../../system/event.ts';
  */
 export class EventReader {
   readonly #cluster: Cluster;
+  readonly #since: Date;
   readonly #after = new Map<string, number>();
 
-  constructor(cluster: Cluster) {
+  /** @param since leaves out what an agent had logged before this time when it first answers */
+  constructor(cluster: Cluster, since = new Date(0)) {
     this.#cluster = cluster;
+    this.#since = since;
   }
 
   /** Returns the new events of all agents, ordered by time. */
@@ -30,7 +33,7 @@ export class EventReader {
         { connectMs: CONNECT_MS },
       );
       this.#after.set(host, answer.sequence);
-      return answer.events;
+      return answer.events.filter(({ time }) => after > 0 || new Date(time) >= this.#since);
     } catch (error) {
       if (isSilence(error)) return [];
       throw error;

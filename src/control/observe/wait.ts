@@ -71,7 +71,7 @@ export async function waitFor(
   missingIn: (status: StatusDocument) => string[] | Promise<string[]>,
   told = new Set<string>(),
 ): Promise<StatusDocument> {
-  const events = new EventReader(cluster);
+  const events = new EventReader(cluster, new Date());
   // Skip all earlier events.
   await events.next();
   let waiting: string[] = ['no agent has answered yet'];
