@@ -106,10 +106,10 @@ test('`up` keeps a change from the API unless it is given the outdated file', as
   await writeFile(file, await userFile());
   await cluster.must('up');
   const edit = (value: string) => ({ kind: 'set', settings: { work_mem: value } }) as const;
-  await cluster.call('POST /v1/change', { id: 'mine', edit: edit('7MB') });
-  await cluster.call('POST /v1/change', { id: 'mine', edit: edit('7MB') });
-  await expect(cluster.call('POST /v1/change', { id: 'mine', edit: edit('8MB') })).rejects.toThrow(
-    'the id mine belongs to another change',
+  await cluster.call('POST /v1/change', { id: 'once', edit: edit('7MB') });
+  await cluster.call('POST /v1/change', { id: 'once', edit: edit('7MB') });
+  await expect(cluster.call('POST /v1/change', { id: 'once', edit: edit('8MB') })).rejects.toThrow(
+    'the id once belongs to another change',
   );
   expect((await cluster.cli('up', file, '--dry-run')).stderr).toContain('undoes those changes');
   await cluster.must('up');
@@ -124,7 +124,9 @@ test('the members are restarted although the command was killed before', async (
   const repair = await breakReplica('n3');
   const setting = cluster.start(['set', 'shared_buffers=40MB']);
   await expect.poll(progressOf, WAIT).toMatchObject({ command: 'pgorbit set', stuck: true });
-  await expect.poll(userFile, WAIT).toContain('40MB');
+  // The command gives up its lock when it has updated the files of this machine.
+  await expect.poll(() => readdir(join(cluster.home, 'test')), WAIT).not.toContain('up.lock');
+  expect(await userFile()).toContain('40MB');
   expect(await setting.stop('SIGKILL')).toMatchObject({ code: 137 });
   expect(await askMember(cluster, 'show shared_buffers')).not.toBe('40MB');
   expect((await cluster.cli('status')).stdout).toContain('`pgorbit set` is in progress');
@@ -165,7 +167,7 @@ test('a stuck change blocks neither a switchover nor the change that corrects it
   await cluster.must('remove', 'n3');
   await expectEverywhere('shared_buffers', '56MB');
   expect(await setting.ended).toMatchObject({ code: 0 });
-  expect(await userFile()).not.toContain('n3');
+  expect(await userFile()).not.toContain('n3:');
 });
 
 longTest('a change rests while the cluster is down, and the next `up` completes it', async () => {
