@@ -135,15 +135,25 @@ function isElsewhere(world: World, host: string): boolean {
   );
 }
 
-/** Whether the snapshot has data of the present incarnation for each member of the host. */
+/**
+ * Whether the snapshot has data of the present incarnation for each member of the host, which the
+ * loggers' WAL can bring up to date.
+ */
 function keepsData(world: World, host: string, snapshot: Snapshot | null): boolean {
   const folders = (snapshot?.folders ?? []).filter(([path]) => !isAside(path));
-  return Object.values(world.store.documents.record!.value.members)
+  const { members } = world.store.documents.record!.value;
+  const loggers = world.disks
+    .inUse()
+    .filter(({ marker }) => members[marker.member]?.role === 'logger');
+  const needed = Math.max(1, ...loggers.map(({ data }) => data?.oldest ?? 0));
+  return Object.values(members)
     .filter((member) => member.host === host)
     .every(({ name, incarnation }) =>
       folders.some(
         ([, { marker, data }]) =>
-          marker.member === name && marker.incarnation === incarnation && data?.wal.length,
+          marker.member === name &&
+          marker.incarnation === incarnation &&
+          (data?.wal.length ?? 0) >= needed,
       ),
     );
 }
