@@ -212,6 +212,15 @@ describe.each(suiteVersions(18))('prepared statements on PostgreSQL %i', (versio
       ],
       '(250)',
     ],
+    [
+      'EXECUTE of a statement without a result in a failed transaction',
+      [
+        [0, parse('s', WRITE), SYNC],
+        EVICT,
+        [0, q('begin; select 1/0'), q('execute s(1)'), q('rollback'), q(READ)],
+      ],
+      '(100)',
+    ],
     ['a Close that is skipped', [S, [0, FAIL, close('s'), SYNC], EVICT, USE], '(100)'],
     [
       "a skipped Close of another session's statement",

@@ -171,7 +171,7 @@ export class PreparedStatements {
       if (seen.has(name)) continue;
       seen.add(name);
       if (verb !== 'execute') this.#occupy(name, backend);
-      else if (!this.#restore(name, this.#named(name, backend), backend)) return false;
+      else if (!this.#restore(name, this.#named(name, backend), backend, true)) return false;
     }
     return true;
   }
@@ -204,12 +204,14 @@ export class PreparedStatements {
 
   /**
    * Makes the name mean on the server what it means to the client.
+   * @param forSql whether SQL uses it. That always waits, because after a failed Parse the server
+   * would skip a Query message, and never answer it.
    * @returns false if the server has to describe the statement first
    */
-  #restore(name: string, { own, copy }: Named, backend: Backend): boolean {
+  #restore(name: string, { own, copy }: Named, backend: Backend, forSql = false): boolean {
     if (copy === own) return true;
     if (own !== undefined && copy?.restores === own) {
-      if (!own.needsCheck) return true;
+      if (!own.needsCheck) return !forSql || copy.rows !== null;
       if (copy.rows === null) return false;
       if (copy.rowType === own.rowType) return true;
       // The server itself has to fail, so that it aborts the transaction and skips what follows.
@@ -232,8 +234,9 @@ export class PreparedStatements {
       own.types ??= again.types;
       own.rows ??= again.rows;
     });
-    if (own.needsCheck) this.#added.push(FLUSH);
-    return !own.needsCheck;
+    const waits = own.needsCheck || forSql;
+    if (waits) this.#added.push(FLUSH);
+    return !waits;
   }
 
   /** If the session has a statement of this name, ensures that the server has any. It can't fail. */
