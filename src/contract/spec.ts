@@ -38,6 +38,7 @@ export const groupSpec = objectOf<GroupSpec>({
   checkpoint: oneOf('fast', 'spread'),
   electionTimeoutMs: number,
   electionDelayMs: number,
+  stallTimeoutMs: optional(number),
   preferredPrimary: textOrNull,
   membershipTimeoutMs: number,
   joinLagBytes: number,

@@ -14,6 +14,7 @@ import type {
 import type { Change } from '../model/change.ts';
 import { needsRestart } from './restart.ts';
 import { formatDuration, formatSize } from './units.ts';
+import { stallTimeoutOf } from '../model/stall.ts';
 
 export { formatChanges } from './change.ts';
 export type { Change };
@@ -291,6 +292,7 @@ const freeFields = ({ logger, archive, router, ...g }: GroupSpec): Record<string
   checkpoint: g.checkpoint,
   election_timeout: formatDuration(g.electionTimeoutMs),
   election_delay: formatDuration(g.electionDelayMs),
+  stall_timeout: formatDuration(stallTimeoutOf(g)),
   preferred_primary: g.preferredPrimary ?? 'none',
   membership_timeout: formatDuration(g.membershipTimeoutMs),
   join_lag: formatSize(g.joinLagBytes),

@@ -120,6 +120,7 @@ groups:
     commit: quorum
     election_timeout: 5s
     election_delay: 1.5 min
+    stall_timeout: 30s
     preferred_primary: n2
     membership_timeout: 500 s
     join_lag: 64MB
@@ -139,6 +140,7 @@ groups:
       commit: 'quorum',
       electionTimeoutMs: 5000,
       electionDelayMs: 90_000,
+      stallTimeoutMs: 30_000,
       preferredPrimary: 'n2',
       membershipTimeoutMs: 500_000,
       joinLagBytes: 64 * 1024 ** 2,

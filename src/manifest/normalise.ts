@@ -100,6 +100,7 @@ function volume(name: string, value: unknown, baseDir: string): VolumeSpec {
 
 function group(name: string, value: Mapping, onlyHost: string, baseDir: string): GroupSpec {
   const share = value['reclone_above'];
+  const stallTimeoutMs = duration(value['stall_timeout']);
   return {
     name,
     storage: (text(value['storage']) as Storage | undefined) ?? GROUP.storage,
@@ -114,6 +115,7 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
       (text(value['checkpoint']) as GroupSpec['checkpoint'] | undefined) ?? GROUP.checkpoint,
     electionTimeoutMs: duration(value['election_timeout']) ?? GROUP.electionTimeoutMs,
     electionDelayMs: duration(value['election_delay']) ?? GROUP.electionDelayMs,
+    ...(stallTimeoutMs !== null && { stallTimeoutMs }),
     preferredPrimary: text(value['preferred_primary']) ?? GROUP.preferredPrimary,
     membershipTimeoutMs: duration(value['membership_timeout']) ?? GROUP.membershipTimeoutMs,
     joinLagBytes: bytes(value['join_lag']) ?? GROUP.joinLagBytes,

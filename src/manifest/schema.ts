@@ -18,6 +18,7 @@ import {
 } from './units.ts';
 import { ROLE_WORDS, roleOf } from './words.ts';
 import { NEWEST, OLDEST, SUPPORTED } from '../model/versions.ts';
+import { STALL_TIMEOUT_MS } from '../model/stall.ts';
 
 /**
  * An object with fixed keys. For an unknown key the error message is the list of the known ones,
@@ -406,6 +407,12 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
     24 * HOUR,
     GROUP.electionDelayMs,
     'How long to wait in addition before a failed primary is replaced. It remains the primary if it comes back in time.',
+  ),
+  stall_timeout: duration(
+    3000,
+    24 * HOUR,
+    STALL_TIMEOUT_MS,
+    'How long a running primary may hang before a replica takes over.',
   ),
   preferred_primary: name('member')
     .describe('The member that becomes the primary again once it keeps up. Default: none.')

@@ -150,6 +150,10 @@ export interface GroupSpec {
    * recovers within this time keeps its role.
    */
   electionDelayMs: number;
+  /**
+   * How long a running primary may hang before it is replaced, in milliseconds. Absent: the default.
+   */
+  stallTimeoutMs?: number;
   /** The member that becomes the primary again once it keeps up; null: any. */
   preferredPrimary: string | null;
   /** A voter is removed again if its addition is not confirmed within this many milliseconds. */
