@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chown, readFile, rm, writeFile } from 'node:fs/promises';
+import { chown, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -9,6 +9,7 @@ import { readControlFile } from './control.ts';
 import type { Engine } from './find.ts';
 import { readPidFile } from './pidfile.ts';
 import { adoptPostgres, startPostgres, stopPostgres } from './postmaster.ts';
+import { giveTo } from '../system/os-user.ts';
 import { isAlive } from '../system/proc.ts';
 import { makeInstance, testEngines, type Instance } from './testing/scratch.ts';
 import { EVERYTHING } from '../system/testing/long-tests.ts';
@@ -110,6 +111,51 @@ describe.each(
     await writeFile(join(instance.dataDir, 'postmaster.pid'), lines.join('\n'));
     expect(await adoptPostgres(instance.dataDir, instance.account)).toBeNull();
     await rm(join(instance.dataDir, 'postmaster.pid'));
+  });
+
+  const lockFiles = () => [
+    join(instance.dataDir, 'postmaster.pid'),
+    join(instance.socketDir, `.s.PGSQL.${instance.port}.lock`),
+  ];
+
+  test('starts although its lock files are blank, or name a process or thread of its account', async () => {
+    const { user } = instance.account;
+    const other = spawn(process.execPath, ['-e', 'console.log(); setInterval(() => {}, 1000)'], {
+      cwd: '/',
+      ...(user === null ? {} : { uid: user.uid, gid: user.gid }),
+    });
+    try {
+      await once(other.stdout, 'data');
+      const thread = (await readdir(`/proc/${other.pid}/task`)).at(-1);
+      expect(Number(thread)).not.toBe(other.pid);
+      const naming = (pid: unknown) => `${pid}\n${instance.dataDir}\n0\n${instance.port}\n`;
+      for (const content of [naming(other.pid), naming(thread), '', '\0'.repeat(90)]) {
+        for (const file of lockFiles()) {
+          await writeFile(file, content);
+          await giveTo(file, user);
+        }
+        const postmaster = await start();
+        await instance.ready();
+        expect(await stopPostgres(postmaster, 'immediate', 30_000)).toBe(true);
+      }
+      expect(other.exitCode ?? other.signalCode).toBeNull();
+    } finally {
+      other.kill('SIGKILL');
+    }
+  });
+
+  test('keeps its lock files while a child of a dead postmaster runs', async () => {
+    const postmaster = await start();
+    await instance.ready();
+    const sql = instance.connect();
+    const [backend] = await sql.query<{ pid: number }>('SELECT pg_backend_pid() AS pid');
+    process.kill(backend!.pid, 'SIGSTOP');
+    process.kill(postmaster.id.pid, 'SIGKILL');
+    await postmaster.exited;
+    const read = () => Promise.all(lockFiles().map((file) => readFile(file, 'utf8')));
+    const before = await read();
+    await expect(start()).rejects.toEqual(errorWith('locked', 'earlier server'));
+    expect(await read()).toEqual(before);
   });
 
   test('reports the reasons why it cannot start', async () => {

@@ -1,7 +1,9 @@
 import { openAccount } from '../system/account.ts';
 import { spawn, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Engine } from './find.ts';
@@ -51,13 +53,23 @@ async function makeZombie(): Promise<number> {
   return child;
 }
 
-it('removes the lock files of a postmaster that is a zombie, but not those of a running one', async () => {
+it('removes the lock files of a postmaster that is a zombie', async () => {
   const zombie = await makeZombie();
   const locks = [join(dir, 'data', 'postmaster.pid'), join(dir, '.s.PGSQL.5432.lock')];
   for (const lock of locks) await writeFile(lock, `${zombie}\n/somewhere\n`);
   await checkBeforeStart(plan());
   expect(locks.map((lock) => existsSync(lock))).toEqual([false, false]);
-  for (const lock of locks) await writeFile(lock, `${process.pid}\n/somewhere\n`);
-  await checkBeforeStart(plan());
-  expect(locks.map((lock) => existsSync(lock))).toEqual([true, true]);
+});
+
+it('keeps the lock file of a socket on which a program listens', async () => {
+  const socket = join(dir, '.s.PGSQL.5432');
+  const server = createServer().listen(socket);
+  await once(server, 'listening');
+  try {
+    await writeFile(`${socket}.lock`, `${process.pid}\n/somewhere\n`);
+    await checkBeforeStart(plan());
+    expect(existsSync(`${socket}.lock`)).toBe(true);
+  } finally {
+    server.close();
+  }
 });

@@ -1,14 +1,14 @@
 /** Cheap checks before PostgreSQL is started, whose errors explain how to solve the problem. */
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { rm, stat } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgorbitError, errnoOf } from '../system/errors.ts';
 import { readText } from '../system/durable.ts';
 import type { Engine } from './find.ts';
 import { task, type Account } from '../system/account.ts';
-import { isZombie } from '../system/proc.ts';
 import { reach } from '../system/reach.ts';
+import { clearStaleLocks } from './stale-locks.ts';
 
 /** The size of sun_path (see unix(7)), without the final NUL. */
 const LONGEST_SOCKET = 107;
@@ -31,15 +31,6 @@ export interface Plan {
 export async function checkBeforeStart(plan: Plan): Promise<void> {
   const { user } = plan.account;
   await checkOwner(plan);
-  await plan.account.run(checkFiles, {
-    dataDir: await reach(plan.dataDir, user),
-    lockFiles: [
-      join(await reach(plan.dataDir, user), 'postmaster.pid'),
-      join(await reach(plan.socketDir, user), `.s.PGSQL.${plan.port}.lock`),
-    ],
-    engine: { major: plan.engine.major, version: plan.engine.version, bin: plan.engine.bin },
-  });
-  for (const address of plan.listen) await checkPort(address, plan.port);
   const socket = join(plan.socketDir, `.s.PGSQL.${plan.port}`);
   if (Buffer.byteLength(socket) > LONGEST_SOCKET) {
     throw new PgorbitError(
@@ -50,29 +41,23 @@ export async function checkBeforeStart(plan: Plan): Promise<void> {
       },
     );
   }
-}
-
-/**
- * PostgreSQL considers a lock file valid if kill(pid, 0) finds its process (see CreateLockFile() in
- * src/backend/utils/init/miscinit.c). This is also true for a zombie. If a postmaster is killed
- * after its agent has exited, it remains a zombie until process 1 reaps it, which never happens in
- * a container without an init process. A zombie holds no resources, so its lock file can be
- * removed.
- */
-async function clearZombieLock(file: string): Promise<void> {
-  const pid = Number((await readText(file))?.split('\n')[0]);
-  if (Number.isInteger(pid) && pid > 0 && isZombie(pid)) await rm(file, { force: true });
+  await plan.account.run(checkFiles, {
+    dataDir: await reach(plan.dataDir, user),
+    socket: join(await reach(plan.socketDir, user), `.s.PGSQL.${plan.port}`),
+    engine: { major: plan.engine.major, version: plan.engine.version, bin: plan.engine.bin },
+  });
+  for (const address of plan.listen) await checkPort(address, plan.port);
 }
 
 interface Files {
   dataDir: string;
-  lockFiles: string[];
+  socket: string;
   engine: Pick<Engine, 'major' | 'version' | 'bin'>;
 }
 
-const checkFiles = task('check-before-start', async ({ dataDir, lockFiles, engine }: Files) => {
+const checkFiles = task('check-before-start', async ({ dataDir, socket, engine }: Files) => {
   await checkVersion(dataDir, engine);
-  for (const file of lockFiles) await clearZombieLock(file);
+  await clearStaleLocks(dataDir, socket);
 });
 
 async function checkVersion(dataDir: string, engine: Files['engine']): Promise<void> {

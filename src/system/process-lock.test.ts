@@ -79,6 +79,7 @@ it('ignores a dead owner, a reused process id, an earlier boot and a damaged fil
     JSON.stringify({ ...self, bootId: 'x' }),
     'null',
     '{"pid":',
+    '\0'.repeat(80),
     '',
   ]) {
     writeFileSync(join(dir, FILE), stale);

@@ -21,7 +21,7 @@ const NAMES = new Map<number, string>([
 ]);
 
 /** File systems that only one machine at a time can mount. */
-const ONE_MACHINE = new Set(['btrfs', 'xfs', 'ext4', 'tmpfs', 'zfs', 'f2fs', 'bcachefs']);
+const ONE_MACHINE = new Set('btrfs xfs ext4 tmpfs overlayfs zfs f2fs bcachefs'.split(' '));
 
 /**
  * The name of the file system that contains `path`. ext2 and ext3 have the same magic number as

@@ -102,11 +102,21 @@ test('only the holder can transfer the lock', async () => {
 
 test('a damaged lock file does not count as a free lock', async () => {
   const dir = temporaryFolder();
-  await writeFile(join(dir, 'lock.5'), '');
+  await writeFile(join(dir, 'lock.5'), '{"format":1,"own');
   await expect(acquireLock(dir, owner(1), ALL_DEAD)).rejects.toMatchObject({
     code: 'state-corrupt',
   });
 });
+
+test.each(['', '\0'.repeat(200)])(
+  'takes over a lock that a power failure left blank',
+  async (text) => {
+    const dir = temporaryFolder();
+    await writeFile(join(dir, 'lock.5'), text);
+    await acquireLock(dir, owner(1), ALL_ALIVE);
+    expect(await readLock(dir)).toEqual(owner(1));
+  },
+);
 
 test('the lock of a running process is held, but a lock whose process ID was reused is stale', async () => {
   const dir = temporaryFolder();

@@ -16,6 +16,7 @@ import { link, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errnoOf, PgorbitError } from '../system/errors.ts';
 import { readText } from '../system/durable.ts';
+import { isOneMachineOnly } from './filesystem.ts';
 import { judgeLock, ownerOf, sameOwner, surroundings, type Surroundings } from './lock-owner.ts';
 import type { LockOwner } from '../contract/member-files.ts';
 
@@ -98,7 +99,10 @@ async function current(dir: string): Promise<Held> {
     if (generation === undefined) return { generation: 0, owner: null };
     const text = await readText(join(dir, `lock.${generation}`));
     // If the file has been removed in the meantime, there is one with a higher number.
-    if (text !== null) return { generation, owner: ownerOf(dir, text) };
+    if (text === null) continue;
+    // A file is complete before it gets its name. A blank one is from before a power failure.
+    const isFromEarlierBoot = /^\0*$/.test(text) && (await isOneMachineOnly(dir));
+    return { generation, owner: isFromEarlierBoot ? null : ownerOf(dir, text) };
   }
 }
 
@@ -109,7 +113,7 @@ async function current(dir: string): Promise<Held> {
 async function advance(dir: string, from: number, owner: LockOwner | null): Promise<boolean> {
   const next = from + 1;
   const aside = join(dir, `.lock.${process.pid}.${randomBytes(6).toString('hex')}.tmp`);
-  // Without the flush, a power failure could leave an empty lock file, which prevents every start.
+  // Without the flush, a power failure could leave an empty lock file.
   await writeFile(aside, `${JSON.stringify({ format: 1, owner })}\n`, { flag: 'wx', flush: true });
   try {
     await link(aside, join(dir, `lock.${next}`));
