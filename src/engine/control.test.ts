@@ -17,7 +17,7 @@ function controlFile(version: number, crcAt: number, after = 128, walBlockSize =
   bytes.writeUInt32LE(1, after + 44);
   bytes.writeUInt32LE(8192, after + 88);
   bytes.writeUInt32LE(1 << 24, walBlockSize + 4);
-  bytes.writeUInt32LE(1, walBlockSize + 28);
+  bytes.writeUInt32LE(1, version === 1905 ? 268 : 252);
   bytes.writeUInt32LE(crc32c(bytes.subarray(0, crcAt)), crcAt);
   return bytes;
 }
@@ -43,6 +43,14 @@ test.each<[format: number, crcAt: number, after?: number, walBlockSize?: number]
     walSegmentSize: 16_777_216,
     dataChecksumVersion: 1,
   });
+});
+
+test('PostgreSQL 19: checksums that initdb had enabled can have been disabled since', () => {
+  const bytes = controlFile(1905, 308, 136, 236);
+  bytes.writeUInt32LE(1, 264);
+  bytes.writeUInt32LE(0, 268);
+  bytes.writeUInt32LE(crc32c(bytes.subarray(0, 308)), 308);
+  expect(parseControlFile(bytes, 'pg_control').dataChecksumVersion).toBe(0);
 });
 
 test('refuses a changed byte, an unknown format and a truncated file', () => {

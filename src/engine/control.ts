@@ -61,19 +61,22 @@ interface Layout {
   afterCheckpoint: number;
   /** xlog_blcksz and the fields after it. */
   walBlockSize: number;
+  /** data_checksum_version. */
+  checksums: number;
   crc: number;
 }
 
 /**
  * The layouts by format version. PostgreSQL 17 placed the checkpoint's wal_level into former
  * padding, so that no offset changed. PostgreSQL 18 added default_char_signedness. PostgreSQL 19
- * made the checkpoint longer, and added slru_pages_per_segment before xlog_blcksz.
+ * made the checkpoint longer, added slru_pages_per_segment before xlog_blcksz, and stores what initdb
+ * chose before the present state of the checksums.
  */
 const LAYOUTS: Readonly<Record<number, Layout>> = {
-  1300: { afterCheckpoint: 128, walBlockSize: 224, crc: 288 },
-  1700: { afterCheckpoint: 128, walBlockSize: 224, crc: 288 },
-  1800: { afterCheckpoint: 128, walBlockSize: 224, crc: 292 },
-  1905: { afterCheckpoint: 136, walBlockSize: 236, crc: 308 },
+  1300: { afterCheckpoint: 128, walBlockSize: 224, checksums: 252, crc: 288 },
+  1700: { afterCheckpoint: 128, walBlockSize: 224, checksums: 252, crc: 288 },
+  1800: { afterCheckpoint: 128, walBlockSize: 224, checksums: 252, crc: 292 },
+  1905: { afterCheckpoint: 136, walBlockSize: 236, checksums: 268, crc: 308 },
 };
 
 /** The layout of a control file, or undefined if its format is not supported. */
@@ -125,7 +128,7 @@ export function parseControlFile(bytes: Buffer, name: string): ControlData {
     },
     blockSize: u32(after + 88),
     walSegmentSize: u32(layout.walBlockSize + 4),
-    dataChecksumVersion: u32(layout.walBlockSize + 28),
+    dataChecksumVersion: u32(layout.checksums),
   };
 }
 
