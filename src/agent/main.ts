@@ -2,7 +2,7 @@
  * The agent's program: `main.js --home DIR --cluster NAME --host NAME [--replace | --take-over]`.
  * With either option it replaces a running agent. `--replace` is for systemd units, and tells
  * `pgorbit up` that the agent is restarted when it exits. The agent exits on SIGTERM and SIGINT; its
- * members keep running.
+ * members keep running. On SIGUSR2 it shuts them down first.
  */
 import { parseArgs } from 'node:util';
 import { runAgent } from './process/run.ts';

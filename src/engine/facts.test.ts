@@ -1,6 +1,6 @@
 /** Tests the parsers of small text files from the kernel and PostgreSQL. */
 import { expect, test } from 'vitest';
-import { ownCgroup, unifiedMount } from '../system/cgroup.ts';
+import { ownCgroup, topCgroups, unifiedMount } from '../system/cgroup.ts';
 import { parsePidFile } from './pidfile.ts';
 import { maySearch, mountPoints } from '../system/reach.ts';
 
@@ -15,6 +15,13 @@ test('finds the mount point of cgroup v2, with and without cgroup v1, and the cg
   expect(ownCgroup('9:name=systemd:/x\n0::/user.slice/user-1000.slice\n')).toBe(
     '/user.slice/user-1000.slice',
   );
+});
+
+test("servers run below the cgroup of the agent's unit, but not of root's login session", () => {
+  const unit = '/system.slice/pgorbit-shop-h1.service';
+  expect(topCgroups(unit, true)).toEqual([`${unit}/pgorbit`, '/pgorbit']);
+  expect(topCgroups(unit, false)).toEqual([`${unit}/pgorbit`]);
+  expect(topCgroups('/user.slice/user-0.slice/session-3.scope', true)).toEqual(['/pgorbit']);
 });
 
 test('parses mount points that contain spaces', () => {

@@ -70,13 +70,23 @@ export function ownCgroup(selfCgroup: string): string {
   return /^0::(.*)$/m.exec(selfCgroup)?.[1] ?? '/';
 }
 
-function topFolder(): string | null {
+/**
+ * The cgroups below which the servers of a process are. It starts new ones below the first. In its
+ * systemd unit an agent owns the unit's cgroup, and as root it still finds servers that were started
+ * before the unit. Elsewhere root uses the top of the hierarchy, so that the servers don't belong to
+ * a login session.
+ */
+export function topCgroups(own: string, isRoot: boolean): string[] {
+  const [below, top] = [join(own, TOP), `/${TOP}`];
+  if (!isRoot) return [below];
+  return /\/pgorbit-[^/]+\.service$/.test(own) ? [below, top] : [top];
+}
+
+function topFolders(): string[] {
   const mount = unifiedMount(readOrGone('/proc/mounts') ?? '');
-  if (mount === null) return null;
-  // As root, pgorbit creates its cgroups at the top of the hierarchy, not below the agent's cgroup,
-  // because stopping the agent's systemd unit must not stop PostgreSQL.
-  if (process.getuid?.() === 0) return join(mount, TOP);
-  return join(mount, ownCgroup(readFileSync('/proc/self/cgroup', 'utf8')), TOP);
+  if (mount === null) return [];
+  const own = ownCgroup(readFileSync('/proc/self/cgroup', 'utf8'));
+  return topCgroups(own, process.getuid?.() === 0).map((top) => join(mount, top));
 }
 
 function checkName(name: string): void {
@@ -91,8 +101,8 @@ function checkName(name: string): void {
  */
 export async function openCgroup(name: string): Promise<Cgroup | null> {
   checkName(name);
-  const top = topFolder();
-  if (top === null) return null;
+  const [top] = topFolders();
+  if (top === undefined) return null;
   const path = join(top, name);
   try {
     await makeFolders(path);
@@ -122,10 +132,8 @@ async function makeFolders(path: string): Promise<void> {
 /** Finds the cgroup `pgorbit/<name>`, or returns null. */
 export async function findCgroup(name: string): Promise<Cgroup | null> {
   checkName(name);
-  const top = topFolder();
-  if (top === null) return null;
-  const path = join(top, name);
-  return readOrGone(join(path, 'cgroup.procs')) === null ? null : cgroupAt(top, path);
+  const top = topFolders().find((one) => readOrGone(join(one, name, 'cgroup.procs')) !== null);
+  return top === undefined ? null : cgroupAt(top, join(top, name));
 }
 
 /**

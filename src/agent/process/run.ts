@@ -30,6 +30,9 @@ export interface Ending {
 /** The exit status after a requested stop. The systemd unit has it in RestartPreventExitStatus. */
 export const ASKED_TO_END = 10;
 
+/** Makes an agent shut its members down before it exits. systemd sends it to stop the unit. */
+export const HALT_SIGNAL = 'SIGUSR2';
+
 const POLL_MS = 100;
 /** After a take-over, the agent keeps its precedence until it has examined its members. */
 const HURRY_MS = 3_000;
@@ -46,10 +49,15 @@ export interface RunOptions {
 }
 
 /**
- * Runs the agent of a host until it is asked to stop, or receives SIGTERM or SIGINT.
+ * Runs the agent of a host until it is asked to stop, or receives SIGTERM, SIGINT or HALT_SIGNAL.
  * @returns the exit status
  */
 export async function runAgent({ home, cluster, host, replace, log }: RunOptions): Promise<number> {
+  let end: (ending: Ending) => void = () => undefined;
+  const ended = new Promise<Ending>((resolve) => {
+    end = resolve;
+  });
+  process.on(HALT_SIGNAL, () => end({ stopMembers: true, leave: false, asked: false }));
   const build = installedBuild();
   const dir = agentDir(home, cluster, host);
   const user = await postgresOsUser();
@@ -73,10 +81,6 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
     [config, identity] = await Promise.all([readAgentConfig(dir), readIdentity(dir)]);
   const programs = await ownPrograms();
   useProgramsIn(programs);
-  let end: (ending: Ending) => void = () => undefined;
-  const ended = new Promise<Ending>((resolve) => {
-    end = resolve;
-  });
   const agent = await Agent.open({
     home,
     config,

@@ -2,10 +2,12 @@ import type { Command, Define } from '../command.ts';
 import { launchAgent } from '../../agent/process/launch.ts';
 import { runAgent } from '../../agent/process/run.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import { ENABLE_LINGER } from '../../system/linger.ts';
 import { createLog } from '../../system/log.ts';
 import { findAgents } from '../../control/machine/agents.ts';
 import type { Context } from '../context.ts';
 import { startAgents } from '../start-agents.ts';
+import { warnOfLogout } from '../logout.ts';
 import { readToken } from '../token.ts';
 import { joinCluster } from '../../control/hosts/join.ts';
 import { installServices } from '../../control/machine/service.ts';
@@ -53,6 +55,7 @@ async function join(context: Context, token: string, foreground: boolean): Promi
   context.progress.step('start the agent');
   const pid = await launchAgent({ home: context.home, cluster, host: agent.host });
   context.progress.done(`${agent.host} on ${agent.address}:${agent.port}`);
+  await warnOfLogout(context);
   context.out.text(
     `This machine is host ${agent.host} of cluster ${cluster} now. \`pgorbit agent install-service\` starts its agent at every boot.\n`,
   );
@@ -88,9 +91,12 @@ function installService(command: Command): void {
         for (const { name, text } of units)
           context.out.text(`${units.length > 1 ? `# ${name}\n` : ''}${text}`);
       else {
-        const systemctl = process.getuid?.() === 0 ? 'systemctl' : 'systemctl --user';
+        const root = process.getuid?.() === 0;
+        const systemctl = root ? 'systemctl' : 'systemctl --user';
+        // Without lingering, a user's units neither start at boot nor survive a logout.
+        const linger = root ? '' : `  ${ENABLE_LINGER}\n`;
         context.out.text(
-          `${units.map((unit) => `Wrote ${unit.file}.\n`).join('')}Now run these commands once:\n\n  ${systemctl} daemon-reload\n  ${systemctl} enable --now ${units.map((unit) => unit.name).join(' ')}\n\nAn agent that runs already is replaced; its members keep running meanwhile.\n`,
+          `${units.map((unit) => `Wrote ${unit.file}.\n`).join('')}Now run these commands once:\n\n${linger}  ${systemctl} daemon-reload\n  ${systemctl} enable --now ${units.map((unit) => unit.name).join(' ')}\n\nAn agent that runs already is replaced; its members keep running meanwhile.\n`,
         );
       }
       context.out.document({ units });

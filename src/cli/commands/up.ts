@@ -26,6 +26,7 @@ import type { Define } from '../command.ts';
 import { superuserOf } from '../connect.ts';
 import type { Context } from '../context.ts';
 import { joinedAgents, startAgents } from '../start-agents.ts';
+import { warnOfLogout } from '../logout.ts';
 import { renderWelcome } from '../print/welcome.ts';
 import { clientGroups } from '../../decide/cluster/names.ts';
 
@@ -83,6 +84,7 @@ export const define: Define = (command) => {
       context.progress.warn(
         `${older.map(({ host }) => host).join(', ')} must still be upgraded: install pgorbit ${RELEASE} there, and run \`pgorbit up\``,
       );
+    await warnOfLogout(context);
     const account = await superuserOf(context, cluster);
     const uris = clientGroups(status.groups).map((group) => {
       const uri = (endpoint: 'rw' | 'ro'): string =>

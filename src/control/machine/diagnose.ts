@@ -6,6 +6,7 @@ import { readFile, statfs } from 'node:fs/promises';
 import { freemem, totalmem } from 'node:os';
 import { findPort } from '../../agent/host/ports.ts';
 import { openCgroup } from '../../system/cgroup.ts';
+import { logoutRisk } from '../../system/linger.ts';
 import { listEngines } from '../../engine/find.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
 import { toReport } from '../../system/errors.ts';
@@ -48,6 +49,7 @@ export async function diagnose(control: Control): Promise<Finding[]> {
     ['Citus', () => citus(home)],
     ['minor release', () => releases(control)],
     ['OS user', osUser],
+    ['logout', logout],
     ['cgroup v2', cgroup],
     ['copy on write', () => clones(home)],
     ['image volumes', images],
@@ -154,6 +156,13 @@ async function osUser(): Promise<Result> {
       mend: 'useradd --system --no-create-home postgres',
     };
   return { state: 'ok', found: `you are root: PostgreSQL runs as ${user.name}` };
+}
+
+async function logout(): Promise<Result> {
+  const risk = await logoutRisk();
+  return risk === null
+    ? { state: 'ok', found: 'the servers keep running when you log out' }
+    : { state: 'warn', ...risk };
 }
 
 async function cgroup(): Promise<Result> {

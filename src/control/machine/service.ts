@@ -2,13 +2,17 @@
 import { mkdir, stat } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { agentCommand, agentEnv } from '../../agent/process/launch.ts';
-import { ASKED_TO_END } from '../../agent/process/run.ts';
+import { agentCommand } from '../../agent/process/launch.ts';
+import { ASKED_TO_END, HALT_SIGNAL } from '../../agent/process/run.ts';
+import { volumeOf } from '../../decide/group/on-volume.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
 import { writeDurably } from '../../system/durable.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { agentDir } from '../../system/home.ts';
+import { withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
-import { renderUnit, unitName } from './systemd-unit.ts';
+import { readApplied } from './admin.ts';
+import { renderUnit, unitName, type UnitFacts } from './systemd-unit.ts';
 
 export interface Unit {
   name: string;
@@ -17,17 +21,12 @@ export interface Unit {
   text: string;
 }
 
-/** Variables that systemd sets itself, or that a service does not need. */
-const LEFT_OUT = [
-  'SHELL',
-  'USER',
-  'LOGNAME',
-  'TMPDIR',
-  'PGORBIT_HOME',
-  'PGORBIT_CLUSTER',
-  'PGORBIT_DEBUG',
-  'PGORBIT_LOCAL_ADDRESSES',
-];
+/**
+ * The variables that a unit passes to its agent. Every user can read them, so they are listed by
+ * name, and none is a secret.
+ */
+const PASSED =
+  /^(PATH|HOME|LANG|LANGUAGE|LC_.*|TZ|LD_LIBRARY_PATH|PGORBIT_BACKUPS|PGORBIT_S3_(CONFIG|ENDPOINT|REGION|STYLE))$/;
 
 /** Generates a unit for each agent, and writes it unless `print` is set. Throws `permission`. */
 export async function installServices(
@@ -39,6 +38,10 @@ export async function installServices(
   const folder =
     options.folder ??
     (root ? '/etc/systemd/system' : join(control.env['HOME'] ?? homedir(), '.config/systemd/user'));
+  if (Object.keys(control.env).some((name) => name.startsWith('PGORBIT_S3_') && !PASSED.test(name)))
+    control.progress.warn(
+      `the keys in PGORBIT_S3_* are left out, because every user can read a unit: put them into ${join(control.home, 's3.yaml')}`,
+    );
   const units: Unit[] = [];
   for (const { cluster, host } of agents) {
     const dir = agentDir(control.home, cluster, host);
@@ -46,20 +49,21 @@ export async function installServices(
     // The system's service manager runs the agent as the owner of the agent's folder, and sets HOME
     // for that user.
     const other = root && owner !== 0;
-    const left = other ? [...LEFT_OUT, 'HOME'] : LEFT_OUT;
     const environment = Object.fromEntries(
-      Object.entries(agentEnv(control.env)).filter(
-        (entry): entry is [string, string] => entry[1] !== undefined && !left.includes(entry[0]),
+      Object.entries(control.env).filter(
+        (entry): entry is [string, string] =>
+          entry[1] !== undefined && PASSED.test(entry[0]) && !(other && entry[0] === 'HOME'),
       ),
     );
     const text = renderUnit({
       cluster,
       host,
-      home: control.home,
+      ...foldersOf(control.home, await specOf(control, cluster), host),
       environment,
       user: other ? String(owner) : null,
       logFile: join(dir, 'agent.log'),
       askedToEnd: ASKED_TO_END,
+      haltSignal: HALT_SIGNAL,
       command: [...agentCommand({ home: control.home, cluster, host }), '--replace'],
       wantedBy: root ? 'multi-user.target' : 'default.target',
     });
@@ -68,6 +72,41 @@ export async function installServices(
     units.push({ name, file: options.print ? null : join(folder, name), text });
   }
   return units;
+}
+
+/** The folders that a host uses. Its servers must also start while an archive is away. */
+export function foldersOf(
+  home: string,
+  spec: ClusterSpec | null,
+  host: string,
+): Pick<UnitFacts, 'needs' | 'wants'> {
+  const [needs, wants] = [new Set([home]), new Set<string>()];
+  for (const group of Object.values(spec?.groups ?? {})) {
+    const members = Object.values(group.members).filter((member) => member.host === host);
+    for (const member of members) {
+      const path = spec?.volumes[volumeOf(group, member) ?? '']?.path ?? member.path;
+      if (path !== null) needs.add(path);
+    }
+    const { archive } = group;
+    if (archive?.to.startsWith('/') && (archive.hosts?.includes(host) ?? members.length > 0))
+      wants.add(archive.to);
+  }
+  return { needs: [...needs], wants: [...wants] };
+}
+
+/** The cluster's spec from its agents, or else as this machine has last applied it. */
+async function specOf(control: Control, name: string): Promise<ClusterSpec | null> {
+  try {
+    return (await withNamedCluster(control, name, (cluster) => cluster.document())).spec;
+  } catch (error) {
+    if (!(error instanceof PgorbitError) || control.signal.aborted) throw error;
+    const applied = await readApplied(control.home, name);
+    if (applied === null)
+      control.progress.warn(
+        `the unit does not wait for the mounts of volumes and archives, because the manifest is not known here (${error.message}): run this command again when the cluster is up`,
+      );
+    return applied?.spec ?? null;
+  }
 }
 
 async function write(folder: string, name: string, text: string): Promise<void> {

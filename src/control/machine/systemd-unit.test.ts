@@ -8,7 +8,8 @@ import { temporaryFolder } from '../../system/testing/fixtures.ts';
 const facts: UnitFacts = {
   cluster: 'shop',
   host: 'h1',
-  home: '/var/lib/pgorbit',
+  needs: ['/var/lib/pgorbit'],
+  wants: [],
   command: [
     '/usr/bin/node',
     '--max-old-space-size=128',
@@ -25,10 +26,11 @@ const facts: UnitFacts = {
   user: null,
   logFile: '/var/lib/pgorbit/shop/h1/agent/agent.log',
   askedToEnd: 10,
+  haltSignal: 'SIGUSR2',
   wantedBy: 'multi-user.target',
 };
 
-it('restarts the agent, and does not stop PostgreSQL with it', () => {
+it('restarts the agent, and leaves the stop of PostgreSQL to it', () => {
   const lines = renderUnit(facts).split('\n');
   expect(lines).toEqual(
     expect.arrayContaining([
@@ -54,13 +56,29 @@ it('restarts the agent, and does not stop PostgreSQL with it', () => {
 it('quotes arguments that systemd would split or expand', () => {
   const text = renderUnit({
     ...facts,
-    home: '/srv/my data',
+    needs: ['/srv/my data'],
     command: ['/usr/bin/node', '/srv/a "b"/100%/$HOME'],
     environment: { TZ: 'a b%' },
   });
   expect(text).toContain('ExecStart=/usr/bin/node "/srv/a \\"b\\"/100%%/$$HOME"\n');
   expect(text).toContain('RequiresMountsFor="/srv/my data"\n');
   expect(text).toContain('Environment="TZ=a b%%"\n');
+});
+
+it('waits for the mount of an archive, but starts without it', () => {
+  const lines = renderUnit({ ...facts, wants: ['/mnt/my-nfs/é b/', '/mnt'] }).split('\n');
+  const units = String.raw`network-online.target mnt.mount mnt-my\x2dnfs.mount mnt-my\x2dnfs-\xc3\xa9\x20b.mount`;
+  expect(lines).toContain(`Wants=${units}`);
+  expect(lines).toContain(`After=${units}`);
+  expect(lines).toContain('RequiresMountsFor=/var/lib/pgorbit');
+});
+
+it("does not let root open the log in another user's folder", () => {
+  const text = renderUnit({ ...facts, user: 'pg' });
+  expect(text).not.toContain('append:');
+  expect(text).toContain(
+    String.raw`ExecStart=/bin/sh -c "exec \"$$@\" >>\"$$0\" 2>&1" ${facts.logFile} /usr/bin/node `,
+  );
 });
 
 /** Returns the result of `systemd-analyze verify`, or null if that program is not installed. */
@@ -81,9 +99,11 @@ async function verify(text: string): Promise<{ code: number; said: string } | nu
 }
 
 it('is accepted by systemd', async ({ skip }) => {
-  const own = { ...facts, command: [process.execPath, '/srv/a b/main.js', '--replace'] };
+  const command = [process.execPath, '/srv/a b/main.js', '--replace'];
+  const own = { ...facts, command, needs: ['/srv/a b', '/srv/c'], wants: ['/.mnt/a-b/é'] };
   const verdict = await verify(renderUnit(own));
   if (verdict === null) return skip('systemd-analyze is not installed');
   expect(verdict).toEqual({ code: 0, said: '' });
+  expect(await verify(renderUnit({ ...own, user: '1000' }))).toEqual({ code: 0, said: '' });
   expect((await verify(renderUnit(own).replace('Type=exec', 'Type=exce')))?.said).toContain('exce');
 });

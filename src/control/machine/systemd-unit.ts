@@ -6,7 +6,10 @@
 export interface UnitFacts {
   cluster: string;
   host: string;
-  home: string;
+  /** The folders without whose file systems the agent must not start. */
+  needs: readonly string[];
+  /** The folders whose file systems are mounted first, but may fail to mount. */
+  wants: readonly string[];
   /** The program and its arguments. */
   command: readonly string[];
   /** Environment variables in addition to those that systemd sets. */
@@ -16,6 +19,8 @@ export interface UnitFacts {
   logFile: string;
   /** The exit status of an agent that was asked to stop and must not be restarted. */
   askedToEnd: number;
+  /** The signal on which the agent shuts its members down. */
+  haltSignal: string;
   /** `default.target` is for the service manager of a user. */
   wantedBy: 'multi-user.target' | 'default.target';
 }
@@ -23,13 +28,21 @@ export interface UnitFacts {
 export const unitName = ({ cluster, host }: { cluster: string; host: string }): string =>
   `pgorbit-${cluster}-${host}.service`;
 
+const LONGEST_NAME = 255;
+const APPENDING_TO = ['/bin/sh', '-c', 'exec "$@" >>"$0" 2>&1'];
+
 export function renderUnit(facts: UnitFacts): string {
-  const { cluster, host, home, command, environment, user, logFile, askedToEnd, wantedBy } = facts;
+  const { cluster, host, needs, environment, user, logFile, askedToEnd, wantedBy } = facts;
+  // WantsMountsFor= exists only since systemd 256. A mount unit that does not exist is ignored.
+  const wanted = ['network-online.target', ...new Set(facts.wants.flatMap(mountUnitsFor))];
+  // systemd opens the file of StandardOutput= as root, and another user could make it a link.
+  const command = user === null ? facts.command : [...APPENDING_TO, logFile, ...facts.command];
+  const output = user === null ? `append:${specifiers(logFile)}` : 'journal';
   return `[Unit]
 Description=pgorbit agent of host ${specifiers(host)} in cluster ${specifiers(cluster)}
-Wants=network-online.target
-After=network-online.target
-RequiresMountsFor=${quoted(home)}
+Wants=${wanted.join(' ')}
+After=${wanted.join(' ')}
+RequiresMountsFor=${needs.map(quoted).join(' ')}
 StartLimitIntervalSec=0
 
 [Service]
@@ -38,16 +51,19 @@ ExecStart=${command.map(argument).join(' ')}
 ${Object.entries(environment)
   .map(([name, value]) => `Environment=${quoted(`${name}=${value}`)}\n`)
   .join('')}${user === null ? '' : `User=${user}\n`}WorkingDirectory=/
-StandardOutput=append:${specifiers(logFile)}
-StandardError=append:${specifiers(logFile)}
+StandardOutput=${output}
+StandardError=${output}
 Restart=always
 RestartSec=1
 RestartPreventExitStatus=${askedToEnd}
 SuccessExitStatus=${askedToEnd}
-# PostgreSQL outlives its agent: only the agent itself is stopped with the unit.
+# Only the agent gets the signals. It shuts PostgreSQL down when the unit or the machine stops.
+# PostgreSQL keeps running when the unit is restarted, or the agent crashes.
 KillMode=process
+KillSignal=${facts.haltSignal}
+RestartKillSignal=SIGTERM
 SendSIGKILL=no
-TimeoutStopSec=60
+TimeoutStopSec=150
 # The agent makes a cgroup for each PostgreSQL.
 Delegate=yes
 LimitNOFILE=65536
@@ -58,6 +74,24 @@ OOMScoreAdjust=-500
 [Install]
 WantedBy=${wantedBy}
 `;
+}
+
+/** The names of the mount units that a folder may be on: systemd.unit(5), "String Escaping". */
+function mountUnitsFor(folder: string): string[] {
+  const hex = (text: string): string => Buffer.from(text).toString('hex').replace(/../g, '\\x$&');
+  const parts = folder
+    .split('/')
+    .filter((part) => part !== '')
+    .map((part) => part.replace(/[^A-Za-z0-9:_.]/gu, hex));
+  return parts
+    .map(
+      (_, last) =>
+        `${parts
+          .slice(0, last + 1)
+          .join('-')
+          .replace(/^\./, hex)}.mount`,
+    )
+    .filter((name) => name.length <= LONGEST_NAME);
 }
 
 /** Escapes `%`, which begins a systemd specifier in most values. */
