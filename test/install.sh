@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the last commit in each way that the README names, and starts the demo cluster from
-# another folder. It needs the npm registry, so it is not a part of `npm test`.
+# another folder. It needs the npm registry, so it is not a part of `npm test`. With `--quick` it
+# only installs from a git URL, for which npm also builds a checkout and packs a tarball.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 work=$(mktemp -d)
@@ -30,13 +31,15 @@ mkdir "$work/elsewhere"
 cd "$work/elsewhere"
 
 git clone --quiet "$root" "$work/checkout"
-try 'a checkout' "$work/checkout/bin/pgorbit"
+if [ "${1-}" != --quick ]; then
+  try 'a checkout' "$work/checkout/bin/pgorbit"
 
-(cd "$work/checkout" && npm pack --silent --pack-destination "$work")
-install --global --prefix "$work/tarball" "$work"/pgorbit-*.tgz
-try 'a tarball' "$work/tarball/bin/pgorbit"
+  (cd "$work/checkout" && npm pack --silent --pack-destination "$work")
+  install --global --prefix "$work/tarball" "$work"/pgorbit-*.tgz
+  try 'a tarball' "$work/tarball/bin/pgorbit"
+fi
 
 install --global --install-links --prefix "$work/git" "git+file://$work/checkout"
 try 'a git URL' "$work/git/bin/pgorbit"
 
-echo 'pgorbit runs from a checkout, a tarball and a git URL.'
+echo 'Each installation works.'
