@@ -75,6 +75,7 @@ const FEED_RETRY_MS = 10_000;
 const CATCH_UP_MS = 500;
 const VOTERS_EVERY_MS = 1_000;
 const ROTATE_EVERY_MS = 60_000;
+const COUNTS_EVERY_MS = 5_000;
 /** The log is rotated at this size, in bytes. One older file is kept. */
 const AGENT_LOG_LIMIT = 8 * 1024 * 1024;
 const SPACE_EVERY_MS = 5_000;
@@ -179,7 +180,13 @@ export class Agent {
       seal,
       store,
       transport,
-      events: new EventLog({ file: join(dir, 'events.jsonl'), host: config.host, onError }),
+      events: new EventLog({
+        file: join(dir, 'events.jsonl'),
+        host: config.host,
+        onError,
+        onEvent: ({ level, kind, group, member, message }) =>
+          log[level === 'warning' ? 'warn' : level]({ kind, group, member }, message),
+      }),
       life: new Lifecycle(onError),
     });
   }
@@ -217,10 +224,7 @@ export class Agent {
       ({ message, hint = 'see `pgorbit status`' }) =>
         this.tell({ level: 'error', kind: 'document-unreadable', message: `${message} (${hint})` }),
     );
-    this.tell = (event) => {
-      const { level, kind, group, member, message } = this.events.append(event);
-      this.log[level === 'warning' ? 'warn' : level]({ kind, group, member }, message);
-    };
+    this.tell = (event) => this.events.tell(event);
     const { view, tell, now } = this;
     this.account = openAccount(options.user);
     // The options that most parts of the agent share. Each part declares the ones that it uses.
@@ -399,6 +403,7 @@ export class Agent {
     this.#everyAsLeader(BULLETIN_EVERY_MS, 'telling the status', async () =>
       this.#bulletin.publish(await currentStatus(this)),
     );
+    this.#life.every(COUNTS_EVERY_MS, 'counting events', async () => this.events.flush('due'));
     this.#life.every(UPKEEP_EVERY_MS, 'looking after the members', () => this.members.runUpkeep());
     lookAfterShards(this.#life, this.#shardsBell, this.tell, () => ({
       view: this.view,
@@ -482,6 +487,7 @@ export class Agent {
   /** Stops the agent. Its members keep running unless `halt` is true. */
   async stop(halt: boolean): Promise<void> {
     await this.#life.stop();
+    this.events.flush('all');
     await this.members.stop(halt);
     // Stop the services last, so that the WAL that a primary writes at shutdown is archived.
     for (const service of Object.values(this.services)) await service.stop(halt);

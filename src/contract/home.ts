@@ -9,6 +9,7 @@ import {
   object,
   objectOf,
   oneOf,
+  optional,
   text,
   textOrNull,
   texts,
@@ -79,6 +80,7 @@ export const EVENT = format({
     kind: text,
     message: text,
     operation: textOrNull,
+    count: optional(number),
   }),
 });
 

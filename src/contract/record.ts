@@ -88,6 +88,9 @@ const member = objectOf<MemberRecord>({
   provenIn: number,
   reinitAttempts: number,
   reinitMethod: oneOf('rewind', 'copy'),
+  reinit: optional(objectOf({ incarnation: number, from: optional(text) })),
+  damaged: optional(objectOf({ page: text, since: text })),
+  checked: optional(text),
   caughtUp: optional(text),
   unheard: optional(loss),
   kept: optional(
@@ -135,6 +138,7 @@ const operation = variants<Operation>({
     step: oneOf('drain', 'attach'),
     drainMs: number,
     cut: boolean,
+    reinit: optional(objectOf({ from: optional(text) })),
   },
 });
 

@@ -81,6 +81,7 @@ const member = objectOf<MemberReport>({
   pendingRestart: texts,
   reloads: optional(number),
   problems,
+  check: optional(objectOf({ member: text, page: textOrNull, time: text })),
   reached: nullable(word()),
   goalTerm: number,
   removal: optional(number),

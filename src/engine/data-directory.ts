@@ -2,14 +2,14 @@
  * All operations of pgorbit inside a data directory. They run as the account that owns it
  * (system/account.ts).
  */
-import { rm, writeFile } from 'node:fs/promises';
+import { access, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { PromisedPosition, TimelineFork } from '../model/record.ts';
 import { task, type Account } from '../system/account.ts';
 import { allEnded } from '../system/all-ended.ts';
 import { exists, KeptReads, readText } from '../system/durable.ts';
 import { replaceFile } from '../system/files.ts';
-import { toReport } from '../system/errors.ts';
+import { errnoOf, toReport } from '../system/errors.ts';
 import { sendSignal } from '../system/proc.ts';
 import { reach } from '../system/reach.ts';
 import {
@@ -35,6 +35,8 @@ import { historyOf, positionOnDisk, timelinesOf } from './wal-end.ts';
 
 /** The state of a data directory. */
 export interface DataLook {
+  /** Present if the data were deleted: neither PG_VERSION nor pg_control exists. */
+  gone?: true;
   /** Whether standby.signal exists. */
   standbySignal: boolean;
   /** The contents of postmaster.pid, which may remain from a crash. */
@@ -142,9 +144,19 @@ const look = task(
         .catch((error: unknown) => ({ unreadable: toReport(error).message })),
       changedFiles(dataDir, written, quorum, keptText).catch(() => []),
     ]);
-    return { standbySignal, pidFile, config: text, control, changes };
+    const gone =
+      'unreadable' in control &&
+      (await isMissing(file)) &&
+      (await isMissing(join(dataDir, 'PG_VERSION')));
+    return { standbySignal, pidFile, config: text, control, changes, ...(gone && { gone }) };
   },
 );
+
+const isMissing = (file: string): Promise<boolean> =>
+  access(file).then(
+    () => false,
+    (error: unknown) => errnoOf(error) === 'ENOENT',
+  );
 
 const makeSystem = task('initdb', async (options: InitdbOptions) => {
   await initdb(options);

@@ -43,8 +43,7 @@ export type Goal =
    * clone or a base backup.
    * - `name`: the application_name, such as `n2@7`. It holds the term, so that an acknowledgement
    *   counts in that term only.
-   * - `base`: the member to take the base backup from when the upstream is a logger, which has no
-   *   data.
+   * - `base`: the member to copy in place of the upstream, which may be a logger or damaged.
    * - `rewindFrom`: the server to rewind from when the upstream is itself a standby.
    * - `makesSlot`: the upstream is a logger, where each follower creates its own slot.
    * - `slots`: the slots to keep for members that follow this one.
@@ -182,6 +181,12 @@ export interface MemberRecord {
   reinitAttempts: number;
   /** How the member is reinitialized: by rewinding its data, or by replacing them with a copy. */
   reinitMethod: 'rewind' | 'copy';
+  /** The last incarnation that a person has asked for, and the member that it is to be a copy of. */
+  reinit?: { incarnation: number; from?: string };
+  /** Present while the member is known to have a damaged page. See `PageCheck`. */
+  damaged?: { page: string; since: string };
+  /** The time of the last `MemberReport.check` of this member that has been taken into account. */
+  checked?: string;
   /** The last process of this member (`MemberReport.process`) that caught up with the primary. */
   caughtUp?: string;
   /**
@@ -286,6 +291,8 @@ export type Operation =
       step: 'drain' | 'attach';
       drainMs: number;
       cut: boolean;
+      /** Present for `pgorbit reinit`, which concerns one member of any role. */
+      reinit?: { from?: string };
     };
 
 /** The result of a finished operation. The CLI waits for it. */
@@ -403,4 +410,6 @@ export type OperateRequest =
     }
   /** The settings in `reset` are removed from postgresql.auto.conf first. */
   | { kind: 'reload'; group: string; members: string[] | null; reset?: string[] }
+  /** With `force`, a voter is reinitialized even if commits need its acknowledgements. */
+  | { kind: 'reinit'; group: string; member: string; from?: string; force?: boolean }
   | { kind: 'reclone'; group: string; members: string[] | null; drainMs: number };

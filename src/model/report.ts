@@ -47,6 +47,15 @@ export interface MemberProblem {
 /** The problem code that a server reports if its replicas can't connect to it. */
 export const REPLICAS_REFUSED = 'replicas-refused';
 
+/** What a base backup has shown about the pages of its source. */
+export interface PageCheck {
+  member: string;
+  /** The first damaged page with its file and relation, in words; null if all pages were sound. */
+  page: string | null;
+  /** In ISO 8601 format. */
+  time: string;
+}
+
 export interface LogicalSlot {
   name: string;
   /**
@@ -146,6 +155,8 @@ export interface MemberReport {
    */
   reloads?: number;
   problems: MemberProblem[];
+  /** What this member has found when it last copied another one. */
+  check?: PageCheck | undefined;
   /** The last goal that the member has fully reached. The decider's rules wait for this value. */
   reached: Goal['kind'] | null;
   /** The term of the record on which the agent acted when it wrote this report. */

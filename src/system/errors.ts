@@ -44,6 +44,7 @@ export const ERROR_CODES = {
   permission: 1,
   'postgres-failed': 1,
   'wal-invalid': 1,
+  'page-damaged': 1,
   'state-conflict': 1,
   'state-corrupt': 1,
   'operation-failed': 1,

@@ -16,8 +16,10 @@ export interface OrbitEvent {
   message: string;
   /** The operation to which the event belongs, or null. */
   operation: string | null;
+  /** Present if the event stands for several occurrences since it was last written. */
+  count?: number;
 }
 
 /** An event without the fields that the agent adds. */
 export type EventDraft = Pick<OrbitEvent, 'level' | 'kind' | 'message'> &
-  Partial<Pick<OrbitEvent, 'group' | 'member' | 'operation'>>;
+  Partial<Pick<OrbitEvent, 'group' | 'member' | 'operation' | 'count'>>;

@@ -36,6 +36,8 @@ export interface ConnectOptions {
    * views of it. If it is omitted, each read allocates a new buffer.
    */
   memory?: Buffer | undefined;
+  /** Called for each warning or notice of the server. */
+  onNotice?: (notice: ServerError) => void;
 }
 
 /** An error that the server reported. `state` is its SQLSTATE. */
@@ -323,8 +325,8 @@ export class ClientConnection {
     while (this.#streaming || this.#waiting) {
       const message = this.#splitter.next();
       if (message === null) return;
-      if (message.type === 'N') continue;
-      if (this.#streaming) this.#streaming(message);
+      if (message.type === 'N') this.#options.onNotice?.(parseError(message.payload));
+      else if (this.#streaming) this.#streaming(message);
       else {
         const { resolve } = this.#waiting!;
         this.#waiting = null;

@@ -46,6 +46,7 @@ const argumentsFor = (folder: string): Record<string, string> => ({
   'add coordinator': '',
   rebalance: '',
   drill: 's1',
+  reinit: 'n2',
   'standby reinit': 's1',
   'standby follow': 'other',
   remove: 'n3',

@@ -24,6 +24,10 @@ export interface BackupJob {
   secrets: SecretsDocument;
 }
 
+export type BackupResult<Answer> = ({ answer: Answer } | { error: ErrorReport }) & {
+  checks: Calls['POST /v1/page-check']['request'][];
+};
+
 export async function runBackupCall<K extends BackupCall>(
   agent: Agent,
   call: K,
@@ -36,10 +40,17 @@ export async function runBackupCall<K extends BackupCall>(
     throw new PgorbitError('operation-failed', `cluster ${status.cluster} is not set up yet`);
   const known = { status, document: cluster.document, secrets };
   const authorities = agent.credentials.identity.ca;
-  return run({ call, request, home: agent.home, authorities, ...known }, context.signal);
+  const job = { call, request, home: agent.home, authorities, ...known };
+  const result = await run<Calls[K]['answer']>(job, context.signal);
+  for (const check of result.checks)
+    await agent
+      .call('POST /v1/page-check', check, context)
+      .catch((err: unknown) => agent.log.warn({ err, check }, 'could not record a check of pages'));
+  if ('error' in result) throw PgorbitError.fromReport(result.error);
+  return result.answer;
 }
 
-function run<Answer>(job: BackupJob, signal: AbortSignal): Promise<Answer> {
+function run<Answer>(job: BackupJob, signal: AbortSignal): Promise<BackupResult<Answer>> {
   return new Promise((resolve, reject) => {
     const child = fork(programFile('backup'), { execArgv: [], signal });
     const fail = (reason: unknown): void =>
@@ -50,9 +61,7 @@ function run<Answer>(job: BackupJob, signal: AbortSignal): Promise<Answer> {
       );
     child.on('error', fail);
     child.once('close', (code, killedBy) => fail(killedBy ?? `exit code ${code}`));
-    child.once('message', (result: { answer: Answer } | { error: ErrorReport }) =>
-      'error' in result ? reject(PgorbitError.fromReport(result.error)) : resolve(result.answer),
-    );
+    child.once('message', resolve);
     child.send(job);
   });
 }

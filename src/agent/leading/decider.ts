@@ -14,9 +14,9 @@ import {
 } from '../../decide/group/context.ts';
 import { isFromRecordedHost, isNews } from '../../decide/group/report-filter.ts';
 import { nextDecisionIn, ROUND_MS } from '../../decide/group/next-decision.ts';
-import { acceptRequest } from '../../decide/group/request.ts';
+import { acceptRequest, type GroupRequest } from '../../decide/group/request.ts';
 import type { SiteView } from '../../decide/group/site-view.ts';
-import type { GroupRecord, OperateRequest } from '../../model/record.ts';
+import type { GroupRecord } from '../../model/record.ts';
 import type { ArchiveReport, RouterReport } from '../../model/report.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import type { Clock } from '../../system/clock.ts';
@@ -229,7 +229,7 @@ export class Decider {
    * @returns the operation's id
    */
   async operate(
-    request: OperateRequest,
+    request: GroupRequest,
     id = `${request.kind}-${this.#options.unique()}`,
   ): Promise<string> {
     const spec = this.#spec();
@@ -252,6 +252,7 @@ export class Decider {
         request,
         id,
       );
+      if (accepted.record === current.record) return id;
       const result = await this.#options.store.compareAndSet(
         groupKey(group.name),
         current.revision,

@@ -118,3 +118,19 @@ it('writes one JSON document per line', () => {
   open().append(draft('two\nlines'));
   expect(readFileSync(file, 'utf8').split('\n').length).toBe(2);
 });
+
+it('counts an event that repeats, and stores the count', () => {
+  const log = open();
+  for (let n = 0; n < 50; n++) log.tell(draft('again'));
+  log.flush('all');
+  expect(
+    open()
+      .after(0, 10)
+      .map(({ sequence, count }) => [sequence, count]),
+  ).toEqual([
+    [1, undefined],
+    [2, undefined],
+    [3, undefined],
+    [4, 47],
+  ]);
+});

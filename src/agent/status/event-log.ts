@@ -1,6 +1,6 @@
 /**
  * Stores the events of one agent as JSON lines in two files of limited size. The events are
- * numbered across restarts.
+ * numbered across restarts. Events that repeat are counted (repeats.ts).
  */
 import { appendFileSync, readFileSync, renameSync, statSync } from 'node:fs';
 import { errnoOf } from '../../system/errors.ts';
@@ -8,6 +8,7 @@ import { Bell } from '../../system/lifecycle.ts';
 import type { EventDraft, OrbitEvent } from '../../system/event.ts';
 import { decodeText } from '../../contract/format.ts';
 import { EVENT } from '../../contract/home.ts';
+import { Repeats } from './repeats.ts';
 
 export interface EventLogOptions {
   /** The newer file. The older one has the same name with `.1` appended. The folder must exist. */
@@ -17,6 +18,8 @@ export interface EventLogOptions {
   limit?: number;
   /** Returns the current time in milliseconds. The default is Date.now. */
   now?: () => number;
+  /** Called for each event that is added to the log. */
+  onEvent?: (event: OrbitEvent) => void;
   /** Called if an event could not be written. The event is still kept in memory. */
   onError: (error: unknown, what: string) => void;
 }
@@ -41,6 +44,7 @@ export class EventLog {
   /** The newest events in order, without gaps. */
   #recent: OrbitEvent[];
   readonly #waiters = new Set<Bell>();
+  readonly #repeats = new Repeats();
 
   constructor(options: EventLogOptions) {
     this.#options = options;
@@ -62,6 +66,16 @@ export class EventLog {
     return this.#recent;
   }
 
+  /** Appends the event, unless it repeats and is only counted. */
+  tell(draft: EventDraft): void {
+    for (const event of this.#repeats.take(draft, performance.now())) this.append(event);
+  }
+
+  /** Appends the counts that are due, or `all` of them. */
+  flush(which: 'due' | 'all'): void {
+    for (const event of this.#repeats[which](performance.now())) this.append(event);
+  }
+
   append(draft: EventDraft): OrbitEvent {
     const event: OrbitEvent = {
       time: new Date((this.#options.now ?? Date.now)()).toISOString(),
@@ -73,11 +87,13 @@ export class EventLog {
       kind: draft.kind,
       message: draft.message,
       operation: draft.operation ?? null,
+      ...(draft.count !== undefined && { count: draft.count }),
     };
     this.#write(`${JSON.stringify(event)}\n`);
     this.#recent.push(event);
     if (this.#recent.length > RECENT) this.#recent.shift();
     for (const waiter of this.#waiters) waiter.ring();
+    this.#options.onEvent?.(event);
     return event;
   }
 

@@ -17,6 +17,7 @@ import { progressOf } from '../../members/archiver/archiving.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import { FRESH_MS, type Seen } from '../../decide/group/context.ts';
 import { warnings } from '../../decide/cluster/health.ts';
+import { damageProblems } from '../../decide/group/damage.ts';
 import { displayName, slotName } from '../../decide/group/goals.ts';
 import { acknowledgementsOf } from '../../decide/group/quorum.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
@@ -206,7 +207,7 @@ function memberStatus(
     pendingRestart: report?.pendingRestart ?? [],
     ...((report?.reloads ?? Infinity) < member.reloads && { reloading: true }),
     release: report?.release ?? null,
-    problems: report?.problems ?? [],
+    problems: [...(report?.problems ?? []), ...damageProblems(record, member)],
     error: report?.error ?? null,
   };
 }
@@ -495,6 +496,7 @@ function operationOf(record: GroupRecord | null): string | null {
     case 'restart':
       return `restart: ${operation.current ?? 'next member'}${operation.left.length === 0 ? '' : `, then ${operation.left.join(', ')}`}`;
     case 'reclone':
+      if (operation.reinit !== undefined) return `reinit: ${operation.current}`;
       return `reclone: ${operation.current ?? 'next member'} (${operation.step})${operation.left.length === 0 ? '' : `, then ${operation.left.join(', ')}`}`;
   }
 }

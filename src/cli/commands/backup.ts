@@ -28,7 +28,10 @@ export const define: Define = (command) => {
     command.argument('[group]', 'the group (default: the only one, or all of a sharded cluster)'),
     '--to',
   )
-    .option('--source <member>', 'the member to copy: primary (the default), replica, or a name')
+    .option(
+      '--source <member>',
+      'the member to copy: primary, replica, or a name (default: the primary, unless it is damaged)',
+    )
     .option(
       '--incremental',
       'only what changed since an earlier backup (PostgreSQL 17 and later, with summarize_wal = on)',
@@ -58,10 +61,10 @@ export const define: Define = (command) => {
     const incremental = options.incremental === true ? { from: options.from ?? null } : null;
     const rate = options.rate === undefined ? null : parseSize(options.rate, '--rate');
     await withCluster(context, async (cluster) => {
-      const source = options.source ?? 'primary';
       const taken = await backUp(context, cluster, options, {
         group,
-        source,
+        source: options.source,
+        noteCheck: (check) => cluster.call('POST /v1/page-check', check),
         checkpoint,
         incremental,
         rate,

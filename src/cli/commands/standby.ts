@@ -1,7 +1,6 @@
 import type { Command, Define } from '../command.ts';
 import { followWith, type FollowRequest } from '../../control/sites/follow.ts';
-import { reinitializeStandby } from '../../control/operate/operate.ts';
-import { printOperated } from '../print/operated.ts';
+import { defineReinit } from './reinit.ts';
 
 export const define: Define = (command) => {
   follow(
@@ -10,16 +9,8 @@ export const define: Define = (command) => {
       'make the data of an old cluster a standby of the cluster that replaced it: rewind them, or copy them again',
     ),
   );
-  reinit(command.sub('reinit', 'reinitialize a standby from its source').alias('rebuild'));
+  defineReinit(command.sub('reinit', 'the same as `pgorbit reinit`').alias('rebuild'), 'reclone');
 };
-
-function reinit(command: Command): void {
-  command.argument('<member>', 'the standby, or group/member');
-  command.example('pgorbit standby reinit s1');
-  command.run(async (context, [wanted = '']) =>
-    printOperated(context, await reinitializeStandby(context, wanted)),
-  );
-}
 
 function follow(command: Command): void {
   command

@@ -7,7 +7,7 @@ import { chooseSource, describeCopy } from './take.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
 const member = (name: string, role: string, more: Partial<MemberStatus> = {}): MemberStatus =>
-  ({ name, role, pid: 1, state: 'streaming', lagBytes: 0, ...more }) as MemberStatus;
+  ({ name, role, pid: 1, state: 'streaming', lagBytes: 0, problems: [], ...more }) as MemberStatus;
 const group = (members: MemberStatus[], primary: string | null = 'n1'): GroupStatus =>
   ({ name: 'main', primary, members }) as GroupStatus;
 const codeOf = (work: () => unknown): unknown => {
@@ -36,6 +36,17 @@ describe('chooseSource', () => {
     ['s1', 'unsafe'],
   ])('for the source %s, gives %s', (wanted, chosen) => {
     expect(codeOf(() => chooseSource(all, wanted))).toBe(chosen);
+  });
+
+  it('avoids damaged members, unless one is asked for or no other is there', () => {
+    const problems = [{ code: 'page-damaged' }] as MemberStatus['problems'];
+    const primary = member('n1', 'primary', { state: 'running', problems });
+    const replica = member('n2', 'replica', { problems });
+    const some = group([primary, replica, member('n3', 'replica', { lagBytes: 9 })]);
+    const wishes = [undefined, 'replica', 'primary', 'n2'];
+    expect(wishes.map((wish) => chooseSource(some, wish).name)).toEqual(['n3', 'n3', 'n1', 'n2']);
+    expect(chooseSource(group([primary, replica]), undefined).name).toBe('n1');
+    expect(chooseSource(all, undefined).name).toBe('n1');
   });
 
   it('reports that no member is available', () => {

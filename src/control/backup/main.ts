@@ -2,7 +2,7 @@
  * The child process in which an agent takes or lists backups (agent/api/backups.ts). It runs one job.
  * If the API client disconnects or the agent exits, it removes the incomplete backup and exits.
  */
-import type { BackupJob } from '../../agent/api/backups.ts';
+import type { BackupJob, BackupResult } from '../../agent/api/backups.ts';
 import { toReport } from '../../system/errors.ts';
 import type { ClusterState } from '../cluster.ts';
 import type { Control } from '../control.ts';
@@ -12,6 +12,8 @@ import { listStored, plainBackup } from './stored.ts';
 
 const ending = new AbortController();
 for (const event of ['SIGTERM', 'disconnect']) process.on(event, () => ending.abort());
+
+const checks: BackupResult<object>['checks'] = [];
 
 const ignore = (): void => {};
 
@@ -35,7 +37,7 @@ async function carryOut(job: BackupJob): Promise<object> {
       background: undefined,
     },
   };
-  const { group, repository: named, source = 'primary', checkpoint = 'fast' } = job.request;
+  const { group, repository: named, source, checkpoint = 'fast' } = job.request;
   if (job.call === 'GET /v1/backups') {
     const place = await placeOf(control, {
       option: '--from',
@@ -55,11 +57,17 @@ async function carryOut(job: BackupJob): Promise<object> {
   };
   const incremental = job.request.incremental === true ? { from: null } : null;
   const request = { group, source, checkpoint, incremental, rate: job.request.rate ?? null };
-  const parts = await backUp(control, cluster, { to: named }, request);
+  const parts = await backUp(
+    control,
+    cluster,
+    { to: named },
+    { ...request, noteCheck: async (check) => checks.push(check) },
+  );
   return { repository: parts[0]!.system.store.where, backups: parts.map(({ info }) => info) };
 }
 
-const reply = (result: object): unknown => process.send?.(result, () => process.exit());
+const reply = (result: object): unknown =>
+  process.send?.({ ...result, checks }, () => process.exit());
 
 process.once('message', (job: BackupJob) => {
   carryOut(job).then(

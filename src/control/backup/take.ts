@@ -4,7 +4,10 @@ import type { SystemFolder } from '../../backup/repository.ts';
 import type { Store } from '../../backup/store.ts';
 import { takeBackup, type TakeOptions } from '../../backup/take.ts';
 import { SqlSession } from '../../engine/sql.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { PAGE_DAMAGED } from '../../decide/group/damage.ts';
+import { pageDamaged, pageInError, withRelation } from '../../engine/basebackup/damage.ts';
+import type { PageCheck } from '../../model/report.ts';
+import { PgorbitError, toReport } from '../../system/errors.ts';
 import { fetchLogins } from '../observe/access.ts';
 import type { ClusterState } from '../cluster.ts';
 import { Interrupted, type Control } from '../control.ts';
@@ -16,8 +19,10 @@ import type { BackupInfo } from '../../contract/backups.ts';
 export interface TakeRequest extends Pick<TakeOptions, 'extend'> {
   store: Store;
   group: string | undefined;
-  /** `primary`, `replica` or a member's name. */
-  source: string;
+  /** `primary`, `replica` or a member's name. By default the primary, unless it is damaged. */
+  source: string | undefined;
+  /** Tells the agents what the backup has shown about the pages of its source. */
+  noteCheck: (check: PageCheck & { group: string }) => Promise<unknown>;
   checkpoint: 'fast' | 'spread';
   /** Null for a full backup. `from` is the parent's label; null selects the newest suitable one. */
   incremental: { from: string | null } | null;
@@ -38,6 +43,14 @@ export async function takeOf(
   const logins = await fetchLogins(control, cluster);
   const sql = new SqlSession({ host: member.address, port: member.port, ...logins.monitor });
   const { progress } = control;
+  if (request.source === undefined && member.name !== group.primary)
+    progress.warn(`the primary ${group.primary} has a damaged page, so ${member.name} is copied`);
+  const note = (page: string | null): Promise<unknown> =>
+    request
+      .noteCheck({ group: name, member: member.name, page, time: new Date().toISOString() })
+      .catch((error: unknown) =>
+        progress.warn(`the agents have not learned the result: ${toReport(error).message}`),
+      );
   progress.step(`back up group ${name} from ${member.name} to ${request.store.where}`);
   let from = 0;
   try {
@@ -65,11 +78,22 @@ export async function takeOf(
       },
       signal: control.signal,
     });
+    // An incremental backup reads only the pages that have changed.
+    if (isDamaged(member) && made.info.kind === 'full') await note(null);
     progress.done();
     return made;
   } catch (error) {
     if (control.signal.aborted) throw new Interrupted();
-    throw error;
+    const found = pageInError(error);
+    if (found === null) throw error;
+    const target = { host: member.address, port: member.port, ...logins.agent };
+    const page = await withRelation(found, (database) => new SqlSession({ ...target, database }));
+    await note(page);
+    throw pageDamaged(
+      member.name,
+      page,
+      `run the backup again without --source, which copies a sound member if there is one; \`pgorbit status\` says how to repair ${member.name}`,
+    );
   } finally {
     await sql.close();
   }
@@ -88,21 +112,34 @@ async function serverNow(sql: SqlSession): Promise<Date> {
   return new Date(Number(row.ms));
 }
 
+const isDamaged = ({ problems }: MemberStatus): boolean =>
+  problems.some(({ code }) => code === PAGE_DAMAGED);
+
 /**
- * Returns the member to copy: the primary (`primary`), the replica with the least lag (`replica`),
- * or the member with the given name. Throws `no-such-member`, `unsafe`.
+ * Returns the member to copy: the primary (`primary`), the soundest replica with the least lag
+ * (`replica`), or the member with the given name. By default it is the primary, or a sound member
+ * that streams if the primary is damaged. Throws `no-such-member`, `unsafe`.
  */
-export function chooseSource(group: GroupStatus, wanted: string): MemberStatus {
-  const running = group.members.filter(
-    (member) =>
-      (member.role === 'primary' || member.role === 'replica' || member.role === 'standby') &&
-      member.pid !== null &&
-      member.state !== 'failed',
-  );
+export function chooseSource(group: GroupStatus, wanted: string | undefined): MemberStatus {
+  const running = group.members
+    .filter(
+      (member) =>
+        (member.role === 'primary' || member.role === 'replica' || member.role === 'standby') &&
+        member.pid !== null &&
+        member.state !== 'failed',
+    )
+    .sort(
+      (a, b) =>
+        Number(isDamaged(a)) - Number(isDamaged(b)) ||
+        (a.lagBytes ?? Infinity) - (b.lagBytes ?? Infinity),
+    );
+  if (wanted === undefined) {
+    const avoided = running.some((member) => member.name === group.primary && isDamaged(member));
+    const sound = running.find((member) => member.state === 'streaming' && !isDamaged(member));
+    return avoided && sound !== undefined ? sound : chooseSource(group, 'primary');
+  }
   if (wanted === 'replica') {
-    const [best] = running
-      .filter((member) => member.role === 'replica')
-      .sort((a, b) => (a.lagBytes ?? Infinity) - (b.lagBytes ?? Infinity));
+    const best = running.find((member) => member.role === 'replica');
     if (best !== undefined) return best;
     throw new PgorbitError('no-such-member', `group ${group.name} has no replica that runs`, {
       hint: '--source primary copies the primary',

@@ -137,6 +137,17 @@ export function reclaimVolumes(
   const { progress, signal, timeoutMs = MEASURE_MS } = control;
   return withCluster(control, async (cluster) => {
     const names = await volumeNames(cluster, wanted);
+    const groups = Object.values((await cluster.document()).spec.groups).filter(
+      (group) => group.volume !== null && names.includes(group.volume),
+    );
+    if (drainMs !== null && groups.length === 0)
+      throw new PgorbitError(
+        'usage',
+        'there is nothing to reclone: no group is on a shared volume',
+        {
+          hint: '`pgorbit reinit MEMBER` gives a member a new copy on any storage',
+        },
+      );
     const shared: Reclaimed['shared'] = [];
     for (const volume of names) {
       progress.step(`share closed WAL segments on ${volume} again`);
@@ -149,9 +160,6 @@ export function reclaimVolumes(
       shared.push({ volume, ...answer });
     }
     if (drainMs === null) return { shared, recloned: [] };
-    const groups = Object.values((await cluster.document()).spec.groups).filter(
-      (group) => group.volume !== null && names.includes(group.volume),
-    );
     for (const { name, members } of groups) {
       progress.step(`reclone the replicas of ${name}, one at a time`);
       await runOperation(

@@ -46,9 +46,15 @@ export async function waitOperation(
   const groupIn = ({ groups }: StatusDocument) => groups.find(({ name }) => name === group);
   const resultIn = (status: StatusDocument) =>
     groupIn(status)?.results.find((one) => one.id === id);
+  const copiesIn = (status: StatusDocument): string[] =>
+    (groupIn(status)?.members ?? []).flatMap(({ state, step }) =>
+      state === 'attaching' && step !== null ? step : [],
+    );
   const what = `for operation ${id} of group ${group}`;
   const ended = await waitFor(control, cluster, deadline, what, (status) =>
-    resultIn(status) === undefined ? [groupIn(status)?.operation ?? 'it has not begun'] : [],
+    resultIn(status) === undefined
+      ? [groupIn(status)?.operation ?? 'it has not begun', ...copiesIn(status)]
+      : [],
   );
   const result = resultIn(ended)!;
   if (!result.ok)

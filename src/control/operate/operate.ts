@@ -103,25 +103,6 @@ export function reload(control: Control, which: Which): Promise<Operated> {
 }
 
 /**
- * Reinitializes a standby: its data are copied again from its upstream. Throws `usage` for a member
- * that is not a standby.
- */
-export function reinitializeStandby(control: Control, wanted: string): Promise<Operated> {
-  const plan = (groups: readonly GroupStatus[]): Planned => {
-    const { group, member } = chooseMember(groups, wanted);
-    if (member.role !== 'standby')
-      throw new PgorbitError('usage', `${member.name} is a ${member.role}, not a standby`, {
-        hint: '`pgorbit volume reclaim --reclone` reclones the replicas',
-      });
-    return {
-      request: { kind: 'reclone', group: group.name, members: [member.name], drainMs: 0 },
-      step: `copy the data of ${member.name} again`,
-    };
-  };
-  return operate(control, plan, COPY_TIMEOUT_MS);
-}
-
-/**
  * Selects a member (`n1` or `main/n1`) or a whole group. If both are undefined, the only group is
  * selected.
  */
@@ -145,7 +126,7 @@ function choose(
   };
 }
 
-interface Planned {
+export interface Planned {
   request: OperateRequest;
   /** The text for the progress display. */
   step: string;
@@ -154,14 +135,15 @@ interface Planned {
 }
 
 /** Reads the status, plans the operation, requests it, and waits until it has ended. */
-async function operate(
+export async function operate(
   control: Control,
-  plan: (groups: readonly GroupStatus[]) => Planned,
+  plan: (groups: GroupStatus[], status: StatusDocument) => Planned,
   timeoutMs = DEFAULT_TIMEOUT_MS,
 ): Promise<Operated> {
   const { progress } = control;
   return withCluster(control, async (cluster) => {
-    const { request, step, warning } = plan((await cluster.status()).groups);
+    const before = await cluster.status();
+    const { request, step, warning } = plan(before.groups, before);
     if (warning !== undefined) progress.warn(warning);
     progress.step(step);
     const message = await runOperation(control, cluster, request, new Deadline(control, timeoutMs));

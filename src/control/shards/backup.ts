@@ -33,7 +33,10 @@ export async function takeSharded(
   request: TakeRequest,
   attempt = 1,
 ): Promise<StoredBackup[]> {
-  if (!['primary', 'replica'].includes(request.source) || request.incremental?.from != null)
+  if (
+    !['primary', 'replica'].includes(request.source ?? 'primary') ||
+    request.incremental?.from != null
+  )
     throw new PgorbitError(
       'usage',
       'the name of a member or of a backup applies to one group, and this backup has several',

@@ -1,6 +1,7 @@
 /** Checks whether a cluster is healthy and matches its manifest. Pure. */
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, Role } from '../../model/spec.ts';
+import { PAGE_DAMAGED } from '../group/damage.ts';
 
 /** The problems for which a group counts as degraded, one sentence for each. */
 export const warnings = (members: readonly MemberStatus[]): string[] =>
@@ -8,6 +9,13 @@ export const warnings = (members: readonly MemberStatus[]): string[] =>
     member.problems
       .filter((problem) => problem.level === 'warning')
       .map((problem) => `${member.name}: ${problem.message}`),
+  );
+
+/** A damaged page must not hold up changes, such as a new replica, which its repair may need. */
+const isOnlyDamaged = ({ members }: GroupStatus): boolean =>
+  members.some(({ problems }) => problems.some(({ code }) => code === PAGE_DAMAGED)) &&
+  members.every(({ problems }) =>
+    problems.every(({ code, level }) => level === 'info' || code === PAGE_DAMAGED),
   );
 
 /**
@@ -42,7 +50,8 @@ export function missing(
     if (group.state === 'healthy' && archive !== null && archive.state !== 'streaming')
       return [`the archiver of group ${wanted.name} is ${archive.state}`];
     return group.state === 'healthy' ||
-      (despiteProblems && group.reason === warnings(group.members).join('; '))
+      ((despiteProblems || isOnlyDamaged(group)) &&
+        group.reason === warnings(group.members).join('; '))
       ? []
       : [`group ${wanted.name} is ${group.state}${group.reason === '' ? '' : `: ${group.reason}`}`];
   });

@@ -138,7 +138,7 @@ function goalOf(context: Context, member: MemberRecord): Goal {
     operation.step === 'drain' &&
     member.name === operation.current
   ) {
-    return { kind: 'drain', patient: !operation.cut };
+    return operation.reinit ? { kind: 'stop' } : { kind: 'drain', patient: !operation.cut };
   }
   if (member.name === record.primary)
     return {

@@ -3,10 +3,12 @@
  * operation never delays a failover.
  */
 import { candidates, isElectable, problemOf, streams, type Context } from './context.ts';
+import { isDamaged } from './damage.ts';
 import { finish } from './finish.ts';
 import { startPromotionAcceptingLoss, startPromotion } from './promotion.ts';
 import { startNewIncarnation } from './proof.ts';
 import { hasReadyPrimary } from './members.ts';
+import { reinit } from './reinit.ts';
 import { hasSeveralDisks } from './witnesses.ts';
 import type { Rule } from './rules.ts';
 import type { Operation, WalPosition } from '../../model/record.ts';
@@ -29,6 +31,8 @@ export const operationRules: Rule[] = [
   { name: 'prefer', apply: prefer },
   // Restarts the replicas one by one, then the primary.
   { name: 'restart', apply: (context) => forward(context, 'restart', restart) },
+  // Replaces the data of a member, as a person has asked.
+  { name: 'reinit', apply: reinit },
   // Reclones one replica at a time, once no client is connected to it.
   { name: 'reclone', apply: (context) => forward(context, 'reclone', reclone) },
 ];
@@ -57,6 +61,7 @@ function prefer(context: Context): boolean {
     wish === null ||
     record.primary === null ||
     record.primary === wish ||
+    isDamaged(context, wish) ||
     record.promotion !== null ||
     record.operation !== null
   )
@@ -316,6 +321,7 @@ function handOver(context: Context, { id }: Of<'restart'>, from: string): boolea
 
 function reclone(context: Context, operation: Of<'reclone'>): boolean {
   const { current } = operation;
+  if (operation.reinit !== undefined) return false;
   if (current === null) {
     const [next, ...left] = operation.left;
     if (next === undefined) {

@@ -13,6 +13,7 @@
  * and the state.
  */
 import { covers, type Context } from './context.ts';
+import { forgetDamage } from './damage.ts';
 import { NO_TERM } from './quorum.ts';
 import type { MemberRecord, WalPosition } from '../../model/record.ts';
 
@@ -38,6 +39,8 @@ export function startNewIncarnation(
     provenIn: context.record.term,
     ...how,
   });
+  // A rewind replaces only some of the pages.
+  if (context.member(name).reinitMethod === 'copy') forgetDamage(context, name);
 }
 
 /**

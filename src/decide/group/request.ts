@@ -4,9 +4,15 @@
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { candidates, Context, isElectable, streams, type DecisionInput } from './context.ts';
+import { isDamaged, noteCheck } from './damage.ts';
+import { beginReinit } from './reinit.ts';
 import { finish, RESULTS_KEPT } from './finish.ts';
 import type { GroupRecord, OperateRequest, Operation } from '../../model/record.ts';
+import type { PageCheck } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
+
+/** An operation, or the result of a backup's check of the pages. */
+export type GroupRequest = OperateRequest | ({ kind: 'check'; group: string } & PageCheck);
 
 /**
  * @returns the record with the operation
@@ -15,10 +21,14 @@ import { traitsOf } from '../../model/storage.ts';
 export function acceptRequest(
   input: DecisionInput,
   record: GroupRecord,
-  request: OperateRequest,
+  request: GroupRequest,
   id: string,
 ): { record: GroupRecord; events: Context['events'] } {
   const context = new Context(input, record);
+  if (request.kind === 'check') {
+    noteCheck(context, request);
+    return { record: context.record, events: context.events };
+  }
   refuseForSite(context, request);
   // A change of settings, of which a reset is a part, does not wait for operations.
   const running =
@@ -30,7 +40,16 @@ export function acceptRequest(
     running.current !== null &&
     context.report(running.current)?.error !== null &&
     (request.kind === 'switchover' || request.kind === 'promote');
-  if (
+  // A copy can take hours, and needs no operation to continue.
+  const copying = running?.kind === 'reclone' && running.reinit && running.step === 'attach';
+  const again = copying && request.kind === 'reinit' && request.member === running.current;
+  if (copying && (again || request.kind === 'switchover' || request.kind === 'promote'))
+    finish(
+      context,
+      false,
+      `a ${request.kind} was requested; ${running.current} is still being copied`,
+    );
+  else if (
     running !== null &&
     (stalled ||
       (running.kind === 'reclone' && !running.cut) ||
@@ -40,12 +59,15 @@ export function acceptRequest(
   else if (running !== null) {
     throw new PgorbitError(
       'state-conflict',
-      `group ${record.group} is busy: a ${running.kind} is in progress`,
+      `group ${record.group} is busy: a ${'reinit' in running ? 'reinit' : running.kind} is in progress`,
       { hint: 'Try again when it is done; `pgorbit events -f` shows its progress.' },
     );
   }
   if (request.kind === 'reload') reload(context, request, id);
-  else context.change({ operation: operationFor(context, request, id) });
+  else if (request.kind === 'reinit') {
+    known(context, [request.member, request.from ?? request.member]);
+    beginReinit(context, request, id);
+  } else context.change({ operation: operationFor(context, request, id) });
   return { record: context.record, events: context.events };
 }
 
@@ -99,7 +121,7 @@ function reload(
 
 function operationFor(
   context: Context,
-  request: Exclude<OperateRequest, { kind: 'reload' }>,
+  request: Exclude<OperateRequest, { kind: 'reload' | 'reinit' }>,
   id: string,
 ): Operation {
   const { record } = context;
@@ -234,7 +256,8 @@ function presentPrimary(context: Context): string {
 
 function switchoverTarget(context: Context, wanted: string | null): string {
   if (wanted === null) {
-    const best = candidates(context).find((name) => streams(context, name));
+    const able = candidates(context).filter((name) => streams(context, name));
+    const best = able.find((name) => !isDamaged(context, name)) ?? able[0];
     if (best === undefined)
       throw new PgorbitError(
         'unsafe',

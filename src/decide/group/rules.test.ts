@@ -596,6 +596,16 @@ const TESTS: Record<string, () => void> = {
       });
     }
   },
+  reinit() {
+    const scene = new Scene();
+    scene.ask({ kind: 'reinit', group: 'main', member: 'n2' });
+    expect(scene.decide().members['n2']).toMatchObject({ incarnation: 2, joined: false });
+    expect(scene.report('n2', { incarnation: 2 }).decide().results).toMatchObject([{ ok: true }]);
+  },
+  damaged() {
+    const scene = new Scene().report('n2', { check: { member: 'n1', page: 'p', time: 't' } });
+    expect(scene.decide().members['n1']?.damaged).toEqual({ page: 'p', since: 't' });
+  },
   reclone() {
     const scene = new Scene();
     scene.ask({ kind: 'reclone', group: 'main', members: ['n2'], drainMs: 5_000 });

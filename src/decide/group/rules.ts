@@ -14,6 +14,7 @@ import {
   reinitialize,
   recloneNeeded,
 } from './members.ts';
+import { damaged } from './damage.ts';
 import { elect } from './election.ts';
 import { hearUnheard, wentBack } from './lost-wal.ts';
 import { operationRules } from './operations.ts';
@@ -73,6 +74,8 @@ export const RULES: Rule[] = [
   { name: 'timelines', apply: learnTimelines },
   // A member has WAL from beyond a fork: it has to be rewound before it can follow.
   { name: 'diverged', apply: diverged },
+  // A member that copied another one has found a damaged page there, or none.
+  { name: 'damaged', apply: damaged },
   // Add or remove one voter, or confirm the last such change.
   { name: 'voters', apply: settleVoters },
   // A member can't follow its upstream, so its data are rewound or copied again.
@@ -98,7 +101,16 @@ const STANDBY_SITE_RULES: Rule[] = [
   ...named('admit', 'amend', 'forget', 'timelines'),
   // The member that follows the other site is lost: another one takes its place.
   { name: 'leader-lost', apply: leaderLost },
-  ...named('joined', 'proven', 'diverged', 'reinitialize', 'restart', 'reclone'),
+  ...named(
+    'joined',
+    'proven',
+    'diverged',
+    'damaged',
+    'reinitialize',
+    'restart',
+    'reinit',
+    'reclone',
+  ),
 ];
 
 /**

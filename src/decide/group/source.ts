@@ -1,15 +1,9 @@
-/** Chooses the upstream from which a member streams its WAL. */
-import {
-  followedBy,
-  isElectable,
-  isMember,
-  lsnNumber,
-  positionOf,
-  streams,
-  type Context,
-} from './context.ts';
+/** Chooses the upstream from which a member streams its WAL, and the member that it copies. */
+import { followedBy, isMember, lsnNumber, positionOf, streams, type Context } from './context.ts';
+import { isDamaged } from './damage.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import type { Role } from '../../model/spec.ts';
+import { traitsOf } from '../../model/storage.ts';
 
 /**
  * A standby's source may be unhealthy for this long before the standby follows the primary instead.
@@ -101,16 +95,43 @@ function reaches(context: Context, source: string, member: MemberRecord): 'yes' 
 }
 
 /**
- * The member whose data are copied for a standby that streams from a logger. A replica is
- * preferred, so that the primary has no extra load. Null if the standby's upstream has data that it
- * can copy.
+ * The member whose data are copied for `member`; null for its upstream. That is the one that a
+ * person has asked for. Otherwise another member takes the place of a logger, which has no data,
+ * and of a damaged upstream. A replica is preferred, so that the primary has no extra load.
  */
 export function baseOf(context: Context, member: MemberRecord, primary: string): string | null {
-  if (!sources(context, member).some((name) => context.member(name).role === 'logger')) return null;
-  return (
-    Object.keys(context.record.members)
-      .sort()
-      .find((name) => name !== primary && isElectable(context, name) && streams(context, name)) ??
-    primary
-  );
+  if (member.role === 'logger') return null;
+  const { reinit, incarnation, joined } = member;
+  const asked = reinit?.incarnation === incarnation && !joined ? reinit.from : undefined;
+  // The choice of a person also holds while that member is down.
+  if (asked !== undefined && hasGroupsData(context, asked) && !isDamaged(context, asked))
+    return asked;
+  const ofLogger = sources(context, member).some((name) => context.member(name).role === 'logger');
+  if (!ofLogger && !isDamaged(context, upstreamOf(context, member, primary))) return null;
+  const rank = (name: string): number =>
+    name === primary ? 1 : context.member(name).role === 'replica' ? 0 : 2;
+  const sound = Object.keys(context.record.members)
+    .sort((a, b) => rank(a) - rank(b) || a.localeCompare(b))
+    .find((name) => whyNoSource(context, name, member) === null);
+  return sound ?? (ofLogger ? primary : null);
+}
+
+/** Whether the member has complete data whose WAL is a prefix of the primary's. */
+function hasGroupsData(context: Context, name: string): boolean {
+  if (!isMember(context, name)) return false;
+  const { joined, provenIn } = context.member(name);
+  return name === context.record.primary || (joined && provenIn === context.record.term);
+}
+
+/** Why `member` can't get a copy of the member `name` now; null if it can. */
+export function whyNoSource(context: Context, name: string, member: MemberRecord): string | null {
+  const { role, damaged } = context.member(name);
+  if (name === member.name) return 'that is the same member';
+  if (role === 'logger') return 'a logger has no data';
+  if (damaged !== undefined) return `it has a damaged page: ${damaged.page}`;
+  if (traitsOf(context.spec).onVolume && member.role === 'replica' && role !== 'replica')
+    return 'a replica is a clone, and a standby is not on the shared volume';
+  const works =
+    name === context.record.primary ? context.report(name)?.ready : isHealthy(context, name);
+  return works && hasGroupsData(context, name) ? null : 'it does not stream';
 }

@@ -41,6 +41,24 @@ function standby(patch: Partial<SiteView> = {}): Scene {
 }
 
 describe('a group on a standby site', () => {
+  test.each(['n1', 'n2'])(
+    'reinitializes %s on request, while the other site has a primary',
+    (member) => {
+      const request = { kind: 'reinit', group: 'main', member } as const;
+      const alone = standby({ upstream: upstream({ writable: false }) });
+      expect(() => alone.ask(request)).toThrow(/other site has no running primary/);
+      const scene = standby();
+      scene.cascades = { n2: 'n1', n3: 'n1' };
+      const incarnation = scene.member(member).incarnation + 1;
+      scene.ask(request);
+      expect(scene.decide().members[member]).toMatchObject({
+        incarnation,
+        goal: { kind: 'follow' },
+      });
+      expect(scene.report(member, { incarnation }).decide().results).toMatchObject([{ ok: true }]);
+    },
+  );
+
   test('is never created with initdb, but copied once the group on the other site is known', () => {
     const scene = new Scene();
     scene.record = null;

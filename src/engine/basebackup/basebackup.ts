@@ -5,9 +5,10 @@
  */
 import { randomBytes } from 'node:crypto';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
-import type { ConnectOptions } from '../../wire/client.ts';
+import { UpstreamError, type ConnectOptions } from '../../wire/client.ts';
 import { ReplicationClient } from '../../wire/replication-client.ts';
 import { type Begin, baseBackupCommand, parseBegin, parsePosition } from './command.ts';
+import { DATA_CORRUPTED, pageDamaged, pageInNotice, UNNAMED_PAGE } from './damage.ts';
 import { parseManifest } from './manifest.ts';
 import { Receiver } from './receiver.ts';
 import { FolderTarget } from './folder-target.ts';
@@ -84,11 +85,14 @@ const CHECKSUMS = 'CRC32C';
  *
  * The copy keeps the files of all tablespaces in pg_tblspc, so that it shares none with the source
  * (tablespaces.ts). A copy of a standby contains standby.signal. Throws PgorbitError: `not-ours`
- * (the folder is not empty), `volume-full`, `host-unreachable`, `permission`, `operation-failed`,
- * or the signal's reason.
+ * (the folder is not empty), `volume-full`, `host-unreachable`, `permission`, `page-damaged`,
+ * `operation-failed`, or the signal's reason.
  */
 export async function baseBackup(options: BaseBackupOptions): Promise<BaseBackupResult> {
-  const { source, signal } = options;
+  const { source } = options;
+  // The server would send all other files, and report the failure only then.
+  const damage = new AbortController();
+  const signal = AbortSignal.any([options.signal, damage.signal]);
   const target = options.target ?? new FolderTarget(options.dir);
   const where = `${source.host}:${source.port}`;
   try {
@@ -98,14 +102,23 @@ export async function baseBackup(options: BaseBackupOptions): Promise<BaseBackup
     // later are copied.
     const arriving = Buffer.allocUnsafeSlow(READ_BYTES);
     const client = await ReplicationClient.connect(
-      { ...source, timeoutMs: CONNECT_MS, memory: arriving },
+      {
+        ...source,
+        timeoutMs: CONNECT_MS,
+        memory: arriving,
+        parameters: { client_min_messages: 'warning' },
+        onNotice(notice) {
+          const page = pageInNotice(notice);
+          if (page !== null) damage.abort(pageDamaged(where, page));
+        },
+      },
       signal,
     );
     const cut = (): void => client.destroy();
     signal.addEventListener('abort', cut, { once: true });
     if (signal.aborted) cut();
     try {
-      return await copy(options, target, client);
+      return await copy({ ...options, signal }, target, client);
     } finally {
       signal.removeEventListener('abort', cut);
       client.destroy();
@@ -242,6 +255,8 @@ function explain(error: unknown, dir: string, where: string, signal: AbortSignal
       : new PgorbitError('operation-failed', `the base backup of ${where} was cancelled`, {
           cause: signal.reason,
         });
+  if (error instanceof UpstreamError && error.state === DATA_CORRUPTED)
+    return pageDamaged(where, UNNAMED_PAGE);
   const code = errnoOf(error);
   if (code === 'ENOSPC' || code === 'EDQUOT') {
     return new PgorbitError(

@@ -58,8 +58,8 @@ export class Connections {
   }
 
   /** Opens a connection to any member. The caller closes it. */
-  to(endpoint: Endpoint): PostgresClient {
-    return this.#connect(endpoint, 'postgres', this.#member.environment.secrets.agent, false);
+  to(endpoint: Endpoint, database = 'postgres'): PostgresClient {
+    return this.#connect(endpoint, database, this.#member.environment.secrets.agent, false);
   }
 
   /**

@@ -96,16 +96,18 @@ async function read(member: Member, holding: Holding, looked: DataLook | null): 
   const { machine, log } = member.environment;
   const there = holding.kind !== 'nothing';
   const runs = member.server.postmaster !== null;
-  const whole = holding.kind === 'data' && holding.marker.incarnation > 0 ? holding.marker : null;
+  const marked = holding.kind === 'data' && holding.marker.incarnation > 0 ? holding.marker : null;
   const [answer, runtime, promise, fencedTerm, data, asked, space] = await allEnded([
-    whole !== null && mustStop(member) ? { process: 'ready' as const } : observer.observe(),
-    runtimeOf(member),
+    marked !== null && mustStop(member) ? { process: 'ready' as const } : observer.observe(),
+    runtimeOf(member, marked),
     promiseOf(member),
     there ? machine.readFenced(place.dir) : null,
     there ? (looked ?? folder.look()) : null,
     runs ? machine.readPromotionAsked(place.homeDir) : null,
     runs ? member.storage.usage() : null,
   ]);
+  // The marker is outside the data directory, and remains if somebody deletes that.
+  const whole = !runs && data?.gone && member.orders.goal.kind === 'follow' ? null : marked;
   const stopped =
     !runs && whole !== null && data !== null
       ? await howItStopped(member.data, data.control, member.orders.goal.kind === 'stop', log)
@@ -117,11 +119,18 @@ async function read(member: Member, holding: Holding, looked: DataLook | null): 
 
 /**
  * While the file is damaged, the server is neither started nor promoted, and its stopped data take
- * no part in an election. It can still run on, and be stopped or removed.
+ * no part in an election. It can still run on, and be stopped, removed, or reinitialized by a person.
  */
-function runtimeOf({ environment, orders, place, server }: Member): Promise<Runtime> {
+function runtimeOf(
+  { environment, orders, place, server }: Member,
+  data: Marker | null,
+): Promise<Runtime> {
   const reading = environment.machine.readRuntime(place.homeDir);
-  const isNeeded = server.postmaster === null && !['stop', 'remove'].includes(orders.goal.kind);
+  const replaced =
+    orders.goal.kind === 'follow' &&
+    (data?.incarnation ?? 0) < (orders.record.reinit?.incarnation ?? 0);
+  const isNeeded =
+    server.postmaster === null && !replaced && !['stop', 'remove'].includes(orders.goal.kind);
   return isNeeded ? reading : reading.catch(ifRuntimeDamaged(orders.record));
 }
 

@@ -10,6 +10,7 @@ import type { Place } from '../place.ts';
 import type { PostgresClient } from './client.ts';
 import { Configurator } from './configurator.ts';
 import { Connections } from './connections.ts';
+import { Copies } from './copies.ts';
 import { MemberFolder } from './folder.ts';
 import type { Observation } from './observe.ts';
 import { Observer } from './observer.ts';
@@ -26,6 +27,7 @@ export class Member extends MemberBase<MemberEnvironment> {
   readonly observer: Observer;
   readonly accounts: OwnAccounts;
   readonly memory: StepMemory;
+  readonly copies = new Copies(this);
   #doing: string | null = null;
 
   constructor(place: Place, environment: MemberEnvironment, orders: Orders) {

@@ -75,7 +75,8 @@ export async function perform(
         checkpoint: orders.spec.checkpoint,
         rate: orders.spec.members[member.place.member]?.rate ?? null,
       };
-      const cloner = member.storage.clonerOf(orders.goal.upstream);
+      if (orders.record.reinit !== undefined) await replaceDamagedRuntime(member);
+      const cloner = member.storage.clonerOf(orders.goal.base ?? orders.goal.upstream);
       const times =
         cloner === null
           ? await attachByCopy(member, order, signal)
@@ -86,7 +87,7 @@ export async function perform(
       await rewindMember(member, signal);
       return null;
     case 'set-aside':
-      await member.storage.setAside(orders.record.kept);
+      await setAside(member);
       return null;
     case 'start':
       member.nowDoing('starting');
@@ -156,6 +157,28 @@ export async function perform(
       member.memory.noteRemoval();
       return null;
   }
+}
+
+async function setAside(member: Member): Promise<void> {
+  const { place, orders, storage } = member;
+  const holding = await member.folder.holding();
+  await storage.setAside(orders.record.kept);
+  if (holding.kind === 'data' && holding.marker.incarnation === orders.record.incarnation)
+    member.tell({
+      level: 'warning',
+      kind: 'member-reinitialize',
+      message: `the data of ${place.member} have been deleted; reinitializing it`,
+    });
+}
+
+/** What the file has said concerns data that the member no longer has. */
+async function replaceDamagedRuntime({ environment: { machine }, place }: Member): Promise<void> {
+  await machine.readRuntime(place.homeDir).catch(async (error: unknown) => {
+    await machine.writeRuntime(
+      place.homeDir,
+      ifRuntimeDamaged({ restarts: 0, incarnation: 0 })(error),
+    );
+  });
 }
 
 /**

@@ -26,6 +26,7 @@ export interface ReportInput {
   pendingRestart?: string[];
   reloads?: number | null;
   problems?: MemberProblem[];
+  check?: MemberReport['check'];
   /** The history of the running primary's timeline. */
   history: TimelineFork[] | null;
 }
@@ -71,6 +72,7 @@ export function reportOf(input: ReportInput): MemberReport {
     pendingRestart: input.pendingRestart ?? [],
     ...(input.reloads != null && { reloads: input.reloads }),
     problems: input.problems ?? [],
+    ...(input.check && { check: input.check }),
     reached: input.step?.do === 'nothing' && input.step.reached ? orders.goal.kind : null,
     goalTerm: orders.term,
     removal: orders.record.removal,

@@ -80,6 +80,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       pendingRestart: member.observer.settings.value?.pendingRestart ?? [],
       reloads: this.facts?.reloads ?? null,
       problems: [...member.observer.problems.present, ...this.kept],
+      check: member.copies.check,
       history: member.observer.history,
     });
   }
@@ -106,16 +107,27 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   }
 
   protected decide(orders: Orders, facts: Examined): Step {
-    return nextStep({ goal: orders.goal, member: orders.record, term: orders.term, facts });
+    const step = nextStep({ goal: orders.goal, member: orders.record, term: orders.term, facts });
+    const pauses = (step.do === 'attach' || step.do === 'initdb') && this.member.copies.pausing;
+    return pauses
+      ? { do: 'nothing', reached: false, ...(this.error && { error: this.error }) }
+      : step;
   }
 
   protected async take(step: Doing, signal: AbortSignal): Promise<void> {
+    if (step.do === 'attach' && this.member.copies.changed) this.#forgetFailures();
     try {
       if (step.do === 'promise') await this.#promise(signal);
       else this.#attached = (await perform(this.member, step, signal)) ?? this.#attached;
+      if (step.do === 'attach') this.#forgetFailures();
     } finally {
       this.member.nowDoing(null, { publish: false });
     }
+  }
+
+  #forgetFailures(): void {
+    this.failures = 0;
+    this.error = null;
   }
 
   /** Promises the term and updates the facts directly, so that the promise is reported at once. */
@@ -137,8 +149,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       if (step.error !== undefined) this.complain(step.error);
       return step.error === undefined ? this.pause() : IDLE_MS;
     }
-    this.failures = 0;
-    this.error = null;
+    this.#forgetFailures();
     const { goal } = member.orders;
     if (dataProven(goal, member.observation?.streamingFrom ?? null))
       await member.storage.dropAside();

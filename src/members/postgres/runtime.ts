@@ -3,6 +3,7 @@
  * repeat it.
  */
 import { join } from 'node:path';
+import type { DataLook } from '../../engine/data-directory.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
 import { replaceFile } from '../../system/files.ts';
 import type { ProcessId } from '../../system/proc.ts';
@@ -13,16 +14,19 @@ import { hasCode } from '../../system/errors.ts';
 /**
  * Whether the server has accepted writes although it should follow. A missing standby.signal also
  * counts, because a standby that somebody promoted by hand may have stopped before its agent
- * noticed the promotion.
+ * noticed the promotion. If pg_control is gone too, files were deleted, and no server can start.
  * @param data the data of a server that does not run, or null
  */
 export const isAstray = (
   { astray, standby, incarnation }: Runtime,
   record: { incarnation: number },
-  data: { standbySignal: boolean } | null,
+  data: Pick<DataLook, 'standbySignal' | 'control'> | null,
 ): boolean =>
   astray === record.incarnation ||
-  (data?.standbySignal === false && standby === true && incarnation === record.incarnation);
+  (data?.standbySignal === false &&
+    !('unreadable' in data.control) &&
+    standby === true &&
+    incarnation === record.incarnation);
 
 export const runtimeFile = (homeDir: string): string => join(homeDir, 'runtime.json');
 

@@ -1,5 +1,5 @@
 /** Goals, orders, facts and folders for the tests of members. */
-import { mkdir } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { memberRecord, specOf } from '../../decide/group/testing/build.ts';
 import type { Goal } from '../../model/record.ts';
@@ -83,6 +83,7 @@ export function placeOn(volume: string, member: string, host = 'h1'): Place {
 /** Creates the folders and the marker of complete data. */
 export async function createData(place: Place): Promise<Place> {
   await mkdir(place.dataDir, { recursive: true });
+  await writeFile(join(place.dataDir, 'PG_VERSION'), '18\n');
   await writeMarker(place.dir, markerOf(place.member));
   return place;
 }

@@ -29,7 +29,9 @@ export const take = call({
   request: z.strictObject({
     group: onlyGroup,
     repository,
-    source: name.exactOptional().describe("primary (the default), replica, or a member's name"),
+    source: name
+      .exactOptional()
+      .describe("primary, replica, or a member's name; default: the primary, unless it is damaged"),
     incremental: z.boolean().exactOptional(),
     checkpoint: z.enum(['fast', 'spread']).exactOptional().describe('default: fast'),
     rate: z.int().min(1).exactOptional().describe('the maximum rate, in bytes per second'),

@@ -40,6 +40,13 @@ const operation: z.ZodType<OperateRequest> = z.discriminatedUnion('kind', [
   }),
   z.strictObject({ kind: z.literal('reload'), group: name, members }),
   z.strictObject({
+    kind: z.literal('reinit'),
+    group: name,
+    member: name,
+    from: name.exactOptional().describe('the member to copy'),
+    force: z.boolean().exactOptional().describe('also if commits need the vote of the member'),
+  }),
+  z.strictObject({
     kind: z.literal('reclone'),
     group: name,
     members,
@@ -98,6 +105,19 @@ export const operate = call({
   request: operation,
   answer: z.object({ id: z.string() }),
 }).handledBy(async (agent, request) => ({ id: await agent.decider.operate(request) }));
+
+export const noteCheck = call({
+  name: 'POST /v1/page-check',
+  summary: 'Records whether a backup has found a damaged page on a member',
+  since: '0.2.0',
+  callers: ADMINISTRATOR,
+  leader: true,
+  request: z.object({ group: name, member: name, page: z.string().nullable(), time: z.string() }),
+  answer: nothing,
+}).handledBy(async (agent, check) => {
+  await agent.decider.operate({ kind: 'check', ...check });
+  return {};
+});
 
 export const volumeUsage = call({
   name: 'POST /v1/volume/usage',

@@ -5,8 +5,8 @@
 import type { DecisionInput, Seen } from '../context.ts';
 import { decideGroup } from '../decide.ts';
 import { GROUP } from '../../../manifest/defaults.ts';
-import { acceptRequest } from '../request.ts';
-import type { GroupRecord, MemberRecord, OperateRequest } from '../../../model/record.ts';
+import { acceptRequest, type GroupRequest } from '../request.ts';
+import type { GroupRecord, MemberRecord } from '../../../model/record.ts';
 import type { ArchiveReport, MemberReport } from '../../../model/report.ts';
 import type { GroupSpec, MemberSpec } from '../../../model/spec.ts';
 
@@ -220,7 +220,7 @@ export class Scene {
   }
 
   /** Starts an operation, as a user would. */
-  ask(request: OperateRequest): void {
+  ask(request: GroupRequest): void {
     if (this.record !== null)
       ({ record: this.record } = acceptRequest(this.input(), this.record, request, 'op'));
   }

@@ -1,13 +1,12 @@
 /**
  * Creates a new member's data by a base backup. This is used for local storage, and if the upstream
- * is on another site. The source is the upstream, or another member if the upstream is a logger.
+ * is on another site. The source is the upstream, or the member that the goal names as `base`.
  * The slot is created before the backup, so that no WAL after the backup is lost. The marker file
  * is completed last, so that only a complete copy counts.
  */
 import type { BaseBackupProgress } from '../../../engine/basebackup/basebackup.ts';
 import type { Member } from '../member.ts';
-import type { Endpoint } from '../../../model/record.ts';
-import type { AttachOrder, AttachTimes } from './attach.ts';
+import { makeSlotOn, type AttachOrder, type AttachTimes } from './attach.ts';
 
 export async function attachByCopy(
   member: Member,
@@ -31,7 +30,8 @@ export async function attachByCopy(
   const wal = source.member !== upstream.member;
   const started = member.now();
   await volume.makeData(place.dir);
-  const { durations } = await member.data.copyFrom(
+  const { durations } = await member.copies.take(
+    source,
     {
       source: {
         host: source.address,
@@ -53,15 +53,6 @@ export async function attachByCopy(
   await member.configurator.becomeStandby();
   await member.folder.writeMarker(order.incarnation, order.term);
   return { checkpoint: durations.checkpoint, clone: durations.copy + durations.sync };
-}
-
-async function makeSlotOn(member: Member, upstream: Endpoint, slot: string): Promise<void> {
-  const session = member.connections.to(upstream);
-  try {
-    await session.makeSlot(slot);
-  } finally {
-    await session.close();
-  }
 }
 
 const MB = 1024 * 1024;

@@ -1,11 +1,11 @@
 /**
- * Creates a new member's data by cloning its upstream's folder on the shared volume. First the slot
- * is created, so that no WAL after the clone is lost. Then a checkpoint is run, so that the clone
- * starts quickly. After the clone, the marker file is completed, so that only a complete clone
- * counts.
+ * Creates a new member's data by cloning a folder on the shared volume, usually its upstream's.
+ * First the slot is created, so that no WAL after the clone is lost. Then a checkpoint is run, so
+ * that the clone starts quickly. After the clone, the marker file is completed, so that only a
+ * complete clone counts.
  */
 import { PgorbitError } from '../../../system/errors.ts';
-import type { Goal } from '../../../model/record.ts';
+import type { Endpoint, Goal } from '../../../model/record.ts';
 import type { Cloner } from '../../storage/storage.ts';
 import { CHECKPOINT_MS, type PostgresClient } from '../client.ts';
 import type { Member } from '../member.ts';
@@ -37,18 +37,18 @@ export async function attach(
   const { place } = member;
   await cloner.requireRoom();
   await member.folder.prepareHome();
-  const upstream = member.connections.to(order.goal.upstream);
+  const source = order.goal.base ?? order.goal.upstream;
+  const server = member.connections.to(source);
   const started = member.now();
   try {
-    await upstream.makeSlot(order.goal.slot);
-    member.nowDoing(
-      `waiting for a ${order.checkpoint} checkpoint of ${order.goal.upstream.member}`,
-    );
+    if (order.goal.base === undefined) await server.makeSlot(order.goal.slot);
+    else await makeSlotOn(member, order.goal.upstream, order.goal.slot);
+    member.nowDoing(`waiting for a ${order.checkpoint} checkpoint of ${source.member}`);
     // Tablespaces outside the data directory are copied after the snapshot, so not atomically.
-    const atomic = cloner.atomic && !(await upstream.hasTablespacesOutside());
+    const atomic = cloner.atomic && !(await server.hasTablespacesOutside());
     const clone = async (): Promise<number> => {
       const from = member.now();
-      member.nowDoing(`cloning ${order.goal.upstream.member}`);
+      member.nowDoing(`cloning ${source.member}`);
       const { notes, tablespaces } = await cloner.clone(
         member.folder.marker(0, order.term),
         signal,
@@ -56,7 +56,7 @@ export async function attach(
       if (atomic && tablespaces.length > 0)
         throw new PgorbitError(
           'operation-failed',
-          `a tablespace was created while ${order.goal.upstream.member} was cloned`,
+          `a tablespace was created while ${source.member} was cloned`,
           { hint: 'the clone is made again' },
         );
       for (const note of notes)
@@ -66,11 +66,11 @@ export async function attach(
     let duration: number;
     let label: string | null = null;
     if (atomic && order.checkpoint === 'fast') {
-      await upstream.checkpoint();
+      await server.checkpoint();
       duration = await clone();
     } else {
       // pg_backup_start() is also the only way to request a spread checkpoint and to wait for it.
-      ({ label, duration } = await underBackup(upstream, order, clone));
+      ({ label, duration } = await underBackup(server, order, clone));
       // An atomic clone needs no backup_label. It starts with crash recovery from its own
       // pg_control.
       if (atomic) label = null;
@@ -79,7 +79,7 @@ export async function attach(
     await member.folder.writeMarker(order.incarnation, order.term);
     return { checkpoint: member.now() - started - duration, clone: duration };
   } finally {
-    await upstream.close();
+    await server.close();
   }
 }
 
@@ -88,17 +88,17 @@ export async function attach(
  * started and stopped in the same session, and backup_label is written into the copy only.
  */
 async function underBackup(
-  upstream: PostgresClient,
+  server: PostgresClient,
   order: AttachOrder,
   clone: () => Promise<number>,
 ): Promise<{ label: string; duration: number }> {
-  await upstream.query(
+  await server.query(
     'select pg_backup_start($1, fast => $2)',
     [`pgorbit ${order.goal.slot}`, order.checkpoint === 'fast'],
     { timeoutMs: CHECKPOINT_MS },
   );
   const duration = await clone();
-  const rows = await upstream.query<{ label: string }>(
+  const rows = await server.query<{ label: string }>(
     'select labelfile as label from pg_backup_stop(wait_for_archive => false)',
     [],
     { timeoutMs: CHECKPOINT_MS },
@@ -116,4 +116,13 @@ async function makeStandby(member: Member, label: string | null): Promise<void> 
   await member.data.finishClone(label);
   await member.storage.releaseLeftWal();
   await member.configurator.becomeStandby();
+}
+
+export async function makeSlotOn(member: Member, upstream: Endpoint, slot: string): Promise<void> {
+  const session = member.connections.to(upstream);
+  try {
+    await session.makeSlot(slot);
+  } finally {
+    await session.close();
+  }
 }

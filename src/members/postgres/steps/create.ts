@@ -46,7 +46,8 @@ async function copyGtm(member: Member, signal: AbortSignal): Promise<void> {
     throw new PgorbitError('host-unreachable', 'the gtm has no primary that could be copied', {
       hint: 'the datanode is created as soon as it has one; see `pgorbit status`',
     });
-  await member.data.copyFrom(
+  await member.copies.take(
+    { member: origin.name, address: origin.address, port: origin.port },
     {
       source: {
         host: origin.address,

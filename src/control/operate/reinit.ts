@@ -1,0 +1,38 @@
+/** Implements `pgorbit reinit`. */
+import { lacking, requireRelease } from '../../contract/release.ts';
+import { chooseMember } from '../../decide/cluster/names.ts';
+import type { StatusDocument } from '../../model/api.ts';
+import type { Control } from '../control.ts';
+import { COPY_TIMEOUT_MS, operate, type Operated, type Planned } from './operate.ts';
+
+const SINCE = '0.2.0';
+
+/** Replaces the data of a member by a new copy, and waits until it streams again. */
+export function reinitialize(
+  control: Control,
+  wanted: string,
+  { from, force }: { from?: string; force?: boolean },
+): Promise<Operated> {
+  const plan = (groups: StatusDocument['groups'], { agents }: StatusDocument): Planned => {
+    const { group, member } = chooseMember(groups, wanted);
+    const step = `reinitialize ${member.name}`;
+    // Earlier agents can do this for a standby only.
+    if (member.role === 'standby' && from === undefined && lacking(agents, SINCE).length > 0)
+      return {
+        request: { kind: 'reclone', group: group.name, members: [member.name], drainMs: 0 },
+        step,
+      };
+    requireRelease(agents, SINCE, `reinitializing ${member.name}`);
+    return {
+      request: {
+        kind: 'reinit',
+        group: group.name,
+        member: member.name,
+        ...(from !== undefined && { from: chooseMember([group], from).member.name }),
+        ...(force === true && { force }),
+      },
+      step,
+    };
+  };
+  return operate(control, plan, COPY_TIMEOUT_MS);
+}

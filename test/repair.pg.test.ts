@@ -1,0 +1,218 @@
+/** Members are reinitialized on request, and after a damaged page has been found. */
+import { closeSync, openSync, rmSync, writeFileSync, writeSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { memberDir } from '../src/system/home.ts';
+import { withDescendants } from '../src/system/proc.ts';
+import { askMember } from './support/ask.ts';
+import { TestCluster } from './support/cluster.ts';
+import { signal } from './support/host.ts';
+import { quorumManifest, shardedManifest } from './support/manifest.ts';
+import { SCENES, sceneManifest } from './support/scenes.ts';
+import { Sites } from './support/sites.ts';
+import { longTest, onVersion } from './support/versions.ts';
+
+const SOON = { timeout: 90_000 };
+const settings = { shared_buffers: '16MB' };
+
+/** Creates a table with an index on the primary, and writes them to its disk. */
+async function createTable(cluster: TestCluster, name: string): Promise<void> {
+  await askMember(
+    cluster,
+    `create table ${name} (i int primary key) with (autovacuum_enabled = off);
+     insert into ${name} select generate_series(1, 1000)`,
+  );
+  await askMember(cluster, `vacuum freeze ${name}`);
+  await askMember(cluster, 'checkpoint');
+}
+
+/** Overwrites 8 bytes of a relation's second block. @returns how pgorbit has to name the block */
+async function damage(cluster: TestCluster, relation: string, member: string): Promise<string> {
+  const ask = (sql: string) => askMember(cluster, sql, member);
+  await ask('checkpoint');
+  const file = await ask(`select pg_relation_filepath('${relation}')`);
+  const fd = openSync(join((await ask('show data_directory'))!, file!), 'r+');
+  writeSync(fd, 'damaged!', 8192 + 4000);
+  closeSync(fd);
+  return `block 1 of file "${file}"`;
+}
+
+const damagedIn = async (cluster: TestCluster): Promise<string[]> =>
+  (await cluster.group()).members
+    .filter(({ problems }) => problems.some(({ code }) => code === 'page-damaged'))
+    .map(({ name }) => name);
+
+describe.each(onVersion(18))('repairs in a quorum group, PostgreSQL %i', (version) => {
+  let cluster: TestCluster;
+  let to: string;
+
+  beforeAll(async () => {
+    cluster = await TestCluster.open();
+    to = join(cluster.folder, 'backups');
+    await cluster.up(quorumManifest({ version, firstPort: cluster.firstPort, settings }));
+    await createTable(cluster, 't');
+  });
+  afterAll(() => cluster?.destroy());
+
+  const rowsOn = (member: string) => askMember(cluster, 'select count(*) from t', member);
+  const backUp = (...args: string[]) => cluster.cli('backup', '--to', to, '--json', ...args);
+  const homeOf = (member: string): string =>
+    memberDir(cluster.home, cluster.name, member.replace('n', 'h'), 'main', member);
+
+  test('a backup names the damaged page, and later copies come from a sound member', async () => {
+    const page = `${await damage(cluster, 't', 'n1')} (table public.t in database postgres)`;
+    const message = expect.stringContaining(page);
+    expect(await backUp()).toMatchObject({
+      code: 1,
+      json: { error: { code: 'page-damaged', message } },
+    });
+    await expect.poll(() => damagedIn(cluster), SOON).toEqual(['n1']);
+    expect((await cluster.group()).state).toBe('degraded');
+    expect((await cluster.member('n1')).problems).toMatchObject([
+      { message, hint: expect.stringContaining('pgorbit switchover --to n2') },
+    ]);
+    expect(await backUp()).toMatchObject({ code: 0, json: { backup: { source: 'n2' } } });
+    await cluster.must('add', 'standby', '--name', 's1', '--host', 'h3');
+    expect(await rowsOn('s1')).toBe('1000');
+    expect((await cluster.events()).filter(({ level }) => level === 'error')).toMatchObject([
+      { kind: 'page-damaged', member: 'n1', message },
+    ]);
+  });
+
+  test('what cannot work is refused', async () => {
+    for (const [args, code, says] of [
+      [['reinit', 'n1'], 3, 'pgorbit switchover'],
+      [['reinit', 'n2', '--from', 'n1'], 3, 'damaged page'],
+      [['volume', 'reclaim', '--reclone'], 2, 'pgorbit reinit'],
+    ] as const)
+      expect(await cluster.cli(...args)).toMatchObject({
+        code,
+        stderr: expect.stringContaining(says),
+      });
+  });
+
+  test('after a switchover, the replica, the logger and the standby are reinitialized', async () => {
+    await cluster.must('switchover');
+    await expect.poll(async () => (await cluster.member('n1')).state, SOON).toBe('streaming');
+    expect(await damagedIn(cluster)).toEqual(['n1']);
+    await cluster.must('reinit', 'n1', '--from', 's1');
+    expect(await rowsOn('n1')).toBe('1000');
+    await cluster.waitHealthy();
+    const before = await cluster.pids();
+    expect(await cluster.must('reinit', 'n3')).toMatchObject({ operation: 'reinit' });
+    expect(await cluster.must('standby', 'reinit', 's1')).toMatchObject({ operation: 'reclone' });
+    await cluster.waitHealthy({ members: 4 });
+    const after = await cluster.pids();
+    expect(Object.keys(after).filter((name) => after[name] !== before[name])).toEqual(['n3', 's1']);
+    expect(await backUp('--source', 'n1')).toMatchObject({ code: 0 });
+  });
+
+  test('a replica whose data directory was deleted is copied again, and has not diverged', async () => {
+    const dataDir = (await askMember(cluster, 'show data_directory', 'n1'))!;
+    // A running server would create files meanwhile.
+    const family = withDescendants([(await cluster.member('n1')).pid!]);
+    signal(family, 'SIGSTOP');
+    try {
+      rmSync(dataDir, { recursive: true });
+    } finally {
+      signal(family, 'SIGKILL');
+    }
+    await expect.poll(() => rowsOn('n1').catch(String), SOON).toBe('1000');
+    await cluster.waitHealthy();
+    const events = await cluster.events();
+    expect(events.map(({ kind }) => kind)).not.toContain('member-diverged');
+    expect(events.map(({ message }) => message)).toContainEqual(
+      expect.stringContaining('the data of n1 have been deleted'),
+    );
+  });
+
+  longTest('a copy that finds a damaged index goes on with another member', async () => {
+    await createTable(cluster, 'u');
+    const page = await damage(cluster, 'u_pkey', 'n2');
+    await cluster.must('reinit', 's1');
+    expect((await cluster.member('n2')).problems).toMatchObject([
+      { message: expect.stringContaining(`${page} (index public.u_pkey in database postgres)`) },
+    ]);
+    await askMember(cluster, 'reindex index u_pkey');
+    await cluster.call('POST /v1/backup', { repository: to, source: 'n2' });
+    await cluster.waitHealthy();
+  });
+
+  longTest('a damaged runtime.json is replaced by a reinitialization', async () => {
+    writeFileSync(join(homeOf('n1'), 'runtime.json'), '\0\0\0');
+    await cluster.kill('n1');
+    await expect
+      .poll(() => cluster.member('n1'), SOON)
+      .toMatchObject({ pid: null, error: { code: 'state-corrupt' } });
+    await cluster.must('reinit', 'n1');
+    expect(await rowsOn('n1')).toBe('1000');
+    await cluster.waitHealthy();
+  });
+
+  longTest('without a sound member, a failed copy is not repeated at once', async () => {
+    await cluster.must('remove', 's1');
+    await createTable(cluster, 'v');
+    await damage(cluster, 'v', 'n2');
+    const segment = async () =>
+      Number(await askMember(cluster, "select div(pg_current_wal_lsn() - '0/0', 16 << 20)"));
+    const before = await segment();
+    expect(await cluster.cli('reinit', 'n1')).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining('table public.v'),
+    });
+    expect((await segment()) - before).toBeLessThanOrEqual(2);
+    expect((await cluster.member('n2')).problems[0]?.hint).toContain('no replica is sound');
+  });
+});
+
+async function open(): Promise<TestCluster> {
+  const cluster = await TestCluster.open();
+  onTestFinished(() => cluster.destroy());
+  return cluster;
+}
+
+longTest('on a shared volume, a replica is cloned from a sound member', async () => {
+  const cluster = await open();
+  await cluster.up(sceneManifest(cluster, SCENES.folder, { hosts: 1, settings }));
+  await createTable(cluster, 't');
+  await damage(cluster, 't', 'n1');
+  const backUp = (...args: string[]) =>
+    cluster.cli('backup', '--to', join(cluster.folder, 'backups'), ...args);
+  expect(await backUp()).toMatchObject({ code: 1 });
+  await cluster.must('reinit', 'n2');
+  expect(await backUp('--source', 'n2')).toMatchObject({ code: 0 });
+  await cluster.must('switchover');
+  await cluster.must('reinit', 'n1', '--from', 'n3');
+  expect(await backUp('--source', 'n1')).toMatchObject({ code: 0 });
+  await cluster.waitHealthy();
+});
+
+longTest('a replica of a datanode is reinitialized', async () => {
+  const cluster = await open();
+  await cluster.up(shardedManifest({ version: 18, firstPort: cluster.firstPort }));
+  await cluster.must('add', 'replica', '--name', 'r1', '--group', 'dn1');
+  expect(await cluster.must('reinit', 'dn1/r1')).toMatchObject({ group: 'dn1' });
+  await cluster.waitHealthy();
+});
+
+longTest('the members of a standby site are reinitialized, also the one that leads', async () => {
+  const manifest = (head: string) => (cluster: TestCluster) =>
+    `${head}
+hosts: { h1: { address: 127.0.0.1, port: ${cluster.firstPort} } }
+groups:
+  main:
+    storage: local
+    settings: { shared_buffers: 16MB }
+    members:
+      n1: { host: h1, role: primary, port: ${cluster.firstPort + 10} }
+      n2: { host: h1, role: replica, port: ${cluster.firstPort + 11} }
+`;
+  let sites!: Sites;
+  onTestFinished(() => sites.destroy());
+  const manifests = { a: manifest('cluster: a'), b: manifest('cluster: b\nstandby_of: a') };
+  await Sites.create(manifests, (made) => (sites = made));
+  for (const member of ['n2', 'n1']) {
+    await sites.b.must('reinit', member);
+    await sites.whole(sites.a);
+  }
+});
