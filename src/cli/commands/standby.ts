@@ -1,6 +1,8 @@
 import type { Command, Define } from '../command.ts';
 import { followWith, type FollowRequest } from '../../control/sites/follow.ts';
-import { defineReinit } from './reinit.ts';
+import { reinitialize } from '../../control/operate/reinit.ts';
+import { printOperated } from '../print/operated.ts';
+import { reinitArguments, type ReinitOptions } from './reinit.ts';
 
 export const define: Define = (command) => {
   follow(
@@ -9,8 +11,17 @@ export const define: Define = (command) => {
       'make the data of an old cluster a standby of the cluster that replaced it: rewind them, or copy them again',
     ),
   );
-  defineReinit(command.sub('reinit', 'the same as `pgorbit reinit`').alias('rebuild'), 'reclone');
+  reinit(command.sub('reinit', 'the same as `pgorbit reinit`').alias('rebuild'));
 };
+
+function reinit(command: Command): void {
+  reinitArguments(command);
+  command.run<ReinitOptions>(async (context, [member = ''], options) => {
+    const result = await reinitialize(context, member, options);
+    // Earlier releases have printed this name.
+    printOperated(context, { ...result, operation: 'reclone' });
+  });
+}
 
 function follow(command: Command): void {
   command
