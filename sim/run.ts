@@ -7,6 +7,7 @@ import { Faults, type FaultName, type FreezeIn } from './faults/faults.ts';
 import { Prng } from './kernel/prng.ts';
 import { Violation } from './kernel/violation.ts';
 import { startClients } from './people/load.ts';
+import { startMaintainer } from './people/maintainer.ts';
 import { Users, type Wishes } from './people/users.ts';
 import { drawTopology, type TopologyName } from './world/topology.ts';
 import { World, type WorldOptions } from './world/world.ts';
@@ -78,6 +79,9 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
       options.faults ?? null,
     );
     const users = new Users(world, new Prng(seed, 'users'), options.wishes ?? 'all');
+    const maintainer = new Prng(seed, 'maintainer');
+    const isFree = options.wishes === undefined && options.faults === undefined;
+    if (isFree && maintainer.chance(0.3)) startMaintainer(world, maintainer);
     await world.clock.run(world.clock.now + random.int(20_000, 60_000));
     if (options.checkRecovery === false) return outcome(null);
     users.stop();

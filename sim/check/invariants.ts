@@ -9,6 +9,7 @@ import type { Stream } from '../model/stream.ts';
 import { beginOf, timelineOf, type Wal, type WalRecord } from '../model/wal.ts';
 import { isKept, type Folder } from '../world/disks.ts';
 import type { World } from '../world/world.ts';
+import { MaintenanceCheck } from './maintenance.ts';
 
 /** A commit that was acknowledged to its client, and its position in the WAL. */
 interface Acknowledged {
@@ -32,6 +33,7 @@ export class Invariants {
   readonly #primaries = new Map<number, string>();
   /** The first record of each timeline that began because somebody promoted a member by hand. */
   readonly strays = new Set<WalRecord>();
+  readonly #maintenance = new MaintenanceCheck();
   #record: GroupRecord | null = null;
   #excused = false;
 
@@ -242,6 +244,8 @@ export class Invariants {
         `the record's term goes from ${before.term} back to ${record.term}`,
       );
     this.#voters(before, record);
+    const broken = this.#maintenance.look(before, record, this.#world.spec);
+    if (broken !== null) throw this.#violation('maintenance', broken);
     if (record.primary === null) return;
     const earlier = this.#primaries.get(record.term);
     if (earlier !== undefined && earlier !== record.primary)

@@ -8,6 +8,7 @@ export function unsettled(world: World): string | null {
   const { record, spec } = world.store.documents;
   if (record === null) return 'there is no record';
   const { primary, promotion, operation, members, term, voters, voterChange } = record.value;
+  if (record.value.pausedSince !== undefined) return 'the group is paused';
   if (operation !== null) return `${operation.kind} ${operation.id} is in progress`;
   if (promotion !== null) return `${promotion.candidate} is being promoted (${promotion.phase})`;
   if (primary === null) return 'there is no primary';
@@ -45,6 +46,7 @@ function memberUnsettled(
 ): string | null {
   const member = world.store.documents.record?.value.members[name];
   if (member === undefined) return 'is not in the record';
+  if (member.stoppedSince !== undefined) return 'is stopped on request';
   const report = world.agents.get(member.host)?.runners.get(name)?.report();
   const server = world.disks.servers.find(
     (one) => one.alive && one.member === name && one.host === member.host,

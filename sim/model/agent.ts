@@ -12,10 +12,17 @@ import type { Step as LoggerStep } from '../../src/members/logger/next-step.ts';
 import { LoggerRunner } from '../../src/members/logger/runner.ts';
 import type { MemberEnvironment, Orders } from '../../src/members/base.ts';
 import type { Step as MemberStep } from '../../src/members/postgres/next-step.ts';
+import { pauseOf } from '../../src/members/paused.ts';
 import { placeOf } from '../../src/members/place.ts';
 import { MemberRunner } from '../../src/members/postgres/runner.ts';
 import type { ClusterDocument } from '../../src/model/api.ts';
-import type { Goal, GroupRecord, MemberRecord, OperateRequest } from '../../src/model/record.ts';
+import type {
+  Goal,
+  GroupRecord,
+  MaintenanceRequest,
+  MemberRecord,
+  OperateRequest,
+} from '../../src/model/record.ts';
 import type { Account, GroupSpec, SecretsDocument } from '../../src/model/spec.ts';
 import type { Account as OsAccount } from '../../src/system/account.ts';
 import { PgorbitError } from '../../src/system/errors.ts';
@@ -166,9 +173,17 @@ export class ModelAgent {
 
   /** Begins an operation that a user requests. */
   operate(request: OperateRequest): void {
+    this.#ask(request, () => this.#decider.operate(request));
+  }
+
+  maintain(request: MaintenanceRequest): void {
+    this.#ask(request, () => this.#decider.maintain(request));
+  }
+
+  #ask(request: { kind: string }, accept: () => Promise<unknown>): void {
     this.#run(async () => {
       try {
-        await this.#decider.operate(request);
+        await accept();
         this.world.trace(() => `asked: ${JSON.stringify(request)}`);
       } catch (error) {
         if (!(error instanceof PgorbitError)) throw error;
@@ -284,6 +299,7 @@ export class ModelAgent {
       goal: this.#reduced(member.goal),
       term: record.term,
       record: member,
+      pause: pauseOf(record, name),
       spec,
       systemIdentifier: record.systemIdentifier,
       addresses: NO_ADDRESSES,

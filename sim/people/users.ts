@@ -97,7 +97,9 @@ function edit(world: World, spec: GroupSpec, random: Prng, careless: boolean): G
   else return spec;
   // A manifest always needs a primary, and a logger cannot be one.
   if (!Object.values(kept).some(({ role }) => role === 'primary')) {
-    const heir = Object.values(kept).find(({ role }) => role === 'replica');
+    const heir = Object.values(kept).find(
+      ({ role, promote }) => role === 'replica' && promote !== false,
+    );
     if (heir === undefined) return spec;
     kept[heir.name] = { ...heir, role: 'primary' };
   }

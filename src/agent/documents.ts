@@ -78,6 +78,11 @@ export class ClusterView {
     });
   }
 
+  /** Whether `pgorbit pause` is in force. */
+  get isPaused(): boolean {
+    return [...this.groups.values()].some(({ record }) => record.pausedSince !== undefined);
+  }
+
   isReadable(key: string): boolean {
     return !this.#unreadable.has(key);
   }

@@ -85,6 +85,7 @@ const member = objectOf<MemberReport>({
   reached: nullable(word()),
   goalTerm: number,
   removal: optional(number),
+  pausedSince: optional(text),
   sessions: numberOrNull,
   cleanStop: nullable(boolean),
   stoppedAt: nullable(position),

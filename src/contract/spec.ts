@@ -96,6 +96,8 @@ export const groupSpec = objectOf<GroupSpec>({
       path: textOrNull,
       source: textOrNull,
       rate: numberOrNull,
+      promote: optional(boolean),
+      reads: optional(boolean),
     }),
   ),
 });

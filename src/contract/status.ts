@@ -61,6 +61,9 @@ const member = objectOf<MemberStatus>({
   voter: boolean,
   synchronous: boolean,
   pendingRestart: described(texts, 'settings that wait for a restart'),
+  stoppedSince: optional(described(text, 'the time of `pgorbit stop`, until `pgorbit start`')),
+  promote: optional(described(boolean, 'false if it never becomes the primary')),
+  reads: optional(described(boolean, 'false if it gets no reads')),
   reloading: flag,
   release: described(
     postgresRelease,
@@ -150,6 +153,12 @@ export const STATUS = format({
     agents: list(agent),
     groups: list(group),
     leaving: optional(described(texts, 'the datanodes whose members are being deleted')),
+    paused: optional(
+      objectOf({
+        since: described(text, 'the time of `pgorbit pause`'),
+        unconfirmed: described(texts, 'the hosts whose agents have not confirmed the pause'),
+      }),
+    ),
     change: optional(
       described(changeProgress, 'the change in progress, as GET /v1/change shows it'),
     ),

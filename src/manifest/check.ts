@@ -6,6 +6,7 @@ import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from './routers.ts';
 import { checkHbaRule, checkIdentMapping } from '../engine/access-rules.ts';
 import { checkArchives } from './check-archive.ts';
 import { checkCommit } from './check-commit.ts';
+import { checkDuties } from './check-duties.ts';
 import { checkSources } from './check-source.ts';
 import { checkFolders, checkGroupVolumes, checkOwnStorage, checkVolumes } from './check-storage.ts';
 import { NAME, checkNames } from './names.ts';
@@ -33,6 +34,7 @@ export function checkConsistency(subject: CheckInput): Problem[] {
     ...inGroups(checkOwnStorage),
     ...checkFolders(subject),
     ...inGroups(checkSources),
+    ...inGroups(checkDuties),
     ...inGroups(checkCommit),
     ...inGroups(checkArchives),
     ...inGroups(checkRouters),

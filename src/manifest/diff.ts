@@ -362,6 +362,8 @@ function memberChanges(group: string, b: MemberSpec, a: MemberSpec): Change[] {
     ...stays('path', b.path, a.path, "the agent's home"),
     ...compare('source', b.source ?? 'primary', a.source ?? 'primary'),
     ...compare('rate', rateText(b.rate), rateText(a.rate)),
+    ...compare('promote', String(b.promote ?? true), String(a.promote ?? true)),
+    ...compare('reads', String(b.reads ?? true), String(a.reads ?? true)),
     ...compare(
       'role',
       b.role,

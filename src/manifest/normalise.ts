@@ -220,6 +220,8 @@ function memberOf(name: string, value: unknown, onlyHost: string, baseDir: strin
     path: path === undefined ? MEMBER.path : resolve(baseDir, path),
     source: text(full['source']) ?? MEMBER.source,
     rate: bytes(full['rate']) ?? MEMBER.rate,
+    ...(full['promote'] === false && { promote: false }),
+    ...(full['reads'] === false && { reads: false }),
   };
 }
 

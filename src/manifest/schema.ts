@@ -201,6 +201,14 @@ const Member = shortOrMapping(role, 'a role, or `{ host, role, port }`', {
     RATE.most,
     'The maximum rate per second at which the data for a standby are copied from its source. Default: unlimited.',
   ).optional(),
+  promote: z
+    .boolean({ error: '`true` or `false`' })
+    .describe('Whether the replica may become the primary. It votes in any case. Default true.')
+    .optional(),
+  reads: z
+    .boolean({ error: '`true` or `false`' })
+    .describe('Whether routers and read-only URIs send reads to the replica. Default true.')
+    .optional(),
 }).describe(
   'A node of the group: `{ host, role, port }`, or only the role if there is a single host.',
 );

@@ -8,6 +8,7 @@ import type { Log } from '../system/log.ts';
 import type { Volume } from '../volume/volume.ts';
 import type { RemoteTls } from '../wire/remote-tls.ts';
 import type { Machine } from './machine.ts';
+import type { Pause } from './paused.ts';
 import type { Place } from './place.ts';
 import { openStorage } from './storage/open.ts';
 import type { MemberStorage } from './storage/storage.ts';
@@ -70,6 +71,8 @@ export interface Orders {
    * it may accept writes.
    */
   leaves?: true;
+  /** Present while the group is paused. */
+  pause?: Pause | undefined;
 }
 
 /** Certificates and keys for the member's connections to and from other machines, in PEM format. */

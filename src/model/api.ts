@@ -51,6 +51,8 @@ export interface StatusDocument {
   site?: SiteStatus;
   agents: AgentStatus[];
   groups: GroupStatus[];
+  /** Present from `pgorbit pause` until `pgorbit resume`. */
+  paused?: PauseStatus;
   /** The change in progress; absent if there is none. */
   change?: ChangeProgress;
   /** The datanodes whose members are being deleted; absent if there are none. */
@@ -60,6 +62,12 @@ export interface StatusDocument {
    * The endpoints of the only group or gtm. With several, these are null; each group has its own.
    */
   endpoints: Endpoints;
+}
+export interface PauseStatus {
+  /** In ISO 8601 format. */
+  since: string;
+  /** The hosts with members whose agents have not confirmed the pause, or do not answer. */
+  unconfirmed: string[];
 }
 /** Connection URIs with all hosts, without user and password. */
 export interface Endpoints {
@@ -151,6 +159,11 @@ export interface MemberStatus {
   voter: boolean;
   synchronous: boolean;
   pendingRestart: string[];
+  /** Present from `pgorbit stop` until `pgorbit start`, in ISO 8601 format. */
+  stoppedSince?: string;
+  /** False if the manifest says so, and absent otherwise. */
+  promote?: boolean;
+  reads?: boolean;
   /** Present until the running server has carried out a requested reload. */
   reloading?: true;
   /** Null if the server does not answer, and for a logger. */

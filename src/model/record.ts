@@ -66,8 +66,9 @@ export type Goal =
    * (`MemberReport.promised`). Follow nobody until the next goal.
    * - `synchronousNames`, `slots`: the values of the goal `promote`, set in advance on the member
    *   that will probably be elected.
+   * - `serves`: after the promise, run as a standby, so that the candidate can stream from it.
    */
-  | { kind: 'promise'; synchronousNames?: string; slots?: string[] }
+  | { kind: 'promise'; synchronousNames?: string; slots?: string[]; serves?: true }
   /**
    * Become the primary.
    *
@@ -167,6 +168,8 @@ export interface MemberRecord {
    */
   removal?: number;
   goal: Goal;
+  /** Present from `pgorbit stop` until `pgorbit start`: the time of the request, in ISO 8601. */
+  stoppedSince?: string;
   /** Whether the member has been healthy in this incarnation. */
   joined: boolean;
   /**
@@ -254,6 +257,8 @@ export interface Promotion {
   planned: boolean;
   /** Present if the old primary only has to start again. It does, unless a member has more WAL. */
   restart?: true;
+  /** A member that has the most WAL but may not be promoted. It has to run and send that WAL. */
+  source?: string;
   /** Number of candidates that have failed. Each further attempt waits longer. */
   attempts: number;
   /**
@@ -362,6 +367,8 @@ export interface GroupRecord {
    * site.
    */
   standbySite?: true;
+  /** Present from `pgorbit pause` until `pgorbit resume`: the time of the request, in ISO 8601. */
+  pausedSince?: string;
   promotion: Promotion | null;
   /**
    * The names of the members that vote, including the primary: the replicas and loggers of a group
@@ -383,6 +390,13 @@ export interface GroupRecord {
   operation: Operation | null;
   results: OperationResult[];
 }
+
+/** A request that takes effect with one change of the record. `at` is its time, in ISO 8601. */
+export type MaintenanceRequest =
+  | { kind: 'pause'; group: string; at: string }
+  | { kind: 'resume'; group: string }
+  | { kind: 'stop'; group: string; member: string; force: boolean; at: string }
+  | { kind: 'start'; group: string; member: string };
 
 /**
  * An operation that a user requests for a group. The request returns an id at once, and the leading

@@ -163,6 +163,8 @@ export interface MemberReport {
   goalTerm: number;
   /** The value of MemberRecord.removal in that record. */
   removal?: number | undefined;
+  /** The value of GroupRecord.pausedSince in the newest record that the member's loop has. */
+  pausedSince?: string | undefined;
   /** Number of client sessions, without those of pgorbit. */
   sessions: number | null;
   /**

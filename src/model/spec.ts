@@ -57,6 +57,10 @@ export interface MemberSpec {
   source: string | null;
   /** The rate limit of a standby's base backup, in bytes per second; null for no limit. */
   rate: number | null;
+  /** False if the member must never become the primary. Absent otherwise. */
+  promote?: boolean;
+  /** False if routers and read-only URIs must not send reads to this replica. Absent otherwise. */
+  reads?: boolean;
 }
 
 /** How long a group's loggers keep WAL. */

@@ -200,7 +200,7 @@ export function serversOf({ writes, members }: GroupTopology): Topology {
   return {
     primary: writes === 'open' && primary !== undefined ? addressOf(primary) : null,
     replicas: members
-      .filter(({ role, state }) => role === 'replica' && READS.has(state))
+      .filter(({ role, state, reads }) => role === 'replica' && reads !== false && READS.has(state))
       .map(addressOf),
   };
 }

@@ -23,6 +23,7 @@ export const ERROR_CODES = {
   'other-cluster': 3,
   'remove-primary': 3,
   locked: 3,
+  paused: 3,
   fenced: 3,
   'fence-failed': 3,
   'backup-damaged': 3,
@@ -48,6 +49,7 @@ export const ERROR_CODES = {
   'state-conflict': 1,
   'state-corrupt': 1,
   'operation-failed': 1,
+  unhealthy: 1,
   internal: 1,
   // A timeout. The operation may still succeed later.
   'timed-out': 4,

@@ -3,7 +3,7 @@ import type { ClusterDocument } from '../model/api.ts';
 import { Scene } from '../decide/group/testing/build.ts';
 import { topologyOf, type GroupTopology } from './topology.ts';
 
-const RUNNING = { stopped: false } as ClusterDocument;
+const RUNNING = { stopped: false, spec: { groups: {} } } as ClusterDocument;
 
 function group(scene: Scene, document = RUNNING): GroupTopology {
   const { groups } = topologyOf({

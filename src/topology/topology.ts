@@ -45,6 +45,8 @@ export interface MemberTopology {
   socketDir: string | null;
   /** The member from which this one has to stream WAL; null if there is none at present. */
   follows: string | null;
+  /** False if the manifest keeps reads away from this replica. Absent otherwise. */
+  reads?: boolean;
   /**
    * What the leading agent last said about the member, up to two seconds late: its state, the WAL
    * position that it has replayed (`X/Y`), and how far it is behind the primary. A client that
@@ -77,11 +79,12 @@ export function topologyOf(input: TopologyInput): Topology {
 }
 
 function groupOf(
-  { status, socketDirOf }: TopologyInput,
+  { status, document, socketDirOf }: TopologyInput,
   record: GroupRecord,
   stopped: boolean,
 ): GroupTopology {
   const seen = status?.groups.find(({ name }) => name === record.group)?.members ?? [];
+  const wanted = document?.spec.groups[record.group]?.members;
   const primary =
     record.standbySite === true ? null : (record.primary ?? record.promotion?.primary ?? null);
   return {
@@ -100,6 +103,7 @@ function groupOf(
         port,
         socketDir: socketDirOf(record.group, name),
         follows: goal.kind === 'follow' ? goal.upstream.member : null,
+        ...(wanted?.[name]?.reads === false && { reads: false }),
         state,
         lsn,
         lagBytes,
@@ -120,6 +124,7 @@ function writesIn({
   if (promotion !== null) return 'paused';
   const goal = primary === null ? undefined : members[primary]?.goal.kind;
   if (primary === null || goal === undefined || goal === 'create') return 'closed';
+  if (members[primary]?.stoppedSince !== undefined) return 'closed';
   const restarts = operation?.kind === 'restart' && operation.current === primary;
   return goal === 'stop' || restarts ? 'paused' : 'open';
 }

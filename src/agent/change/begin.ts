@@ -119,6 +119,7 @@ function begin(agent: Agent, request: ChangeRequest, manner: Manner): Promise<Ch
     const { revision = 0, document = null } = view.cluster ?? {};
     if (request.revision !== undefined && request.revision !== revision) throw conflict();
     const wanted = wantedBy(request, document, status);
+    if (view.isPaused) return duringPause(agent, request, manner, wanted);
     if (wanted.changes.length > 0 && !manner.byCaller) refuseIfLocked(view.lock, null);
 
     const draining = runner.document.pending;
@@ -150,6 +151,21 @@ function begin(agent: Agent, request: ChangeRequest, manner: Manner): Promise<Ch
     if (error !== null) throw PgorbitError.fromReport(error);
     return { ...answerFor(agent, accepted), ...said };
   });
+}
+
+/** A paused cluster is not changed. `up` may only undo `down`, so that `start` works again. */
+async function duringPause(
+  agent: Agent,
+  { edit, dryRun }: ChangeRequest,
+  { stopped }: Manner,
+  wanted: Wanted,
+): Promise<ChangePlan> {
+  if (wanted.changes.length > 0 || edit !== undefined)
+    throw new PgorbitError('paused', 'the cluster is paused, so its manifest cannot be changed', {
+      hint: 'run `pgorbit resume` first',
+    });
+  if (dryRun !== true && stopped !== null) await setStopped(agent, stopped);
+  return { ...wanted, notes: [], warnings: [], id: null, revision: agent.view.cluster!.revision };
 }
 
 /** Chooses the ports, and stores the change. From then on it does not depend on its caller. */

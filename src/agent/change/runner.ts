@@ -103,6 +103,7 @@ export class ChangeRunner {
     const { step } = PHASES[phase];
     if (view.cluster?.document.stopped === true)
       return { step, detail: 'the cluster was stopped by `pgorbit down`', stuck: true };
+    if (view.isPaused) return { step, detail: 'the cluster is paused', stuck: true };
     if (phase !== this.#due() || this.#activity?.revision !== view.change?.revision)
       return { step, detail: '', stuck: false };
     const { revision: _, ...activity } = this.#activity!;
@@ -112,8 +113,8 @@ export class ChangeRunner {
   /** The phase to work on now, if any. */
   #due(): ChangePhase | null {
     const phase = (this.document.pending ?? this.document.running)?.phase ?? null;
-    const rests = phase !== 'apply' && this.#agent.view.cluster?.document.stopped !== false;
     const { view, isDecider } = this.#agent;
+    const rests = phase !== 'apply' && (view.cluster?.document.stopped !== false || view.isPaused);
     const isHeld = view.obstacle() !== null || !view.isReadable(CHANGE_KEY);
     return rests || isHeld || !isDecider ? null : phase;
   }

@@ -19,6 +19,7 @@ import type { MemberTls, Orders } from '../../members/base.ts';
 import { clearDrill, drill } from '../../members/postgres/drill.ts';
 import { detachmentFrom } from '../../members/postgres/detachment.ts';
 import { detach } from '../../members/postgres/steps/detach.ts';
+import { pauseOf } from '../../members/paused.ts';
 import { placeOf, type Place } from '../../members/place.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import type { LocalMember } from '../../members/postgres/views/feed.ts';
@@ -243,6 +244,7 @@ export class HostMembers {
       goal: goalOf(member, stopped),
       term: record.term,
       record: member,
+      pause: pauseOf(record, member.name),
       spec: group,
       systemIdentifier: record.systemIdentifier,
       addresses: [

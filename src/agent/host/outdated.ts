@@ -23,6 +23,8 @@ export function replaceOutdated(
   if (logger === undefined) return waitsFor;
   const { group, member } = logger.member.place;
   if (logger.replacement !== 'due') return [...waitsFor, `the logger ${member}`];
+  if (status?.paused !== undefined)
+    return [...waitsFor, `the end of the pause, so that the logger ${member} can restart`];
   const found = status?.groups.find(({ name }) => name === group);
   const obstacle = found ? obstacleToRestart(found, member) : `the status of ${group}`;
   if (obstacle === null) logger.replace();

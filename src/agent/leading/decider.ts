@@ -14,9 +14,10 @@ import {
 } from '../../decide/group/context.ts';
 import { isFromRecordedHost, isNews } from '../../decide/group/report-filter.ts';
 import { nextDecisionIn, ROUND_MS } from '../../decide/group/next-decision.ts';
+import { acceptMaintenance } from '../../decide/group/maintenance.ts';
 import { acceptRequest, type GroupRequest } from '../../decide/group/request.ts';
 import type { SiteView } from '../../decide/group/site-view.ts';
-import type { GroupRecord } from '../../model/record.ts';
+import type { GroupRecord, MaintenanceRequest } from '../../model/record.ts';
 import type { ArchiveReport, RouterReport } from '../../model/report.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import type { Clock } from '../../system/clock.ts';
@@ -232,6 +233,19 @@ export class Decider {
     request: GroupRequest,
     id = `${request.kind}-${this.#options.unique()}`,
   ): Promise<string> {
+    await this.#accept(request, (input, record) => acceptRequest(input, record, request, id));
+    return id;
+  }
+
+  /** Pauses or resumes a group, or stops or starts one of its members. */
+  maintain(request: MaintenanceRequest): Promise<void> {
+    return this.#accept(request, (input, record) => acceptMaintenance(input, record, request));
+  }
+
+  async #accept(
+    request: { group: string },
+    accept: (input: DecisionInput, record: GroupRecord) => ReturnType<typeof acceptRequest>,
+  ): Promise<void> {
     const spec = this.#spec();
     const group = spec.groups[request.group];
     if (group === undefined)
@@ -246,13 +260,8 @@ export class Decider {
         throw new PgorbitError('state-conflict', `group ${group.name} is still being created`, {
           hint: 'wait until `pgorbit status` shows it',
         });
-      const accepted = acceptRequest(
-        this.#input(spec, group, current.record),
-        current.record,
-        request,
-        id,
-      );
-      if (accepted.record === current.record) return id;
+      const accepted = accept(this.#input(spec, group, current.record), current.record);
+      if (accepted.record === current.record) return;
       const result = await this.#options.store.compareAndSet(
         groupKey(group.name),
         current.revision,
@@ -261,7 +270,7 @@ export class Decider {
       if (result.ok) {
         for (const event of accepted.events) this.#options.tell(event);
         this.#bell.ring();
-        return id;
+        return;
       }
     }
     throw new PgorbitError('state-conflict', `the record of group ${group.name} keeps changing`, {

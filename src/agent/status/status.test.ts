@@ -65,6 +65,28 @@ describe('the status of a group', () => {
     ]);
   });
 
+  it('shows a pause, and the hosts that have not confirmed it', () => {
+    const scene = new Scene().maintain({ kind: 'pause', group: 'main', at: 'noon' });
+    scene.report('n1', { pausedSince: 'noon' }).report('n2', { pausedSince: 'noon' });
+    scene.report('n3', { pausedSince: 'yesterday' });
+    expect(statusAt(scene).paused).toEqual({ since: 'noon', unconfirmed: ['h1'] });
+    expect(statusAt(scene.report('n3', { pausedSince: 'noon' })).paused?.unconfirmed).toEqual([]);
+    expect(group(statusAt(scene)).state).toBe('healthy');
+  });
+
+  it('names the stopped member that an election waits for', () => {
+    const scene = new Scene();
+    Object.assign(scene.spec, { storage: 'local', volume: null });
+    scene.maintain({ kind: 'stop', group: 'main', member: 'n3', force: false, at: 'noon' });
+    expect(group(statusAt(scene))).toMatchObject({
+      state: 'degraded',
+      reason: 'n3 is stopped on request',
+    });
+    scene.report('n1', { pid: null, ready: false, cleanStop: false }).decide();
+    scene.record!.promotion!.source = 'n3';
+    expect(group(statusAt(scene)).reason).toMatch(/n3 has the most WAL.*`pgorbit start n3`/);
+  });
+
   it('is degraded while a replica does not stream, and says which', () => {
     const scene = new Scene().report('n2', { state: 'catching-up', streamingFrom: null });
     expect(group(statusAt(scene))).toMatchObject({

@@ -27,7 +27,10 @@ import { coordinatorId, coordinatorsOf, routerHosts } from '../../manifest/route
 import type { GroupSpec, ClusterSpec, MemberSpec } from '../../model/spec.ts';
 import type { SiteStatus } from '../../model/site.ts';
 import { lsnDiff, parseLsn } from '../../system/lsn.ts';
+import { readersAmong } from '../../decide/cluster/readers.ts';
 import { clientGroups } from '../../decide/cluster/names.ts';
+import { stoppedReasons } from '../../decide/cluster/maintenance.ts';
+import { electionObstacles, pauseStatus, restrictions } from './maintenance.ts';
 import { RELEASE } from '../../contract/release.ts';
 
 export interface StatusInput {
@@ -74,6 +77,7 @@ export function statusOf(input: StatusInput): StatusDocument {
   return {
     cluster: input.cluster,
     ...(input.site === null ? {} : { site: input.site }),
+    ...pauseStatus(input),
     agents: input.agents.map((agent) => agentStatus(input, agent)),
     groups,
     ...(leaving.length === 0 ? {} : { leaving }),
@@ -104,9 +108,10 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     return seen !== undefined && input.now - seen.at <= FRESH_MS ? seen.report : null;
   };
   const primary = record?.primary == null ? null : reportOf(record.primary);
-  const members = Object.values(record?.members ?? {}).map((member) =>
-    memberStatus(member, record!, reportOf, primary),
-  );
+  const members = Object.values(record?.members ?? {}).map((member): MemberStatus => ({
+    ...memberStatus(member, record!, reportOf, primary),
+    ...restrictions(member, spec),
+  }));
   for (const wanted of Object.values(spec.members)) {
     if (record?.members[wanted.name] === undefined)
       members.push(blankStatus(wanted, input.document!.spec));
@@ -294,7 +299,7 @@ function endpointsOf(members: MemberStatus[], [router]: RouterStatus[]): Endpoin
   if (router === undefined)
     return {
       rw: endpoint(members, 'read-write'),
-      ro: endpoint(members, 'prefer-standby'),
+      ro: endpoint(readersAmong(members), 'prefer-standby'),
       split: null,
     };
   const uri = (port: number | null): string | null =>
@@ -344,11 +349,16 @@ function health(look: Look): Health {
   if (!look.settled && record.primary !== null)
     return { state: 'degraded', reason: 'the manifest has just been changed' };
   if (record.promotion !== null)
-    return { state: 'down', reason: promotionReason(record, look.reports) };
+    return {
+      state: 'down',
+      reason: promotionReason(record, look.reports) + electionObstacles(record, look.spec),
+    };
   if (record.primary === null)
     return { state: 'down', reason: 'the first member is being created' };
   if (record.standbySite === true) return standbyHealth(look, record);
   const primary = members.find((member) => member.name === record.primary);
+  if (primary?.stoppedSince !== undefined)
+    return { state: 'down', reason: `the primary ${primary.name} is stopped on request` };
   if (primary?.state === 'unknown' && members.some((member) => member.state === 'streaming')) {
     return {
       state: 'degraded',
@@ -369,7 +379,8 @@ function health(look: Look): Health {
     };
   }
   const waiting = quorumReason(record, look.reports.get(record.primary) ?? null);
-  if (waiting !== null) return { state: 'down', reason: waiting };
+  if (waiting !== null)
+    return { state: 'down', reason: [waiting, ...stoppedReasons(members)].join('; ') };
   const sentences = troubles(look, record);
   return sentences.length === 0
     ? { state: 'healthy', reason: '' }
@@ -445,7 +456,9 @@ function quorumReason(record: GroupRecord, primary: MemberReport | null): string
 /** What differs from the manifest although the group works, one sentence for each difference. */
 function troubles({ spec, members, archive, routers }: Look, record: GroupRecord): string[] {
   const others = members.filter((member) => member.name !== record.primary);
-  const wanted = others.filter((member) => spec.members[member.name] !== undefined);
+  const wanted = others.filter(
+    (member) => spec.members[member.name] !== undefined && member.stoppedSince === undefined,
+  );
   const troubled = wanted.filter((member) => member.state !== 'streaming');
   const beingRemoved = others.filter((member) => spec.members[member.name] === undefined);
   const voiceless =
@@ -462,6 +475,7 @@ function troubles({ spec, members, archive, routers }: Look, record: GroupRecord
     troubled.length === 0 &&
     voiceless.length === 0;
   return [
+    ...stoppedReasons(members),
     ...troubled.map(
       (member) =>
         `${member.name} is ${member.step ?? member.state}${member.error === null ? '' : ` (${member.error.message})`}`,

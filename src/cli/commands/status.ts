@@ -1,5 +1,6 @@
 import { type Cluster, withCluster } from '../../control/cluster.ts';
 import { readStatus } from '../../control/observe/status.ts';
+import { overallState } from '../../decide/cluster/health.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { Define } from '../command.ts';
@@ -14,8 +15,13 @@ const REDRAW_MS = 1000;
 
 export const define: Define = (command) => {
   command.option('-w, --watch', 'refresh it every second until Ctrl-C');
+  command.option('--check', 'exit with an error unless the cluster is healthy');
   command.example('pgorbit status\npgorbit status --json | jq .groups[].primary');
-  command.run<{ watch?: boolean }>(async (context, _operands, options) => {
+  command.run<{ watch?: boolean; check?: boolean }>(async (context, _operands, options) => {
+    if (options.watch === true && options.check === true)
+      throw new PgorbitError('usage', '--watch has no end, and --check has a single result', {
+        hint: 'leave one of the two out',
+      });
     if (options.watch === true && context.out.json)
       throw new PgorbitError(
         'usage',
@@ -27,9 +33,30 @@ export const define: Define = (command) => {
       const { text, document } = await look(context, cluster);
       context.out.text(text);
       context.out.document(document);
+      if (options.check === true) requireHealthy(document);
     });
   });
 };
+
+function requireHealthy(status: StatusDocument): void {
+  const state = overallState(status);
+  if (state === 'healthy') return;
+  const reasons = [
+    ...status.groups.flatMap(({ name, reason }) =>
+      reason === '' ? [] : `group ${name}: ${reason}`,
+    ),
+    ...status.agents.flatMap(({ host, state: own }) =>
+      own === 'unreachable' ? `the agent of ${host} does not answer` : [],
+    ),
+  ];
+  throw new PgorbitError(
+    'unhealthy',
+    [`cluster ${status.cluster} is ${state}`, ...reasons].join('; '),
+    {
+      hint: '`pgorbit events` shows what has happened',
+    },
+  );
+}
 
 async function look(
   context: Context,

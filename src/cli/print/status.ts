@@ -7,7 +7,7 @@ import type {
   StatusDocument,
   VolumeStatus,
 } from '../../model/api.ts';
-import { isUp } from '../../decide/cluster/health.ts';
+import { isUp, overallState } from '../../decide/cluster/health.ts';
 import { describeOutdated, outdated } from '../../decide/cluster/releases.ts';
 import { localTime } from './events.ts';
 import type { Style } from './style.ts';
@@ -19,6 +19,7 @@ export function renderStatus(status: StatusDocument, style: Style): string {
   const releases = releasesOf(status).join(' and ');
   const parts = [
     `Cluster ${style.bold(status.cluster)}: ${overall(status, style)}${releases === '' ? '' : ` (pgorbit ${releases})`}\n`,
+    pauseLines(status, style),
     changeLine(status),
     siteLines(status, style),
     releaseLines(status, style) + agentLines(status, style),
@@ -36,12 +37,15 @@ function changeLine({ change }: StatusDocument): string {
 
 /** The state of the whole cluster, in a word. */
 export function overall(status: StatusDocument, style: Style): string {
-  const states = new Set(status.groups.map((group) => group.state));
-  if (states.size === 0) return style.yellow('not set up yet');
-  if (states.has('down')) return style.red('down');
-  if (states.has('degraded') || status.agents.some((agent) => agent.state === 'unreachable'))
-    return style.yellow('degraded');
-  return style.green('healthy');
+  const state = overallState(status);
+  return (state === 'healthy' ? style.green : state === 'down' ? style.red : style.yellow)(state);
+}
+
+function pauseLines({ paused }: StatusDocument, style: Style): string {
+  if (paused === undefined) return '';
+  const { since, unconfirmed } = paused;
+  const missing = unconfirmed.length === 0 ? '' : `  not confirmed by ${unconfirmed.join(', ')}\n`;
+  return `${style.yellow('Paused')} since ${localTime(since)}: no failover, restart or repair until \`pgorbit resume\`\n${missing}`;
 }
 
 /** Describes the two sites, if the cluster is one of a pair. */
@@ -121,6 +125,10 @@ function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): st
       lines.push(
         `  ${level === 'warning' ? style.red('!') : style.yellow('!')} ${member.name}: ${message} (since ${localTime(since)})\n    ${hint}\n`,
       );
+    if (member.stoppedSince !== undefined)
+      lines.push(
+        `  ${style.yellow('!')} ${member.name} is stopped on request since ${localTime(member.stoppedSince)} (\`pgorbit start ${member.name}\`)\n`,
+      );
     if (member.pendingRestart.length > 0)
       lines.push(
         `  ${style.yellow('!')} ${member.name} waits for a restart: ${member.pendingRestart.join(', ')} changed (\`pgorbit restart ${member.name}\`)\n`,
@@ -199,6 +207,9 @@ const memberCells = (
   from: group.members.some((one) => one.upstream !== null && one.upstream !== group.primary)
     ? (member.upstream ?? '')
     : '',
+  never: [member.promote === false && 'promoted', member.reads === false && 'read']
+    .filter(Boolean)
+    .join(', '),
   'holds back': {
     right:
       member.role === 'standby' && member.retainedBytes !== null
@@ -208,6 +219,8 @@ const memberCells = (
 });
 
 function stateOf(member: MemberStatus, style: Style): string {
+  if (member.state === 'stopped' && member.stoppedSince !== undefined)
+    return style.yellow('stopped on request');
   const text =
     member.step === null || member.step === member.state
       ? member.state

@@ -3,7 +3,7 @@ import { isSilence } from '../../agent/site/peer-line.ts';
 import type { ChangeProgress } from '../../model/change.ts';
 import type { Cluster } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
-import { waitFor } from '../observe/wait.ts';
+import { unlessHeldBack, waitFor } from '../observe/wait.ts';
 import { COPY_TIMEOUT_MS } from '../operate/operate.ts';
 
 export class Follower {
@@ -39,7 +39,7 @@ export class Follower {
           ? []
           : [change.detail || change.step];
       };
-      await waitFor(control, this.#cluster, deadline, what, waitingFor, this.#told);
+      await waitFor(control, this.#cluster, deadline, what, unlessHeldBack(waitingFor), this.#told);
       if (drains) this.#deadline = new Deadline(control, this.#deadline.limitMs);
     }
     return change!;

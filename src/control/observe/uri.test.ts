@@ -35,6 +35,16 @@ describe('uri', () => {
     );
   });
 
+  it('leaves members with `reads: false` out of the read-only URI, except as the last resort', () => {
+    const without = (...names: string[]) => {
+      const marked = members.map((one) => ({ ...one, reads: !names.includes(one.name) }));
+      return endpointUri('ro', { members: marked }, options).match(/543\d/g);
+    };
+    expect(without('n1')).toEqual(['5435', '5434']);
+    expect(without('n1', 'n2')).toEqual(['5435']);
+    expect(without('n1', 'n2', 'n3')).toEqual(['5434']);
+  });
+
   it('adds load_balance_hosts only on request, because libpq before 16 refuses it', () => {
     expect(endpointUri('ro', { members }, options)).not.toContain('load_balance_hosts');
     expect(endpointUri('ro', { members }, { ...options, balance: true })).toContain(

@@ -5,6 +5,7 @@
  * parameters that it does not know. Therefore load_balance_hosts and require_auth, which require
  * libpq 16, are only added on request.
  */
+import { readersAmong } from '../../decide/cluster/readers.ts';
 import type { GroupStatus, RouterStatus } from '../../model/api.ts';
 import type { Account, RouterEndpoint } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -16,6 +17,7 @@ export interface Place {
   role: string;
   address: string;
   port: number;
+  reads?: boolean;
 }
 
 export interface UriOptions {
@@ -100,7 +102,8 @@ export function endpointUri(
   // A member that is still being created may have no port yet.
   const primaries = members.filter((member) => member.role === 'primary' && member.port > 0);
   const replicas = members.filter((member) => member.role === 'replica' && member.port > 0);
-  const hosts = endpoint === 'rw' ? [...primaries, ...replicas] : [...replicas, ...primaries];
+  const hosts =
+    endpoint === 'rw' ? [...primaries, ...replicas] : readersAmong([...replicas, ...primaries]);
   if (hosts.length === 0)
     throw new PgorbitError('operation-failed', 'the group has no member with data yet', {
       hint: 'see `pgorbit status`',

@@ -7,10 +7,13 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Control, Deadline } from '../control.ts';
 import { EventReader } from './events.ts';
+import { heldBack } from '../../decide/cluster/maintenance.ts';
 import { complaints, missing } from '../../decide/cluster/health.ts';
 
 /** How often the status is polled. An agent answers within a few milliseconds. */
 const POLL_MS = 200;
+/** How long a cluster that only a person can heal gets to turn out healthy after all. */
+const HELD_BACK_MS = 10_000;
 
 /**
  * Waits until every member of `spec` is healthy, all other members are gone, and the agents of this
@@ -24,7 +27,7 @@ export function waitHealthy(
 ): Promise<StatusDocument> {
   const what = `for cluster ${cluster.name} to be healthy`;
   const own = cluster.file.agents.filter(({ host }) => Object.hasOwn(spec.hosts, host));
-  return waitFor(control, cluster, deadline, what, (status) => [
+  const missingIn = (status: StatusDocument): string[] => [
     ...missing(status, spec),
     ...own
       .filter(
@@ -32,7 +35,22 @@ export function waitHealthy(
           !status.agents.some((one) => one.host === host && one.state !== 'unreachable'),
       )
       .map(({ host }) => `the agent of ${host} does not report`),
-  ]);
+  ];
+  return waitFor(control, cluster, deadline, what, unlessHeldBack(missingIn));
+}
+
+type MissingIn = (status: StatusDocument) => string[] | Promise<string[]>;
+
+/** Ends a wait with an error if a pause or a stopped member would make it last until its limit. */
+export function unlessHeldBack(missingIn: MissingIn): MissingIn {
+  let since: number | null = null;
+  return async (status) => {
+    const waiting = await missingIn(status);
+    const error = waiting.length === 0 ? null : heldBack(status);
+    since = error === null ? null : (since ?? performance.now());
+    if (since !== null && performance.now() - since >= HELD_BACK_MS) throw error;
+    return waiting;
+  };
 }
 
 /** Waits until the operation has succeeded. Throws `operation-failed` or `timed-out`. */
@@ -74,7 +92,7 @@ export async function waitFor(
   cluster: Cluster,
   deadline: Deadline,
   what: string,
-  missingIn: (status: StatusDocument) => string[] | Promise<string[]>,
+  missingIn: MissingIn,
   told = new Set<string>(),
 ): Promise<StatusDocument> {
   const events = new EventReader(cluster, new Date());

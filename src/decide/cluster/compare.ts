@@ -26,6 +26,7 @@ export function compareSpecs(
     status && runningMajor(status),
   );
   refuse(changes);
+  refuseBarredPrimary(changes, groups);
   for (const group of groups) refuseUnheardCoordinator(group, changes);
   return changes;
 }
@@ -117,6 +118,19 @@ export function alignRoles(
     }
   }
   return aligned;
+}
+
+/** Throws `unsafe` if `after` gives the current primary of a group `promote: false`. */
+function refuseBarredPrimary(changes: readonly Change[], groups: readonly GroupStatus[]): void {
+  for (const { name, primary } of groups) {
+    const own = changes.filter((change) => change.group === name && change.name === primary);
+    if (own.some(({ field, after }) => field === 'promote' && after === 'false'))
+      throw new PgorbitError(
+        'unsafe',
+        `${primary} is the primary of group ${name}: it can't get \`promote: false\``,
+        { hint: 'make another member the primary first, with `pgorbit switchover`' },
+      );
+  }
 }
 
 /** Throws `remove-primary` if `after` omits the current primary of a group. */

@@ -2,6 +2,7 @@
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, Role } from '../../model/spec.ts';
 import { PAGE_DAMAGED } from '../group/damage.ts';
+import { stoppedReasons } from './maintenance.ts';
 
 /** The problems for which a group counts as degraded, one sentence for each. */
 export const warnings = (members: readonly MemberStatus[]): string[] =>
@@ -20,7 +21,7 @@ const isOnlyDamaged = ({ members }: GroupStatus): boolean =>
 
 /**
  * Lists why the cluster is not yet healthy or does not match `spec`: one phrase for each member or
- * group, none when nothing is missing.
+ * group, none when nothing is missing. Members that are stopped on request are not missed.
  * @param despiteProblems whether members may have problems that only a person can solve
  */
 export function missing(
@@ -36,6 +37,7 @@ export function missing(
     const members = Object.values(wanted.members).flatMap((member) => {
       const there = group.members.find((one) => one.name === member.name);
       if (there === undefined) return [`${member.name} has not been created yet`];
+      if (there.stoppedSince !== undefined) return [];
       if (isUp(there)) return there.reloading ? [`${member.name} is reloading its settings`] : [];
       return [`${member.name} is ${there.state}${there.step === null ? '' : ` (${there.step})`}`];
     });
@@ -49,12 +51,27 @@ export function missing(
     const archive = status.site?.role === 'standby' ? null : group.archive;
     if (group.state === 'healthy' && archive !== null && archive.state !== 'streaming')
       return [`the archiver of group ${wanted.name} is ${archive.state}`];
-    return group.state === 'healthy' ||
-      ((despiteProblems || isOnlyDamaged(group)) &&
-        group.reason === warnings(group.members).join('; '))
+    const tolerated = [
+      ...stoppedReasons(group.members),
+      ...(despiteProblems || isOnlyDamaged(group) ? warnings(group.members) : []),
+    ];
+    return group.state === 'healthy' || group.reason === tolerated.join('; ')
       ? []
       : [`group ${wanted.name} is ${group.state}${group.reason === '' ? '' : `: ${group.reason}`}`];
   });
+}
+
+/** The state of the whole cluster, in a word. */
+export function overallState({
+  groups,
+  agents,
+}: StatusDocument): GroupStatus['state'] | 'not set up yet' {
+  const states = new Set(groups.map((group) => group.state));
+  if (states.size === 0) return 'not set up yet';
+  if (states.has('down')) return 'down';
+  return states.has('degraded') || agents.some((agent) => agent.state === 'unreachable')
+    ? 'degraded'
+    : 'healthy';
 }
 
 /** Whether something reports an error or is silent, so that waiting alone may not help. */

@@ -1,4 +1,5 @@
 /** The input of a decision about a group, and the queries on it that several rules share. */
+import { PgorbitError } from '../../system/errors.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { NO_TERM } from './quorum.ts';
 import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/record.ts';
@@ -154,9 +155,34 @@ export const problemOf = (
 export const isMember = (context: Context, name: string): boolean =>
   context.spec.members[name] !== undefined && context.record.members[name] !== undefined;
 
+/** Throws `no-such-member` unless the record has all these members. */
+export function known(context: Context, members: string[]): void {
+  for (const name of members) {
+    if (context.record.members[name] === undefined) {
+      throw new PgorbitError(
+        'no-such-member',
+        `group ${context.record.group} has no member ${name}`,
+        { hint: `Its members are ${Object.keys(context.record.members).sort().join(', ')}.` },
+      );
+    }
+  }
+}
+
+/** Whether `pgorbit stop` has been run for the member, and `pgorbit start` has not. */
+export const isStopped = ({ record }: Context, name: string | null): boolean =>
+  name !== null && record.members[name]?.stoppedSince !== undefined;
+
 /**
- * Whether the member could be promoted: a running standby with complete data that are not about to
- * be deleted.
+ * Whether the administrator lets the member become the primary. `promote: false` does not depose a
+ * primary that got it during its promotion, nor keep it from starting again.
+ */
+export const mayBePromoted = (context: Context, name: string): boolean =>
+  !isStopped(context, name) &&
+  (context.spec.members[name]?.promote !== false || name === context.record.promotion?.primary);
+
+/**
+ * Whether the member is fit for a promotion: a running standby with complete data that are not
+ * about to be deleted.
  */
 export function isElectable(context: Context, name: string): boolean {
   const member = context.record.members[name];
@@ -168,6 +194,7 @@ export function isElectable(context: Context, name: string): boolean {
     context.spec.members[name] !== undefined &&
     member.joined &&
     member.goal.kind !== 'remove' &&
+    member.stoppedSince === undefined &&
     report.incarnation === member.incarnation &&
     report.pid !== null &&
     report.ready &&
@@ -235,7 +262,7 @@ export function candidates(context: Context): string[] {
   const strayed = (name: string): number =>
     Number(isStray(timelines, positionOf(context.report(name)).timeline));
   return Object.keys(members)
-    .filter((name) => isElectable(context, name))
+    .filter((name) => isElectable(context, name) && mayBePromoted(context, name))
     .sort(
       (a, b) =>
         strayed(a) - strayed(b) ||

@@ -8,9 +8,11 @@ import { same } from '../../system/same.ts';
 import {
   comparePositions,
   covers,
+  isStopped,
   isStray,
   leaseOverMs,
   lsnNumber,
+  mayBePromoted,
   positionOf,
   type Context,
 } from './context.ts';
@@ -190,26 +192,29 @@ export function elect(context: Context): boolean {
     promotion.attempts === 0 ? 0 : Math.min(ATTEMPT_LIMIT_MS, ATTEMPT_MS * 2 ** promotion.attempts);
   if (context.heldFor(`pause:${context.record.term}`, true) < pause) return false;
   if (callOff(context, promotion)) return true;
-  const promised = promisedMembers(context);
+  const promised = withoutStopped(context, promisedMembers(context));
   const set =
     electors(context, promotion, promised) ?? electorsWithAstray(context, promotion, promised);
   if (set === null || !promotion.predecessors.every((writer) => cannotAcknowledge(context, writer)))
     return false;
   if (resume(context, promotion, promised)) return true;
-  const best = set.toSorted((a, b) => byWal(a, b) || byRestart(promotion, a, b))[0];
+  const stopped = ({ member }: PromisedMember): number => Number(isStopped(context, member.name));
+  const [best] = set.toSorted(
+    (a, b) => byWal(a, b) || stopped(a) - stopped(b) || byRestart(promotion, a, b),
+  );
   // After a hand-over between sites, wait for a member that has all WAL of the other site.
   const end = context.input.site?.end ?? null;
   if (best === undefined || (end !== null && comparePositions(best.has, end) < 0)) return false;
   // If the member with the most WAL is down, no other candidate can stream from it. A replica is
-  // then promoted itself, even if the manifest no longer names it; a logger is waited for.
-  const serves = context.report(best.member.name)?.ready === true;
+  // then promoted itself, even if the manifest no longer names it; any other member is waited for.
+  const serves = context.report(best.member.name)?.ready === true && !stopped(best);
   // A member that has written its own WAL can't stream, so it must have all of the group's WAL.
   const able = set.filter(({ position, has }) => !position.astray || covers(has, best.has));
   const candidate =
-    serves || best.member.role !== 'replica' ? choose(context, promotion, able) : best;
+    serves || !isPromotable(context, best.member) ? choose(context, promotion, able) : best;
   if (candidate === undefined) return false;
   const behind = comparePositions(candidate.has, best.has) < 0;
-  if (behind && !serves) return false;
+  if (behind && !serves) return askToServe(context, promotion, best);
   proveByPromise(context, promised, best.position);
   markUnheard(context, promotion, namesOf(set), best.has);
   tellIfBehind(context, promotion, best);
@@ -252,6 +257,29 @@ export function elect(context: Context): boolean {
   return true;
 }
 
+/**
+ * Leaves out the members that are stopped on request, if the election does not need their
+ * promises. It could otherwise wait for WAL that only they have, and that nobody has acknowledged.
+ */
+function withoutStopped(context: Context, promised: PromisedMember[]): PromisedMember[] {
+  const others = promised.filter(({ member }) => member.stoppedSince === undefined);
+  return areConclusive(context, namesOf(others)) ? others : promised;
+}
+
+/** Has a replica that may not be promoted start, because the candidate needs its WAL. */
+function askToServe(context: Context, promotion: Promotion, { member }: PromisedMember): boolean {
+  const { name, role, stoppedSince } = member;
+  if (role !== 'replica' || promotion.source === name) return false;
+  context.change({ promotion: { ...promotion, source: name } });
+  context.tell({
+    level: stoppedSince === undefined ? 'info' : 'error',
+    kind: 'wal-needed',
+    member: name,
+    message: `${name} has the most WAL, but ${stoppedSince === undefined ? 'may not be promoted; starting it, so that the new primary can stream from it' : `is stopped on request; the election waits for \`pgorbit start ${name}\``}`,
+  });
+  return true;
+}
+
 /** Whether a promotion by hand may have begun the timeline that was assigned to this promotion. */
 function isTimelineTaken({ input }: Context, { timeline, predecessors }: Promotion): boolean {
   return Object.values(input.seen).some(
@@ -286,7 +314,7 @@ function electors(
     return (
       agreed &&
       set.some(({ member }) =>
-        set === promised ? member.role === 'replica' : isCandidate(context, member),
+        set === promised ? isPromotable(context, member) : isCandidate(context, member),
       )
     );
   };
@@ -308,6 +336,7 @@ function electors(
     (name) =>
       !writers.includes(name) &&
       !promised.some(({ member }) => member.name === name) &&
+      !isStopped(context, name) &&
       context.report(name) !== null,
   );
   return enough(promised) &&
@@ -326,6 +355,7 @@ function everyoneAnswered(context: Context, promised: string[], writers: string[
       member.role === 'replica' &&
       member.joined &&
       member.goal.kind !== 'remove' &&
+      member.stoppedSince === undefined &&
       !writers.includes(member.name) &&
       context.report(member.name) !== null,
   );
@@ -335,6 +365,9 @@ function everyoneAnswered(context: Context, promised: string[], writers: string[
   );
 }
 
+const isPromotable = (context: Context, { name, role }: MemberRecord): boolean =>
+  role === 'replica' && mayBePromoted(context, name);
+
 /**
  * Whether the member may become the primary: it has data and remains a voter after a pending change
  * of the voters.
@@ -342,7 +375,7 @@ function everyoneAnswered(context: Context, promised: string[], writers: string[
 function isCandidate(context: Context, member: MemberRecord): boolean {
   const { voterChange, voters } = context.record;
   const stays = voters.length === 0 || (voterChange?.to ?? voters).includes(member.name);
-  return member.role === 'replica' && context.spec.members[member.name] !== undefined && stays;
+  return isPromotable(context, member) && context.spec.members[member.name] !== undefined && stays;
 }
 
 /**
@@ -362,7 +395,7 @@ function choose(
     .slice(-promotion.attempts || Infinity)
     .map(({ member }) => member);
   const failedAt = ({ member }: PromisedMember): number => failed.indexOf(member.name);
-  const replicas = set.filter(({ member }) => member.role === 'replica').toSorted(byWal);
+  const replicas = set.filter(({ member }) => isPromotable(context, member)).toSorted(byWal);
   const named = set.filter(
     (one) =>
       isCandidate(context, one.member) &&
@@ -387,6 +420,7 @@ function choose(
   // WAL that an asynchronous replica lacks is lost. The manifest limits how much.
   const writer = promotion.predecessors[0];
   const last = writer === undefined ? null : (context.input.seen[writer.member]?.report ?? null);
-  const lacks = last === null ? 0 : lsnNumber(positionOf(last).lsn) - lsnNumber(found.has.lsn);
+  const [best = found] = set.toSorted(byWal);
+  const lacks = last === null ? 0 : lsnNumber(positionOf(last).lsn) - lsnNumber(best.has.lsn);
   return lacks > context.spec.electableLagBytes ? undefined : found;
 }

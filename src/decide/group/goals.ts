@@ -32,6 +32,9 @@ export function settleGoals(context: Context): void {
     const goal = goalOf(context, member);
     if (same(goal, member.goal)) continue;
     context.changeMember(member.name, { goal });
+    // During a pause, a server that pgorbit has stopped starts again only on request.
+    if (context.record.pausedSince !== undefined && hasStopped(context, member))
+      context.changeMember(member.name, { restarts: member.restarts + 1 });
     if (goal.kind === 'remove') {
       const removal = (context.record.removals ?? 0) + 1;
       context.change({ removals: removal });
@@ -43,6 +46,11 @@ export function settleGoals(context: Context): void {
   }
 }
 
+/** Whether the member's present goal has stopped its server. */
+const hasStopped = (context: Context, { name, goal, stoppedSince }: MemberRecord): boolean =>
+  stoppedSince === undefined &&
+  (goal.kind === 'stop' || (goal.kind === 'drain' && context.report(name)?.state !== 'streaming'));
+
 /** The conditions are checked in order; the first that applies determines the goal. */
 function goalOf(context: Context, member: MemberRecord): Goal {
   const { record, spec } = context;
@@ -50,6 +58,14 @@ function goalOf(context: Context, member: MemberRecord): Goal {
   // Not in the manifest any more: remove it, unless the group still depends on it.
   if (spec.members[member.name] === undefined && !isNeeded(context, member.name))
     return { kind: 'remove' };
+  // Stopped on request. A replica still promises, for which its server need not run.
+  if (member.stoppedSince !== undefined) {
+    const isAsked = record.promotion?.phase === 'promise' && member.role === 'replica';
+    return { kind: isAsked ? 'promise' : 'stop' };
+  }
+  // The candidate needs this member's WAL.
+  if (record.promotion?.phase === 'promise' && record.promotion.source === member.name)
+    return { kind: 'promise', serves: true };
   // The group does not exist yet: its first member creates it.
   if (record.systemIdentifier === null)
     return { kind: context.input.site?.role === 'standby' ? 'stop' : 'create' };

@@ -62,7 +62,7 @@ export function hearUnheard(context: Context): boolean {
   if (record.primary === null || record.promotion !== null) return false;
   let changed = false;
   for (const { unheard: loss, ...member } of Object.values(record.members)) {
-    if (loss === undefined) continue;
+    if (loss === undefined || member.stoppedSince !== undefined) continue;
     const found = member.name === record.primary ? 'nothing' : findings(context, member.name, loss);
     if (found === null) continue;
     context.change({ members: { ...context.record.members, [member.name]: member } });

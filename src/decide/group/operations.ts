@@ -2,7 +2,14 @@
  * Carries out requested operations, one step at a time. A failover cancels an operation; an
  * operation never delays a failover.
  */
-import { candidates, isElectable, problemOf, streams, type Context } from './context.ts';
+import {
+  candidates,
+  isElectable,
+  mayBePromoted,
+  problemOf,
+  streams,
+  type Context,
+} from './context.ts';
 import { isDamaged } from './damage.ts';
 import { finish } from './finish.ts';
 import { startPromotionAcceptingLoss, startPromotion } from './promotion.ts';
@@ -21,20 +28,24 @@ const STEP_MS = 60_000;
 export const operationRules: Rule[] = [
   // A switchover first runs checkpoints on both members to shorten the shutdown, then stops the old
   // primary cleanly and promotes the other member.
-  { name: 'switchover', apply: (context) => forward(context, 'switchover', switchover) },
+  {
+    name: 'switchover',
+    whilePaused: true,
+    apply: (context) => forward(context, 'switchover', switchover),
+  },
   // A promotion that a user requested.
-  { name: 'promote', apply: (context) => forward(context, 'promote', promote) },
+  { name: 'promote', whilePaused: true, apply: (context) => forward(context, 'promote', promote) },
   // A requested promotion that accepts the loss of unreadable WAL. It replaces a promotion that
   // can't succeed without that WAL.
-  { name: 'promote-accept-loss', apply: promoteAcceptingLoss },
+  { name: 'promote-accept-loss', whilePaused: true, apply: promoteAcceptingLoss },
   // The preferred primary keeps up again, so it becomes the primary.
   { name: 'prefer', apply: prefer },
   // Restarts the replicas one by one, then the primary.
-  { name: 'restart', apply: (context) => forward(context, 'restart', restart) },
+  { name: 'restart', whilePaused: true, apply: (context) => forward(context, 'restart', restart) },
   // Replaces the data of a member, as a person has asked.
-  { name: 'reinit', apply: reinit },
+  { name: 'reinit', whilePaused: true, apply: reinit },
   // Reclones one replica at a time, once no client is connected to it.
-  { name: 'reclone', apply: (context) => forward(context, 'reclone', reclone) },
+  { name: 'reclone', whilePaused: true, apply: (context) => forward(context, 'reclone', reclone) },
 ];
 
 type Of<K extends Operation['kind']> = Extract<Operation, { kind: K }>;
@@ -88,6 +99,7 @@ function canTakeOver(context: Context, name: string): boolean {
   const { voters, voterChange } = context.record;
   return (
     isElectable(context, name) &&
+    mayBePromoted(context, name) &&
     streams(context, name) &&
     (voters.length === 0 || voters.includes(name)) &&
     voterChange === null
@@ -287,10 +299,11 @@ function restart(context: Context, operation: Of<'restart'>): boolean {
 }
 
 /** Whether there is a replica to switch over to. False on a standby site, which has no primary. */
-const hasReplica = ({ record }: Context): boolean =>
-  record.standbySite !== true &&
-  Object.values(record.members).some(
-    ({ name, role }) => name !== record.primary && role === 'replica',
+const hasReplica = (context: Context): boolean =>
+  context.record.standbySite !== true &&
+  Object.values(context.record.members).some(
+    ({ name, role }) =>
+      name !== context.record.primary && role === 'replica' && mayBePromoted(context, name),
   );
 
 /**

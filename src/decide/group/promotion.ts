@@ -2,7 +2,7 @@
  * Rules for the loss of a primary: restart it in place, promote a replica, and deal with promotions
  * that fail.
  */
-import { candidates, leaseOverMs, type Context } from './context.ts';
+import { candidates, leaseOverMs, mayBePromoted, type Context } from './context.ts';
 import { finish } from './finish.ts';
 import { carryProofOver, startNewIncarnation } from './proof.ts';
 import { assignTimeline, nextTimeline, withTimelines } from './timelines.ts';
@@ -332,6 +332,7 @@ export function promotionFailed(context: Context): boolean {
         context.record.members[member] !== undefined &&
         (!onlyFollowed || context.member(member).joined) &&
         member !== spared &&
+        mayBePromoted(context, member) &&
         context.report(member)?.empty !== true,
     )?.member;
   if (next === undefined) return false;

@@ -3,10 +3,19 @@
  * record as an operation.
  */
 import { PgorbitError } from '../../system/errors.ts';
-import { candidates, Context, isElectable, streams, type DecisionInput } from './context.ts';
+import {
+  candidates,
+  Context,
+  isElectable,
+  isStopped,
+  known,
+  streams,
+  type DecisionInput,
+} from './context.ts';
 import { isDamaged, noteCheck } from './damage.ts';
 import { beginReinit } from './reinit.ts';
 import { finish, RESULTS_KEPT } from './finish.ts';
+import { refuseForMaintenance } from './maintenance.ts';
 import type { GroupRecord, OperateRequest, Operation } from '../../model/record.ts';
 import type { PageCheck } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -30,6 +39,7 @@ export function acceptRequest(
     return { record: context.record, events: context.events };
   }
   refuseForSite(context, request);
+  refuseForMaintenance(context, request);
   // A change of settings, of which a reset is a part, does not wait for operations.
   const running =
     request.kind === 'reload' && request.reset !== undefined ? null : record.operation;
@@ -285,21 +295,9 @@ function rolling(context: Context, members: string[] | null): string[] {
   if (members !== null) known(context, members);
   // A logger has no PostgreSQL settings, so it needs neither a restart nor a reload.
   const all = Object.keys(record.members)
-    .filter((name) => record.members[name]?.role !== 'logger')
+    .filter((name) => record.members[name]?.role !== 'logger' && !isStopped(context, name))
     .sort();
   return (members ?? all).toSorted(
     (a, b) => Number(a === record.primary) - Number(b === record.primary),
   );
-}
-
-function known(context: Context, members: string[]): void {
-  for (const name of members) {
-    if (context.record.members[name] === undefined) {
-      throw new PgorbitError(
-        'no-such-member',
-        `group ${context.record.group} has no member ${name}`,
-        { hint: `Its members are ${Object.keys(context.record.members).sort().join(', ')}.` },
-      );
-    }
-  }
 }

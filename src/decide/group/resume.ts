@@ -20,7 +20,8 @@ export function resume(
   const { record } = context;
   const old = promised.find(({ member }) => member.name === promotion.primary);
   if (old === undefined || promotion.attempts > 0 || !hasSeveralDisks(context)) return false;
-  const { name, restarts } = old.member;
+  const { name, restarts, stoppedSince } = old.member;
+  if (stoppedSince !== undefined) return false;
   // A failover also ends here if the primary turns out to have been shut down, as for a reboot.
   const rebooted = promotion.operation === null && context.report(name)?.cleanStop === true;
   const hasMore = (other: string): boolean => {
@@ -48,19 +49,20 @@ export function resume(
 }
 
 /**
- * With `failover: manual`, calls off the election for a restart if the old primary's agent falls
- * silent. The new term keeps that member from starting on the strength of its promise.
+ * With `failover: manual` and during a pause, calls off the election for a restart if the old
+ * primary's agent falls silent. The new term keeps that member from starting on the strength of its promise.
  */
 export function callOff(context: Context, { restart, primary, attempts }: Promotion): boolean {
-  if (restart !== true || primary === null || attempts > 0 || context.spec.failover !== 'manual')
-    return false;
+  const isManual = context.spec.failover === 'manual';
+  if (!isManual && context.record.pausedSince === undefined) return false;
+  if (restart !== true || primary === null || attempts > 0) return false;
   if (context.silence(primary) < ABSENT_MS) return false;
   context.change({ term: context.record.term + 1, primary, promotion: null });
   context.tell({
     level: 'warning',
     kind: 'primary-lost',
     member: primary,
-    message: `lost contact with the primary ${primary} before it was restarted; no replica is promoted, because failover is manual`,
+    message: `lost contact with the primary ${primary} before it was restarted; no replica is promoted, because ${isManual ? 'failover is manual' : 'the cluster is paused'}`,
   });
   return true;
 }

@@ -261,6 +261,14 @@ const TESTS: Record<string, () => void> = {
     ).toBe(1);
     expect(alone.decide(6_000).members['n1']?.restarts).toBe(2);
   },
+  'start-requested'() {
+    const scene = new Quorum().maintain({ kind: 'pause', group: 'main', at: 'noon' });
+    scene.report('n1', { ...down(true), verified: false });
+    expect(scene.wait(60_000), 'nobody has asked').toMatchObject({ primary: 'n1', term: 1 });
+    scene.maintain({ kind: 'start', group: 'main', member: 'n1' });
+    expect(scene.decide().promotion).toMatchObject({ phase: 'promise', restart: true });
+  },
+
   'primary-silent'() {
     const scene = new Scene().quiet('n1');
     expect(scene.wait(10_000).primary, 'its replicas still stream from it').toBe('n1');

@@ -2,7 +2,7 @@
  * The rules by which a group's record changes. In each round the rules are tried in order until one
  * of them changes the record; the next round starts with the changed record.
  */
-import type { Context } from './context.ts';
+import { isStopped, type Context } from './context.ts';
 import { archive } from './archive.ts';
 import {
   admit,
@@ -17,6 +17,7 @@ import {
 import { damaged } from './damage.ts';
 import { elect } from './election.ts';
 import { hearUnheard, wentBack } from './lost-wal.ts';
+import { startRequested } from './maintenance.ts';
 import { operationRules } from './operations.ts';
 import { primaryDown, primarySilent, promoted, promotionFailed } from './promotion.ts';
 import { proven } from './proof.ts';
@@ -25,11 +26,17 @@ import { learnTimelines } from './timelines.ts';
 import { settleVoters } from './voters.ts';
 import { caughtUp } from './witnesses.ts';
 
-/**
- * Selects the rules that apply now. A standby site has rules of its own, and while a site hands
- * over, nothing new is started in its groups.
- */
+/** Selects the rules that apply now. A primary that is stopped on request pauses its group. */
 export function rulesFor(context: Context): readonly Rule[] {
+  const { pausedSince, primary } = context.record;
+  const rules = rulesOfSite(context);
+  return pausedSince === undefined && !isStopped(context, primary)
+    ? rules
+    : rules.filter(({ whilePaused }) => whilePaused);
+}
+
+/** A standby site has rules of its own, and while a site hands over, nothing new is started. */
+function rulesOfSite(context: Context): readonly Rule[] {
   const { site } = context.input;
   if (site?.role === 'standby' || context.record.standbySite === true) return STANDBY_SITE_RULES;
   return site?.handOver == null ? RULES : HAND_OVER_RULES;
@@ -37,54 +44,61 @@ export function rulesFor(context: Context): readonly Rule[] {
 
 export interface Rule {
   name: string;
+  /**
+   * Present if the rule also applies during a pause: it records facts, protects commits, completes
+   * a promotion, or carries out a request. A rule that fails over, restarts or repairs does not.
+   */
+  whilePaused?: true;
   /** Returns whether it changed the record. */
   apply: (context: Context) => boolean;
 }
 
 export const RULES: Rule[] = [
   // The first member has created the database system and becomes the primary of term 1.
-  { name: 'created', apply: created },
+  { name: 'created', whilePaused: true, apply: created },
   // The manifest names a member without a record, and there is a primary that it can copy.
   { name: 'admit', apply: admit },
   // The manifest gives a member another port, or its host another address.
   { name: 'amend', apply: amend },
   // A member that is no longer in the manifest has been removed.
-  { name: 'forget', apply: forget },
+  { name: 'forget', whilePaused: true, apply: forget },
   // Local storage: enough members have promised the term, so it is known who has the most WAL.
-  { name: 'elect', apply: elect },
+  { name: 'elect', whilePaused: true, apply: elect },
   // The candidate accepts writes in this term and becomes the primary.
-  { name: 'promoted', apply: promoted },
+  { name: 'promoted', whilePaused: true, apply: promoted },
   // The candidate crashed, failed or takes too long: another member, or the old primary, is tried.
-  { name: 'promotion-failed', apply: promotionFailed },
+  { name: 'promotion-failed', whilePaused: true, apply: promotionFailed },
   // The primary's postgres is down without having been asked to stop: restart it, or fail over.
   { name: 'primary-down', apply: primaryDown },
+  // During a pause, a user has asked for the start of a primary whose WAL has to be compared first.
+  { name: 'start-requested', whilePaused: true, apply: startRequested },
   // Neither the primary nor its agent can be reached: fail over.
   { name: 'primary-silent', apply: primarySilent },
   // A voter that missed an election has returned, perhaps with WAL that the group lacks.
-  { name: 'unheard', apply: hearUnheard },
+  { name: 'unheard', whilePaused: true, apply: hearUnheard },
   // The running primary has less WAL than it has sent.
-  { name: 'went-back', apply: wentBack },
+  { name: 'went-back', whilePaused: true, apply: wentBack },
   // A member's new process has all WAL that its former ones may have acknowledged.
-  { name: 'caught-up', apply: caughtUp },
+  { name: 'caught-up', whilePaused: true, apply: caughtUp },
   // A member is healthy for the first time in its current incarnation.
-  { name: 'joined', apply: joined },
+  { name: 'joined', whilePaused: true, apply: joined },
   // A member has reached the primary's timeline, so its acknowledgements may count for commits.
-  { name: 'proven', apply: proven },
+  { name: 'proven', whilePaused: true, apply: proven },
   // The primary, or the other site, is on timelines that the record lacks.
-  { name: 'timelines', apply: learnTimelines },
+  { name: 'timelines', whilePaused: true, apply: learnTimelines },
   // A member has WAL from beyond a fork: it has to be rewound before it can follow.
   { name: 'diverged', apply: diverged },
   // A member that copied another one has found a damaged page there, or none.
-  { name: 'damaged', apply: damaged },
+  { name: 'damaged', whilePaused: true, apply: damaged },
   // Add or remove one voter, or confirm the last such change.
-  { name: 'voters', apply: settleVoters },
+  { name: 'voters', whilePaused: true, apply: settleVoters },
   // A member can't follow its upstream, so its data are rewound or copied again.
   { name: 'reinitialize', apply: reinitialize },
   ...operationRules,
   // A replica has too many unshared blocks: reclone it when nothing else is in progress.
   { name: 'reclone-needed', apply: recloneNeeded },
   // Choose the host that archives WAL and the members that it may take the WAL from.
-  { name: 'archive', apply: archive },
+  { name: 'archive', whilePaused: true, apply: archive },
 ];
 
 const named = (...names: string[]): Rule[] => RULES.filter((rule) => names.includes(rule.name));
@@ -95,9 +109,9 @@ const named = (...names: string[]): Rule[] => RULES.filter((rule) => names.inclu
  */
 const STANDBY_SITE_RULES: Rule[] = [
   // The other site has become the primary site: nobody here accepts writes any more.
-  { name: 'demoted', apply: demoted },
+  { name: 'demoted', whilePaused: true, apply: demoted },
   // This site has become the primary site: the group gets a primary.
-  { name: 'take-over-site', apply: takeOverSite },
+  { name: 'take-over-site', whilePaused: true, apply: takeOverSite },
   ...named('admit', 'amend', 'forget', 'timelines'),
   // The member that follows the other site is lost: another one takes its place.
   { name: 'leader-lost', apply: leaderLost },

@@ -56,8 +56,10 @@ export function hasAnswered(context: Context, name: string): boolean {
 /** Whether an election without enough witnesses still has to wait for a member. */
 export function awaitsMembers(context: Context): boolean {
   const waited = context.heldFor(`members:${context.record.term}`, true);
-  return askedMembers(context).some(({ name }) => {
+  return askedMembers(context).some(({ name, role, stoppedSince }) => {
     if (hasAnswered(context, name) || waited >= BUSY_MS) return false;
+    // A logger can't promise while it is stopped.
+    if (role === 'logger' && stoppedSince !== undefined) return false;
     const report = context.report(name);
     if (report === null) return context.silence(name) < ABSENT_MS;
     return report.failures === 0 || waited < ABSENT_MS;

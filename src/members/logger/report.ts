@@ -15,6 +15,7 @@ export interface ReportInput {
   promised: MemberReport['promised'];
   pid: number | null;
   process?: string | undefined;
+  pausedSince?: string | undefined;
   problems?: MemberReport['problems'];
   step: Step | null;
   error: ErrorReport | null;
@@ -62,6 +63,7 @@ export function reportOf(input: ReportInput): MemberReport {
     reached: step?.do === 'nothing' && step.reached ? orders.goal.kind : null,
     goalTerm: orders.term,
     removal: orders.record.removal,
+    pausedSince: input.pausedSince,
     sessions: null,
     cleanStop: null,
     stoppedAt: null,

@@ -2,6 +2,7 @@
 import { inStep, sleep } from '../../system/lifecycle.ts';
 import { backOff, MemberLoop, UNREACHED_MS, type Rest } from '../loop.ts';
 import type { Orders } from '../base.ts';
+import { unlessPaused } from '../paused.ts';
 import type { Place } from '../place.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { processKey } from '../postgres/runtime.ts';
@@ -82,6 +83,7 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
       pid: member.process?.id.pid ?? null,
       process: member.process === null ? undefined : processKey(member.process.id),
       problems: this.kept,
+      pausedSince: member.orders.pause?.since,
       step: this.step,
       error: this.error,
       failures: this.failures,
@@ -93,7 +95,11 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
   }
 
   protected decide(orders: Orders, facts: Facts): Step {
-    return nextStep({ goal: orders.goal, member: orders.record, term: orders.term, facts });
+    const { goal, record: member, term, pause } = orders;
+    // During a pause, a logger that stopped for new settings would not start again.
+    const settings = pause !== undefined && facts.settings === 'restart' ? 'same' : facts.settings;
+    const step = nextStep({ goal, member, term, facts: { ...facts, settings } });
+    return unlessPaused(step, orders, facts);
   }
 
   /** @param signal aborts the delay before a start; a step that has begun is completed */
@@ -144,7 +150,7 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
         member.tell({
           level: 'warning',
           kind: 'logger-ended',
-          message: `the process of ${member.place.member} ended: it is started again`,
+          message: `the process of ${member.place.member} ended${member.orders.pause === undefined ? ': it is started again' : ''}`,
         });
     }
     this.woken();

@@ -20,6 +20,8 @@ export interface CredentialFiles {
   /** The certificate with which Citus nodes authenticate to each other. */
   nodeCertificate: string;
   nodeKey: string;
+  /** The server's port and addresses, which `pg_ctl start` has to use, too. */
+  address: string;
 }
 
 export interface ConfigurationInput {
@@ -76,6 +78,7 @@ export function configurationOf(input: ConfigurationInput): string {
     ...(input.citus && citusSettingsFor(input.major)),
   };
   for (const name of Object.keys(own)) if (own[name] === '') delete own[name];
+  own['include_if_exists'] = input.files.address;
   own['cluster_name'] = input.member;
   own['restore_command'] = input.restoreCommand;
   own['recovery_target_timeline'] = 'latest';

@@ -5,6 +5,7 @@
  */
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { renderConfig } from '../../engine/config.ts';
 import { nodeCertificate } from '../../engine/node-certificate.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
 import type { OsUser } from '../../system/os-user.ts';
@@ -19,6 +20,7 @@ export const credentialFiles = (home: string): CredentialFiles => ({
   key: join(home, 'server.key'),
   nodeCertificate: join(home, 'node.crt'),
   nodeKey: join(home, 'node.key'),
+  address: join(home, 'pgorbit-address.conf'),
 });
 
 /** The contents of the credential files. Files that are not needed are omitted. */
@@ -35,6 +37,21 @@ export function ownCredentials({ environment, orders }: Member): Partial<Credent
       ? {}
       : { key: orders.tls.server.key, certificate: orders.tls.server.cert }),
   };
+}
+
+/**
+ * Stores what pgorbit passes to the server on its command line, for a start by hand. Call it only
+ * before a start, because a running server would report a new value as waiting for a restart.
+ */
+export async function writeAddress({ environment, orders, place }: Member): Promise<void> {
+  const { machine, account } = environment;
+  const own = {
+    port: String(orders.record.port),
+    listen_addresses: orders.record.address,
+    unix_socket_directories: await machine.reach(place.socketDir, account.user),
+  };
+  const address = renderConfig({ own, user: {} });
+  await machine.writeCredentials(place.homeDir, { address }, account.user);
 }
 
 /**

@@ -164,7 +164,7 @@ export function nextStep(input: StepInput): Step {
     case 'follow':
       return follow(input);
     case 'promise':
-      return promise(input);
+      return promise(input, goal);
     case 'promote':
       return promote(input, goal);
     case 'checkpoint':
@@ -292,7 +292,7 @@ function follow({ facts, member, term }: StepInput): Step {
  * The order matters: first the member stops accepting writes, then it can no longer send
  * acknowledgements to its upstream, and only then its WAL position is read and reported.
  */
-function promise({ facts, term }: StepInput): Step {
+function promise({ facts, term }: StepInput, goal: Of<'promise'>): Step {
   if (facts.process === 'stopping') return finishStop;
   if (facts.process === 'ready' && (facts.inRecovery === false || facts.promotionAsked))
     return { do: 'stop', mode: 'immediate' };
@@ -301,7 +301,9 @@ function promise({ facts, term }: StepInput): Step {
   // A standby that is still starting may yet connect to its old upstream.
   if (facts.process === 'starting')
     return facts.data?.standbySignal ? waiting : { do: 'stop', mode: 'immediate' };
-  return facts.promised?.term === term ? reached : { do: 'promise' };
+  if (facts.promised?.term !== term) return { do: 'promise' };
+  const starts = goal.serves && facts.process === 'none' && facts.data !== null && !facts.astray;
+  return starts ? { do: 'start', as: 'standby' } : reached;
 }
 
 /**

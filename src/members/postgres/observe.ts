@@ -163,7 +163,7 @@ select
   (select coalesce(json_agg(name order by name), '[]') from force where pending_restart) as "pendingRestart",
   (select coalesce(json_object_agg(name, current_setting(name)), '{}') from force where pending_restart) as former,
   (select coalesce(json_agg(json_build_object('name', name, 'value', setting, 'file', sourcefile, 'line', sourceline) order by name), '[]') from (
-     select name, current_setting(name) as setting, sourcefile, sourceline from force where source = 'configuration file' and sourcefile not like '%/pgorbit.conf'
+     select name, current_setting(name) as setting, sourcefile, sourceline from force where source = 'configuration file' and sourcefile not like '%/pgorbit.conf' and sourcefile not like '%/pgorbit-address.conf'
      union all select name, setting, sourcefile, sourceline from files where applied and sourcefile like '%/postgresql.auto.conf'
        and not exists (select from force where lower(force.name) = lower(files.name) and source not in ('global', 'database', 'user', 'database user', 'client', 'session'))) elsewhere) as foreign,
   (select coalesce(json_agg(json_build_object('file', sourcefile, 'line', sourceline, 'error', concat_ws(': ', name, error)) order by sourcefile, sourceline), '[]')

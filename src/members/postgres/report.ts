@@ -14,6 +14,7 @@ export interface ReportInput {
   observation: Observation | null;
   pid: number | null;
   process?: string | undefined;
+  pausedSince?: string | undefined;
   verified?: boolean;
   /** True while the remaining processes of a crashed primary are being killed. */
   crashed?: boolean;
@@ -76,6 +77,7 @@ export function reportOf(input: ReportInput): MemberReport {
     reached: input.step?.do === 'nothing' && input.step.reached ? orders.goal.kind : null,
     goalTerm: orders.term,
     removal: orders.record.removal,
+    pausedSince: input.pausedSince,
     sessions: observation?.sessions ?? null,
     cleanStop: input.crashed ? false : (stopped?.data?.cleanStop ?? null),
     stoppedAt: stopped?.stoppedAt ?? null,

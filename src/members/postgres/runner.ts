@@ -6,6 +6,7 @@ import type { Goal } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { MemberLoop, UNREACHED_MS, type Rest } from '../loop.ts';
 import type { MemberEnvironment, Orders } from '../base.ts';
+import { unlessPaused } from '../paused.ts';
 import { Member } from './member.ts';
 import { examine, type Examined } from './examine.ts';
 import { dataProven, nextStep, type Step } from './next-step.ts';
@@ -68,6 +69,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       process: postmaster === null ? undefined : processKey(postmaster.id),
       verified: member.memory.verified !== null,
       crashed: member.server.crashed,
+      pausedSince: member.orders.pause?.since,
       step: this.step,
       doing: member.doing,
       error:
@@ -111,7 +113,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     const pauses = (step.do === 'attach' || step.do === 'initdb') && this.member.copies.pausing;
     return pauses
       ? { do: 'nothing', reached: false, ...(this.error && { error: this.error }) }
-      : step;
+      : unlessPaused(step, orders, facts);
   }
 
   protected async take(step: Doing, signal: AbortSignal): Promise<void> {

@@ -6,13 +6,16 @@ import type { Postmaster } from '../../engine/postmaster.ts';
 import type { Member } from './member.ts';
 import { ServerLog } from './server-log.ts';
 
-type Parts = Pick<Member, 'place' | 'environment' | 'folder' | 'observation'>;
+type Parts = Pick<Member, 'place' | 'environment' | 'folder' | 'observation' | 'orders'>;
 
 interface Listener {
   /** A server has been started or adopted. Its port is null if it is not known. */
   watched(port: number | null): void;
   exited(): void;
 }
+
+const isShutDown = (state: unknown): boolean =>
+  state === 'shut down' || state === 'shut down in recovery';
 
 export class ServerProcess {
   readonly log: ServerLog;
@@ -83,6 +86,11 @@ export class ServerProcess {
     if (this.#postmaster !== null || this.#swept) return;
     const { place, environment, folder } = this.#member;
     const control = folder.lastLook?.control ?? {};
+    // A clean shutdown leaves no process. During a pause, one may belong to a start by hand.
+    if (this.#member.orders.pause && 'state' in control && isShutDown(control.state)) {
+      this.#swept = true;
+      return;
+    }
     this.#crashed = this.pid !== null && 'state' in control && control.state === 'in production';
     if (this.#crashed) environment.progressed();
     const { killed } = await environment.machine

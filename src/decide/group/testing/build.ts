@@ -5,8 +5,9 @@
 import type { DecisionInput, Seen } from '../context.ts';
 import { decideGroup } from '../decide.ts';
 import { GROUP } from '../../../manifest/defaults.ts';
+import { acceptMaintenance } from '../maintenance.ts';
 import { acceptRequest, type GroupRequest } from '../request.ts';
-import type { GroupRecord, MemberRecord } from '../../../model/record.ts';
+import type { GroupRecord, MaintenanceRequest, MemberRecord } from '../../../model/record.ts';
 import type { ArchiveReport, MemberReport } from '../../../model/report.ts';
 import type { GroupSpec, MemberSpec } from '../../../model/spec.ts';
 
@@ -223,6 +224,12 @@ export class Scene {
   ask(request: GroupRequest): void {
     if (this.record !== null)
       ({ record: this.record } = acceptRequest(this.input(), this.record, request, 'op'));
+  }
+
+  /** Pauses or resumes the group, or stops or starts a member, as a user would. */
+  maintain(request: MaintenanceRequest): this {
+    ({ record: this.record } = acceptMaintenance(this.input(), this.record!, request));
+    return this;
   }
 
   /** Records that the present processes of these members have caught up with the primary. */

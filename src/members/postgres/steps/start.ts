@@ -6,6 +6,7 @@ import type { Postmaster } from '../../../engine/postmaster.ts';
 import { traitsOf } from '../../../model/storage.ts';
 import { toReport } from '../../../system/errors.ts';
 import { refuseFenced } from '../../../volume/fencemark.ts';
+import { writeAddress } from '../credentials.ts';
 import { formerSettings } from '../former-settings.ts';
 import { refuseOutdated, refuseUnleased } from '../may-write.ts';
 import type { Member } from '../member.ts';
@@ -62,6 +63,7 @@ export async function startServer(
   const { place, environment, orders, server, folder, configurator } = member;
   const { machine } = environment;
   await folder.prepareHome();
+  await writeAddress(member);
   await placeTablespaces(member);
   const logFrom = await machine.logSize(place.logFile);
   if (as === 'standby') {

@@ -1,0 +1,43 @@
+/** What a pause and members that are stopped on request mean for the whole cluster. Pure. */
+import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
+import type { GroupRecord } from '../../model/record.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { isMajority } from '../group/quorum.ts';
+
+/** The time of the pause, which each group records for itself; undefined if there is none. */
+export const pausedSince = (records: Iterable<GroupRecord>): string | undefined =>
+  [...records].flatMap((record) => record.pausedSince ?? []).sort()[0];
+
+export const stoppedIn = (members: readonly MemberStatus[]): string[] =>
+  members.filter(({ stoppedSince }) => stoppedSince !== undefined).map(({ name }) => name);
+
+/** The part of a group's `reason` that is about members that are stopped on request. */
+export const stoppedReasons = (members: readonly MemberStatus[]): string[] =>
+  stoppedIn(members).map((name) => `${name} is stopped on request`);
+
+/** Why the cluster won't become healthy until a person acts; null if it may. */
+export function heldBack({ paused, groups }: StatusDocument): PgorbitError | null {
+  if (paused !== undefined) {
+    const reasons = groups.flatMap(({ reason }) => (reason === '' ? [] : reason)).join('; ');
+    return new PgorbitError(
+      'paused',
+      `the cluster is paused, so nothing is started, repaired or changed${reasons === '' ? '' : ` (${reasons})`}`,
+      { hint: '`pgorbit resume` ends the pause; `pgorbit start MEMBER` starts a single member' },
+    );
+  }
+  const group = groups.find(lacksMembers);
+  if (group === undefined) return null;
+  const stopped = stoppedIn(group.members);
+  return new PgorbitError(
+    'unhealthy',
+    `group ${group.name} accepts no writes, because ${stoppedReasons(group.members).join(' and ')}`,
+    { hint: `pgorbit start ${stopped.find((name) => name === group.primary) ?? stopped[0]}` },
+  );
+}
+
+function lacksMembers({ members, primary }: GroupStatus): boolean {
+  const stopped = stoppedIn(members);
+  const voters = members.filter(({ voter }) => voter).map(({ name }) => name);
+  const left = voters.filter((name) => !stopped.includes(name));
+  return (primary !== null && stopped.includes(primary)) || !isMajority(voters, left);
+}
