@@ -6,6 +6,7 @@
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { agentOf } from './process/config.ts';
+import type { StatusDocument } from '../model/api.ts';
 import type { AgentAddress } from '../model/agents.ts';
 import type { Credentials } from './membership/credentials.ts';
 import { Bulletin } from './status/bulletin.ts';
@@ -57,6 +58,10 @@ import type { ReportRequest } from '../contract/reports.ts';
 import type { AgentConfig } from '../contract/home.ts';
 import { decodeDocument } from '../contract/documents.ts';
 import { kindOf } from './rpc/rights.ts';
+import type { AddressKeeper } from './host/address-keeper.ts';
+import { addressKeeperOf } from './host/use-addresses.ts';
+import { listenAddresses } from '../system/addresses.ts';
+import { FRESH_MS } from '../decide/group/context.ts';
 
 /**
  * An election begins after one to two election timeouts. When the leading agent fails, its
@@ -114,6 +119,8 @@ export class Agent {
   readonly changes: ChangeRunner = new ChangeRunner(this);
   readonly enrolment: Enrolment;
   readonly keeper: SiteKeeper;
+  /** The public key with which secrets are encrypted for this host. */
+  readonly sealKey: string;
   readonly tell: (event: EventDraft) => void;
   /** Runs tasks inside the members' data directories. */
   readonly account: Account;
@@ -127,6 +134,7 @@ export class Agent {
   /** Rings when the cluster's documents change. */
   readonly #certificateBell = new Bell();
   readonly #shardsBell = new Bell();
+  readonly #addresses: AddressKeeper;
   readonly #reporter: Reporter;
   readonly #bulletin: Bulletin;
   readonly #topology: TopologyFeed;
@@ -202,6 +210,7 @@ export class Agent {
     this.#options = options;
     this.#life = life;
     this.store = store;
+    this.sealKey = seal.publicKey;
     this.events = events;
     this.transport = transport;
     const { home, config, identity, log } = options;
@@ -242,6 +251,11 @@ export class Agent {
       ca: () => this.credentials.identity.ca,
       serverCertificate: () => this.#serverCertificate.current,
     };
+    this.#addresses = addressKeeperOf(
+      this,
+      () => this.#caughtUp,
+      () => this.#server,
+    );
     this.#gate = new SiteGate({
       ...common,
       clusterId: config.clusterId,
@@ -283,6 +297,7 @@ export class Agent {
       acknowledgedMsAgo: () => this.#reporter.acknowledgedMsAgo(),
       excused: () => this.#isTakingOver(),
       superseded: () => this.#gate.superseded(),
+      placed: () => this.#addresses.placed(),
     });
     this.services = servicesOf(common);
     this.decider = new Decider({
@@ -300,7 +315,7 @@ export class Agent {
     this.#reporter = new Reporter({
       host: this.config.host,
       reports: () => this.members.reports(),
-      services: () => reportsOf(this.services),
+      services: () => ({ ...reportsOf(this.services), ...this.#addresses.report() }),
       leases: () => this.members.lease.isNeeded,
       send: (id, request) => this.#report(id, request),
       onTaken: () => this.#taken(),
@@ -310,7 +325,11 @@ export class Agent {
     transport.handle({
       report: (request) => this.#takeReport(request),
       reportAnswered: (id, known) => this.#reporter.answered(id, known),
-      connected: () => this.#reporter.soon(),
+      connected: () => {
+        this.#reporter.soon();
+        // The other host may have come back with another address.
+        this.#addresses.refresh();
+      },
       beforeSend: (host) => {
         if (host === this.#leader) this.#reporter.along();
       },
@@ -348,8 +367,10 @@ export class Agent {
   /** @returns the port on which the agent listens */
   async start(): Promise<number> {
     const { address, port } = agentOf(this.config, this.config.host);
+    await this.#addresses.start(this.#life);
+    const [first, ...more] = await listenAddresses(address);
     this.#server = await startRpcServer({
-      address,
+      address: first,
       port,
       identity: this.#options.identity,
       routes: this.#routes,
@@ -360,6 +381,7 @@ export class Agent {
       },
       log: this.log,
     });
+    await this.#server.listenAlso(more);
     const { predecessor } = this.#options;
     this.#life.every(FEED_RETRY_MS, 'opening the topology feed', async () => {
       // The predecessor's routers keep their topology until this agent knows all of it. An
@@ -543,6 +565,11 @@ export class Agent {
     return voters.length === 0 || voters.includes(this.config.host);
   }
 
+  /** The status that the leading agent has sent last; null while this agent is not in touch. */
+  lastStatus(): StatusDocument | null {
+    return this.#reporter.acknowledgedMsAgo() < FRESH_MS ? this.#bulletin.newest : null;
+  }
+
   voters(): readonly string[] {
     return this.store.members().voters;
   }
@@ -579,6 +606,7 @@ export class Agent {
     this.changes.look();
     this.#leaseBell.ring();
     this.#standing.changed(this.#life);
+    this.#addresses?.look();
     this.#certificateBell.ring();
     this.#shardsBell.ring();
     this.#life.run('following the documents', async () => {

@@ -5,6 +5,7 @@
 import type { Account } from '../model/spec.ts';
 import { isLocal } from '../wire/remote-tls.ts';
 import type { Place } from '../control/observe/uri.ts';
+import { CONNECT_TIMEOUT } from '../decide/cluster/routers.ts';
 
 /**
  * Returns `env` with the connection variables for the given members. If there are several, libpq
@@ -38,7 +39,12 @@ export function libpqEnvironment(
     PGREQUIREAUTH: 'scram-sha-256',
     PGDATABASE: env['PGDATABASE'] || 'postgres',
     ...(ordered.every(({ address }) => isLocal(address)) ? {} : tlsVariables(account.libpqTls)),
-    ...(ordered.length > 1 ? { PGTARGETSESSIONATTRS: 'read-write' } : {}),
+    ...(ordered.length > 1
+      ? {
+          PGTARGETSESSIONATTRS: 'read-write',
+          PGCONNECT_TIMEOUT: env['PGCONNECT_TIMEOUT'] ?? CONNECT_TIMEOUT,
+        }
+      : {}),
   };
 }
 

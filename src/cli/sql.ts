@@ -7,6 +7,7 @@ import { PgorbitError } from '../system/errors.ts';
 import type { ResultTable } from './print/rows.ts';
 import type { ServerError } from './print/sql-error.ts';
 import type { Place } from '../control/observe/uri.ts';
+import { dialled } from '../system/addresses.ts';
 
 export interface SqlOptions {
   member: Place;
@@ -111,7 +112,7 @@ export async function openSql(options: SqlOptions): Promise<SqlSession> {
 }
 
 const targetOf = ({ member, account, database }: SqlOptions) => ({
-  host: member.address,
+  host: dialled(member.address),
   port: member.port,
   user: account.user,
   password: account.password,

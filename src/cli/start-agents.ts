@@ -1,40 +1,78 @@
-/** Starts and upgrades agents without a manifest, which is all that a joined machine can do. */
+/** Starts and upgrades agents without a manifest. */
 import { launchAgent } from '../agent/process/launch.ts';
-import { listClusters } from '../control/machine/admin.ts';
-import { listAgents } from '../control/machine/agents.ts';
+import { listAgents, listClusters, readCluster } from '../control/machine/admin.ts';
 import { type Host, replaceAgents } from '../control/machine/replace-agents.ts';
+import type { AgentConfig } from '../contract/home.ts';
 import type { Context } from './context.ts';
+import { askOwnAgent, hasOnlyJoined, useOwnRights } from '../control/machine/joined.ts';
+
+interface StartOptions {
+  home?: string;
+  only?: string | undefined;
+  dryRun?: boolean;
+}
 
 /**
- * The agents that `up` without a manifest looks after, because this machine has joined their
- * cluster and does not manage it. None if `up` has a cluster to manage, or a demo to create.
+ * The agents that `up` without a manifest looks after, because this machine has only joined their
+ * cluster. None if `up` has a cluster to manage, or a demo to create.
  */
-export async function joinedAgents({ home, wantedCluster }: Context): Promise<Host[]> {
+export async function joinedAgents({ home, wantedCluster }: Context): Promise<AgentConfig[]> {
   const isMeant = (cluster: string): boolean => cluster === (wantedCluster ?? cluster);
-  if ((await listClusters(home)).some(isMeant)) return [];
+  for (const cluster of (await listClusters(home)).filter(isMeant))
+    if (!(await hasOnlyJoined(home, cluster))) return [];
   return (await listAgents(home)).filter(({ cluster }) => isMeant(cluster));
+}
+
+/**
+ * Starts the agents of a machine that has only joined.
+ * @returns true if `pgorbit down` has stopped their cluster, which `up` then has to start, too
+ */
+export async function startJoined(
+  context: Context,
+  agents: readonly AgentConfig[],
+  dryRun: boolean,
+): Promise<boolean> {
+  const document = await bringUp(context, agents, { dryRun });
+  const [first] = agents;
+  if (!dryRun && first !== undefined && agents.every(({ cluster }) => cluster === first.cluster)) {
+    const here = await askOwnAgent(context, first);
+    if (here?.document?.stopped === true) {
+      await useOwnRights(context, first.cluster);
+      if ((await readCluster(context.home, first.cluster)) !== null) return true;
+      context.progress.warn(
+        `cluster ${first.cluster} is stopped: run \`pgorbit up\` on a host that votes`,
+      );
+    }
+  }
+  context.out.document(document);
+  return false;
 }
 
 /** Replaces those of the agents that are outdated, starts those that do not run, and prints all. */
 export async function startAgents(
   context: Context,
   agents: readonly Host[],
-  {
-    home = context.home,
-    only,
-    dryRun = false,
-  }: { home?: string; only?: string | undefined; dryRun?: boolean },
+  options: StartOptions,
 ): Promise<void> {
+  context.out.document(await bringUp(context, agents, options));
+}
+
+/** @returns the document for `--json` */
+async function bringUp(
+  context: Context,
+  agents: readonly Host[],
+  { home = context.home, only, dryRun = false }: StartOptions,
+): Promise<object> {
   for (const cluster of new Set(agents.map((one) => one.cluster)))
     await replaceAgents({ ...context, home }, cluster, { only, dryRun });
   if (dryRun) {
     context.out.text(
       'This machine has only joined: `pgorbit up` upgrades and starts its agents.\n',
     );
-    return context.out.document({
+    return {
       dryRun,
       agents: agents.map(({ cluster, host }) => ({ cluster, host })),
-    });
+    };
   }
   const started: (Host & { pid: number })[] = [];
   for (const { cluster, host } of agents) {
@@ -42,5 +80,5 @@ export async function startAgents(
     started.push({ cluster, host, pid });
     context.out.text(`The agent of host ${host} of cluster ${cluster} runs (process ${pid}).\n`);
   }
-  context.out.document({ agents: started });
+  return { agents: started };
 }

@@ -120,6 +120,7 @@ export const REPORT = format({
     number: integer,
     reports: list(member),
     archives: optional(list(archive)),
+    names: optional(object({ found: map(texts), misplaced: texts })),
     routers: optional(
       list(
         objectOf<RouterReport>({

@@ -12,11 +12,13 @@ import { RpcClient, type CallOptions } from '../agent/rpc/client.ts';
 import { type ErrorCode, PgorbitError, hasCode } from '../system/errors.ts';
 import { adminDir, agentDir } from '../system/home.ts';
 import type { SecretsDocument } from '../model/spec.ts';
-import { listClusters, readCluster } from './machine/admin.ts';
+import { listAgents, listClusters, readCluster } from './machine/admin.ts';
 import type { Control } from './control.ts';
 import { FIRST_RELEASE } from '../contract/release.ts';
 import type { CallName, Calls } from '../agent/api/calls.ts';
-import type { ClusterFile } from '../contract/home.ts';
+import type { AgentConfig, ClusterFile } from '../contract/home.ts';
+import { bookFolder, followBook } from '../system/addresses.ts';
+import { ownAgents, useOwnRights, withoutRights } from './machine/joined.ts';
 
 /** The time limit for connecting to an agent while there are other agents to try. */
 export const CONNECT_MS = 3_000;
@@ -32,7 +34,7 @@ export class Cluster {
   /** The hosts in the order in which they are tried. The host that answered last comes first. */
   #order: string[];
 
-  private constructor(file: ClusterFile, identity: Identity, signal: AbortSignal) {
+  protected constructor(file: ClusterFile, identity: Identity, signal: AbortSignal) {
     this.file = file;
     this.#identity = identity;
     this.#signal = signal;
@@ -80,6 +82,8 @@ export class Cluster {
       return cause;
     });
     if (identity instanceof PgorbitError) return identity;
+    const [here] = file.agents;
+    if (here !== undefined) followBook(bookFolder(agentDir(control.home, name, here.host)));
     return new Cluster(file, identity, control.signal);
   }
 
@@ -209,7 +213,10 @@ export class Cluster {
 export type ClusterState = Pick<
   Cluster,
   'name' | 'authorities' | 'status' | 'document' | 'secrets'
->;
+> & {
+  /** Where libpq finds `authorities`; by default in the administrator's folder. */
+  authoritiesFile?: string;
+};
 
 export const notSetUp = (cluster: string): PgorbitError =>
   new PgorbitError('operation-failed', `cluster ${cluster} is not set up yet`, {
@@ -238,9 +245,29 @@ export async function runningHosts(home: string, file: ClusterFile): Promise<str
   return running;
 }
 
-/** Returns the name of the selected cluster. Throws `no-such-cluster`, `usage`. */
-export async function clusterName({ home, wantedCluster }: Control): Promise<string> {
-  return chooseCluster(await listClusters(home), wantedCluster, home);
+/**
+ * Returns the selected cluster: one that this machine manages, or else one that it has joined.
+ * `onlyHost` is its agent here if this machine may not manage it. Throws `no-such-cluster`, `usage`.
+ */
+export async function selectCluster(
+  control: Control,
+): Promise<{ name: string; onlyHost: AgentConfig | null }> {
+  const { home, wantedCluster } = control;
+  const managed = await listClusters(home);
+  const joined = managed.some((name) => name === (wantedCluster ?? name))
+    ? []
+    : (await listAgents(home)).map(({ cluster }) => cluster);
+  const name = chooseCluster([...new Set([...managed, ...joined])].sort(), wantedCluster, home);
+  await useOwnRights(control, name);
+  if ((await readCluster(home, name)) !== null) return { name, onlyHost: null };
+  return { name, onlyHost: (await ownAgents(home, name))[0] ?? null };
+}
+
+/** Returns the name of the selected cluster. Throws like selectCluster(), and `permission`. */
+export async function clusterName(control: Control): Promise<string> {
+  const { name, onlyHost } = await selectCluster(control);
+  if (onlyHost !== null) throw await withoutRights(control.home, onlyHost);
+  return name;
 }
 
 /** Calls `work` with the cluster `name`. Throws the errors of Cluster.open(). */

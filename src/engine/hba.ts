@@ -20,7 +20,10 @@ export interface HbaInput {
    * to the database `postgres`.
    */
   logicalSlots: boolean;
-  /** IP addresses or host names of the group's members and agents. */
+  /**
+   * The IP addresses of the group's members and agents. With a host name in any line, PostgreSQL
+   * would wait for a reverse lookup of each client that comes to that line.
+   */
   memberAddresses: readonly string[];
   /**
    * The addresses from which clients may connect, in addition to those of the members: `samenet`

@@ -9,6 +9,7 @@ import { errnoOf, PgorbitError, type ErrorReport } from '../system/errors.ts';
 import { sslRequest } from '../wire/frontend.ts';
 import { tlsTo, type RemoteTls } from '../wire/remote-tls.ts';
 import { cut, login } from './login.ts';
+import { dialled, lookupHost } from '../system/addresses.ts';
 
 export interface SqlTarget {
   /** An address, or the folder of a Unix socket. */
@@ -167,7 +168,7 @@ export class SqlSession {
     const { host, port } = this.#target;
     const socket = isAbsolute(host)
       ? connect(join(host, `.s.PGSQL.${port}`))
-      : connect({ host, port });
+      : connect({ host, port, lookup: lookupHost });
     socket.setTimeout(QUERY_TIMEOUT_MS, () =>
       socket.destroy(
         new PgorbitError('timed-out', `The server at ${host}:${port} accepts no connection.`),
@@ -227,7 +228,7 @@ export class SqlSession {
   async #login(more: { replication?: 'database' }, lost: () => void): Promise<Client> {
     const target = this.#target;
     const client = new Client({
-      host: target.host,
+      host: dialled(target.host),
       port: target.port,
       user: target.user,
       password: target.password,

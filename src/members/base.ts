@@ -12,6 +12,7 @@ import type { Pause } from './paused.ts';
 import type { Place } from './place.ts';
 import { openStorage } from './storage/open.ts';
 import type { MemberStorage } from './storage/storage.ts';
+import { type AddressBook } from '../system/addresses.ts';
 
 export interface MemberEnvironment {
   machine: Machine;
@@ -57,8 +58,10 @@ export interface Orders {
    * was started with.
    */
   engine: Engine;
-  /** The addresses of the group's members and agents. */
+  /** The IP addresses of the group's members and agents. */
   addresses: string[];
+  /** What the names of the hosts stand for. */
+  ips?: AddressBook;
   /** Omitted if connections are not encrypted. */
   tls?: MemberTls;
   /**

@@ -273,3 +273,11 @@ export interface DrillResult {
   seconds: { data: number; answered: number };
   checks: { name: string; ok: boolean; message: string }[];
 }
+
+/** What the names of the hosts stand for on one machine. */
+export interface NamesReport {
+  /** The IP addresses of each name; for the host's own name, those on which it listens. */
+  found: Record<string, string[]>;
+  /** The members that still listen on a former address of the host. */
+  misplaced: string[];
+}

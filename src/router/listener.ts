@@ -8,6 +8,7 @@ import { forwardMessages } from '../wire/forward.ts';
 import { ClientError, ServerConnection } from '../wire/server.ts';
 import { admission, type AccessRules } from './access.ts';
 import { ADMIN_DATABASE, administer, type Administered, type Table } from './admin.ts';
+import type { Outage } from './outage.ts';
 import type { Users } from './users.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { commandComplete, errorResponse } from '../wire/backend.ts';
@@ -28,6 +29,8 @@ export interface ListenerOptions {
   users: Users;
   /** Decides who may try to log in; by default everybody. */
   access?: AccessRules;
+  /** Refuses new clients while no server can be reached. */
+  outage?: Outage;
   /** Offers TLS to clients. */
   tls?: SecureContextOptions | undefined;
   /** Refuses clients without TLS. */
@@ -118,12 +121,15 @@ export class Listener {
   async #logIn(socket: Socket): Promise<void> {
     const client = new ServerConnection(socket);
     try {
-      const { users, access, tls, requireTls = false } = this.#options;
+      const { users, access, outage, endpoint, tls, requireTls = false } = this.#options;
       const parameters = await client.handshake({
         users,
         tls,
         requireTls,
-        admit: admission(access, socket),
+        admit: async (given, isEncrypted) => {
+          if (given.get('database') !== ADMIN_DATABASE) await outage?.admit(endpoint);
+          await admission(access, socket)(given, isEncrypted);
+        },
         cancelKeys: this.#options.workers,
       });
       if (parameters === null) client.close();

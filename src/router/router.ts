@@ -16,6 +16,7 @@ import { Listener, type Endpoint } from './listener.ts';
 import { Servers, type ServerAddress, type ServersOptions, type Topology } from './servers.ts';
 import type { Consistency } from './session.ts';
 import { Users } from './users.ts';
+import { Outage } from './outage.ts';
 
 export interface RouterConfig {
   group: string;
@@ -77,6 +78,8 @@ export class Router {
     });
     this.servers = servers;
     if (paused) this.#life.run('pausing', async () => void (await servers.pause()));
+    const outage = new Outage(servers);
+    outage.start(this.#life);
     const users = new Users((user) => servers.user(user));
     const administered = administeredBy(supervisor, config);
     for (const { endpoint } of config.endpoints)
@@ -87,6 +90,7 @@ export class Router {
           endpoint,
           consistency: config.consistency,
           users,
+          outage,
           access: new AccessRules(config.hba, (user, role) => servers.isMember(user, role)),
           tls: config.tls ?? undefined,
           requireTls: config.requireTls,
@@ -118,7 +122,8 @@ export class Router {
       );
     new TopologyFollower({
       path: feed,
-      onChange: ({ topology }) => {
+      onChange: ({ topology, connected }) => {
+        outage.hear(connected && topology?.informed === true);
         const group = topology?.groups.find(({ name }) => name === config.group);
         if (group !== undefined) servers.use(serversOf(group));
       },

@@ -47,10 +47,12 @@ export interface Login {
   connect(server: ServerAddress, signal: AbortSignal): Promise<ClientConnection>;
 }
 
+export type Need = 'write' | 'read';
+
 /** A session's requirements for a server connection. */
 export interface Wish {
   /** A read may run on a replica. */
-  need: 'write' | 'read';
+  need: Need;
   /** The session's settings. A connection that still has them is preferred. */
   state: SessionState;
   /** The WAL position that a replica must have replayed; null if any position will do. */
@@ -257,6 +259,18 @@ export class Servers {
       await this.#change(RETRY_MS);
     } while (this.#mayWait(until));
     throw this.#noServer();
+  }
+
+  /** Whether a server for this need answers now. One that refuses the router's login answers, too. */
+  async answers(need: Need): Promise<boolean> {
+    const asked = [this.#primary ?? [], need === 'read' ? this.#replicas : []].flat();
+    const answered = asked.map(({ probe }) =>
+      probe.position().then(
+        () => true,
+        (error: unknown) => error instanceof PgorbitError && !isUnreachable(error),
+      ),
+    );
+    return (await Promise.all(answered)).includes(true);
   }
 
   /** For the command SHOW SERVERS. */

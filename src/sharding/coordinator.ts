@@ -27,6 +27,7 @@ import { DatanodeLock } from './datanode-lock.ts';
 import { MAP_SETTING } from './datanode.sql.ts';
 import { oldMap } from './old-map.ts';
 import { citusEngine } from './citus/executor.ts';
+import type { Outage } from '../router/outage.ts';
 import type { Engine } from './executor.ts';
 import { POSTGRES_ENGINE } from './postgres-executor.ts';
 
@@ -36,6 +37,8 @@ export interface CoordinatorOptions {
   users: Users;
   /** Who may connect from where. */
   access: AccessRules;
+  /** Refuses new clients while the gtm can't be reached. */
+  outage?: Outage;
   tls?: SecureContextOptions | undefined;
   requireTls?: boolean;
   remoteTls?: RemoteTls | undefined;
@@ -141,12 +144,15 @@ export class Coordinator {
     socket.once('close', () => this.#strangers.delete(socket));
     const client = new ServerConnection(socket);
     try {
-      const { users, access, tls, requireTls = false } = this.#options;
+      const { users, access, outage, tls, requireTls = false } = this.#options;
       const parameters = await client.handshake({
         users,
         tls,
         requireTls,
-        admit: admission(access, socket),
+        admit: async (given, isEncrypted) => {
+          await outage?.admit('write');
+          await admission(access, socket)(given, isEncrypted);
+        },
         cancelKeys: this.#cancelKeys,
       });
       if (parameters === null) client.end();

@@ -12,6 +12,7 @@ import { TopologyFollower } from '../topology/follow.ts';
 import { Coordinator } from './coordinator.ts';
 import { GTM } from './transaction.ts';
 import type { GroupTopology } from '../topology/topology.ts';
+import { Outage } from '../router/outage.ts';
 
 export class ShardedRouter {
   readonly #coordinator: Coordinator;
@@ -25,7 +26,10 @@ export class ShardedRouter {
     this.#useNodes(config);
     const gtm = this.#servers.get(GTM)!;
     const users = new Users((user) => gtm.user(user));
+    const outage = new Outage(gtm);
+    outage.start(this.#life);
     this.#coordinator = new Coordinator({
+      outage,
       nodes: this.#servers,
       users,
       access: new AccessRules(config.hba, (user, role) => gtm.isMember(user, role)),
@@ -55,7 +59,8 @@ export class ShardedRouter {
     });
     new TopologyFollower({
       path: feed,
-      onChange: ({ topology }) => {
+      onChange: ({ topology, connected }) => {
+        outage.hear(connected && topology?.informed === true);
         this.#groups = topology?.groups ?? [];
         this.#usePrimaries(config);
       },

@@ -17,6 +17,7 @@ import { cleanEnvironment } from './environment.ts';
 import { errnoOf, PgorbitError, toReport, type ErrorReport } from './errors.ts';
 import { postgresOsUser, type OsUser } from './os-user.ts';
 import { programFile } from './programs.ts';
+import { bookVariable } from './addresses.ts';
 
 /** What a task can ask of its caller. */
 export interface TaskContext {
@@ -182,7 +183,7 @@ class OtherAccount implements Account {
   async #start(): Promise<ChildProcess> {
     const child = fork(programFile('tasks'), {
       cwd: '/',
-      env: { ...cleanEnvironment(), ...accountVariable(this.user) },
+      env: { ...cleanEnvironment(), ...bookVariable(), ...accountVariable(this.user) },
       // The last two flags avoid delays during a failover, as in NODE_FLAGS of agent/process/launch.ts.
       execArgv: ['--max-old-space-size=256', '--no-flush-bytecode', '--single-threaded-gc'],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],

@@ -16,6 +16,7 @@ import { readTail } from './files.ts';
 import type { OsUser } from './os-user.ts';
 import { identify, isAlive, sendSignal, type ProcessId } from './proc.ts';
 import { programFile, runsFrom, type Program } from './programs.ts';
+import { bookVariable } from './addresses.ts';
 
 export interface Companion extends WatchedProcess {
   /** True if an earlier agent has started it from another build of pgorbit. */
@@ -75,7 +76,7 @@ export async function startCompanion(options: CompanionOptions): Promise<Compani
       user: null,
       cgroup: options.cgroup,
       log: log.fd,
-      environment: { ...options.environment, ...accountVariable(options.user) },
+      environment: { ...options.environment, ...bookVariable(), ...accountVariable(options.user) },
     }).catch((error: unknown) => {
       throw new PgorbitError(
         'operation-failed',

@@ -5,6 +5,7 @@
  * "dumpable" in ptrace(2)), so that its secrets remain safe.
  */
 import type { OsUser } from './os-user.ts';
+import { inheritBook } from './addresses.ts';
 
 const VARIABLE = 'PGORBIT_ACCOUNT';
 
@@ -17,6 +18,7 @@ export const accountVariable = (user: OsUser | null): Record<string, string> =>
 
 /** Switches to the account that the environment names, if any. */
 export function giveUpRoot(): void {
+  inheritBook();
   const [uid, gid, name] = process.env[VARIABLE]?.split(' ') ?? [];
   if (uid === undefined) return;
   // These functions are missing in the types of Node 20.

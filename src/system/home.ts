@@ -22,6 +22,9 @@ export const clusterDir = (home: string, cluster: string): string => join(home, 
 export const manifestFile = (home: string, cluster: string): string =>
   join(home, cluster, 'manifest.yaml');
 export const adminDir = (home: string, cluster: string): string => join(home, cluster, 'admin');
+/** Marks an administrator's folder that the command line of a control host has made for itself. */
+export const joinedMark = (home: string, cluster: string): string =>
+  join(adminDir(home, cluster), 'joined');
 export const hostDir = (home: string, cluster: string, host: string): string =>
   join(home, cluster, host);
 export const agentDir = (home: string, cluster: string, host: string): string =>

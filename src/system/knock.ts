@@ -1,5 +1,6 @@
 /** Checks whether a server listens at an address. */
 import { connect } from 'node:net';
+import { lookupHost } from './addresses.ts';
 
 /**
  * Connects, and closes the connection at once. Calls `done` once: with null if the server accepted
@@ -12,7 +13,7 @@ export function knock(
   timeoutMs: number,
   done: (failure: string | null) => void,
 ): () => void {
-  const socket = connect({ host, port });
+  const socket = connect({ host, port, lookup: lookupHost });
   let over = false;
   const end = (failure: string | null): void => {
     socket.destroy();

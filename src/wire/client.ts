@@ -13,6 +13,7 @@ import { cancelRequest, saslInitial, saslResponse, sslRequest, startup } from '.
 import type { DetachedSocket } from './forward.ts';
 import { tlsTo, type RemoteTls } from './remote-tls.ts';
 import { SCRAM_SHA_256, ScramClient, type ScramKeys } from './scram.ts';
+import { lookupHost } from '../system/addresses.ts';
 
 export interface ConnectOptions {
   /** An address, or the folder of a Unix socket. */
@@ -377,7 +378,9 @@ async function withSocket<T>(
   const { host, port, tls } = options;
   const where = `${host}:${port}`;
   const socket = connectSocket({
-    ...(host.startsWith('/') ? { path: `${host}/.s.PGSQL.${port}` } : { host, port }),
+    ...(host.startsWith('/')
+      ? { path: `${host}/.s.PGSQL.${port}` }
+      : { host, port, lookup: lookupHost }),
     ...(onread === null ? {} : { onread }),
   });
   const cut = (): void => void socket.destroy();

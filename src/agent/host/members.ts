@@ -7,6 +7,7 @@ import { detachingError, mustBeFree, secretsAfter } from './detaching.ts';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { Lease } from './lease.ts';
 import type { HostVolumes } from './volumes.ts';
+import { isIP } from 'node:net';
 import { dirname } from 'node:path';
 import { buildOf, findEngine, type Engine } from '../../engine/find.ts';
 import { needsCertificate, remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
@@ -31,6 +32,7 @@ import { rotateLog } from '../../system/rotate.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
 import type { HostOptions } from './services.ts';
+import { knownIps } from '../../system/addresses.ts';
 
 /** How long a call waits for the runner of a member, because the agent may just have started. */
 const BEGIN_MS = 10_000;
@@ -46,6 +48,8 @@ export interface HostMembersOptions extends HostOptions {
   excused: () => boolean;
   /** True if the other site has become the primary site, and the documents do not say so yet. */
   superseded: () => boolean;
+  /** Resolves when it is known on which addresses a server has to listen. */
+  placed: () => Promise<void>;
 }
 
 /**
@@ -58,6 +62,15 @@ const isFor = ({ role, owner }: Running, member: MemberRecord): boolean =>
 /** When the cluster is stopped, a member that is to be removed is still removed. */
 const goalOf = ({ goal }: MemberRecord, stopped: boolean): Goal =>
   stopped && goal.kind !== 'remove' ? { kind: 'stop' } : goal;
+
+/** A name that no lookup has found yet is left out, and so is `localhost`, which is always admitted. */
+function resolved(addresses: readonly string[]): Pick<Orders, 'addresses' | 'ips'> {
+  const found = addresses.flatMap((one) =>
+    knownIps(one).length > 0 ? [[one, knownIps(one)] as const] : [],
+  );
+  const all = [...addresses.filter((one) => isIP(one) !== 0), ...found.flatMap(([, ips]) => ips)];
+  return { addresses: [...new Set(all)].sort(), ips: Object.fromEntries(found) };
+}
 
 interface Running extends HostedMember {
   role: Role;
@@ -110,6 +123,15 @@ export class HostMembers {
     return [...this.#running.values()].map(({ runner, leaves, place }) => {
       const error = leaves ?? this.#options.view.obstacle(place.group);
       return error === null ? runner.report() : { ...runner.report(), error };
+    });
+  }
+
+  /** The members of this host whose servers have finished starting. */
+  listening(): { member: string; pid: number; port: number }[] {
+    return this.reports().flatMap(({ group, member, pid, state }) => {
+      const port = this.#options.view.groups.get(group)?.record.members[member]?.port;
+      const isUp = state === 'running' || state === 'streaming' || state === 'catching-up';
+      return isUp && pid !== null && port !== undefined ? [{ member, pid, port }] : [];
     });
   }
 
@@ -239,6 +261,7 @@ export class HostMembers {
     const group = spec.groups[record.group] ?? cluster?.document.leaving?.[record.group];
     if (group === undefined) return;
     const engine = await this.#findEngine(spec);
+    if (!this.#running.has(key)) await this.#options.placed();
     const orders: Orders = {
       engine,
       goal: goalOf(member, stopped),
@@ -247,12 +270,10 @@ export class HostMembers {
       pause: pauseOf(record, member.name),
       spec: group,
       systemIdentifier: record.systemIdentifier,
-      addresses: [
-        ...new Set([
-          ...Object.values(spec.hosts).map((one) => one.address),
-          ...(this.#options.view.site?.document.peer.addresses ?? []),
-        ]),
-      ].sort(),
+      ...resolved([
+        ...Object.values(spec.hosts).map((one) => one.address),
+        ...(this.#options.view.site?.document.peer.addresses ?? []),
+      ]),
       tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major),
     };
     if (record.copyOf !== undefined && member.goal.kind === 'create') {

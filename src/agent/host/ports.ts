@@ -10,6 +10,7 @@ import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from '../../manifest/ro
 import type { ClusterSpec, HostSpec } from '../../model/spec.ts';
 import { knock } from '../../system/knock.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { listenAddresses } from '../../system/addresses.ts';
 
 const LAST_PORT = 65_535;
 /** Timeout of a connection to this machine. */
@@ -118,7 +119,8 @@ async function routerPort(spec: ClusterSpec, hosts: HostSpec[], ask: AskForPort)
   throw new PgorbitError('port-in-use', 'no port is free for a router');
 }
 
-function canBind(wish: PortWish, port: number): Promise<boolean> {
+async function canBind(wish: PortWish, port: number): Promise<boolean> {
+  const [host] = await listenAddresses(wish.address);
   return new Promise((resolve, reject) => {
     const server = createServer();
     server.once('error', (error) => {
@@ -126,7 +128,7 @@ function canBind(wish: PortWish, port: number): Promise<boolean> {
       if (code === 'EADDRINUSE' || (code === 'EACCES' && !wish.exactly)) resolve(false);
       else reject(listenError(error, wish.address, port));
     });
-    server.listen({ host: wish.address, port, exclusive: true }, () => {
+    server.listen({ host, port, exclusive: true }, () => {
       server.close(() => resolve(true));
     });
   });

@@ -24,6 +24,7 @@ import { feedFolder } from '../../topology/lines.ts';
 import type { ClusterView } from '../documents.ts';
 import { coordinatorId, coordinatorsOf } from '../../manifest/routers.ts';
 import type { ArchiverFile } from '../../contract/backups.ts';
+import { addressBook } from '../../system/addresses.ts';
 
 /** Runs the process of one group. `O` is the type of its orders (its configuration). */
 interface ServiceRunner<O> {
@@ -201,6 +202,7 @@ export const servicesOf = ({
         stopped,
         group,
         host,
+        ips: addressBook(),
         secrets,
         ca: ca(),
         certificate: serverCertificate(),
@@ -217,6 +219,7 @@ export const servicesOf = ({
       new RouterRunner({
         group,
         host,
+        address: () => view.cluster?.document.spec.hosts[host]?.address,
         dir,
         feed: feedFolder(home, cluster, host),
         account,

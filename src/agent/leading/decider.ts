@@ -59,6 +59,7 @@ export interface Heard {
   started: number;
   number: number;
   release: string;
+  names?: ReportRequest['names'];
 }
 
 /**
@@ -167,6 +168,7 @@ export class Decider {
       started: request.started,
       number: request.number,
       release: request.release,
+      names: request.names,
     });
     this.#routers.set(request.host, { reports: request.routers ?? [], at });
     let news = false;

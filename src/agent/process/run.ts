@@ -8,7 +8,7 @@ import { copyPrograms, removeUnusedPrograms } from './own-programs.ts';
 import { type AgentClaim, claimAgentDir, LEADER, runningAgent } from './pid-file.ts';
 import { takeOver } from './take-over.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
-import { agentDir } from '../../system/home.ts';
+import { adminDir, agentDir, joinedMark, manifestFile } from '../../system/home.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { hurry } from '../../system/priority.ts';
 import type { ProcessId } from '../../system/proc.ts';
@@ -16,6 +16,7 @@ import type { AgentConfig } from '../../contract/home.ts';
 import { INSTALLED, installedBuild, useProgramsIn } from '../../system/programs.ts';
 import { feedFolder } from '../../topology/lines.ts';
 import type { Log } from '../../system/log.ts';
+import { exists } from '../../system/durable.ts';
 
 /** Why an agent exits. */
 export interface Ending {
@@ -116,6 +117,9 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
   if (ending.leave)
     for (const folder of [feedFolder(home, cluster, host), dir])
       await rm(folder, { recursive: true, force: true });
+  if (ending.leave && (await exists(joinedMark(home, cluster))))
+    for (const path of [manifestFile(home, cluster), adminDir(home, cluster)])
+      await rm(path, { recursive: true, force: true });
   await claim.release();
   return ending.asked ? ASKED_TO_END : 0;
 }

@@ -13,6 +13,7 @@ import { BODY_LIMIT, CALLER_HEADER, tooLarge } from './http.ts';
 import type { CallName, Calls } from '../api/calls.ts';
 import { RELEASE } from '../../contract/release.ts';
 import { decodeAnswer } from '../../contract/answers.ts';
+import { lookupHost } from '../../system/addresses.ts';
 
 export interface RpcTarget {
   address: string;
@@ -171,6 +172,7 @@ export class RpcClient {
         agent: this.#agent,
         secureContext: contextOf(this.#identity),
         host: this.target.address,
+        lookup: lookupHost,
         port: this.target.port,
         method,
         path: path + query,

@@ -10,6 +10,7 @@ import { certificatesIn, fingerprintOf, hostOfServers } from '../identity/ca.ts'
 import type { Token } from '../identity/token.ts';
 import { readAnswer } from './client.ts';
 import type { Calls } from '../api/calls.ts';
+import { lookupHost } from '../../system/addresses.ts';
 
 const TIMEOUT_MS = 15_000;
 
@@ -27,7 +28,7 @@ export async function askAsGuest<K extends GuestCall>(
 ): Promise<Calls[K]['answer']> {
   const failed: string[] = [];
   for (const { address, port } of token.agents) {
-    const at = { host: address, port };
+    const at = { host: address, port, lookup: lookupHost };
     try {
       // The agent's certificate can't be verified yet. The answer is compared with the fingerprint,
       // and the request contains no secret.

@@ -26,6 +26,8 @@ export const EVERYBODY: readonly CallerKind[] = [
 ];
 export const HOSTS: readonly CallerKind[] = ['host', 'own-host'];
 export const ADMINISTRATOR: readonly CallerKind[] = ['administrator'];
+/** On an agent's machine the CLI may have no other certificate than the agent's. */
+export const OWN_HOST: readonly CallerKind[] = ['own-host', 'administrator'];
 export const SITES: readonly CallerKind[] = ['site', 'administrator'];
 
 /** @param self the host of the called agent */

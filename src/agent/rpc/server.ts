@@ -4,8 +4,13 @@
  */
 import { createHash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { createServer, type Server } from 'node:https';
-import type { AddressInfo, Socket } from 'node:net';
+import { createServer } from 'node:https';
+import {
+  type AddressInfo,
+  createServer as createListener,
+  type Server,
+  type Socket,
+} from 'node:net';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
 import type * as z from 'zod';
 import { PgorbitError, toReport, hasCode } from '../../system/errors.ts';
@@ -69,6 +74,8 @@ export interface RpcServer {
   port: number;
   /** Uses `identity` from the next connection on. */
   setIdentity(identity: Identity): void;
+  /** Accepts connections on these addresses, too. Throws like startRpcServer(). */
+  listenAlso(addresses: readonly string[]): Promise<void>;
   /** Refuses new calls, aborts running ones, and resolves when they have ended. */
   close(): Promise<void>;
 }
@@ -94,6 +101,8 @@ const DEFAULT_TRUST: Trust = { isRevoked: () => false, isControlHost: () => fals
 const KEEP_ALIVE_MS = 60_000;
 const HANDSHAKE_MS = 10_000;
 const REQUEST_MS = 30_000;
+/** Detects a caller that has gone without closing the connection, whose long poll would never end. */
+const TCP_KEEPALIVE = { keepAlive: true, keepAliveInitialDelay: 15_000 };
 
 /**
  * @throws PgorbitError `port-in-use`, `permission`, or `host-unreachable` when the address does not
@@ -114,10 +123,7 @@ export async function startRpcServer(options: RpcServerOptions): Promise<RpcServ
       handshakeTimeout: HANDSHAKE_MS,
       requestTimeout: REQUEST_MS,
       keepAliveTimeout: KEEP_ALIVE_MS,
-      // TCP keepalive detects a caller that has disappeared without closing the connection.
-      // Otherwise its long poll would never end.
-      keepAlive: true,
-      keepAliveInitialDelay: 15_000,
+      ...TCP_KEEPALIVE,
     },
     (request, response) => {
       calls.run((aborting) => answer(options, self, aborting, request, response));
@@ -166,14 +172,30 @@ export async function startRpcServer(options: RpcServerOptions): Promise<RpcServ
   });
   server.on('connection', (socket: Socket) => connections.begin(socket));
   const port = await listen(server, options.address, options.port);
-  server.on('error', (error) =>
-    options.log.error({ err: error }, 'the agent cannot accept connections at the moment'),
-  );
+  const complain = (error: Error): void =>
+    options.log.error({ err: error }, 'the agent cannot accept connections at the moment');
+  server.on('error', complain);
+  const further = new Map<string, Server>();
 
   return {
     port,
     setIdentity: (identity) => server.setSecureContext(contextOf(identity)),
+    async listenAlso(addresses) {
+      for (const address of addresses) {
+        if (address === options.address || further.has(address)) continue;
+        const listener = createListener({ noDelay: true, ...TCP_KEEPALIVE }, (socket) =>
+          server.emit('connection', socket),
+        );
+        further.set(address, listener);
+        await listen(listener, address, port).catch((error: unknown) => {
+          further.delete(address);
+          throw error;
+        });
+        listener.on('error', complain);
+      }
+    },
     async close() {
+      for (const listener of further.values()) listener.close();
       const closed = new Promise<void>((resolve) => {
         server.close(() => resolve());
       });

@@ -9,6 +9,7 @@ import type { PeerCertificate, SecureContext } from 'node:tls';
 import { checkAgent } from '../identity/ca.ts';
 import type { RpcTarget } from './client.ts';
 import { VERSIONS } from '../../contract/versions.ts';
+import { lookupHost } from '../../system/addresses.ts';
 
 export const STREAM_PATH = '/v1/stream';
 export const STREAM_PROTOCOL = `pgorbit-stream/${VERSIONS.stream}`;
@@ -74,6 +75,7 @@ export function openStream(
     const options: RequestOptions & { secureContext: SecureContext } = {
       agent: false,
       host: target.address,
+      lookup: lookupHost,
       port: target.port,
       path: STREAM_PATH,
       headers: { connection: 'Upgrade', upgrade: STREAM_PROTOCOL },

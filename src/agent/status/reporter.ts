@@ -33,8 +33,8 @@ const THIS_PROCESS = {
 export interface ReporterOptions {
   host: string;
   reports: () => MemberReport[];
-  /** The reports about the archivers and routers of this host. */
-  services?: () => Pick<ReportRequest, 'archives' | 'routers'>;
+  /** The reports about the archivers and routers of this host, and about host names. */
+  services?: () => Pick<ReportRequest, 'archives' | 'routers' | 'names'>;
   /** True while a member of this host needs the lease. */
   leases: () => boolean;
   /**

@@ -60,7 +60,7 @@ describe('the status of a group', () => {
     const status = statusAt(scene, {}, false, both);
     expect(status.endpoints).toEqual({ rw: null, ro: null, split: null });
     expect(status.groups.map(({ endpoints }) => endpoints.rw)).toEqual([
-      'postgresql://127.0.0.1:5432,127.0.0.1:5433,127.0.0.1:5434/postgres?target_session_attrs=read-write',
+      'postgresql://127.0.0.1:5432,127.0.0.1:5433,127.0.0.1:5434/postgres?target_session_attrs=read-write&connect_timeout=5',
       null,
     ]);
   });
@@ -408,7 +408,7 @@ describe('the status of a group', () => {
 
     it('leaves loggers and standbys out of the endpoints', () => {
       expect(statusAt(quorum()).endpoints.rw).toBe(
-        'postgresql://127.0.0.1:5432,127.0.0.1:5433/postgres?target_session_attrs=read-write',
+        'postgresql://127.0.0.1:5432,127.0.0.1:5433/postgres?target_session_attrs=read-write&connect_timeout=5',
       );
     });
   });

@@ -21,7 +21,13 @@ import { damageProblems } from '../../decide/group/damage.ts';
 import { displayName, slotName } from '../../decide/group/goals.ts';
 import { acknowledgementsOf } from '../../decide/group/quorum.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
-import type { ArchiveReport, Follower, MemberReport, RouterReport } from '../../model/report.ts';
+import type {
+  ArchiveReport,
+  Follower,
+  MemberReport,
+  NamesReport,
+  RouterReport,
+} from '../../model/report.ts';
 import type { Engine } from '../../engine/find.ts';
 import { coordinatorId, coordinatorsOf, routerHosts } from '../../manifest/routers.ts';
 import type { GroupSpec, ClusterSpec, MemberSpec } from '../../model/spec.ts';
@@ -32,6 +38,8 @@ import { clientGroups } from '../../decide/cluster/names.ts';
 import { stoppedReasons } from '../../decide/cluster/maintenance.ts';
 import { electionObstacles, pauseStatus, restrictions } from './maintenance.ts';
 import { RELEASE } from '../../contract/release.ts';
+import { nameTroubles, withNames } from './names.ts';
+import { byPreference, CONNECT_TIMEOUT } from '../../decide/cluster/routers.ts';
 
 export interface StatusInput {
   cluster: string;
@@ -46,7 +54,7 @@ export interface StatusInput {
   router?: (group: string, host: string) => RouterReport | null;
   agents: readonly AgentAddress[];
   /** When each agent last reported. */
-  heard: ReadonlyMap<string, { at: number; pid: number }>;
+  heard: ReadonlyMap<string, { at: number; pid: number; names?: NamesReport | undefined }>;
   /** This agent, which is the leading agent. */
   leader: { host: string; pid: number };
   voters: readonly string[];
@@ -119,7 +127,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
   const reports = new Map(Object.keys(record?.members ?? {}).map((name) => [name, reportOf(name)]));
   const archive = archiveStatus(spec, record, input.archive?.(spec.name) ?? null, primary);
   const routers = routersOf(input, spec);
-  const { state, reason } = health({
+  const found = health({
     spec,
     routers,
     archive,
@@ -130,6 +138,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     settled: input.settled(spec.name),
     site: input.site,
   });
+  const { state, reason } = withNames(found, nameTroubles(input.document!.spec.hosts, input.heard));
   return {
     name: spec.name,
     storage: spec.storage,
@@ -295,7 +304,8 @@ function routersOf({ document, router, agents }: StatusInput, group: GroupSpec):
   return joined.length > 0 ? joined : all;
 }
 
-function endpointsOf(members: MemberStatus[], [router]: RouterStatus[]): Endpoints {
+function endpointsOf(members: MemberStatus[], routers: RouterStatus[]): Endpoints {
+  const [router] = byPreference(routers);
   if (router === undefined)
     return {
       rw: endpoint(members, 'read-write'),
@@ -524,5 +534,5 @@ function endpoint(all: readonly MemberStatus[], target: string): string | null {
     (member) => member.port > 0 && (member.role === 'primary' || member.role === 'replica'),
   );
   if (members.length === 0) return null;
-  return `postgresql://${members.map((member) => `${member.address}:${member.port}`).join(',')}/postgres?target_session_attrs=${target}`;
+  return `postgresql://${members.map((member) => `${member.address}:${member.port}`).join(',')}/postgres?target_session_attrs=${target}${members.length > 1 ? `&connect_timeout=${CONNECT_TIMEOUT}` : ''}`;
 }

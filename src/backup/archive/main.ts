@@ -13,6 +13,7 @@ import { openNamed } from '../open-store.ts';
 import { type ArchiveOrders, archiveContinuously, BEGINNING } from './continuous.ts';
 import { readConfig, writeStatus } from './files.ts';
 import type { ArchiverFile } from '../../contract/backups.ts';
+import { inheritBook } from '../../system/addresses.ts';
 
 /** How often the configuration is read and the status is written. */
 const TICK_MS = 500;
@@ -105,4 +106,5 @@ async function main(file: string | undefined): Promise<void> {
   }
 }
 
+inheritBook();
 main(process.argv[2]).catch(endWith);

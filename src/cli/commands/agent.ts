@@ -57,7 +57,7 @@ async function join(context: Context, token: string, foreground: boolean): Promi
   context.progress.done(`${agent.host} on ${agent.address}:${agent.port}`);
   await warnOfLogout(context);
   context.out.text(
-    `This machine is host ${agent.host} of cluster ${cluster} now. \`pgorbit agent install-service\` starts its agent at every boot.\n`,
+    `This machine is host ${agent.host} of cluster ${cluster} now. \`pgorbit status\` shows the cluster, and \`pgorbit agent install-service\` starts its agent at every boot.\n`,
   );
   context.out.document({ cluster, ...agent, pid });
 }

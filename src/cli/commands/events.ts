@@ -1,10 +1,10 @@
 import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { Define } from '../command.ts';
-import { withCluster } from '../../control/cluster.ts';
 import { EventReader } from '../../control/observe/events.ts';
 import { renderEvent } from '../print/events.ts';
 import { parseCount, parseSpan } from '../quantities.ts';
+import { withClusterToRead } from '../../control/observe/host-view.ts';
 
 interface Options {
   follow?: boolean;
@@ -27,7 +27,7 @@ export const define: Define = (command) => {
       options.number === undefined
         ? undefined
         : parseCount(options.number, '--number', 0, 1_000_000);
-    await withCluster(context, async (cluster) => {
+    await withClusterToRead(context, async (cluster) => {
       const reader = new EventReader(cluster);
       const all = (await reader.next()).filter(
         (event) => since === undefined || event.time >= since,

@@ -6,7 +6,7 @@ import {
   listHosts,
   removeHost,
 } from '../../control/hosts/hosts.ts';
-import { renderInvitation } from '../print/hosts.ts';
+import { renderInvitation, votesOf } from '../print/hosts.ts';
 import { renderTable } from '../print/table.ts';
 import { parseSpan, asPort } from '../quantities.ts';
 
@@ -64,7 +64,7 @@ function list(command: Command): void {
         host: row.host,
         address: row.port === null ? row.address : `${row.address}:${row.port}`,
         agent: row.state,
-        votes: row.voter ? 'yes' : 'no',
+        votes: votesOf(row, rows),
         members: row.members.join(', ') || '-',
         token: row.token ?? '-',
       })),

@@ -1,8 +1,8 @@
 import { sleep } from '../../system/lifecycle.ts';
 import type { Define } from '../command.ts';
-import { withCluster } from '../../control/cluster.ts';
 import { chooseMember } from '../../decide/cluster/names.ts';
 import { parseCount } from '../quantities.ts';
+import { withClusterToRead } from '../../control/observe/host-view.ts';
 
 interface Options {
   follow?: boolean;
@@ -20,7 +20,7 @@ export const define: Define = (command) => {
   command.run<Options>(async (context, [wanted = ''], options) => {
     if (options.follow === true) context.out.refuseFollowingAsJson();
     const lines = parseCount(options.lines ?? '50', '--lines', 0, 1_000_000);
-    await withCluster(context, async (cluster) => {
+    await withClusterToRead(context, async (cluster) => {
       const status = await cluster.status();
       const { group, member } = chooseMember(status.groups, wanted);
       const whose = { group: group.name, member: member.name };

@@ -1,4 +1,4 @@
-import { type Cluster, withCluster } from '../../control/cluster.ts';
+import type { Cluster } from '../../control/cluster.ts';
 import { readStatus } from '../../control/observe/status.ts';
 import { overallState } from '../../decide/cluster/health.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -9,6 +9,7 @@ import { renderStatus } from '../print/status.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import { type DatanodeLoad, measureDatanodes } from '../../control/shards/load.ts';
 import { renderDatanodes } from '../print/datanodes.ts';
+import { withClusterToRead } from '../../control/observe/host-view.ts';
 
 /** How often `--watch` refreshes the status. */
 const REDRAW_MS = 1000;
@@ -28,7 +29,7 @@ export const define: Define = (command) => {
         '--watch shows a table again and again, and --json prints a single document',
         { hint: 'call `pgorbit status --json` as often as you need it' },
       );
-    await withCluster(context, async (cluster) => {
+    await withClusterToRead(context, async (cluster) => {
       if (options.watch === true) return watch(context, cluster);
       const { text, document } = await look(context, cluster);
       context.out.text(text);

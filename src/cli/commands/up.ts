@@ -25,10 +25,11 @@ import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
 import { superuserOf } from '../connect.ts';
 import type { Context } from '../context.ts';
-import { joinedAgents, startAgents } from '../start-agents.ts';
+import { joinedAgents, startJoined } from '../start-agents.ts';
 import { warnOfLogout } from '../logout.ts';
 import { renderWelcome } from '../print/welcome.ts';
 import { clientGroups } from '../../decide/cluster/names.ts';
+import { requireRights } from '../../control/machine/joined.ts';
 
 interface Options {
   dryRun?: boolean;
@@ -54,7 +55,7 @@ export const define: Define = (command) => {
     if (!dryRun) await finishDestroys(context);
     const file = operand ?? (await defaultFile(context));
     const joined = file === undefined ? await joinedAgents(context) : [];
-    if (joined.length > 0) return startAgents(context, joined, { dryRun });
+    if (joined.length > 0 && !(await startJoined(context, joined, dryRun))) return;
     const { input, demo } = await chooseInput(context, file);
     const parsed = parseManifest(input);
     const { cluster } = parsed.spec;
@@ -67,6 +68,7 @@ export const define: Define = (command) => {
       );
     }
     await replaceAgents(context, cluster, { dryRun });
+    await requireRights(context, cluster);
     const { status, changes } = await applyManifest(context, manifest, {
       command: 'up',
       dryRun,

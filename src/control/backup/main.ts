@@ -9,6 +9,7 @@ import type { Control } from '../control.ts';
 import { backUp } from './back-up.ts';
 import { placeOf } from './repository.ts';
 import { listStored, plainBackup } from './stored.ts';
+import { inheritBook } from '../../system/addresses.ts';
 
 const ending = new AbortController();
 for (const event of ['SIGTERM', 'disconnect']) process.on(event, () => ending.abort());
@@ -69,6 +70,7 @@ async function carryOut(job: BackupJob): Promise<object> {
 const reply = (result: object): unknown =>
   process.send?.({ ...result, checks }, () => process.exit());
 
+inheritBook();
 process.once('message', (job: BackupJob) => {
   carryOut(job).then(
     (answer) => reply({ answer }),

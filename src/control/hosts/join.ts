@@ -2,6 +2,7 @@
  * Uses a token to join a cluster as a host, or to get permission to manage it. The private key is
  * generated on this machine and never leaves it.
  */
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { agentConfigFile } from '../../agent/process/config.ts';
 import type { AgentAddress } from '../../model/agents.ts';
@@ -13,19 +14,20 @@ import { decodeToken } from '../../agent/identity/token.ts';
 import { findPort } from '../../agent/host/ports.ts';
 import { askAsGuest } from '../../agent/rpc/guest.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { adminDir, agentDir, clusterDir } from '../../system/home.ts';
+import { adminDir, agentDir, clusterDir, joinedMark } from '../../system/home.ts';
 import {
+  removeOwnAuthority,
+  listAgents,
   readCluster,
   sha256,
   writeApplied,
   writeCluster,
   writeManifest,
 } from '../machine/admin.ts';
-import { listAgents, promisedPorts } from '../machine/agents.ts';
+import { promisedPorts } from '../machine/agents.ts';
 import { withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { readJson, readText, writeJson, writeWhole } from '../machine/files.ts';
-import { removeOwnAuthority } from '../machine/identity.ts';
 import { FIRST_AGENT_PORT } from '../../decide/cluster/ports.ts';
 import { AGENT_CONFIG, type AgentConfig, type ClusterFile } from '../../contract/home.ts';
 
@@ -123,6 +125,7 @@ export async function logIn(control: Control, text: string): Promise<string> {
     remote: answer.agents.filter((agent) => !here.has(agent.host)),
   };
   await writeCluster(control.home, file);
+  await rm(joinedMark(control.home, cluster), { force: true });
   await takeOver(control, cluster);
   control.progress.done();
   return cluster;

@@ -8,7 +8,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { adminDir } from '../../system/home.ts';
 import { type Cluster, clusterName, withNamedCluster } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
-import { removeOwnAuthority } from '../machine/identity.ts';
+import { removeOwnAuthority } from '../machine/admin.ts';
 import { withClusterLock } from '../change/lock.ts';
 
 export interface Renewed {

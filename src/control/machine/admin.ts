@@ -3,19 +3,22 @@
  * manifest that was applied last, and the volumes that pgorbit created outside PGORBIT_HOME.
  */
 import { createHash } from 'node:crypto';
-import { readdir } from 'node:fs/promises';
+import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
-import { adminDir, manifestFile } from '../../system/home.ts';
-import { readJson, readText, writeJson, writeWhole } from './files.ts';
+import { adminDir, agentDir, clusterDir, manifestFile } from '../../system/home.ts';
+import { names, readJson, readText, writeJson, writeWhole } from './files.ts';
 import {
+  AGENT_CONFIG,
   APPLIED_FILE,
   CLUSTER_FILE,
   MADE_FILE,
+  type AgentConfig,
   type ClusterFile,
   type AppliedFile,
   type MadeFile,
 } from '../../contract/home.ts';
+import { agentConfigFile } from '../../agent/process/config.ts';
 
 const clusterFile = (home: string, cluster: string): string =>
   join(adminDir(home, cluster), 'cluster.json');
@@ -45,9 +48,9 @@ export async function readMade(home: string, cluster: string): Promise<MadeFile>
 export const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
 
 export async function listClusters(home: string): Promise<string[]> {
-  let names: string[];
+  let folders: string[];
   try {
-    names = (await readdir(home, { withFileTypes: true }))
+    folders = (await readdir(home, { withFileTypes: true }))
       .filter((entry) => entry.isDirectory())
       .map((entry) => entry.name);
   } catch (cause) {
@@ -60,7 +63,26 @@ export async function listClusters(home: string): Promise<string[]> {
     throw cause;
   }
   const found = await Promise.all(
-    names.map(async (name) => ((await readText(clusterFile(home, name))) === null ? null : name)),
+    folders.map(async (name) => ((await readText(clusterFile(home, name))) === null ? null : name)),
   );
   return found.filter((name) => name !== null).sort();
 }
+
+/**
+ * Returns the configurations of all agents in `home`, also of clusters that are managed from
+ * another machine.
+ */
+export async function listAgents(home: string): Promise<AgentConfig[]> {
+  const found: AgentConfig[] = [];
+  for (const cluster of await names(home)) {
+    for (const host of await names(clusterDir(home, cluster))) {
+      const config = await readJson(AGENT_CONFIG, agentConfigFile(agentDir(home, cluster, host)));
+      if (config?.cluster === cluster && config.host === host) found.push(config);
+    }
+  }
+  return found;
+}
+
+/** Removes this machine's copy of the CA key. The agents keep theirs. */
+export const removeOwnAuthority = (admin: string): Promise<void> =>
+  rm(join(admin, 'ca.key'), { force: true });

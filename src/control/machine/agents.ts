@@ -1,36 +1,18 @@
 /** Manages the agents of this machine: lists them, chooses their ports, starts and stops them. */
-import { names } from './stop.ts';
 import { randomUUID } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { agentConfigFile } from '../../agent/process/config.ts';
 import { launchAgent, runningAgent, stopAgent } from '../../agent/process/launch.ts';
 import { findPort, isPortFree } from '../../agent/host/ports.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { agentDir, clusterDir, raftDir } from '../../system/home.ts';
-import { readCluster, writeCluster } from './admin.ts';
+import { agentDir, raftDir } from '../../system/home.ts';
+import { listAgents, readCluster, writeCluster } from './admin.ts';
 import type { Control } from '../control.ts';
-import { readJson } from './files.ts';
 import { planAgents } from '../plan/agents.ts';
 import { FIRST_AGENT_PORT, usedPorts } from '../../decide/cluster/ports.ts';
-import { AGENT_CONFIG, type AgentConfig, type ClusterFile } from '../../contract/home.ts';
-
-/**
- * Returns the configurations of all agents in `home`, also of clusters that are managed from
- * another machine.
- */
-export async function listAgents(home: string): Promise<AgentConfig[]> {
-  const found: AgentConfig[] = [];
-  for (const cluster of await names(home)) {
-    for (const host of await names(clusterDir(home, cluster))) {
-      const config = await readJson(AGENT_CONFIG, agentConfigFile(agentDir(home, cluster, host)));
-      if (config?.cluster === cluster && config.host === host) found.push(config);
-    }
-  }
-  return found;
-}
+import { type AgentConfig, type ClusterFile } from '../../contract/home.ts';
 
 /**
  * Returns the ports on `address` that belong to agents of other clusters. The ports of stopped

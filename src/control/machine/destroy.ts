@@ -28,11 +28,11 @@ import { openVolume } from '../../volume/volume.ts';
 import { listClusters, readApplied, readCluster, readMade } from './admin.ts';
 import { clusterName } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
-import { readJson, readText, writeJson } from './files.ts';
+import { names, readJson, readText, writeJson } from './files.ts';
 import { withLock } from '../change/lock.ts';
 import { placeIn, ownFolders } from '../../agent/host/storage.ts';
 import { leaveSite } from '../sites/sites.ts';
-import { memberDirs, names, ownDirs, stopCluster } from './stop.ts';
+import { memberDirs, ownDirs, stopCluster } from './stop.ts';
 import { AGENT_CONFIG, type ClusterFile } from '../../contract/home.ts';
 
 /** The checkpoint at shutdown can take minutes if there is much data to write. */

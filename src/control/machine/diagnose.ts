@@ -25,6 +25,7 @@ import { readStatus } from '../observe/status.ts';
 import { formatBytes } from '../units.ts';
 import { SUPPORTED } from '../../model/versions.ts';
 import { citusIn, howToInstallCitus } from '../../engine/citus.ts';
+import { checkNames } from './diagnose-names.ts';
 
 const GB = 1024 ** 3;
 const MB = 1024 ** 2;
@@ -58,6 +59,7 @@ export async function diagnose(control: Control): Promise<Finding[]> {
     ['disk', () => disk(home)],
     ['locale', async () => locale(env)],
     ['ports', ports],
+    ['host names', () => checkNames(control)],
     ['psql', () => psql(env)],
   ];
   const findings: Finding[] = [];

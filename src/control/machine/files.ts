@@ -1,5 +1,5 @@
 /** Reads and writes the administrator's small files, with error messages for the user. */
-import { mkdir, readFile, stat } from 'node:fs/promises';
+import { mkdir, readdir, readFile, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { writeDurably } from '../../system/durable.ts';
@@ -61,3 +61,12 @@ export const isFolder = (path: string): Promise<boolean> =>
     (found) => found.isDirectory(),
     () => false,
   );
+
+/** Returns the names of the subfolders of `dir`; empty if `dir` does not exist. */
+export async function names(dir: string): Promise<string[]> {
+  const entries = await readdir(dir, { withFileTypes: true }).catch(() => []);
+  return entries
+    .filter((entry) => entry.isDirectory())
+    .map((entry) => entry.name)
+    .sort();
+}

@@ -1,7 +1,5 @@
 /** Issues the certificates of this machine and writes the configuration files of its agents. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { agentConfigFile } from '../../agent/process/config.ts';
@@ -113,10 +111,6 @@ export async function ownAuthority(admin: string): Promise<{ cert: string; key: 
   const authority = await readAuthority(admin).catch(nullIfAbsent);
   return authority === null ? null : { cert: authority.cert, key: authority.key };
 }
-
-/** Removes this machine's copy of the CA key. The agents keep theirs. */
-export const removeOwnAuthority = (admin: string): Promise<void> =>
-  rm(join(admin, 'ca.key'), { force: true });
 
 /**
  * Returns whether the folder has a certificate with its key that was signed by this cluster's CA

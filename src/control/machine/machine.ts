@@ -1,10 +1,8 @@
 /** Reads properties of this machine: its addresses and programs. */
 import { execFile } from 'node:child_process';
-import { lookup } from 'node:dns/promises';
-import { isIP } from 'node:net';
-import { networkInterfaces } from 'node:os';
 import { promisify } from 'node:util';
 import { which } from '../../volume/command.ts';
+import { ipsOf, isOfThisMachine } from '../../system/addresses.ts';
 
 const run = promisify(execFile);
 
@@ -20,7 +18,9 @@ export async function ownAddresses(
   env: NodeJS.ProcessEnv,
 ): Promise<(address: string) => boolean> {
   const own = new Set<string>();
-  for (const address of new Set(addresses)) if (await isOwn(address, env)) own.add(address);
+  await Promise.all(
+    addresses.map(async (address) => (await isOwn(address, env)) && own.add(address)),
+  );
   return (address) => own.has(address);
 }
 
@@ -28,16 +28,8 @@ async function isOwn(address: string, env: NodeJS.ProcessEnv): Promise<boolean> 
   const said = env[LOCAL_ADDRESSES]?.split(',').map((one) => one.trim());
   if (said !== undefined) return said.includes(address);
   // A host name that can't be looked up here may be known to other machines only.
-  const found =
-    isIP(address) === 0
-      ? (await lookup(address, { all: true }).catch(() => [])).map((one) => one.address)
-      : [address];
-  const here = new Set(
-    Object.values(networkInterfaces()).flatMap((list) => (list ?? []).map((one) => one.address)),
-  );
-  return found.some(
-    (one) =>
-      here.has(one) || one === '::1' || one.startsWith('127.') || one === '0.0.0.0' || one === '::',
+  return (await ipsOf(address)).some(
+    (ip) => isOfThisMachine(ip) || ip === '0.0.0.0' || ip === '::',
   );
 }
 

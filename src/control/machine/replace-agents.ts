@@ -17,8 +17,7 @@ import { AGENT_PROGRAM, installedBuild, run } from '../../system/programs.ts';
 import { withLock } from '../change/lock.ts';
 import { isLeaderless, withNamedCluster } from '../cluster.ts';
 import { type Control, Interrupted } from '../control.ts';
-import { readCluster } from './admin.ts';
-import { listAgents } from './agents.ts';
+import { listAgents, readCluster } from './admin.ts';
 import { unitName } from './systemd-unit.ts';
 
 /** How long a new agent may take to replace its processes before the next host is begun. */

@@ -1,6 +1,5 @@
 /** Stops a cluster. Agents stop their members; processes without an agent are stopped directly. */
 import { postgresAccount } from '../../system/account.ts';
-import { readdir } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { runningAgent, stopAgent } from '../../agent/process/launch.ts';
 import { endStarting } from '../../agent/process/starting.ts';
@@ -21,6 +20,7 @@ import { dismiss } from '../hosts/remote-hosts.ts';
 import { ownFolders } from '../../agent/host/storage.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
 import type { ClusterFile } from '../../contract/home.ts';
+import { names } from './files.ts';
 
 const POLL_MS = 50;
 /** The shutdown checkpoint writes all dirty pages, which takes minutes on a slow disk. */
@@ -264,13 +264,4 @@ export async function memberDirs(volume: string, cluster: string): Promise<strin
       ),
     )
   ).flat();
-}
-
-/** Returns the names of the subfolders of `dir`; empty if `dir` does not exist. */
-export async function names(dir: string): Promise<string[]> {
-  const entries = await readdir(dir, { withFileTypes: true }).catch(() => []);
-  return entries
-    .filter((entry) => entry.isDirectory())
-    .map((entry) => entry.name)
-    .sort();
 }

@@ -32,7 +32,10 @@ export async function fetchLogins(control: Control, cluster: ClusterState): Prom
   const kind = (['off', 'own'] as const).find((one) => kinds.has(one)) ?? 'cluster';
   const tls = {
     remoteTls: remoteTlsOf(kind, cluster.authorities),
-    libpqTls: libpqTls(kind, join(adminDir(control.home, cluster.name), 'ca.crt')),
+    libpqTls: libpqTls(
+      kind,
+      cluster.authoritiesFile ?? join(adminDir(control.home, cluster.name), 'ca.crt'),
+    ),
   };
   return {
     superuser: { ...superuser, ...tls },

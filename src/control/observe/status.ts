@@ -19,10 +19,12 @@ import { type Cluster, isLeaderless } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { placeIn } from '../../agent/host/storage.ts';
 import type { ClusterFile } from '../../contract/home.ts';
+import { HostView } from './host-view.ts';
 
 /** Throws the errors of Cluster.call(), except `agent-unreachable`. */
 export async function readStatus(control: Control, cluster: Cluster): Promise<StatusDocument> {
   const { home, signal, timeoutMs } = control;
+  if (cluster instanceof HostView) return cluster.status();
   if (await isLeaderless(home, cluster.file)) return readLocalStatus(home, cluster.file);
   const options = timeoutMs === undefined ? { signal } : { signal, timeoutMs };
   return cluster.status(options).catch((error: unknown) => {

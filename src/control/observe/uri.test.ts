@@ -28,10 +28,10 @@ describe('uri', () => {
 
   it('lists every member that has a port, those with the wanted role first', () => {
     expect(endpointUri('rw', { members }, options)).toBe(
-      `${login}127.0.0.1:5434,127.0.0.1:5433,127.0.0.1:5435/my%20db?target_session_attrs=read-write`,
+      `${login}127.0.0.1:5434,127.0.0.1:5433,127.0.0.1:5435/my%20db?target_session_attrs=read-write&connect_timeout=5`,
     );
     expect(endpointUri('ro', { members }, options)).toBe(
-      `${login}127.0.0.1:5433,127.0.0.1:5435,127.0.0.1:5434/my%20db?target_session_attrs=prefer-standby`,
+      `${login}127.0.0.1:5433,127.0.0.1:5435,127.0.0.1:5434/my%20db?target_session_attrs=prefer-standby&connect_timeout=5`,
     );
   });
 
@@ -80,6 +80,24 @@ describe('uri', () => {
     expect(() => endpointUri('rw', { members: [] }, options)).toThrow('no member with data');
   });
 
+  it("names a router that answers, this machine's if it does, and on request all", () => {
+    const ports = { rw: 6432, ro: 6433, split: 6434 };
+    const error = { code: 'timed-out' as const, message: 'no answer' };
+    const routers = [
+      { host: 'h1', address: 'db1', ports, pid: null, error: null },
+      { host: 'h2', address: 'db2', ports, pid: 2, error },
+      { host: 'h3', address: 'db3', ports, pid: 3, error: null },
+      { host: 'h4', address: 'db4', ports, pid: 4, error: null },
+    ];
+    const uri = (more: object) => endpointUri('rw', { members, routers }, { ...options, ...more });
+    expect(uri({})).toBe(`${login}db3:6432/my%20db`);
+    expect(uri({ here: ['h4'] })).toBe(`${login}db4:6432/my%20db`);
+    expect(uri({ here: ['h2'] })).toBe(`${login}db3:6432/my%20db`);
+    expect(uri({ here: ['h4'], allHosts: true })).toBe(
+      `${login}db4:6432,db3:6432,db2:6432,db1:6432/my%20db?connect_timeout=5`,
+    );
+  });
+
   it('hides the password', () => {
     expect(withoutPassword(endpointUri('rw', { members }, options))).toMatch(
       /^postgresql:\/\/postgres@127/,
@@ -113,6 +131,7 @@ describe('uri', () => {
       PGREQUIREAUTH: 'scram-sha-256',
       PGDATABASE: 'postgres',
       PGTARGETSESSIONATTRS: 'read-write',
+      PGCONNECT_TIMEOUT: '5',
     });
   });
 });

@@ -10,6 +10,7 @@ import type { GroupStatus, RouterStatus } from '../../model/api.ts';
 import type { Account, RouterEndpoint } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
+import { byPreference, CONNECT_TIMEOUT } from '../../decide/cluster/routers.ts';
 
 /** The properties of a member that a URI needs. */
 export interface Place {
@@ -30,6 +31,10 @@ export interface UriOptions {
    * then can't obtain the password.
    */
   requireAuth?: boolean;
+  /** The hosts of this machine, whose router is preferred. */
+  here?: readonly string[];
+  /** Lists the routers or coordinators of all hosts, in place of one. */
+  allHosts?: boolean;
 }
 
 /** Returns the member if it accepts SQL. Throws `usage` for a logger. */
@@ -76,11 +81,11 @@ export function coordinatorOf(
 /** The part of a group's status that a URI needs. */
 export interface Reachable {
   members: readonly Place[];
-  routers?: readonly Pick<RouterStatus, 'address' | 'ports'>[];
+  routers?: readonly (Pick<RouterStatus, 'address' | 'ports'> & Partial<RouterStatus>)[];
 }
 
 /**
- * Returns the URI of an endpoint: the address of the group's router if it has one. Without a router,
+ * Returns the URI of an endpoint: that of a router that answers, if the group has any. Without a router,
  * the URI for `rw` lists the primary and the replicas, and the client chooses the one that accepts
  * writes; for `ro` it lists the replicas first, then the primary.
  * @throws `usage` for `split` without a router, and `operation-failed` if no member has data
@@ -90,10 +95,12 @@ export function endpointUri(
   { members, routers = [] }: Reachable,
   options: UriOptions,
 ): string {
-  const [router] = routers;
-  const port = router?.ports[endpoint] ?? null;
-  if (router !== undefined && port !== null)
-    return render([{ address: router.address, port }], {}, options);
+  const routed = byPreference(routers, options.here).flatMap(({ address, ports }) => {
+    const port = ports[endpoint];
+    return port === null ? [] : [{ address, port }];
+  });
+  if (routed.length > 0)
+    return render(options.allHosts === true ? routed : routed.slice(0, 1), {}, options);
   if (endpoint === 'split') {
     throw new PgorbitError('usage', 'the endpoint split needs a router, and this group has none', {
       hint: 'add `router: true` to the group in the manifest, or use --endpoint rw and --endpoint ro',
@@ -137,6 +144,7 @@ function render(
     .join(',');
   const query = Object.entries({
     ...parameters,
+    ...(hosts.length > 1 ? { connect_timeout: CONNECT_TIMEOUT } : {}),
     ...(hosts.every(({ address }) => isLocal(address)) ? {} : options.account.libpqTls),
     ...(options.requireAuth === true ? { require_auth: 'scram-sha-256' } : {}),
   })

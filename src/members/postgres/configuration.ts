@@ -8,6 +8,7 @@ import { hasRequireAuth, needsCertificate, serverTls } from '../../engine/server
 import { citusSettingsFor, DEFAULT_SETTINGS, volumeSettings } from '../../engine/settings.ts';
 import type { Endpoint, Goal } from '../../model/record.ts';
 import type { Account, DriverName } from '../../model/spec.ts';
+import { type AddressBook, knownIps } from '../../system/addresses.ts';
 
 /** The paths of the credential files, or their contents. */
 export interface CredentialFiles {
@@ -31,6 +32,8 @@ export interface ConfigurationInput {
   /** The settings in the manifest. */
   settings: Record<string, string>;
   goal: Goal;
+  /** What the names of the hosts stand for. */
+  ips?: AddressBook | undefined;
   replication: Account;
   /** The paths as seen by PostgreSQL's operating-system user. */
   files: CredentialFiles;
@@ -160,8 +163,11 @@ function sslMode({ settings, files }: ConfigurationInput): Record<string, string
  * read this setting.
  */
 function conninfo(input: ConfigurationInput, upstream: Endpoint, name: string): string {
+  const [hostaddr] = knownIps(upstream.address, input.ips ?? {});
   return connectionString({
     host: upstream.address,
+    // libpq then asks no name server, and uses `host` only to verify the certificate.
+    ...(hostaddr === undefined ? {} : { hostaddr }),
     port: String(upstream.port),
     user: input.replication.user,
     passfile: input.files.passfile,

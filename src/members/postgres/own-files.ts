@@ -27,6 +27,7 @@ export function ownSettings(
     driver: environment.volume.driver,
     settings: orders.spec.settings,
     goal,
+    ips: orders.ips,
     replication: environment.secrets.replication,
     files: credentialFiles(home),
     tls: orders.tls === undefined ? null : { serves: orders.tls.server !== null },

@@ -11,6 +11,7 @@ import {
 import type { ClusterSpec, RouterEndpoint, SecretsDocument } from '../../model/spec.ts';
 import type { RouterConfig } from '../../router/router.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
+import { type AddressBook, knownIps } from '../../system/addresses.ts';
 
 export interface RouterInput {
   spec: ClusterSpec;
@@ -21,6 +22,8 @@ export interface RouterInput {
   /** Whether a datanode has the cluster's definitions, which a new one has to copy first. */
   hasDefinitions: (datanode: string) => boolean;
   host: string;
+  /** What the names of the hosts stand for. */
+  ips?: AddressBook;
   secrets: SecretsDocument;
   /** The cluster's authorities, PEM. */
   ca: string;
@@ -54,6 +57,8 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
   const host = hosts.find((one) => one.name === input.host);
   if (host === undefined) return null;
   const { connections, clients, waitMs, maxLagMs, consistency } = group.router;
+  const known = knownIps(host.address, input.ips ?? {});
+  const listens = known.length > 0 ? known : [host.address];
   const isRemote = !isLocal(host.address);
   const usesTls = isRemote && serverTls(group.settings) !== 'off';
   if (usesTls && certificate === null) return null;
@@ -70,7 +75,9 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
     account: secrets.monitor,
     endpoints: ROUTER_ENDPOINTS.flatMap((endpoint) => {
       const port = ports[endpoint];
-      return port === null ? [] : [{ endpoint: KINDS[endpoint], host: host.address, port }];
+      return port === null
+        ? []
+        : listens.map((ip) => ({ endpoint: KINDS[endpoint], host: ip, port }));
     }),
     workers: group.router.workers ?? ROUTER.workers,
     connections,

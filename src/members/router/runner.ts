@@ -32,6 +32,8 @@ import {
 export interface RouterRunnerOptions extends RouterPlace {
   group: string;
   host: string;
+  /** The host's address in the manifest, for which the router has its certificate. */
+  address?: () => string | undefined;
   tell: (event: EventDraft) => void;
   log: Log;
 }
@@ -143,7 +145,7 @@ export class RouterRunner {
     if (first === undefined) return;
     try {
       const connection = await ClientConnection.connect({
-        host: first.host,
+        host: this.#options.address?.() ?? first.host,
         port: first.port,
         ...account,
         applicationName: 'pgorbit agent',

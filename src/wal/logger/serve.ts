@@ -31,6 +31,7 @@ import { type Lsn, formatLsn } from '../../system/lsn.ts';
 import { FollowerFiles } from './follower-files.ts';
 import type { Slots } from './slots.ts';
 import type { WalStore } from './store.ts';
+import { listenAddresses } from '../../system/addresses.ts';
 
 /** The settings that can change while followers stream. */
 export interface SendSettings {
@@ -92,7 +93,8 @@ export class WalServer {
    */
   async listen(): Promise<number> {
     const { host, port } = this.#options;
-    await once(this.#server.listen(port, host), 'listening').catch((error: Error) => {
+    const [ip] = await listenAddresses(host);
+    await once(this.#server.listen(port, ip), 'listening').catch((error: Error) => {
       const code = errnoOf(error) === 'EADDRINUSE' ? 'port-in-use' : 'operation-failed';
       throw new PgorbitError(code, `cannot listen on ${host}:${port}: ${error.message}`);
     });

@@ -4,11 +4,10 @@ import { RELEASE } from '../../../contract/release.ts';
 import type { DetachedStandby } from '../../../model/api.ts';
 import { call, name, nothing, opaque, port, recoveryPoint, stored } from '../define.ts';
 import { findOwnPort } from '../../checks/own-host.ts';
-import { ADMINISTRATOR, HOSTS } from '../../rpc/rights.ts';
-import { CLUSTER } from '../../../contract/documents.ts';
-
-/** On an agent's machine the CLI may have no other certificate than the agent's. */
-const OWN_HOST = ['own-host', 'administrator'] as const;
+import { ADMINISTRATOR, HOSTS, OWN_HOST } from '../../rpc/rights.ts';
+import { AUTHORITY, CLUSTER, UNSEALED } from '../../../contract/documents.ts';
+import { STATUS } from '../../../contract/status.ts';
+import { seal, type Sealed } from '../../identity/seal.ts';
 
 const standby = z.object({
   group: name,
@@ -49,12 +48,23 @@ export const here = call({
     document: stored(CLUSTER).nullable(),
     detached: z.array(standby),
     parted: z.array(standby).exactOptional().describe('the earlier name of `detached`'),
+    status: stored(STATUS).nullable().exactOptional().describe('null without a leading agent'),
+    authority: stored(AUTHORITY).nullable().exactOptional(),
+    secrets: opaque<Sealed | null>('the passwords, encrypted for this host').exactOptional(),
   }),
-}).handledBy(async ({ view, members }) => ({
-  document: view.cluster?.document ?? null,
-  detached: members.detached(),
-  parted: members.detached(),
-}));
+}).handledBy(async (agent) => {
+  // The host's certificate alone must not be enough to read a secret.
+  const { view, members, sealKey } = agent;
+  const { authority, secrets } = view;
+  return {
+    document: view.cluster?.document ?? null,
+    detached: members.detached(),
+    parted: members.detached(),
+    status: agent.lastStatus(),
+    authority: authority === null || Object.hasOwn(authority.key, UNSEALED) ? null : authority,
+    secrets: secrets === null ? null : seal(JSON.stringify(secrets), [sealKey]),
+  };
+});
 
 export const freePort = call({
   name: 'POST /v1/port',

@@ -6,7 +6,7 @@ import { memberDir } from '../../../system/home.ts';
 import { readLog } from '../../../system/tail.ts';
 import { call, name, nothing, stored } from '../define.ts';
 import { withoutVote } from '../../leading/leader.ts';
-import { ADMINISTRATOR } from '../../rpc/rights.ts';
+import { ADMINISTRATOR, OWN_HOST } from '../../rpc/rights.ts';
 import { currentStatus } from '../../status/current-status.ts';
 import { STATUS } from '../../../contract/status.ts';
 import { EVENT } from '../../../contract/home.ts';
@@ -30,7 +30,7 @@ export const readEvents = call({
   name: 'GET /v1/events',
   summary: "The asked agent's events after a sequence number; waits for the first one",
   since: '0.1.0',
-  callers: ADMINISTRATOR,
+  callers: OWN_HOST,
   public: true,
   request: z.object({
     after: z.string().describe('the sequence number; 0: from the start'),
@@ -52,7 +52,7 @@ export const logs = call({
   name: 'GET /v1/logs',
   summary: "Lines of a member's log",
   since: '0.1.0',
-  callers: ADMINISTRATOR,
+  callers: OWN_HOST,
   public: true,
   request: z.object({
     group: name,

@@ -100,7 +100,7 @@ export async function startServer(
       engine: orders.engine,
       dataDir: place.dataDir,
       port: orders.record.port,
-      listen: [orders.record.address],
+      listen: [...(orders.ips?.[orders.record.address] ?? [orders.record.address])],
       socketDir: place.socketDir,
       logFile: place.logFile,
       account: environment.account,
