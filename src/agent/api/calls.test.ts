@@ -41,6 +41,8 @@ it('lets only administrators make all calls but these', () => {
     'POST /v1/announce': 'host own-host',
     'POST /v1/certificate': 'host own-host administrator',
     'GET /v1/here': 'own-host administrator',
+    'GET /v1/events': 'own-host administrator',
+    'GET /v1/logs': 'own-host administrator',
     'POST /v1/detach': 'own-host administrator',
     'POST /v1/part': 'own-host administrator',
     'GET /v1/site': 'site administrator',

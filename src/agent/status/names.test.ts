@@ -42,6 +42,12 @@ test('agents of an earlier release, which report no names, are not judged', () =
 });
 
 test('a fault of a name is shown in every state, and a group with one is not healthy', () => {
-  expect(withNames({ state: 'healthy', reason: '' }, ['b'])).toEqual({ state: 'degraded', reason: 'b' });
-  expect(withNames({ state: 'down', reason: 'a' }, ['b'])).toEqual({ state: 'down', reason: 'a; b' });
+  expect(withNames({ state: 'healthy', reason: '' }, ['b'])).toEqual({
+    state: 'degraded',
+    reason: 'b',
+  });
+  expect(withNames({ state: 'down', reason: 'a' }, ['b'])).toEqual({
+    state: 'down',
+    reason: 'a; b',
+  });
 });
