@@ -15,6 +15,8 @@ import { ChangeRunner } from './change/runner.ts';
 import { Decider } from './leading/decider.ts';
 import { ClusterView } from './documents.ts';
 import { lookAfterShards } from './host/distributed.ts';
+import { machinesOf } from './membership/departed.ts';
+import { watchForDismissal } from './membership/dismissal.ts';
 import { Enrolment } from './membership/enrolment.ts';
 import { routesOf, type CallName, type Calls } from './api/calls.ts';
 import { checkRequest } from './rpc/check-request.ts';
@@ -162,6 +164,7 @@ export class Agent {
       self: config.host,
       peers: config.agents.filter(({ host }) => host !== config.host),
       identity,
+      isRevoked: (shown) => agent.#isRevoked(shown),
       isVoter: (host) => store.members().voters.includes(host),
       log,
       now: () => performance.now(),
@@ -184,7 +187,7 @@ export class Agent {
     });
     if (storage.blank && config.founders.includes(config.host))
       await store.bootstrap(config.founders);
-    return new Agent(options, {
+    const agent: Agent = new Agent(options, {
       seal,
       store,
       transport,
@@ -197,6 +200,7 @@ export class Agent {
       }),
       life: new Lifecycle(onError),
     });
+    return agent;
   }
 
   private constructor(
@@ -221,6 +225,7 @@ export class Agent {
       seal,
       store,
       log,
+      isRevoked: (shown) => this.#isRevoked(shown),
       onAgents: (agents) => transport.setPeers(agents.filter(({ host }) => host !== config.host)),
       onIdentity: (renewed) => {
         this.#server?.setIdentity(renewed);
@@ -306,6 +311,10 @@ export class Agent {
       exclusiveShare: (group) => this.volumes.exclusiveShare(group),
       site: (group) => this.keeper.viewOf(group),
       decide: decideGroup,
+      machines: () => {
+        const { voters, learners } = store.members();
+        return machinesOf(view, [...voters, ...learners]);
+      },
       isHeld: (group) => view.obstacle(group) !== null,
       tell,
       log: this.log,
@@ -411,6 +420,13 @@ export class Agent {
     this.changes.start(this.#life);
     this.keeper.start(this.#life);
     this.#gate.watch(this.#life);
+    watchForDismissal(this.#life, {
+      hasLeader: () =>
+        [this.config.host, ...this.transport.connected()].includes(this.#leader ?? ''),
+      others: () => this.agents().filter(({ host }) => host !== this.config.host),
+      identity: () => this.credentials.identity,
+      onNotice: (notice) => this.shutDown({ stopMembers: true, leave: false, notice }),
+    });
     this.#life.every(ROTATE_EVERY_MS, 'rotating the log', async () => {
       await rotateLog(
         join(agentDir(this.home, this.config.cluster, this.config.host), 'agent.log'),
@@ -607,6 +623,7 @@ export class Agent {
     this.#leaseBell.ring();
     this.#standing.changed(this.#life);
     this.#addresses?.look();
+    if (this.view !== undefined) this.transport.closeRevoked();
     this.#certificateBell.ring();
     this.#shardsBell.ring();
     this.#life.run('following the documents', async () => {

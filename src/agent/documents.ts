@@ -11,6 +11,7 @@ import {
   AGENTS_KEY,
   AUTHORITY_KEY,
   CHANGE_KEY,
+  DEPARTED_KEY,
   groupKey,
   LOCK_KEY,
   REVOKED_KEY,
@@ -24,6 +25,7 @@ import {
   decodeDocument,
   type AuthorityDocument,
   type AgentsDocument,
+  type DepartedDocument,
   type TokensDocument,
   type RevokedDocument,
   type LockDocument,
@@ -47,6 +49,7 @@ export class ClusterView {
   authority: AuthorityDocument | null = null;
   tokens: TokensDocument | null = null;
   revoked: RevokedDocument | null = null;
+  departed: DepartedDocument | null = null;
   /** `seenAt` is the monotonic time at which this agent learned of this revision. */
   lock: (LockDocument & { revision: number; seenAt: number }) | null = null;
   readonly groups = new Map<string, RecordAt>();
@@ -115,6 +118,7 @@ export class ClusterView {
     else if (key === AUTHORITY_KEY) this.authority = value as AuthorityDocument | null;
     else if (key === TOKENS_KEY) this.tokens = value as TokensDocument | null;
     else if (key === REVOKED_KEY) this.revoked = value as RevokedDocument | null;
+    else if (key === DEPARTED_KEY) this.departed = value as DepartedDocument | null;
     else if (key === LOCK_KEY)
       this.lock =
         value === null ? null : { ...(value as LockDocument), revision, seenAt: performance.now() };

@@ -57,6 +57,8 @@ export const AGENTS_KEY = 'agents';
 export const TOKENS_KEY = 'tokens';
 /** Certificates of hosts that were removed. */
 export const REVOKED_KEY = 'revoked';
+/** The machines of hosts that were removed or replaced. */
+export const DEPARTED_KEY = 'departed';
 /** This cluster's role as one of two sites. Missing if it has no second site. */
 export const SITE_KEY = 'site';
 /** The command that is changing the cluster. Missing while there is none. */

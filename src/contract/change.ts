@@ -8,7 +8,7 @@ import type {
   ChangeWork,
 } from '../model/change.ts';
 import { format } from './format.ts';
-import { agentFields, errorOrNull } from './parts.ts';
+import { agentFields, departureFields, errorOrNull } from './parts.ts';
 import {
   boolean,
   list,
@@ -86,6 +86,7 @@ export const CHANGE = format({
         replaces: textOrNull,
         stopped: nullable(boolean),
         reset: optional(object({ group: text, names: texts })),
+        departure: optional(object({ ...agentFields, ...departureFields })),
       }),
     ),
     running: nullable(

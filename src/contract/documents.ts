@@ -3,7 +3,7 @@ import type { ClusterDocument } from '../model/api.ts';
 import type { HandOver, PeerSite, SiteDocument } from '../model/site.ts';
 import type { SecretsDocument } from '../model/spec.ts';
 import { decode, format, type Decoded, type Format } from './format.ts';
-import { account, agentAddresses, position } from './parts.ts';
+import { account, agentAddresses, departureFields, noticeFields, position } from './parts.ts';
 import { GROUP_RECORD } from './record.ts';
 import {
   boolean,
@@ -122,6 +122,8 @@ const agentEntry = object({
   control: optional(boolean),
   /** The release in the agent's last report (agent/leading/releases.ts). */
   release: optional(text),
+  /** Present while a command takes the host's machine out of the cluster. */
+  departure: optional(object(departureFields)),
 });
 export type AgentEntry = TypeOf<typeof agentEntry>;
 
@@ -150,6 +152,20 @@ export type TokensDocument = Decoded<typeof TOKENS>;
 export const REVOKED = format({ version: 1, schema: certificates });
 export type RevokedDocument = Decoded<typeof REVOKED>;
 
+const departedMachine = object({
+  ...noticeFields,
+  /** When the last of its certificates expires, in milliseconds since 1970. */
+  expires: number,
+  /** Identify the passwords and the authorities that it knows, if the status has to warn of that. */
+  passwords: textOrNull,
+  authorities: texts,
+});
+export type DepartedMachine = TypeOf<typeof departedMachine>;
+
+/** The machines of hosts that were removed or replaced. */
+export const DEPARTED = format({ version: 1, schema: object({ machines: list(departedMachine) }) });
+export type DepartedDocument = Decoded<typeof DEPARTED>;
+
 /** The command that is changing the cluster. */
 export const LOCK = format({ version: 1, schema: object({ holder: text, command: text }) });
 export type LockDocument = Decoded<typeof LOCK>;
@@ -164,6 +180,7 @@ const BY_KEY: Readonly<Record<string, unknown>> = {
   agents: AGENTS,
   tokens: TOKENS,
   revoked: REVOKED,
+  departed: DEPARTED,
   lock: LOCK,
   change: CHANGE,
 };

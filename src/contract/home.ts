@@ -1,7 +1,7 @@
 /** The files of administrators and agents in PGORBIT_HOME, and the tokens. */
 import type { OrbitEvent } from '../system/event.ts';
 import { format, type Decoded } from './format.ts';
-import { agentAddresses } from './parts.ts';
+import { agentAddresses, noticeFields } from './parts.ts';
 import {
   list,
   nullable,
@@ -36,6 +36,9 @@ export const AGENT_CONFIG = format({
   }),
 });
 export type AgentConfig = Decoded<typeof AGENT_CONFIG>;
+
+/** HOST/agent/dismissed.json: why this machine no longer belongs to the cluster. */
+export const NOTICE = format({ version: 1, schema: object(noticeFields) });
 
 /** A new key and its certificate, while they replace the two PEM files. */
 export const PENDING_IDENTITY = format({ version: 1, schema: object({ key: text, cert: text }) });

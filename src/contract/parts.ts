@@ -6,6 +6,7 @@ import type { Account } from '../model/spec.ts';
 import type { ErrorReport } from '../system/errors.ts';
 import type { ProcessId } from '../system/proc.ts';
 import {
+  boolean,
   described,
   either,
   flag,
@@ -18,6 +19,7 @@ import {
   optional,
   text,
   textOrNull,
+  texts,
   word,
   type Fields,
 } from './schema.ts';
@@ -73,3 +75,12 @@ export const remoteTls = either(
     ...clientCertificate,
   }),
 );
+
+export const departureFields = { lost: boolean, replaced: boolean, keepCredentials: boolean };
+export const noticeFields = {
+  host: text,
+  at: text,
+  replaced: boolean,
+  certificates: texts,
+  signature: text,
+};

@@ -6,6 +6,7 @@ import type {
   AgentStatus,
   Endpoints,
   GroupStatus,
+  KeptCredentials,
   MemberStatus,
   StatusDocument,
   VolumeStatus,
@@ -158,6 +159,12 @@ export const STATUS = format({
         since: described(text, 'the time of `pgorbit pause`'),
         unconfirmed: described(texts, 'the hosts whose agents have not confirmed the pause'),
       }),
+    ),
+    credentials: optional(
+      described(
+        objectOf<KeptCredentials>({ hosts: texts, passwords: boolean, authority: boolean }),
+        'valid credentials that removed or replaced machines know',
+      ),
     ),
     change: optional(
       described(changeProgress, 'the change in progress, as GET /v1/change shows it'),

@@ -131,7 +131,7 @@ function engineChanges(b: EngineSpec, a: EngineSpec, running: number | null): Ch
 
 function hostChanges(b: HostSpec, a: HostSpec): Change[] {
   const compare = fieldsOf('host', a.name);
-  const instead = 'add a host with another name, add members there, and remove this one';
+  const instead = `add a host with another name, add members there, and remove this one; if its machine is lost, use \`pgorbit host replace ${a.name}\``;
   const portInUse =
     b.port === null
       ? {

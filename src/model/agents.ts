@@ -25,3 +25,24 @@ export interface CertificateRequest {
 }
 
 export type RotationStep = 'introduce' | 'switch' | 'drop';
+
+/** How the machine of a host leaves the cluster. */
+export interface Departure {
+  /** An administrator has declared it lost, so nothing waits for its agent or its members. */
+  lost: boolean;
+  /** The host stays in the manifest, for another machine. */
+  replaced: boolean;
+  /** The passwords that applications use, and the authority, stay as they are. */
+  keepCredentials: boolean;
+}
+
+/** Tells a machine that it has left the cluster (agent/identity/notice.ts). */
+export interface Notice {
+  host: string;
+  /** In ISO 8601 format. */
+  at: string;
+  replaced: boolean;
+  /** The fingerprints of the machine's certificates. */
+  certificates: string[];
+  signature: string;
+}

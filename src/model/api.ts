@@ -57,6 +57,8 @@ export interface StatusDocument {
   change?: ChangeProgress;
   /** The datanodes whose members are being deleted; absent if there are none. */
   leaving?: string[];
+  /** Absent unless machines that have left know valid credentials. */
+  credentials?: KeptCredentials;
   volumes: VolumeStatus[];
   /**
    * The endpoints of the only group or gtm. With several, these are null; each group has its own.
@@ -68,6 +70,12 @@ export interface PauseStatus {
   since: string;
   /** The hosts with members whose agents have not confirmed the pause, or do not answer. */
   unconfirmed: string[];
+}
+/** What `pgorbit rotate credentials` has yet to replace, and the hosts whose old machines know it. */
+export interface KeptCredentials {
+  hosts: string[];
+  passwords: boolean;
+  authority: boolean;
 }
 /** Connection URIs with all hosts, without user and password. */
 export interface Endpoints {
@@ -203,7 +211,16 @@ export type ClusterEdit =
       'group' | 'name' | 'host' | 'port'
     >)
   | { kind: 'add-host'; name: string; address: string; port?: number | undefined }
-  | { kind: 'remove-host'; name: string }
+  /** With `force`, a host that does not answer is removed together with its members. */
+  | { kind: 'remove-host'; name: string; force?: boolean; keepCredentials?: boolean }
+  /** Gives up the machine of a host that does not answer, so that another one can join as that host. */
+  | {
+      kind: 'replace-host';
+      name: string;
+      address?: string;
+      port?: number;
+      keepCredentials?: boolean;
+    }
   /** Removes members, named as `n1` or `main/n1`, with their replication slots and files. */
   | { kind: 'remove'; members: string[] }
   /** Adds or removes replicas until the group has this many, not counting the primary. */

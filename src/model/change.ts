@@ -1,6 +1,6 @@
 /** A change of a cluster: what a caller asks for, how it proceeds, and how the agents store it. */
 import type { ErrorReport } from '../system/errors.ts';
-import type { AgentAddress } from './agents.ts';
+import type { AgentAddress, Departure } from './agents.ts';
 import type { ClusterSpec } from './spec.ts';
 
 /** A difference between the cluster in force and a manifest. */
@@ -116,6 +116,8 @@ export interface PendingChange extends ChangeWork {
   stopped: boolean | null;
   /** The settings that `set` takes over: they are removed from postgresql.auto.conf. */
   reset?: { group: string; names: string[] };
+  /** The machine that `host remove` or `host replace` takes out of the cluster. */
+  departure?: AgentAddress & Departure;
 }
 
 /** The work for the manifest in force. It completes all `requests`, of which the last is the newest. */

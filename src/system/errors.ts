@@ -21,6 +21,7 @@ export const ERROR_CODES = {
   unsafe: 3,
   'not-ours': 3,
   'other-cluster': 3,
+  'host-removed': 3,
   'remove-primary': 3,
   locked: 3,
   paused: 3,

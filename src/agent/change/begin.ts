@@ -2,6 +2,7 @@
 import { hash } from 'node:crypto';
 import { changeDocument } from '../../consensus/change.ts';
 import { CHANGE_KEY } from '../../consensus/store.ts';
+import { departureOf } from '../../decide/cluster/lost-hosts.ts';
 import { removesDatanodes } from '../../decide/cluster/shards.ts';
 import type {
   ChangeRequest,
@@ -16,6 +17,7 @@ import type {
   ChangePlan,
   ChangeWork,
   Edited,
+  PendingChange,
 } from '../../model/change.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Agent } from '../agent.ts';
@@ -184,7 +186,8 @@ async function accept(
     ...effects,
   };
   const reset = resetFor(request.edit, spec);
-  if (reset !== null) requireChanges(status);
+  const departure = departureIn(agent, request, status);
+  if (reset !== null || departure !== null) requireChanges(status);
   await settlePorts(agent, spec, status);
   await found(agent, request.founding ?? {});
   const all = tasksFor(accepted.id, wanted.changes, spec);
@@ -206,6 +209,7 @@ async function accept(
       replaces: digestOf(before),
       stopped: drains ? null : stopped,
       ...(reset !== null && { reset }),
+      ...(departure !== null && { departure }),
       tasks: byCaller ? [] : all.filter((task) => !skipped.includes(task)),
       retiring: byCaller || before === undefined ? [] : retiringAgents(agent, wanted),
     }),
@@ -215,6 +219,23 @@ async function accept(
 
 const digestOfRequest = ({ edit, manifest }: ChangeRequest): string =>
   hash('sha256', JSON.stringify([edit, manifest]));
+
+function departureIn(
+  { view }: Agent,
+  { edit }: ChangeRequest,
+  status: StatusDocument,
+): NonNullable<PendingChange['departure']> | null {
+  const departure = departureOf(edit, status);
+  if (departure === null) return null;
+  const { host, address, port } = status.agents.find((agent) => agent.host === departure.host)!;
+  if (departure.replaced && view.agents?.[host]?.certificates === undefined)
+    throw new PgorbitError(
+      'unsafe',
+      `the certificate of host ${host} is not known, so its old machine could not be told from a new one`,
+      { hint: `run \`pgorbit host remove ${host} --force\`, and add a host with another name` },
+    );
+  return { ...departure, address, port };
+}
 
 function retiringAgents(agent: Agent, { spec }: Wanted): ChangeWork['retiring'] {
   const { document } = agent.view.cluster!;

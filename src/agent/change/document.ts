@@ -43,7 +43,7 @@ export function inForce(
   document: ChangeDocument,
   hasBegun: (task: ChangeTask) => boolean,
 ): ChangeDocument {
-  const { request, spec, tasks, retiring } = document.pending!;
+  const { request, spec, tasks, retiring, departure } = document.pending!;
   const earlier = document.running;
   const touched = new Set(request.changes.flatMap(subjectOf));
   const requests = earlier?.requests ?? [];
@@ -60,7 +60,8 @@ export function inForce(
           !Object.hasOwn(spec.hosts, host) && !retiring.some((one) => one.host === host),
       ),
       ...retiring,
-    ],
+      // Nobody can tell a lost machine to end.
+    ].filter(({ host }) => !(departure?.lost && departure.host === host)),
     warnings: earlier?.warnings ?? [],
     keyHolders: earlier?.keyHolders ?? [],
   };

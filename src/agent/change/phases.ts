@@ -90,8 +90,9 @@ function mayPass(error: unknown): boolean {
 }
 
 async function apply({ agent, document }: Attempt): Promise<ChangeDocument> {
-  const { request, reset } = document.pending!;
+  const { request, reset, departure } = document.pending!;
   await putInForce(agent, document.pending!);
+  if (departure !== undefined) await agent.enrolment.depart(departure);
   // The members carry out a request once, even if a new leading agent repeats it with this ID.
   if (reset !== undefined && agent.view.groups.has(reset.group))
     await agent.decider.operate(

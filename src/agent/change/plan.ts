@@ -7,6 +7,7 @@ import { compareSpecs, keepChoices } from '../../decide/cluster/compare.ts';
 import { editCluster, readSpec, settledSpec } from '../../decide/cluster/edit.ts';
 import { withAgentPorts } from '../../decide/cluster/ports.ts';
 import { refuseBadSettings } from '../../engine/refused-settings.ts';
+import { diffSpecs } from '../../manifest/diff.ts';
 import { notesOn } from '../../manifest/notes.ts';
 import type { ChangeRequest, ClusterDocument, StatusDocument } from '../../model/api.ts';
 import type { Change, Edited } from '../../model/change.ts';
@@ -47,9 +48,13 @@ export function wantedBy(
   status: StatusDocument,
 ): Wanted {
   const { manifest, spec: written, ...edited } = manifestOf(request, document, status);
+  const { edit } = request;
   const before = withAgentPorts(document?.spec ?? null, status.agents);
   const spec = before === null ? written : keepChoices(before, written, status.agents, status);
-  const changes = compareSpecs(before, spec, status);
+  const changes =
+    before !== null && edit?.kind === 'replace-host'
+      ? changesOfMachine(before, spec, edit.name)
+      : compareSpecs(before, spec, status);
   if (request.spec === undefined) refuseImages(before, spec);
   return {
     ...edited,
@@ -58,6 +63,12 @@ export function wantedBy(
     changes,
   };
 }
+
+/** A host can get another address or port only together with another machine. */
+const changesOfMachine = (before: ClusterSpec, after: ClusterSpec, host: string): Change[] =>
+  diffSpecs(before, after)
+    .filter(({ kind, name }) => kind === 'host' && name === host)
+    .map((change) => ({ ...change, refused: null }));
 
 function manifestOf(
   { edit, manifest, spec, baseDir = '/' }: ChangeRequest,

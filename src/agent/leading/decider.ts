@@ -27,6 +27,7 @@ import type { Log } from '../../system/log.ts';
 import { same } from '../../system/same.ts';
 import { groupKey, type StateStore } from '../../consensus/store.ts';
 import { leaveCluster } from '../../decide/group/leave.ts';
+import { withoutLostMachines, type Machines } from '../../decide/group/lost-machines.ts';
 import type { ReportRequest } from '../../contract/reports.ts';
 
 /** The number of attempts to write an operation into a record that changes concurrently. */
@@ -39,6 +40,8 @@ export interface DeciderOptions {
   decide: (input: DecisionInput) => Decision;
   /** Whether nothing may be decided about the group, because its documents can't be read. */
   isHeld?: (group: string) => boolean;
+  /** Default: every host has its machine. */
+  machines?: () => Machines;
   /** For each measured member, the fraction of its data that it shares with no other member. */
   exclusiveShare: (group: string) => Readonly<Record<string, number>>;
   /** The state of the two sites, as far as it affects the group; null without another site. */
@@ -310,7 +313,7 @@ export class Decider {
     const { view, store, tell } = this.#options;
     const current = view.groups.get(group);
     if (current === undefined || this.#options.isHeld?.(group)) return;
-    const record = leaveCluster(current.record, this.seen(group));
+    const record = leaveCluster(current.record, this.seen(group), this.#options.machines?.());
     if (same(record, current.record)) return;
     const { ok } = await store.compareAndSet(groupKey(group), current.revision, record);
     if (!ok || record !== null) return;
@@ -361,7 +364,7 @@ export class Decider {
   #input(spec: ClusterSpec, group: GroupSpec, record: GroupRecord | null): DecisionInput {
     const addresses: Record<string, string> = {};
     for (const host of Object.values(spec.hosts)) addresses[host.name] = host.address;
-    return {
+    const input: DecisionInput = {
       spec: group,
       record,
       seen: this.seen(group.name),
@@ -373,5 +376,7 @@ export class Decider {
       archive: this.archive(group.name),
       site: this.#options.site(group.name),
     };
+    const machines = this.#options.machines?.();
+    return machines === undefined ? input : withoutLostMachines(input, machines);
   }
 }

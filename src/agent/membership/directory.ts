@@ -5,12 +5,15 @@
  */
 import type { AgentAddress } from '../../model/agents.ts';
 import type { Identity } from '../identity/ca.ts';
-import { RpcClient } from '../rpc/client.ts';
+import { RpcClient, type IsRevoked } from '../rpc/client.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { AgentsDocument } from '../../contract/documents.ts';
 
+/** Nobody talks to a machine that was declared lost. */
 export const addressesIn = (document: AgentsDocument | null): AgentAddress[] =>
-  Object.entries(document ?? {}).map(([host, { address, port }]) => ({ host, address, port }));
+  Object.entries(document ?? {})
+    .filter(([, { departure }]) => departure?.lost !== true)
+    .map(([host, { address, port }]) => ({ host, address, port }));
 
 /**
  * Merges previously known addresses (`hints`) with the document, which takes precedence. A host
@@ -33,6 +36,7 @@ export function knownAgents(
 export class Directory {
   readonly #clients = new Map<string, RpcClient>();
   readonly #onChange: (agents: AgentAddress[]) => void;
+  readonly #isRevoked: IsRevoked | undefined;
   #agents: AgentAddress[];
   #identity: Identity;
 
@@ -41,7 +45,9 @@ export class Directory {
     agents: readonly AgentAddress[],
     identity: Identity,
     onChange: (agents: AgentAddress[]) => void,
+    isRevoked?: IsRevoked,
   ) {
+    this.#isRevoked = isRevoked;
     this.#agents = [...agents];
     this.#identity = identity;
     this.#onChange = onChange;
@@ -61,7 +67,10 @@ export class Directory {
     self: AgentAddress,
   ): void {
     const known = knownAgents(this.#agents, document, hosts);
-    const agents = known.some(({ host }) => host === self.host) ? known : [...known, self];
+    // While a new machine replays the state, the document still has the address of the old one.
+    const agents = known.some(({ host }) => host === self.host)
+      ? known.map((agent) => (agent.host === self.host ? self : agent))
+      : [...known, self];
     if (JSON.stringify(agents) === JSON.stringify(this.#agents)) return;
     this.#agents = agents;
     for (const [host, client] of this.#clients) {
@@ -88,7 +97,8 @@ export class Directory {
       throw new PgorbitError('no-such-host', `no agent of host ${host} is known`, {
         hint: '`pgorbit host ls` shows which have joined',
       });
-    const client = this.#clients.get(host) ?? new RpcClient(target, this.#identity);
+    const client =
+      this.#clients.get(host) ?? new RpcClient(target, this.#identity, this.#isRevoked);
     this.#clients.set(host, client);
     return client;
   }

@@ -1,5 +1,5 @@
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
-import { beforeEach, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import type { ClusterView } from '../documents.ts';
 import { Enrolment } from './enrolment.ts';
 import { trusted } from '../identity/authority-document.ts';
@@ -10,7 +10,11 @@ import { decodeToken, type Token } from '../identity/token.ts';
 import type { CertificateRequest } from '../../model/agents.ts';
 import type { CasResult, Versioned } from '../../consensus/store.ts';
 import { errorWith } from '../../system/testing/fixtures.ts';
-import type { AuthorityDocument, AgentsDocument } from '../../contract/documents.ts';
+import { drawSecrets } from '../../control/machine/identity.ts';
+import type { SecretsDocument } from '../../model/spec.ts';
+import { concerns } from '../identity/notice.ts';
+import { keptCredentials } from './departed.ts';
+import type { AuthorityDocument, AgentsDocument, DepartedDocument } from '../../contract/documents.ts';
 
 /** An in-memory substitute for the state store. */
 class Documents {
@@ -60,6 +64,13 @@ beforeEach(async () => {
     get authority() {
       return documents.value<AuthorityDocument | undefined>('ca') ?? null;
     },
+    get secrets() {
+      return documents.value<SecretsDocument | undefined>('secrets') ?? null;
+    },
+    get departed() {
+      return documents.value<DepartedDocument | undefined>('departed') ?? null;
+    },
+    site: null,
   } as unknown as ClusterView;
   const config = {
     format: 1 as const,
@@ -243,4 +254,64 @@ it('revokes all unexpired certificates of a removed host', async () => {
   expect(Object.keys(documents.value<object>('revoked')).sort()).toEqual(
     ['first', fingerprintOf(cert)].sort(),
   );
+});
+
+describe('a machine that is declared lost', () => {
+  const lost = { host: 'h2', address: '10.0.0.2', port: 7400, lost: true, replaced: true };
+  const secrets = () => documents.value<SecretsDocument>('secrets');
+  const machines = () => documents.value<DepartedDocument>('departed').machines;
+  const kept = () =>
+    keptCredentials(machines(), { secrets: secrets(), authority: documents.value('ca') });
+  const replaceAuthority = async () => {
+    for (const step of ['introduce', 'switch', 'drop'] as const) await enrolment.rotateAuthority(step);
+  };
+  let identity: { ca: string; cert: string };
+
+  beforeEach(async () => {
+    await documents.compareAndSet('secrets', 0, drawSecrets());
+    await enrolment.announce('h2', { ...lost, seal: others.publicKey }, null);
+    await enrolment.choose('h2');
+    identity = await enrolment.certify(makeRequest('h2', makeKey()), 'h2');
+  });
+
+  it('is revoked at once, and has no successor before it is forgotten', async () => {
+    await enrolment.depart({ ...lost, keepCredentials: true });
+    expect(documents.value('revoked')).toHaveProperty([fingerprintOf(identity.cert)]);
+    await expect(invite()).rejects.toEqual(errorWith('usage', 'has joined already'));
+    await enrolment.forget('h2');
+    expect(await invite()).toMatchObject({ name: 'h2' });
+    expect(machines()).toHaveLength(1);
+  });
+
+  it('gets a notice that only it accepts, also after the authority was replaced', async () => {
+    await enrolment.depart({ ...lost, keepCredentials: false });
+    await enrolment.forget('h2');
+    const successor = await enrolment.certify(makeRequest('h2', makeKey()), 'admin');
+    await replaceAuthority();
+    const notice = machines()[0]!;
+    expect(concerns(notice, identity)).toBe(true);
+    expect(concerns(notice, successor)).toBe(false);
+    const altered = { ...notice, certificates: [fingerprintOf(successor.cert)] };
+    expect(concerns(altered, successor)).toBe(false);
+    expect(concerns({ ...notice, signature: '' }, identity)).toBe(false);
+  });
+
+  it('loses only the replication password if the credentials are kept', async () => {
+    const { replication, ...rest } = secrets();
+    await enrolment.depart({ ...lost, keepCredentials: true });
+    await enrolment.forget('h2');
+    expect(secrets()).toEqual({ ...rest, replication: expect.anything() });
+    expect(secrets().replication).not.toEqual(replication);
+    expect(kept()).toEqual({ hosts: ['h2'], passwords: true, authority: true });
+    await replaceAuthority();
+    expect(kept()).toEqual({ hosts: ['h2'], passwords: true, authority: false });
+    await enrolment.forget('h1');
+    expect(kept()).toBeNull();
+  });
+
+  it('is warned of until the authority is replaced, even if nothing was postponed', async () => {
+    await enrolment.depart({ ...lost, keepCredentials: false });
+    await enrolment.forget('h2');
+    expect(kept()).toEqual({ hosts: ['h2'], passwords: false, authority: true });
+  });
 });

@@ -6,6 +6,7 @@
 import { randomBytes } from 'node:crypto';
 import { agentOf } from '../process/config.ts';
 import { addressesIn } from './directory.ts';
+import { beginDeparture, forgetHost } from './removal.ts';
 import type { ClusterView } from '../documents.ts';
 import {
   nextRotationStep,
@@ -30,22 +31,14 @@ import {
 import { checkRequest } from '../identity/request.ts';
 import { seal, type Seal } from '../identity/seal.ts';
 import { listed, withCertificates, type CertificateList } from '../identity/revoked.ts';
-import type { CertificateRequest } from '../../model/agents.ts';
+import type { AgentAddress, CertificateRequest, Departure } from '../../model/agents.ts';
 import { drawSecret, encodeToken, hashSecret, type Token } from '../identity/token.ts';
 import { tokenKey, useToken, withToken } from '../identity/tokens.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { withNewPasswords } from '../../engine/accounts.ts';
-import type { HostSpec, SecretsDocument } from '../../model/spec.ts';
+import type { HostSpec } from '../../model/spec.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { changeDocument, readDocument } from '../../consensus/change.ts';
-import {
-  AGENTS_KEY,
-  AUTHORITY_KEY,
-  REVOKED_KEY,
-  SECRETS_KEY,
-  TOKENS_KEY,
-  type StateStore,
-} from '../../consensus/store.ts';
+import { AGENTS_KEY, AUTHORITY_KEY, TOKENS_KEY, type StateStore } from '../../consensus/store.ts';
 import type { PresentedCertificate } from '../rpc/server.ts';
 import type { Calls } from '../api/calls.ts';
 import {
@@ -54,7 +47,6 @@ import {
   type AgentEntry,
   type AgentsDocument,
   type TokensDocument,
-  type RevokedDocument,
 } from '../../contract/documents.ts';
 import type { AgentConfig } from '../../contract/home.ts';
 
@@ -97,7 +89,7 @@ export class Enrolment {
     const at: HostSpec | null = kind === 'join' ? this.#hostOf(host ?? '') : null;
     if (at !== null && view.agents !== null && Object.hasOwn(view.agents, at.name)) {
       throw new PgorbitError('usage', `host ${at.name} has joined already`, {
-        hint: `if its machine was replaced, run \`pgorbit host remove ${at.name}\`, then \`pgorbit host add\``,
+        hint: `if its machine is lost, \`pgorbit host replace ${at.name}\` prints a token for a new one`,
       });
     }
     const token: Token = {
@@ -341,53 +333,17 @@ export class Enrolment {
     });
   }
 
+  /** Records how the machine of a host leaves the cluster. */
+  depart(departure: AgentAddress & Departure): Promise<void> {
+    return beginDeparture(this.#options, departure);
+  }
+
   /**
    * Removes a host that has left the cluster: revokes its certificates, replaces the passwords that
    * it knew, and deletes its token.
    */
-  async forget(host: string): Promise<void> {
-    const { store } = this.#options;
-    const agents = await readDocument<AgentsDocument>(store, AGENTS_KEY);
-    const had = agents?.[host]?.certificates;
-    if (had !== undefined)
-      await changeDocument<RevokedDocument>(store, REVOKED_KEY, (revoked) =>
-        withCertificates(revoked, had, this.#now()),
-      );
-    await this.#replacePasswords(host);
-    const without = <T>(
-      document: Record<string, T> | null,
-      key: string,
-    ): Record<string, T> | null =>
-      document === null || !Object.hasOwn(document, key)
-        ? document
-        : Object.fromEntries(Object.entries(document).filter(([name]) => name !== key));
-    await changeDocument<TokensDocument>(store, TOKENS_KEY, (tokens) =>
-      without(tokens, tokenKey('join', host)),
-    );
-    await changeDocument<AgentsDocument>(store, AGENTS_KEY, (before) => without(before, host));
-  }
-
-  /** Stores new passwords. The agent of each primary then sets them on its server. */
-  async #replacePasswords(host: string): Promise<void> {
-    const { store, view, tell } = this.#options;
-    if (view.site !== null) {
-      // The passwords can't be changed on one site alone: both sites have the same accounts,
-      // because the servers of one are copies of the other's.
-      tell({
-        level: 'warning',
-        kind: 'passwords-kept',
-        message: `host ${host} has left, but the database passwords that it knew were not changed, because the cluster has another site`,
-      });
-      return;
-    }
-    await changeDocument<SecretsDocument>(store, SECRETS_KEY, (before) =>
-      before === null ? null : withNewPasswords(before),
-    );
-    tell({
-      level: 'info',
-      kind: 'passwords-replaced',
-      message: `host ${host} has left: the passwords of pgorbit's database roles are being changed (\`pgorbit uri\` prints the new URI)`,
-    });
+  forget(host: string): Promise<void> {
+    return forgetHost(this.#options, host);
   }
 
   /**

@@ -14,6 +14,7 @@ import { trusted } from '../identity/authority-document.ts';
 import { fingerprintOf, isControlHost, type Identity, issuerOf } from '../identity/ca.ts';
 import { listed } from '../identity/revoked.ts';
 import type { Seal } from '../identity/seal.ts';
+import type { IsRevoked } from '../rpc/client.ts';
 import { leaderless } from '../leading/leader.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { writeDurably } from '../../system/durable.ts';
@@ -32,6 +33,7 @@ export interface StandingOptions {
   identity: Identity;
   seal: Seal;
   store: Pick<StateStore, 'leadership'>;
+  isRevoked: IsRevoked;
   log: Log;
   /** Called when the list of agents, or this agent's identity, has changed. */
   onAgents: (agents: AgentAddress[]) => void;
@@ -53,7 +55,12 @@ export class Standing {
   constructor(options: StandingOptions) {
     this.#options = options;
     this.#self = agentOf(options.config, options.config.host);
-    this.directory = new Directory(options.config.agents, options.identity, options.onAgents);
+    this.directory = new Directory(
+      options.config.agents,
+      options.identity,
+      options.onAgents,
+      options.isRevoked,
+    );
     this.credentials = new Credentials(options.dir, options.identity, (identity) => {
       this.directory.setIdentity(identity);
       options.onIdentity(identity);
@@ -81,11 +88,13 @@ export class Standing {
     if (view === null) return;
     this.#news.ring();
     const before = this.directory.list();
-    this.directory.update(
-      view.agents,
-      view.cluster === null ? null : Object.keys(view.cluster.document.spec.hosts),
-      this.#self,
-    );
+    // The former address of a replaced host is of no use until its new machine has joined.
+    const hosts =
+      view.cluster &&
+      Object.keys(view.cluster.document.spec.hosts).filter(
+        (host) => !view.departed?.machines.some((machine) => machine.host === host),
+      );
+    this.directory.update(view.agents, hosts, this.#self);
     const agents = this.directory.list();
     if (agents !== before) {
       const text = `${JSON.stringify({ ...this.#options.config, agents }, null, 2)}\n`;
@@ -98,7 +107,9 @@ export class Standing {
       life.run('writing agent.json', () => written);
     }
     const ca = view.authority === null ? null : trusted(view.authority);
-    if (ca !== null && ca !== this.credentials.identity.ca)
+    const { identity } = this.credentials;
+    // A host that has just joined replays the state, which may begin with a former authority.
+    if (ca !== null && ca !== identity.ca && issuerOf({ ...identity, ca }) !== undefined)
       life.run('trusting the authorities', () => this.credentials.trust(ca));
   }
 

@@ -8,6 +8,7 @@ const step = (
   hosts: string[],
   patch: {
     joined?: string[];
+    abandoned?: string[];
     inUse?: string[];
     chosen?: string[];
     ready?: string[];
@@ -20,6 +21,7 @@ const step = (
     conf,
     hosts,
     joined: patch.joined ?? all,
+    abandoned: patch.abandoned ?? [],
     inUse: new Set(patch.inUse),
     chosen: new Set([...(patch.chosen ?? []), ...(patch.ready ?? [])]),
     ready: (host) => has(patch.ready, host),
@@ -47,6 +49,22 @@ it('removes a host from the voters only after its members are gone', () => {
   const conf: Conf = { voters: all, learners: [] };
   expect(step(conf, ['h1', 'h2'], { inUse: ['h3'] })).toBeNull();
   expect(step(conf, ['h1', 'h2'])).toEqual({ do: 'remove', host: 'h3' });
+});
+
+it('makes a learner of a silent host that the manifest no longer names but that has members', () => {
+  const [rest, patch] = [['h1', 'h2'], { inUse: ['h3'], down: ['h3'] }];
+  expect(step({ voters: all, learners: [] }, rest, patch)).toEqual({ do: 'remove', host: 'h3' });
+  expect(step({ voters: rest, learners: [] }, rest, patch)).toEqual({ do: 'add', host: 'h3' });
+  expect(step({ voters: rest, learners: ['h3'] }, rest, patch)).toBeNull();
+  expect(step({ voters: rest, learners: ['h3'] }, rest, { inUse: ['h3'] })).toBeNull();
+});
+
+it('takes the vote of a lost machine at once, and forgets it when no group needs its members', () => {
+  const [rest, lost] = [['h1', 'h2'], { abandoned: ['h3'], down: ['h3'] }];
+  const needed = { ...lost, inUse: ['h3'] };
+  expect(step({ voters: all, learners: [] }, rest, needed)).toEqual({ do: 'remove', host: 'h3' });
+  expect(step({ voters: rest, learners: [] }, rest, needed)).toBeNull();
+  expect(step({ voters: rest, learners: [] }, rest, lost)).toEqual({ do: 'forget', host: 'h3' });
 });
 
 it('does not add a host that has not joined, and keeps a voter that has announced no address', () => {

@@ -5,6 +5,7 @@
  */
 import type { Decider } from '../leading/decider.ts';
 import type { ClusterView } from '../documents.ts';
+import { lostHosts } from './departed.ts';
 import type { Enrolment } from './enrolment.ts';
 import type { RaftStore } from '../../consensus/raft-store.ts';
 import type { Conf } from '../../consensus/core/types.ts';
@@ -20,11 +21,13 @@ export type VoterStep = {
 
 export interface VoterFacts {
   conf: Conf;
-  /** The hosts of the manifest. */
+  /** The hosts of the manifest, without those in `abandoned`. */
   hosts: readonly string[];
   /** The hosts whose agents have announced their address. */
   joined: readonly string[];
-  /** The hosts that have members. */
+  /** The hosts whose machine was declared lost. */
+  abandoned: readonly string[];
+  /** The hosts that have members which their agent, or the group, still has to remove. */
   inUse: ReadonlySet<string>;
   /** The hosts that have ever been chosen as control hosts. */
   chosen: ReadonlySet<string>;
@@ -41,9 +44,13 @@ export interface VoterFacts {
  * than a majority of the voters answering. Pure.
  */
 export function nextVoterStep(facts: VoterFacts): VoterStep {
-  const { conf, hosts, joined, inUse, chosen, ready, heard, lost } = facts;
+  const { conf, hosts, joined, abandoned, inUse, chosen, ready, heard, lost } = facts;
   const present = [...conf.voters, ...conf.learners];
-  const added = hosts.find((host) => !present.includes(host) && joined.includes(host));
+  // A host that still has members needs the state until it has removed them.
+  const needsState = (host: string): boolean => inUse.has(host) && !abandoned.includes(host);
+  const added = [...hosts, ...joined.filter(needsState)].find(
+    (host) => !present.includes(host) && joined.includes(host),
+  );
   if (added !== undefined) return { do: 'add', host: added };
 
   const staying = conf.voters.filter((host) => hosts.includes(host));
@@ -56,8 +63,11 @@ export function nextVoterStep(facts: VoterFacts): VoterStep {
     if (known.length === 0) return { do: 'choose', host: spare[0]! };
   }
 
-  // A host that still has members is needed until they are removed.
-  const beingRemoved = present.filter((host) => !hosts.includes(host) && !inUse.has(host));
+  // If such a host is silent, it must not keep its vote: it is added again as a learner.
+  const beingRemoved = present.filter(
+    (host) =>
+      !hosts.includes(host) && (!needsState(host) || (conf.voters.includes(host) && !heard(host))),
+  );
   // A lost voter is removed here, and a later step adds it again as a learner.
   const replaceable =
     staying.length >= CONTROL_HOSTS && spare.length > 0 ? staying.filter(lost) : [];
@@ -66,7 +76,9 @@ export function nextVoterStep(facts: VoterFacts): VoterStep {
     return rest.length === conf.voters.length || 2 * rest.filter(heard).length > rest.length;
   });
   if (removed !== undefined) return { do: 'remove', host: removed };
-  const gone = joined.find((host) => !hosts.includes(host) && !present.includes(host));
+  const gone = joined.find(
+    (host) => !hosts.includes(host) && !present.includes(host) && !inUse.has(host),
+  );
   return gone === undefined ? null : { do: 'forget', host: gone };
 }
 
@@ -83,13 +95,19 @@ export async function settleVoters(settling: Settling): Promise<void> {
   const { store, view, enrolment, decider, showsControl } = settling;
   if (view.cluster === null) return;
   const agents = view.agents ?? {};
+  const abandoned = lostHosts(view);
   const step = nextVoterStep({
+    abandoned,
     conf: store.members(),
-    hosts: Object.keys(view.cluster.document.spec.hosts),
+    hosts: Object.keys(view.cluster.document.spec.hosts).filter(
+      (host) => !abandoned.includes(host),
+    ),
     joined: Object.keys(agents),
     inUse: new Set(
       [...view.groups.values()].flatMap(({ record }) =>
-        Object.values(record.members).map((member) => member.host),
+        Object.values(record.members)
+          .filter(({ host, goal }) => goal.kind !== 'remove' || !abandoned.includes(host))
+          .map(({ host }) => host),
       ),
     ),
     chosen: new Set(Object.keys(agents).filter((host) => agents[host]?.control === true)),
@@ -102,5 +120,7 @@ export async function settleVoters(settling: Settling): Promise<void> {
   else if (step?.do === 'choose') await enrolment.choose(step.host);
   else if (step?.do === 'promote') await store.promote(step.host);
   else if (step?.do === 'remove') await store.remove(step.host);
-  else if (step?.do === 'forget') await enrolment.forget(step.host);
+  // A change that is being applied may have yet to record how the host leaves.
+  else if (step?.do === 'forget' && view.change?.document.pending?.phase !== 'apply')
+    await enrolment.forget(step.host);
 }

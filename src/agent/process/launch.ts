@@ -11,6 +11,7 @@ import { sleep } from '../../system/lifecycle.ts';
 import { readLog } from '../../system/tail.ts';
 import type { Identity } from '../identity/ca.ts';
 import { readIdentity } from '../identity/files.ts';
+import { dismissalOf } from '../membership/dismissal.ts';
 import { type AgentProcess, runningAgent } from './pid-file.ts';
 import { RpcClient } from '../rpc/client.ts';
 import { withFile } from '../../system/durable.ts';
@@ -70,6 +71,8 @@ export async function launchAgent(options: LaunchOptions): Promise<number> {
   const deadline = performance.now() + (options.timeoutMs ?? 20_000);
   let child: ChildProcess | null = null;
   while (performance.now() < deadline) {
+    const dismissed = await dismissalOf(options);
+    if (dismissed !== null) throw dismissed;
     const agent = await runningAgent(dir);
     if (agent !== null && (await answersPing(agent, identity, options.host))) {
       // Another launch was faster. Kill our own child, which could otherwise become the agent when

@@ -4,6 +4,8 @@ import { isDeepStrictEqual } from 'node:util';
 import { Agent } from '../agent.ts';
 import { agentOf, readAgentConfig } from './config.ts';
 import { readIdentity } from '../identity/files.ts';
+import { dismissal, dismissalOf, keepNotice } from '../membership/dismissal.ts';
+import type { Notice } from '../../model/agents.ts';
 import { copyPrograms, removeUnusedPrograms } from './own-programs.ts';
 import { type AgentClaim, claimAgentDir, LEADER, runningAgent } from './pid-file.ts';
 import { takeOver } from './take-over.ts';
@@ -26,6 +28,8 @@ export interface Ending {
   leave: boolean;
   /** The exit was requested through pgorbit: systemd must not restart the agent. */
   asked: boolean;
+  /** The cluster has removed or replaced this machine in its absence. */
+  notice?: Notice;
 }
 
 /** The exit status after a requested stop. The systemd unit has it in RestartPreventExitStatus. */
@@ -61,6 +65,11 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
   process.on(HALT_SIGNAL, () => end({ stopMembers: true, leave: false, asked: false }));
   const build = installedBuild();
   const dir = agentDir(home, cluster, host);
+  const dismissed = await dismissalOf({ home, cluster, host });
+  if (dismissed !== null) {
+    log.error({ hint: dismissed.hint }, dismissed.message);
+    return ASKED_TO_END;
+  }
   const user = await postgresOsUser();
   let config = await readAgentConfig(dir);
   let identity = await readIdentity(dir);
@@ -114,6 +123,12 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
   log.info({ ...ending }, 'the agent ends');
   await life.stop();
   await agent.stop(ending.stopMembers);
+  // The notice is stored last: if the agent is killed before, the next one stops the servers.
+  if (ending.notice !== undefined) {
+    const { message, hint } = dismissal({ home, cluster, host }, ending.notice);
+    log.error({ hint }, message);
+    await keepNotice({ home, cluster, host }, ending.notice);
+  }
   if (ending.leave)
     for (const folder of [feedFolder(home, cluster, host), dir])
       await rm(folder, { recursive: true, force: true });

@@ -1,6 +1,7 @@
 /**
  * The client for calls to an agent: HTTPS with the caller's certificate, over reused connections.
  */
+import { hash } from 'node:crypto';
 import { text as readAll } from 'node:stream/consumers';
 import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
 import type { ClientRequest, IncomingMessage } from 'node:http';
@@ -35,6 +36,12 @@ export interface CallOptions {
   /** The original caller, when a control host forwards the call. */
   onBehalfOf?: string;
 }
+
+/** Whether the certificate belongs to a machine that has left the cluster. */
+export type IsRevoked = (shown: { fingerprint: string; name: string }) => boolean;
+
+/** Like fingerprintOf(), for the certificate of a connection. */
+export const fingerprintOn = ({ raw }: PeerCertificate): string => hash('sha256', raw, 'base64url');
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /**
@@ -76,7 +83,10 @@ export class RpcClient {
   /** For each running call, a function that aborts it. */
   readonly #calls = new Set<(reason: Error) => void>();
 
-  constructor(target: RpcTarget, identity: Identity) {
+  readonly #isRevoked: IsRevoked | undefined;
+
+  constructor(target: RpcTarget, identity: Identity, isRevoked?: IsRevoked) {
+    this.#isRevoked = isRevoked;
     this.target = target;
     this.#identity = identity;
     this.#agent = this.#newAgent();
@@ -99,7 +109,9 @@ export class RpcClient {
       timeout: IDLE_MS,
       servername: target.host,
       checkServerIdentity: (_name: string, certificate: PeerCertificate) =>
-        checkAgent(target.host, certificate),
+        this.#isRevoked?.({ fingerprint: fingerprintOn(certificate), name: target.host })
+          ? new Error('its certificate is that of a machine that was replaced')
+          : checkAgent(target.host, certificate),
     });
   }
 

@@ -13,6 +13,7 @@ import type { Calls } from '../api/calls.ts';
 import { lookupHost } from '../../system/addresses.ts';
 
 const TIMEOUT_MS = 15_000;
+const UNVERIFIED_MS = 3_000;
 
 type GuestCall = 'POST /v1/join' | 'POST /v1/login';
 
@@ -65,6 +66,26 @@ export async function askAsGuest<K extends GuestCall>(
   );
 }
 
+/** Asks whoever listens at the address. The caller has to verify the answer. */
+export async function askUnverified<K extends 'POST /v1/notice'>(
+  { address, port }: { address: string; port: number },
+  name: K,
+  request: Calls[K]['request'],
+  signal: AbortSignal,
+): Promise<Calls[K]['answer']> {
+  const ending = new AbortController();
+  const end = (): void => ending.abort();
+  const timer = setTimeout(end, UNVERIFIED_MS);
+  signal.addEventListener('abort', end);
+  try {
+    const options = { host: address, port, rejectUnauthorized: false, signal: ending.signal };
+    return (await call(options, name, request)) as Calls[K]['answer'];
+  } finally {
+    clearTimeout(timer);
+    signal.removeEventListener('abort', end);
+  }
+}
+
 /** Any agent of the cluster may answer, but not a program with the key of a host's PostgreSQL servers. */
 function checkAnyAgent(_host: string, { subject }: PeerCertificate): Error | undefined {
   return hostOfServers(String(subject.CN)) === null
@@ -83,7 +104,7 @@ function call(options: RequestOptions, name: string, body?: object): Promise<unk
       agent: false,
       minVersion: 'TLSv1.3',
       headers: { 'content-type': 'application/json', 'content-length': Buffer.byteLength(text) },
-      signal: AbortSignal.timeout(TIMEOUT_MS),
+      signal: options.signal ?? AbortSignal.timeout(TIMEOUT_MS),
     });
     outgoing.on('error', reject);
     outgoing.on('response', (response) => {

@@ -2,7 +2,6 @@
  * The server for calls to an agent, over HTTPS. The caller is identified by a certificate of the
  * cluster's own authority; each route names the callers that may use it.
  */
-import { createHash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer } from 'node:https';
 import {
@@ -17,6 +16,7 @@ import { PgorbitError, toReport, hasCode } from '../../system/errors.ts';
 import type { Log } from '../../system/log.ts';
 import { commonName, type Identity } from '../identity/ca.ts';
 import { listenError } from '../host/ports.ts';
+import { fingerprintOn, type IsRevoked } from './client.ts';
 import { Connections, DEFAULT_LIMITS, type ConnectionLimits } from './connections.ts';
 import { CALLER_HEADER, readRequest, sendAnswer, sendError } from './http.ts';
 import { ADMINISTRATOR, GUEST, kindOf, type CallerKind } from './rights.ts';
@@ -49,8 +49,7 @@ export interface PresentedCertificate {
 
 /** Facts from the cluster state about the holders of certificates. */
 export interface Trust {
-  /** Whether the certificate belongs to a removed host. */
-  isRevoked(shown: { fingerprint: string; name: string }): boolean;
+  isRevoked: IsRevoked;
   /** Whether the host may forward the calls of others. */
   isControlHost(host: string): boolean;
 }
@@ -370,7 +369,7 @@ function shownOn(socket: TLSSocket): (PresentedCertificate & { name: string }) |
   if (certificate === null || typeof name !== 'string' || name === GUEST) return null;
   return {
     name,
-    fingerprint: createHash('sha256').update(certificate.raw).digest('base64url'),
+    fingerprint: fingerprintOn(certificate),
     expires: Date.parse(certificate.valid_to),
   };
 }

@@ -11,7 +11,7 @@ import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import { ADMIN, isControlHost, type Identity } from '../identity/ca.ts';
 import type { StatusDocument } from '../../model/api.ts';
-import { contextOf, type RpcTarget } from './client.ts';
+import { contextOf, fingerprintOn, type IsRevoked, type RpcTarget } from './client.ts';
 import { StreamConnection } from './stream-connection.ts';
 import { FROM_CONTROL_HOSTS, type Item } from './stream-items.ts';
 import { Outbox } from './stream-outbox.ts';
@@ -41,6 +41,7 @@ export interface StreamsOptions {
    * an earlier version of pgorbit, does not mark it as one.
    */
   isVoter?: (host: string) => boolean;
+  isRevoked?: IsRevoked;
   log: Log;
   /** Monotonic time, in milliseconds. */
   now: () => number;
@@ -70,6 +71,8 @@ interface Peer {
   connection: StreamConnection | null;
   /** Whether the peer's certificate on that connection is one of a control host. */
   control: boolean;
+  /** The fingerprint of that certificate. */
+  fingerprint: string;
   /**
    * Until this time, connections from the peer are refused, because this agent opens one out of
    * turn. If both sides opened one, each could keep the one that the other closes.
@@ -134,6 +137,13 @@ export class AgentStreams implements RaftTransport {
     if (before || !this.#control) return;
     for (const { connection } of this.#peers.values())
       connection?.close('this host has become a control host');
+  }
+
+  /** Closes the connections whose certificate has been revoked. */
+  closeRevoked(): void {
+    for (const [name, { connection, fingerprint }] of this.#peers)
+      if (connection !== null && this.#options.isRevoked?.({ fingerprint, name }))
+        connection.close('its certificate is revoked');
   }
 
   /** Whether the host is connected with the certificate of a control host. */
@@ -252,6 +262,7 @@ export class AgentStreams implements RaftTransport {
       outbox: new Outbox(),
       connection: null,
       control: false,
+      fingerprint: '',
       refusesUntil: -Infinity,
       life: this.#newLife(),
     };
@@ -317,7 +328,10 @@ export class AgentStreams implements RaftTransport {
     const { host } = peer.target;
     peer.outbox.reconnected();
     // Streams always use TLS.
-    peer.control = isControlHost((upgraded.socket as TLSSocket).getPeerCertificate());
+    const certificate = (upgraded.socket as TLSSocket).getPeerCertificate();
+    peer.control = isControlHost(certificate);
+    // A socket that has been closed already has no certificate.
+    peer.fingerprint = certificate?.raw === undefined ? '' : fingerprintOn(certificate);
     const connection = new StreamConnection({
       peer: host,
       ...upgraded,
@@ -338,6 +352,8 @@ export class AgentStreams implements RaftTransport {
     });
     if (this.#life.stopping || peer.life.stopping)
       connection.close('this agent is stopping, or the other one left');
+    else if (this.#options.isRevoked?.({ fingerprint: peer.fingerprint, name: host }))
+      connection.close('its certificate is revoked');
     else {
       log.info({ peer: host }, 'there is a stream to the other agent');
       this.#guarded(() => this.#handlers.connected(host));

@@ -5,6 +5,7 @@ import { sleep } from '../../system/lifecycle.ts';
 import type { Agent } from '../agent.ts';
 import { isAwaiting, isHeard, reportsHeard, type Hearing } from '../leading/heard.ts';
 import { leaderless } from '../leading/leader.ts';
+import { keptCredentials } from '../membership/departed.ts';
 import { statusOf } from './status.ts';
 import { releaseOf } from '../leading/releases.ts';
 
@@ -27,7 +28,8 @@ export async function currentStatus(agent: Agent): Promise<StatusDocument> {
   const seen: Hearing['seen'] = (group) => reportsHeard(hearing, group);
   const records = new Map([...view.groups].map(([name, { record }]) => [name, record]));
   const site = keeper.site;
-  return statusOf({
+  const credentials = keptCredentials(view.departed?.machines ?? [], view);
+  const status = statusOf({
     cluster: config.cluster,
     document: view.cluster?.document ?? null,
     records,
@@ -53,6 +55,7 @@ export async function currentStatus(agent: Agent): Promise<StatusDocument> {
     engine: agent.members.engine,
     now: hearing.now,
   });
+  return credentials === null ? status : { ...status, credentials };
 }
 
 const hearingOf = ({ config, decider, now, transport, view }: Agent): Hearing => ({

@@ -18,6 +18,7 @@ import type { AgentAddress } from '../../model/agents.ts';
 import { FRESH_MS, type Seen } from '../../decide/group/context.ts';
 import { warnings } from '../../decide/cluster/health.ts';
 import { damageProblems } from '../../decide/group/damage.ts';
+import { beingRemoved } from '../../decide/cluster/hosts.ts';
 import { displayName, slotName } from '../../decide/group/goals.ts';
 import { acknowledgementsOf } from '../../decide/group/quorum.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
@@ -124,6 +125,9 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     if (record?.members[wanted.name] === undefined)
       members.push(blankStatus(wanted, input.document!.spec));
   }
+  for (const member of members)
+    if (member.state === 'unknown' && !input.agents.some(({ host }) => host === member.host))
+      member.step = `waiting for host ${member.host} to join`;
   const reports = new Map(Object.keys(record?.members ?? {}).map((name) => [name, reportOf(name)]));
   const archive = archiveStatus(spec, record, input.archive?.(spec.name) ?? null, primary);
   const routers = routersOf(input, spec);
@@ -470,7 +474,7 @@ function troubles({ spec, members, archive, routers }: Look, record: GroupRecord
     (member) => spec.members[member.name] !== undefined && member.stoppedSince === undefined,
   );
   const troubled = wanted.filter((member) => member.state !== 'streaming');
-  const beingRemoved = others.filter((member) => spec.members[member.name] === undefined);
+  const leaving = others.filter((member) => spec.members[member.name] === undefined);
   const voiceless =
     spec.commit === 'quorum' && record.standbySite !== true
       ? wanted.filter(
@@ -495,7 +499,7 @@ function troubles({ spec, members, archive, routers }: Look, record: GroupRecord
       (member) =>
         `${member.name} does not vote yet${member.lagBytes === null ? '' : `: it lacks ${member.lagBytes} bytes of WAL`}`,
     ),
-    ...beingRemoved.map((member) => `${member.name} is being removed`),
+    ...leaving.map(beingRemoved),
     ...(record.voterChange === null
       ? []
       : [`the voters change to ${record.voterChange.to.join(', ') || 'none'}`]),

@@ -1,7 +1,7 @@
-import { createInterface } from 'node:readline/promises';
 import { destroy } from '../../control/machine/destroy.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
+import { askUser } from '../confirm.ts';
 import type { Context } from '../context.ts';
 
 export const define: Define = (command) => {
@@ -27,15 +27,10 @@ async function ask(context: Context, name: string): Promise<void> {
     new PgorbitError('unsafe', message, { hint: `pgorbit destroy --yes --cluster ${name}` });
   if (!context.interactive)
     throw refused(`destroying cluster ${name} deletes its data permanently, and was not confirmed`);
-  const prompt = createInterface({ input: context.stdin, output: process.stderr });
-  try {
-    const answer = await prompt.question(
-      `This deletes cluster ${name} and all its data permanently. Type its name to continue: `,
-      { signal: context.signal },
-    );
-    if (answer.trim() !== name)
-      throw refused(`nothing was deleted: ${JSON.stringify(answer.trim())} is not ${name}`);
-  } finally {
-    prompt.close();
-  }
+  const answer = await askUser(
+    context,
+    `This deletes cluster ${name} and all its data permanently. Type its name to continue: `,
+  );
+  if (answer !== name)
+    throw refused(`nothing was deleted: ${JSON.stringify(answer)} is not ${name}`);
 }

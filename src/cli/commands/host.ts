@@ -1,11 +1,7 @@
 import type { Command, Define } from '../command.ts';
-import {
-  addHost,
-  inviteAdmin,
-  inviteHost,
-  listHosts,
-  removeHost,
-} from '../../control/hosts/hosts.ts';
+import { addHost, inviteAdmin, inviteHost, listHosts } from '../../control/hosts/hosts.ts';
+import { removeHost, replaceHost } from '../../control/hosts/depart.ts';
+import { confirm } from '../confirm.ts';
 import { renderInvitation, votesOf } from '../print/hosts.ts';
 import { renderTable } from '../print/table.ts';
 import { parseSpan, asPort } from '../quantities.ts';
@@ -14,7 +10,8 @@ export const define: Define = (command) => {
   add(command.sub('add', 'name a machine in the manifest, and make a token for it to join'));
   list(command.sub('ls', 'the hosts, and whether they have joined'));
   token(command.sub('token', 'another token for a host that has not joined yet'));
-  remove(command.sub('remove', 'remove a host that has no members'));
+  remove(command.sub('remove', 'remove a host that has no members, or whose machine is lost'));
+  replace(command.sub('replace', 'a token with which an empty machine replaces a lost one'));
   adminToken(
     command.sub(
       'admin-token',
@@ -73,14 +70,59 @@ function list(command: Command): void {
   });
 }
 
+interface Leaving {
+  keepCredentials?: boolean;
+  yes?: boolean;
+}
+
+const withLeaving = (command: Command): Command =>
+  command
+    .option(
+      '--keep-credentials',
+      'change passwords and authority later: `pgorbit rotate credentials`',
+    )
+    .option('-y, --yes', 'do not ask');
+
 function remove(command: Command): void {
-  command.argument('<name>', 'the host');
-  command.example('pgorbit host remove h2');
-  command.run(async (context, [name = '']) => {
-    const { changes } = await removeHost(context, name);
+  command
+    .argument('<name>', 'the host')
+    .option('--force', 'if it does not answer: remove it with its members');
+  withLeaving(command).example('pgorbit host remove h2\npgorbit host remove h3 --force');
+  command.run<Leaving & { force?: boolean }>(async (context, [name = ''], options) => {
+    const { force = false, keepCredentials = false } = options;
+    const wish = { name, ...(force && { force }), ...(keepCredentials && { keepCredentials }) };
+    const changes = await removeHost(context, wish, (texts) => confirm(context, texts, options));
     context.out.text(`Host ${name} is no longer part of the cluster.\n`);
     context.out.document({ removed: name, changes });
   });
+}
+
+function replace(command: Command): void {
+  command
+    .argument('<name>', 'a host that does not answer')
+    .option('--address <address>', 'that of the new machine (default: the same)')
+    .option('-p, --port <port>', "its agent's port (default: the same)", asPort);
+  withLeaving(withTtl(command)).example(
+    'pgorbit host replace h3\npgorbit host replace h3 --address 10.0.0.9 --keep-credentials',
+  );
+  command.run<Leaving & { address?: string; port?: number; ttl: string }>(
+    async (context, [name = ''], options) => {
+      const { address, port, keepCredentials = false } = options;
+      const { changes, invitation } = await replaceHost(
+        context,
+        {
+          name,
+          keepCredentials,
+          ...(address !== undefined && { address }),
+          ...(port !== undefined && { port }),
+        },
+        ttlOf(options),
+        (texts) => confirm(context, texts, options),
+      );
+      context.out.text(renderInvitation(invitation));
+      context.out.document({ replaced: name, changes, ...invitation });
+    },
+  );
 }
 
 function adminToken(command: Command): void {

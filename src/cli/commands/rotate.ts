@@ -1,8 +1,16 @@
 import type { Command, Define } from '../command.ts';
-import { rotateAuthority, rotateCertificates } from '../../control/hosts/rotate.ts';
+import { confirm } from '../confirm.ts';
+import {
+  rotateAuthority,
+  rotateCertificates,
+  rotateCredentials,
+} from '../../control/hosts/rotate.ts';
 
 export const define: Define = (command) => {
   certificates(command.command('certificates'));
+  credentials(
+    command.sub('credentials', 'a new authority and new passwords, after `--keep-credentials`'),
+  );
 };
 
 function certificates(command: Command): void {
@@ -20,5 +28,21 @@ function certificates(command: Command): void {
       `${renewed.map((one) => `${one.name}: good until ${one.validTo}\n`).join('')}`,
     );
     context.out.document({ authority: options.ca === true, certificates: renewed });
+  });
+}
+
+function credentials(command: Command): void {
+  command.option('-y, --yes', 'do not ask').example('pgorbit rotate credentials');
+  command.run<{ yes?: boolean }>(async (context, _operands, options) => {
+    const consequence =
+      'applications will need the new URI (`pgorbit uri`) and the new ca.crt, and other command lines have to log in again';
+    await confirm(context, [consequence], options);
+    const result = await rotateCredentials(context);
+    context.out.text(
+      result.passwords
+        ? 'The certificate authority and the passwords were replaced.\n'
+        : 'The certificate authority was replaced. The passwords stay, because the cluster has another site.\n',
+    );
+    context.out.document({ authority: true, ...result });
   });
 }

@@ -1,4 +1,5 @@
 import type { Cluster } from '../../control/cluster.ts';
+import { dismissalsHere } from '../../control/hosts/dismiss-here.ts';
 import { readStatus } from '../../control/observe/status.ts';
 import { overallState } from '../../decide/cluster/health.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -29,6 +30,8 @@ export const define: Define = (command) => {
         '--watch shows a table again and again, and --json prints a single document',
         { hint: 'call `pgorbit status --json` as often as you need it' },
       );
+    for (const { message, hint } of await dismissalsHere(context))
+      context.progress.warn(`${message}; ${hint}`);
     await withClusterToRead(context, async (cluster) => {
       if (options.watch === true) return watch(context, cluster);
       const { text, document } = await look(context, cluster);

@@ -22,7 +22,7 @@ export function renderStatus(status: StatusDocument, style: Style): string {
     pauseLines(status, style),
     changeLine(status),
     siteLines(status, style),
-    releaseLines(status, style) + agentLines(status, style),
+    releaseLines(status, style) + agentLines(status, style) + credentialLine(status, style),
     ...status.groups.map((group) => renderGroup(group, style, status.site?.role === 'standby')),
     ...status.volumes.map((volume) => renderVolume(volume, style)),
   ];
@@ -100,6 +100,13 @@ function agentLines(status: StatusDocument, style: Style): string {
         `${style.red('!')} the agent of ${agent.host} (${agent.address}:${agent.port}) does not answer\n`,
     )
     .join('');
+}
+
+function credentialLine({ credentials }: StatusDocument, style: Style): string {
+  if (credentials === undefined) return '';
+  const { hosts, passwords, authority } = credentials;
+  const known = [passwords && 'the passwords', authority && "the authority's key"].filter(Boolean);
+  return `${style.yellow('!')} the former ${hosts.length === 1 ? 'machine' : 'machines'} of ${hosts.join(', ')} still ${hosts.length === 1 ? 'knows' : 'know'} ${known.join(' and ')}: run \`pgorbit rotate ${passwords ? 'credentials' : 'certificates --ca'}\`\n`;
 }
 
 function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): string {

@@ -32,6 +32,10 @@ export interface ChangeOptions {
    * afterwards, so the command does not wait for the change to end.
    */
   invited?: readonly string[];
+  /** Called when the plan has been shown, before anything is changed. Throws to prevent that. */
+  confirm?: () => Promise<void>;
+  /** Do not replace the authority, even if a removed host knew its key. */
+  keepAuthority?: boolean;
 }
 
 export interface ApplyOptions extends ChangeOptions, Beginnings {

@@ -21,6 +21,7 @@ import { forgetAgents } from '../machine/agents.ts';
 import { ownAddresses } from '../machine/machine.ts';
 import { waitHealthy } from '../observe/wait.ts';
 import { type Plan, planChange } from '../plan/change.ts';
+import { consequencesOf } from '../plan/hosts.ts';
 import { withOthersMajor } from '../sites/found-site.ts';
 import {
   type ApplyOptions,
@@ -72,6 +73,10 @@ export async function applyManifest(
         ? null
         : await askForPlan(control, status!, request);
     await show(control, plan, asked, options);
+    for (const { op, kind, name } of plan.changes)
+      if (op === '-' && kind === 'host')
+        for (const text of consequencesOf({ kind: 'remove-host', name }, present))
+          control.progress.warn(text);
     const isOutdated =
       document !== null &&
       present.applied?.sha256 === sha256(manifest.text) &&
@@ -115,6 +120,7 @@ export async function editManifest(
     const manifest = { text, spec, shown: 'the manifest', edited: true as const, source, baseDir };
     const plan = await planHere(control, present, manifest, options);
     await show(control, plan, asked, options);
+    await options.confirm?.();
     return { plan, request };
   };
   control.progress.step('check');
@@ -234,7 +240,8 @@ async function change(
     const elsewhere = (ended?.keyHolders ?? []).filter((host) =>
       plan.present.file?.remote.some((agent) => agent.host === host),
     );
-    if (elsewhere.length > 0) await forgetKeyHolders(control, name, elsewhere);
+    if (elsewhere.length > 0 && options.keepAuthority !== true)
+      await forgetKeyHolders(control, name, elsewhere);
     return { ...effects, status };
   } finally {
     cluster?.close();

@@ -1,6 +1,5 @@
-/** Adds, lists and removes the hosts of a cluster, and issues tokens for other machines. */
+/** Adds and lists the hosts of a cluster, and issues tokens for other machines. */
 import type { Change } from '../../manifest/diff.ts';
-import type { Outcome } from '../change/apply.ts';
 import { editManifest } from '../change/change.ts';
 import { withCluster } from '../cluster.ts';
 import { type HostRow, hostRows, unreachableFrom } from '../plan/hosts.ts';
@@ -49,13 +48,6 @@ export async function addHost(
   );
   if (obstacle !== null) control.progress.warn(obstacle);
   return { changes, invitation };
-}
-
-/**
- * Removes a host from the manifest and stops its agent. Throws `unsafe` while the host has members.
- */
-export function removeHost(control: Control, name: string): Promise<Outcome> {
-  return editManifest(control, { command: `host remove ${name}` }, { kind: 'remove-host', name });
 }
 
 export function listHosts(control: Control): Promise<HostRow[]> {

@@ -6,6 +6,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { agentConfigFile } from '../../agent/process/config.ts';
 import type { AgentAddress } from '../../model/agents.ts';
+import { dismissalOf } from '../../agent/membership/dismissal.ts';
 import { makeHostFolders } from '../../agent/process/folders.ts';
 import { ADMIN } from '../../agent/identity/ca.ts';
 import { writeIdentity } from '../../agent/identity/files.ts';
@@ -45,6 +46,8 @@ export async function joinCluster(control: Control, text: string): Promise<Joine
   const token = decodeToken(text, 'join');
   const { cluster, name, address } = token;
   const dir = agentDir(control.home, cluster, name);
+  const dismissed = await dismissalOf({ home: control.home, cluster, host: name });
+  if (dismissed !== null) throw dismissed;
   if ((await readJson(AGENT_CONFIG, agentConfigFile(dir))) !== null) {
     throw new PgorbitError('usage', `this machine is host ${name} of cluster ${cluster} already`, {
       hint: `\`pgorbit agent --cluster ${cluster} --host ${name} --background\` starts its agent`,

@@ -1,6 +1,7 @@
 /** Renews certificates and replaces the cluster's CA while the agents are running. */
 import { X509Certificate } from 'node:crypto';
 import { ADMIN, certificatesIn, fingerprintOf } from '../../agent/identity/ca.ts';
+import { requireRelease } from '../../contract/release.ts';
 import type { RotationStep } from '../../model/agents.ts';
 import { readIdentity, writeIdentity } from '../../agent/identity/files.ts';
 import { makeKey, makeRequest } from '../../agent/identity/request.ts';
@@ -34,6 +35,23 @@ export function rotateCertificates(control: Control): Promise<Renewed[]> {
  */
 export const rotateAuthority = (control: Control): Promise<Renewed[]> =>
   locked(control, (name) => replaceAuthority(control, name));
+
+/**
+ * Replaces the CA and then the passwords, and so everything that a former host may know.
+ * @returns `passwords` is false if they have to stay, because the cluster has another site
+ */
+export const rotateCredentials = (
+  control: Control,
+): Promise<{ certificates: Renewed[]; passwords: boolean }> =>
+  locked(control, async (name) => {
+    const { agents } = await withNamedCluster(control, name, (cluster) => cluster.status());
+    requireRelease(agents, '0.2.0', 'replacing the credentials');
+    const certificates = await replaceAuthority(control, name);
+    const { replaced } = await withNamedCluster(control, name, (cluster) =>
+      cluster.call('POST /v1/passwords', {}, { signal: control.signal }),
+    );
+    return { certificates, passwords: replaced };
+  });
 
 /** Like rotateAuthority(), for a caller that already holds the cluster's lock. */
 async function replaceAuthority(control: Control, name: string): Promise<Renewed[]> {
@@ -170,7 +188,9 @@ async function allHosts(cluster: Cluster): Promise<string[]> {
     throw new PgorbitError(
       'agent-unreachable',
       `the agent of ${away.join(', ')} does not answer: it would be left behind`,
-      { hint: 'start it, or `pgorbit host remove` it; then run the command again' },
+      {
+        hint: 'start it or, if its machine is lost, use `pgorbit host remove --force` or `pgorbit host replace`; then run the command again',
+      },
     );
   return agents.map((agent) => agent.host);
 }

@@ -21,19 +21,26 @@ import { placeIn } from '../../agent/host/storage.ts';
 import type { ClusterFile } from '../../contract/home.ts';
 import { HostView } from './host-view.ts';
 
+/** How long an agent on another machine may take to say that it runs. */
+const PING_MS = 1_500;
+
 /** Throws the errors of Cluster.call(), except `agent-unreachable`. */
 export async function readStatus(control: Control, cluster: Cluster): Promise<StatusDocument> {
   const { home, signal, timeoutMs } = control;
   if (cluster instanceof HostView) return cluster.status();
-  if (await isLeaderless(home, cluster.file)) return readLocalStatus(home, cluster.file);
+  if (await isLeaderless(home, cluster.file)) return readLocalStatus(control, cluster);
   const options = timeoutMs === undefined ? { signal } : { signal, timeoutMs };
   return cluster.status(options).catch((error: unknown) => {
     if (!hasCode(error, 'agent-unreachable')) throw error;
-    return readLocalStatus(home, cluster.file);
+    return readLocalStatus(control, cluster);
   });
 }
 
-async function readLocalStatus(home: string, file: ClusterFile): Promise<StatusDocument> {
+async function readLocalStatus(
+  { home, signal }: Control,
+  cluster: Cluster,
+): Promise<StatusDocument> {
+  const { file } = cluster;
   const applied = await readApplied(home, file.cluster);
   // In a small cluster all hosts vote. Otherwise assume that the founding hosts are still voters.
   const allVote = file.agents.length + file.remote.length <= CONTROL_HOSTS;
@@ -50,14 +57,14 @@ async function readLocalStatus(home: string, file: ClusterFile): Promise<StatusD
       };
     }),
   );
-  for (const agent of file.remote)
-    agents.push({
-      ...agent,
-      pid: null,
-      state: 'unreachable',
-      voter: isVoter(agent.host),
-      release: null,
-    });
+  const remote = file.remote.map(async ({ host, address, port }): Promise<AgentStatus> => {
+    const { pid = null, release = null } = await cluster
+      .callHost(host, 'GET /v1/ping', {}, { signal, timeoutMs: PING_MS })
+      .catch(() => ({}) as Partial<AgentStatus>);
+    const state = pid === null ? 'unreachable' : 'follower';
+    return { host, address, port, pid, state, voter: isVoter(host), release };
+  });
+  agents.push(...(await Promise.all(remote)));
   const spec = applied?.spec ?? null;
   const groups =
     spec === null

@@ -1,6 +1,8 @@
-/** Prepares the list of hosts that `pgorbit host` prints. Pure. */
+/** Prepares what `pgorbit host` prints. Pure. */
 import { membersOn } from '../../decide/cluster/hosts.ts';
-import type { StatusDocument } from '../../model/api.ts';
+import { departureOf } from '../../decide/cluster/lost-hosts.ts';
+import type { Present } from '../change/present.ts';
+import type { ClusterEdit, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import type { Calls } from '../../agent/api/calls.ts';
 
@@ -22,7 +24,13 @@ export function hostRows(
   hosts: Calls['GET /v1/hosts']['answer'],
   now: number,
 ): HostRow[] {
-  return Object.values(spec.hosts).map((host) => {
+  // A host that the manifest no longer names is listed until the agents have forgotten it.
+  const leaving = hosts.agents
+    .filter(
+      ({ host }) => !Object.hasOwn(spec.hosts, host) && membersOn(spec, status, host).length > 0,
+    )
+    .map(({ host, address, port }) => ({ name: host, address, port }));
+  return [...Object.values(spec.hosts), ...leaving].map((host) => {
     const agent = status.agents.find((one) => one.host === host.name);
     const joined = agent !== undefined || hosts.agents.some((one) => one.host === host.name);
     const token = hosts.tokens.find((one) => one.host === host.name);
@@ -41,6 +49,43 @@ export function hostRows(
             : 'expired',
     };
   });
+}
+
+/** What the user has to know before a host is removed or replaced, one sentence for each matter. */
+export function consequencesOf(
+  edit: ClusterEdit,
+  { file, status, document, hosts }: Pick<Present, 'file' | 'status' | 'document' | 'hosts'>,
+): string[] {
+  const departure = status && departureOf(edit, status);
+  if (departure === null || status === null || document === null) return [];
+  const { host, lost, replaced, keepCredentials } = departure;
+  const members = membersOn(document.spec, status, host).join(', ');
+  const isHere = file?.agents.some((agent) => agent.host === host) === true;
+  const hasKey = hosts?.agents.some((agent) => agent.host === host && agent.control) === true;
+  const changed = [
+    ...(status.site === undefined
+      ? [
+          "the passwords of pgorbit's roles (applications that use the URI of `pgorbit uri` need the new one)",
+        ]
+      : []),
+    ...(hasKey && (lost || !isHere)
+      ? [
+          'the certificate authority (clients that verify the servers need the new ca.crt, and other command lines have to log in again)',
+        ]
+      : []),
+  ];
+  return [
+    ...(lost
+      ? [
+          `the machine of ${host} can never return to the cluster${members === '' ? '' : `, and the data of ${members} are ${replaced ? 'copied anew' : 'given up'}`}`,
+        ]
+      : []),
+    ...(keepCredentials || changed.length === 0
+      ? []
+      : [
+          `because ${host} knew them, this changes ${changed.join(' and ')}; \`pgorbit host ${replaced ? 'replace' : 'remove'} ${host} --keep-credentials\` postpones that`,
+        ]),
+  ];
 }
 
 /**

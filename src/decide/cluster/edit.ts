@@ -20,6 +20,8 @@ import { unhealthy } from './health.ts';
 import { chooseGroup, chooseMember, nextHost, nextName, planScale, primaryOf } from './names.ts';
 import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
 import { refuseHostWithMembers } from './hosts.ts';
+import { answers, refuseLosing, withNewMachine, withoutReferences } from './lost-hosts.ts';
+import { coordinatorsOf } from '../../manifest/routers.ts';
 import { withCoordinator, withDatanode, withoutNodes } from './shards.ts';
 
 /** The cluster as it is when its manifest is edited. */
@@ -47,7 +49,14 @@ export function editCluster(edit: ClusterEdit, current: Current): Edited & { tex
     const host = { ...edit, port: edit.port ?? null };
     return { ...nothing, text: addHost(text, host), added: [edit.name] };
   }
+  if (edit.kind === 'replace-host') {
+    const edited = withNewMachine(text, spec, edit);
+    refuseLosing(status, edit.name);
+    return { ...nothing, text: edited };
+  }
   if (edit.kind === 'remove-host') {
+    if (edit.force === true && !answers(status, edit.name))
+      return { ...nothing, text: withoutLostHost(edit.name, current), removed: [edit.name] };
     refuseHostWithMembers(spec, status, edit.name);
     return { ...nothing, text: removeHost(text, edit.name), removed: [edit.name] };
   }
@@ -172,6 +181,29 @@ const memberSpec = (wanted: NewMember & { name: string; host: string }): MemberS
   source: wanted.source ?? null,
   rate: wanted.rate ?? null,
 });
+
+/** Removes a host that does not answer, with everything that the manifest places on it. */
+function withoutLostHost(host: string, { text, spec, status }: Current): string {
+  refuseLosing(status, host);
+  // The manifest may have lost the host already, while the agents still wait for it.
+  if (!Object.hasOwn(spec.hosts, host) && status.agents.some((agent) => agent.host === host))
+    return text;
+  const namesOn = (all: readonly { name: string; host: string }[]): string[] =>
+    all.filter((one) => one.host === host).map(({ name }) => name);
+  const coordinators = namesOn(Object.values(spec.groups).flatMap(coordinatorsOf));
+  const edited = Object.values(spec.groups).reduce(
+    (before, { name, members }) => {
+      // The status of a standby site names no primary.
+      const heir = Object.values(members).find(
+        (one) => one.role === 'replica' && one.host !== host,
+      );
+      const primary = status.groups.find((group) => group.name === name)?.primary ?? heir?.name;
+      return withoutMembers(before, name, namesOn(Object.values(members)), primary ?? null);
+    },
+    withoutNodes(text, spec, coordinators).text,
+  );
+  return removeHost(withoutReferences(edited, spec, host), host);
+}
 
 function without(wanted: readonly string[], { text, status }: Current): string {
   const chosen = wanted.map((name) => chooseMember(status.groups, name));

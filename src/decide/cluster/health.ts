@@ -3,6 +3,7 @@ import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.
 import type { ClusterSpec, Role } from '../../model/spec.ts';
 import { PAGE_DAMAGED } from '../group/damage.ts';
 import { stoppedReasons } from './maintenance.ts';
+import { beingRemoved } from './hosts.ts';
 
 /** The problems for which a group counts as degraded, one sentence for each. */
 export const warnings = (members: readonly MemberStatus[]): string[] =>
@@ -41,10 +42,10 @@ export function missing(
       if (isUp(there)) return there.reloading ? [`${member.name} is reloading its settings`] : [];
       return [`${member.name} is ${there.state}${there.step === null ? '' : ` (${there.step})`}`];
     });
-    const beingRemoved = group.members
+    const leaving = group.members
       .filter((member) => wanted.members[member.name] === undefined)
-      .map((member) => `${member.name} is being removed`);
-    const all = [...members, ...beingRemoved];
+      .map(beingRemoved);
+    const all = [...members, ...leaving];
     if (all.length > 0) return all;
     // The group counts as healthy until an archiver that has just started finds a fault.
     // A standby site has none.

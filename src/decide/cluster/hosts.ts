@@ -1,5 +1,5 @@
 /** Which members live on a host. Pure. */
-import type { StatusDocument } from '../../model/api.ts';
+import type { MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
@@ -19,6 +19,16 @@ export function membersOn(spec: ClusterSpec, status: StatusDocument, host: strin
   return [...new Set([...wanted, ...there])];
 }
 
+/** What to do about a host that does not answer. */
+const ifLost = (host: string): string =>
+  `if its machine is lost, run \`pgorbit host remove ${host} --force\` or \`pgorbit host replace ${host}\``;
+
+/** Says that a member is being removed, and what to do if that waits for a silent host. */
+export const beingRemoved = ({ name, host, state }: MemberStatus): string =>
+  state === 'unknown'
+    ? `${name} is being removed, which waits for the agent of ${host} (if its machine is lost, run \`pgorbit host remove ${host} --force\`)`
+    : `${name} is being removed`;
+
 /** Throws `unsafe` while the host has members, and `usage` for the last host. */
 export function refuseHostWithMembers(
   spec: ClusterSpec,
@@ -34,7 +44,9 @@ export function refuseHostWithMembers(
       'unsafe',
       `${members.join(', ')} ${members.length === 1 ? 'lives' : 'live'} on host ${host}`,
       {
-        hint: `${primary === undefined ? '' : `\`pgorbit switchover\` takes the primary's role from ${primary}; `}\`pgorbit remove ${members.join(' ')}\`, then \`pgorbit host remove ${host}\``,
+        hint: status.agents.some((one) => one.host === host && one.state === 'unreachable')
+          ? `${host} does not answer; ${ifLost(host)}`
+          : `${primary === undefined ? '' : `\`pgorbit switchover\` takes the primary's role from ${primary}; `}\`pgorbit remove ${members.join(' ')}\`, then \`pgorbit host remove ${host}\``,
       },
     );
   }

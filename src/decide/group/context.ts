@@ -40,6 +40,8 @@ export interface DecisionInput {
    * known.
    */
   exclusiveShare: Readonly<Record<string, number>>;
+  /** The members that leave the group with their machine, so that no agent deletes their files. */
+  abandoned?: readonly string[];
   /** The last report about archiving, unless it is too old. */
   archive?: ArchiveReport | null;
   /** This cluster's role as one of two sites; null if it has no second site. */

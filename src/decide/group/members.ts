@@ -142,9 +142,11 @@ export function amend(context: Context): boolean {
 }
 
 export function forget(context: Context): boolean {
+  const { abandoned = [] } = context.input;
   const gone = Object.values(context.record.members).filter(({ name, goal, removal }) => {
     const report = context.report(name);
-    return goal.kind === 'remove' && report?.state === 'removed' && report.removal === removal;
+    const isDeleted = report?.state === 'removed' && report.removal === removal;
+    return goal.kind === 'remove' && (isDeleted || abandoned.includes(name));
   });
   if (gone.length === 0) return false;
   const members = { ...context.record.members };
@@ -154,7 +156,9 @@ export function forget(context: Context): boolean {
       level: 'info',
       kind: 'member-removed',
       member: member.name,
-      message: `removed ${member.name}, its replication slot and its files`,
+      message: abandoned.includes(member.name)
+        ? `removed ${member.name} and its replication slot; no files were deleted, because host ${member.host} has no agent`
+        : `removed ${member.name}, its replication slot and its files`,
     });
   }
   context.change({ members });

@@ -99,6 +99,8 @@ export class RouterRunner {
 
   /** Stops the process. The Lifecycle must have ended. */
   async halt(): Promise<void> {
+    // An agent that has not caught up with the cluster has not adopted its router.
+    if (await exists(this.#options.dir)) this.#process ??= await adoptRouter(this.#options);
     if (this.#process !== null) await stopRouter(this.#process);
   }
 

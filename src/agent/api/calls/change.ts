@@ -21,6 +21,11 @@ import { clusterSpec } from '../../../contract/spec.ts';
 /** Allows the hosts their checks, and the leading agent a look into every database. */
 const FORWARD_MS = 90_000;
 
+const keepCredentials = z
+  .boolean()
+  .exactOptional()
+  .describe('do not change the passwords that applications use');
+
 const clusterEdit: z.ZodType<ClusterEdit> = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.literal('add'),
@@ -49,7 +54,19 @@ const clusterEdit: z.ZodType<ClusterEdit> = z.discriminatedUnion('kind', [
     port: port.exactOptional().describe('default: a free one'),
   }),
   z.strictObject({ kind: z.literal('add-host'), name, address: name, port: port.exactOptional() }),
-  z.strictObject({ kind: z.literal('remove-host'), name }),
+  z.strictObject({
+    kind: z.literal('remove-host'),
+    name,
+    force: z.boolean().exactOptional().describe('remove a silent host together with its members'),
+    keepCredentials,
+  }),
+  z.strictObject({
+    kind: z.literal('replace-host'),
+    name,
+    address: name.exactOptional().describe('of the new machine; default: the same'),
+    port: port.exactOptional().describe('of its agent; default: the same'),
+    keepCredentials,
+  }),
   z.strictObject({ kind: z.literal('remove'), members: z.array(name).min(1) }),
   z.strictObject({ kind: z.literal('scale'), group: onlyGroup, replicas: z.int().min(0).max(15) }),
   z.strictObject({

@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { changeDocument } from '../../../consensus/change.ts';
 import { SECRETS_KEY } from '../../../consensus/store.ts';
-import { withPassword } from '../../../engine/accounts.ts';
+import { withNewPasswords, withPassword } from '../../../engine/accounts.ts';
 import type { VolumeStatus } from '../../../model/api.ts';
 import type { OperateRequest } from '../../../model/record.ts';
 import type { SecretsDocument } from '../../../model/spec.ts';
@@ -93,6 +93,26 @@ export const storePassword = call({
     before === null ? null : withPassword(before, password),
   );
   return {};
+});
+
+export const replacePasswords = call({
+  name: 'POST /v1/passwords',
+  summary: "Gives all of pgorbit's roles new random passwords, unless there is another site",
+  since: '0.2.0',
+  callers: ADMINISTRATOR,
+  leader: true,
+  request: nothing,
+  answer: z.object({ replaced: z.boolean() }),
+}).handledBy(async ({ store, view, tell }) => {
+  if (view.site !== null) return { replaced: false };
+  await changeDocument<SecretsDocument>(store, SECRETS_KEY, (old) => old && withNewPasswords(old));
+  tell({
+    level: 'info',
+    kind: 'passwords-replaced',
+    message:
+      "the passwords of pgorbit's database roles are being changed (`pgorbit uri` prints the new URI)",
+  });
+  return { replaced: true };
 });
 
 export const operate = call({

@@ -1,6 +1,7 @@
 /** The calls about joining the cluster and about certificates. */
 import * as z from 'zod';
-import { call, certificateRequest, certified, name, nothing, port } from '../define.ts';
+import { call, certificateRequest, certified, name, nothing, port, stored } from '../define.ts';
+import { NOTICE } from '../../../contract/home.ts';
 import { certificatesIn, fingerprintOf } from '../../identity/ca.ts';
 import { ADMINISTRATOR, EVERYBODY, HOSTS } from '../../rpc/rights.ts';
 
@@ -25,6 +26,7 @@ export const hosts = call({
       agentAddress.extend({ control: z.boolean().describe("it has the authority's key") }),
     ),
     tokens: z.array(z.object({ host: name, expires: z.string(), used: z.boolean() })),
+    departed: z.array(name).exactOptional().describe('the hosts of machines that have left'),
   }),
 }).handledBy(async (agent) => ({
   agents: Object.entries(agent.view.agents ?? {}).map(([host, entry]) => ({
@@ -33,6 +35,7 @@ export const hosts = call({
     port: entry.port,
     control: entry.control === true || agent.voters().includes(host),
   })),
+  departed: (agent.view.departed?.machines ?? []).map(({ host }) => host),
   tokens: Object.entries(agent.view.tokens ?? {}).flatMap(([key, { expires, used }]) =>
     key.startsWith('join/')
       ? [
@@ -64,6 +67,22 @@ export const authorities = call({
   request: nothing,
   answer: z.object({ ca: z.string() }),
 }).handledBy(async (agent) => ({ ca: agent.credentials.identity.ca }));
+
+export const notice = call({
+  name: 'POST /v1/notice',
+  summary: 'The signed notice for the holder of a certificate whose host was removed or replaced',
+  since: '0.2.0',
+  callers: EVERYBODY,
+  request: z.object({ certificate: name.describe('its SHA-256, in base64url') }),
+  answer: z.object({ notice: stored(NOTICE).nullable() }),
+}).handledBy(async ({ view }, request) => {
+  const found = view.departed?.machines.find((one) =>
+    one.certificates.includes(request.certificate),
+  );
+  if (found === undefined) return { notice: null };
+  const { host, at, replaced, certificates, signature } = found;
+  return { notice: { host, at, replaced, certificates, signature } };
+});
 
 export const joinCluster = call({
   name: 'POST /v1/join',

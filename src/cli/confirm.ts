@@ -1,0 +1,28 @@
+/** Asks the user at a terminal. */
+import { createInterface } from 'node:readline/promises';
+import { PgorbitError } from '../system/errors.ts';
+import type { Context } from './context.ts';
+
+export async function askUser({ stdin, signal }: Context, question: string): Promise<string> {
+  const prompt = createInterface({ input: stdin, output: process.stderr });
+  try {
+    return (await prompt.question(question, { signal })).trim();
+  } finally {
+    prompt.close();
+  }
+}
+
+/**
+ * Warns of the consequences, if there are any, and asks whether to go on. A script is not asked.
+ * Throws `unsafe` if the user declines.
+ */
+export async function confirm(
+  context: Context,
+  consequences: readonly string[],
+  { yes = false }: { yes?: boolean },
+): Promise<void> {
+  for (const text of consequences) context.progress.warn(text);
+  if (consequences.length === 0 || yes || !context.interactive) return;
+  if (!/^y(es)?$/i.test(await askUser(context, 'Continue? [y/N] ')))
+    throw new PgorbitError('unsafe', 'nothing was changed, because this was not confirmed');
+}
