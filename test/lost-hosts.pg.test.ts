@@ -11,7 +11,7 @@ import { identify, withDescendants } from '../src/system/proc.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, targetsOf } from './support/connect.ts';
 import { signal } from './support/host.ts';
-import { clearLeftovers, endAgents } from './support/leftovers.ts';
+import { endAgents } from './support/leftovers.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
 import { longTest } from './support/versions.ts';
 import { Writer } from './support/writer.ts';
@@ -80,7 +80,12 @@ const silent = (at: TestCluster, host: string) =>
     expect(agents).toContainEqual(expect.objectContaining({ host, state: 'unreachable' }));
   }, WITHIN);
 
-const powerOff = ({ folder }: TestCluster) => clearLeftovers(folder);
+/** Kills all processes of a host, which `at` knows from the status. */
+async function powerOff(at: TestCluster, host: string) {
+  const { agents, groups } = await at.status();
+  const own = [...agents, ...groups[0]!.members, ...groups[0]!.routers];
+  signal(withDescendants(own.flatMap((one) => (one.host === host ? (one.pid ?? []) : []))), 'SIGKILL');
+}
 
 async function expectDismissed(old: TestCluster, host: string, how: string) {
   const dir = agentDir(old.home, 'test', host);
@@ -139,11 +144,8 @@ describe('a cluster on three machines', () => {
       agents: ['h1', 'h2'],
       voters: ['n1', 'n2', 'n3 without a vote'],
     });
-    await (await machine(4)).must('agent', '--join', token);
-    await settled(h1, ['h1', 'h2', 'h3'], ['n1', 'n2', 'n3']);
-    expect(await opens(await h1.uri('--member', 'n3'))).toBe('open');
-    expect((await h1.cli('status')).stdout).toMatch(/healthy.*pgorbit rotate credentials/s);
 
+    // This precedes the join, because both n3 would share a cgroup on this computer.
     signal(frozen, 'SIGCONT');
     const old = memberDir(h3.home, 'test', 'h3', 'main', 'n3');
     await expect
@@ -152,6 +154,11 @@ describe('a cluster on three machines', () => {
     await expectDismissed(h3, 'h3', 'replaced');
     expect(identify(before!.routers[2]!.pid!)).toBeNull();
     expect(existsSync(join(old, 'data', 'PG_VERSION'))).toBe(true);
+
+    await (await machine(4)).must('agent', '--join', token);
+    await settled(h1, ['h1', 'h2', 'h3'], ['n1', 'n2', 'n3']);
+    expect(await opens(await h1.uri('--member', 'n3'))).toBe('open');
+    expect((await h1.cli('status')).stdout).toMatch(/healthy.*pgorbit rotate credentials/s);
     await writer.acknowledgedAfter(0, 10_000);
   });
 
@@ -159,7 +166,7 @@ describe('a cluster on three machines', () => {
     const { h1, h2 } = machines;
     await h2.must('login', (await h1.must<{ token: string }>('host', 'admin-token')).token);
     const uri = await h1.uri('--member', 'n2');
-    await powerOff(h1);
+    await powerOff(h1, 'h1');
     await silent(h2, 'h1');
     const removed = await h2.cli('host', 'remove', 'h1', '--force');
     expect(removed.stderr).toMatch(/this changes the passwords.*certificate authority.*apply/s);
@@ -183,7 +190,7 @@ describe('other losses', () => {
 
   longTest("replaces a logger's machine in place, after an interrupted attempt", async () => {
     const { h1, h3 } = await threeMachines('logger');
-    await powerOff(h3);
+    await powerOff(h1, 'h3');
     await rename(clusterDir(h3.home, 'test'), join(h3.folder, 'away'));
     await silent(h1, 'h3');
     const first = h1.start(['host', 'replace', 'h3']);
@@ -199,7 +206,7 @@ describe('other losses', () => {
     // The new machine's votes count: the cluster outlives the next loss, but not a second one.
     await h1.must('sql', '-c', 'create table kept as select 1 as one');
     await h3.must('login', (await h1.must<{ token: string }>('host', 'admin-token')).token);
-    await powerOff(h1);
+    await powerOff(h1, 'h1');
     await silent(h3, 'h1');
     await h3.must('host', 'remove', 'h1', '--force', '--keep-credentials');
     expect(await h3.must('sql', '-c', 'table kept')).toMatchObject({
@@ -207,7 +214,7 @@ describe('other losses', () => {
     });
     await h3.must('rotate', 'credentials');
     expect((await h3.status()).credentials).toBeUndefined();
-    await powerOff(opened[1]!);
+    await powerOff(h3, 'h2');
     await expect
       .poll(async () => (await h3.status()).groups[0]!.reason, WITHIN)
       .toContain('1 of 2 agents runs');
@@ -218,7 +225,7 @@ describe('other losses', () => {
 
   longTest('takes the vote of a silent host that was deleted from the manifest', async () => {
     const { h1, h3, file } = await threeMachines('replica');
-    await powerOff(h3);
+    await powerOff(h1, 'h3');
     await silent(h1, 'h3');
     const waiting = await h1.cli('remove', 'n3', '--timeout', '10s');
     expect(waiting.stderr).toContain('`pgorbit host remove h3 --force`');
@@ -235,7 +242,7 @@ describe('other losses', () => {
   longTest('replaces the first host, which had the primary, at the same address', async () => {
     const { h1, h2 } = await threeMachines('replica');
     await h2.must('login', (await h1.must<{ token: string }>('host', 'admin-token')).token);
-    await powerOff(h1);
+    await powerOff(h1, 'h1');
     await silent(h2, 'h1');
     const { token } = await h2.must<{ token: string }>('host', 'replace', 'h1');
     await (await machine(1)).must('agent', '--join', token);

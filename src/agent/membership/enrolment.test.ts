@@ -14,7 +14,11 @@ import { drawSecrets } from '../../control/machine/identity.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { concerns } from '../identity/notice.ts';
 import { keptCredentials } from './departed.ts';
-import type { AuthorityDocument, AgentsDocument, DepartedDocument } from '../../contract/documents.ts';
+import type {
+  AuthorityDocument,
+  AgentsDocument,
+  DepartedDocument,
+} from '../../contract/documents.ts';
 
 /** An in-memory substitute for the state store. */
 class Documents {
@@ -263,7 +267,8 @@ describe('a machine that is declared lost', () => {
   const kept = () =>
     keptCredentials(machines(), { secrets: secrets(), authority: documents.value('ca') });
   const replaceAuthority = async () => {
-    for (const step of ['introduce', 'switch', 'drop'] as const) await enrolment.rotateAuthority(step);
+    for (const step of ['introduce', 'switch', 'drop'] as const)
+      await enrolment.rotateAuthority(step);
   };
   let identity: { ca: string; cert: string };
 

@@ -63,8 +63,18 @@ describe('giving up the machine of h1', () => {
     ['it has the primary', statusWith(['h1'], 'n1'), 'remove-primary', 'still the primary'],
     ['an election is open', statusWith(['h1'], null), 'unsafe', 'has no primary'],
     ['another agent is silent', statusWith(['h1', 'h3'], 'n2'), 'unsafe', 'agents that answer'],
-    ['another voter is down', statusWith(['h1'], 'n2', { n3: { state: 'failed' } }), 'unsafe', 'only n2'],
-    ['it has half of the votes', statusWith(['h1'], 'n2', { n3: { voter: false } }), 'unsafe', 'only n2'],
+    [
+      'another voter is down',
+      statusWith(['h1'], 'n2', { n3: { state: 'failed' } }),
+      'unsafe',
+      'only n2',
+    ],
+    [
+      'it has half of the votes',
+      statusWith(['h1'], 'n2', { n3: { voter: false } }),
+      'unsafe',
+      'only n2',
+    ],
     ['it has most votes', statusWith(['h1'], 'n2', { n3: { host: 'h1' } }), 'unsafe', 'only n2'],
   ] as const)('is refused if %s', (_, status, code, message) => {
     expect(() => refuseLosing(status, 'h1')).toThrow(errorWith(code, message));

@@ -17,7 +17,10 @@ class Loss extends Scene {
   }
 
   override input() {
-    return withoutLostMachines(super.input(), (host) => (host === 'h3' && this.machine) || 'present');
+    return withoutLostMachines(
+      super.input(),
+      (host) => (host === 'h3' && this.machine) || 'present',
+    );
   }
 
   /** The primary waits for n2 alone, and n2 has all WAL. */
@@ -69,7 +72,11 @@ describe('a member whose machine is lost', () => {
     });
     scene.machine = 'present';
     scene.decide();
-    expect(scene.member('n3')).toMatchObject({ incarnation: 2, joined: false, goal: { kind: 'follow' } });
+    expect(scene.member('n3')).toMatchObject({
+      incarnation: 2,
+      joined: false,
+      goal: { kind: 'follow' },
+    });
     // A report about the old data does not bring the vote back.
     expect(scene.report('n3', { incarnation: 1 }).wait(1_000).voterChange).toBeNull();
     expect(scene.report('n3', { incarnation: 2 }).wait(1_000).voterChange?.to).toContain('n3');
