@@ -84,7 +84,10 @@ const silent = (at: TestCluster, host: string) =>
 async function powerOff(at: TestCluster, host: string) {
   const { agents, groups } = await at.status();
   const own = [...agents, ...groups[0]!.members, ...groups[0]!.routers];
-  signal(withDescendants(own.flatMap((one) => (one.host === host ? (one.pid ?? []) : []))), 'SIGKILL');
+  signal(
+    withDescendants(own.flatMap((one) => (one.host === host ? (one.pid ?? []) : []))),
+    'SIGKILL',
+  );
 }
 
 async function expectDismissed(old: TestCluster, host: string, how: string) {

@@ -36,6 +36,7 @@ it('lets only administrators make all calls but these', () => {
   expect(Object.fromEntries(open.map(({ name, callers }) => [name, callers.join(' ')]))).toEqual({
     'GET /v1/ca': everybody,
     'POST /v1/join': everybody,
+    'POST /v1/notice': everybody,
     'POST /v1/login': everybody,
     'GET /v1/ping': 'host own-host administrator',
     'POST /v1/announce': 'host own-host',

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { wantedBy } from '../../agent/change/plan.ts';
 import { loadManifest } from '../../manifest/load.ts';
 import type { ClusterEdit, MemberStatus, StatusDocument } from '../../model/api.ts';
+import type { ErrorCode } from '../../system/errors.ts';
 import { errorWith } from '../../system/testing/fixtures.ts';
 import { missing } from './health.ts';
 import { departureOf, refuseLosing } from './lost-hosts.ts';
@@ -61,6 +62,12 @@ describe('giving up the machine of h1', () => {
   it.each([
     ['it answers', statusWith([], 'n2'), 'unsafe', 'host h1 answers'],
     ['it has the primary', statusWith(['h1'], 'n1'), 'remove-primary', 'still the primary'],
+    [
+      'the cluster is paused',
+      { ...statusWith(['h1'], 'n2'), paused: { since: '', unconfirmed: ['h1'] } },
+      'paused',
+      'is paused',
+    ],
     ['an election is open', statusWith(['h1'], null), 'unsafe', 'has no primary'],
     ['another agent is silent', statusWith(['h1', 'h3'], 'n2'), 'unsafe', 'agents that answer'],
     [
@@ -76,9 +83,12 @@ describe('giving up the machine of h1', () => {
       'only n2',
     ],
     ['it has most votes', statusWith(['h1'], 'n2', { n3: { host: 'h1' } }), 'unsafe', 'only n2'],
-  ] as const)('is refused if %s', (_, status, code, message) => {
-    expect(() => refuseLosing(status, 'h1')).toThrow(errorWith(code, message));
-  });
+  ] as [string, StatusDocument, ErrorCode, string][])(
+    'is refused if %s',
+    (_, status, code, message) => {
+      expect(() => refuseLosing(status, 'h1')).toThrow(errorWith(code, message));
+    },
+  );
 
   it('removes its members, and everything that refers to them', () => {
     const edit = { kind: 'remove-host', name: 'h1', force: true } as const;

@@ -31,11 +31,15 @@ export const needsFailover = (
   site?.role !== 'standby' &&
   members.some((member) => member.host === host && (primary ?? member.name) === member.name);
 
-/** Throws `unsafe` or `remove-primary` unless the cluster can do without the host's machine. */
+/** Throws `unsafe`, `paused` or `remove-primary` unless the cluster can do without the host's machine. */
 export function refuseLosing(status: StatusDocument, host: string): void {
   if (answers(status, host))
     throw new PgorbitError('unsafe', `host ${host} answers, so its machine is not lost`, {
       hint: `turn the machine off first, or add another host, move the members there, and run \`pgorbit host remove ${host}\``,
+    });
+  if (status.paused !== undefined)
+    throw new PgorbitError('paused', 'the cluster is paused, so no member can lose its vote', {
+      hint: 'run `pgorbit resume` first',
     });
   const voting = status.agents.filter(({ voter }) => voter);
   const silent = voting.filter(({ state }) => state === 'unreachable').map((one) => one.host);
