@@ -227,7 +227,7 @@ describe('other losses', () => {
   });
 
   longTest('takes the vote of a silent host that was deleted from the manifest', async () => {
-    const { h1, h3, file } = await threeMachines('replica');
+    const { h1, file } = await threeMachines('replica');
     await powerOff(h1, 'h3');
     await silent(h1, 'h3');
     const waiting = await h1.cli('remove', 'n3', '--timeout', '10s');
