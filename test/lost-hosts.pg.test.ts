@@ -156,7 +156,7 @@ describe('a cluster on three machines', () => {
       .toContain('password authentication failed for user "pgorbit_replication"');
     await expectDismissed(h3, 'h3', 'replaced');
     expect(identify(before!.routers[2]!.pid!)).toBeNull();
-    expect(existsSync(join(old, 'data', 'PG_VERSION'))).toBe(true);
+    expect(existsSync(join(old, 'storage', 'data', 'PG_VERSION'))).toBe(true);
 
     await (await machine(4)).must('agent', '--join', token);
     await settled(h1, ['h1', 'h2', 'h3'], ['n1', 'n2', 'n3']);
@@ -167,7 +167,6 @@ describe('a cluster on three machines', () => {
 
   test('removes the first host, which had the primary, from another one', async () => {
     const { h1, h2 } = machines;
-    await h2.must('login', (await h1.must<{ token: string }>('host', 'admin-token')).token);
     const uri = await h1.uri('--member', 'n2');
     await powerOff(h1, 'h1');
     await silent(h2, 'h1');
@@ -208,7 +207,6 @@ describe('other losses', () => {
 
     // The new machine's votes count: the cluster outlives the next loss, but not a second one.
     await h1.must('sql', '-c', 'create table kept as select 1 as one');
-    await h3.must('login', (await h1.must<{ token: string }>('host', 'admin-token')).token);
     await powerOff(h1, 'h1');
     await silent(h3, 'h1');
     await h3.must('host', 'remove', 'h1', '--force', '--keep-credentials');
@@ -244,7 +242,6 @@ describe('other losses', () => {
 
   longTest('replaces the first host, which had the primary, at the same address', async () => {
     const { h1, h2 } = await threeMachines('replica');
-    await h2.must('login', (await h1.must<{ token: string }>('host', 'admin-token')).token);
     await powerOff(h1, 'h1');
     await silent(h2, 'h1');
     const { token } = await h2.must<{ token: string }>('host', 'replace', 'h1');

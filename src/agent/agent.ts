@@ -15,7 +15,7 @@ import { ChangeRunner } from './change/runner.ts';
 import { Decider } from './leading/decider.ts';
 import { ClusterView } from './documents.ts';
 import { lookAfterShards } from './host/distributed.ts';
-import { machinesOf } from './membership/departed.ts';
+import { isRevoked, machinesOf } from './membership/departed.ts';
 import { watchForDismissal } from './membership/dismissal.ts';
 import { Enrolment } from './membership/enrolment.ts';
 import { routesOf, type CallName, type Calls } from './api/calls.ts';
@@ -43,7 +43,7 @@ import { decideGroup } from '../decide/group/decide.ts';
 import { TopologyFeed } from '../topology/feed.ts';
 import { feedFolder } from '../topology/lines.ts';
 import { topologyOf } from '../topology/topology.ts';
-import { REVOKED_KEY, SPEC_KEY, type Leadership } from '../consensus/store.ts';
+import { SPEC_KEY, type Leadership } from '../consensus/store.ts';
 import { openAccount, type Account } from '../system/account.ts';
 import type { OsUser } from '../system/os-user.ts';
 import { FileLog } from '../consensus/log/file-log.ts';
@@ -59,7 +59,6 @@ import { recordReleases } from './leading/releases.ts';
 import type { ReportRequest } from '../contract/reports.ts';
 import type { AgentConfig } from '../contract/home.ts';
 import { decodeDocument } from '../contract/documents.ts';
-import { kindOf } from './rpc/rights.ts';
 import type { AddressKeeper } from './host/address-keeper.ts';
 import { addressKeeperOf } from './host/use-addresses.ts';
 import { listenAddresses } from '../system/addresses.ts';
@@ -164,7 +163,7 @@ export class Agent {
       self: config.host,
       peers: config.agents.filter(({ host }) => host !== config.host),
       identity,
-      isRevoked: (shown) => agent.#isRevoked(shown),
+      isRevoked: (shown) => isRevoked(agent.view, shown),
       isVoter: (host) => store.members().voters.includes(host),
       log,
       now: () => performance.now(),
@@ -225,7 +224,7 @@ export class Agent {
       seal,
       store,
       log,
-      isRevoked: (shown) => this.#isRevoked(shown),
+      isRevoked: (shown) => isRevoked(this.view, shown),
       onAgents: (agents) => transport.setPeers(agents.filter(({ host }) => host !== config.host)),
       onIdentity: (renewed) => {
         this.#server?.setIdentity(renewed);
@@ -311,10 +310,7 @@ export class Agent {
       exclusiveShare: (group) => this.volumes.exclusiveShare(group),
       site: (group) => this.keeper.viewOf(group),
       decide: decideGroup,
-      machines: () => {
-        const { voters, learners } = store.members();
-        return machinesOf(view, [...voters, ...learners]);
-      },
+      machines: () => machinesOf(view, store.members()),
       isHeld: (group) => view.obstacle(group) !== null,
       tell,
       log: this.log,
@@ -385,7 +381,7 @@ export class Agent {
       routes: this.#routes,
       accept: (caller, upgraded) => this.transport.accept(caller, upgraded),
       trust: {
-        isRevoked: (shown) => this.#isRevoked(shown),
+        isRevoked: (shown) => isRevoked(this.view, shown),
         isControlHost: (host) => this.voters().includes(host),
       },
       log: this.log,
@@ -420,13 +416,7 @@ export class Agent {
     this.changes.start(this.#life);
     this.keeper.start(this.#life);
     this.#gate.watch(this.#life);
-    watchForDismissal(this.#life, {
-      hasLeader: () =>
-        [this.config.host, ...this.transport.connected()].includes(this.#leader ?? ''),
-      others: () => this.agents().filter(({ host }) => host !== this.config.host),
-      identity: () => this.credentials.identity,
-      onNotice: (notice) => this.shutDown({ stopMembers: true, leave: false, notice }),
-    });
+    watchForDismissal(this.#life, this, () => this.#leader);
     this.#life.every(ROTATE_EVERY_MS, 'rotating the log', async () => {
       await rotateLog(
         join(agentDir(this.home, this.config.cluster, this.config.host), 'agent.log'),
@@ -600,13 +590,6 @@ export class Agent {
    */
   clientOf(host: string): RpcClient {
     return this.#standing.directory.clientOf(host);
-  }
-
-  /** While the list can't be read, every host that does not belong to the cluster counts as revoked. */
-  #isRevoked({ fingerprint, name }: { fingerprint: string; name: string }): boolean {
-    if (Object.hasOwn(this.view.revoked ?? {}, fingerprint)) return true;
-    if (this.view.isReadable(REVOKED_KEY) || kindOf(name, '') !== 'host') return false;
-    return !Object.hasOwn(this.view.agents?.[name]?.certificates ?? {}, fingerprint);
   }
 
   /** Passes a new server certificate to the members and routers of this host. */

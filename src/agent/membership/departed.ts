@@ -10,6 +10,9 @@ import type { Machines } from '../../decide/group/lost-machines.ts';
 import type { KeptCredentials } from '../../model/api.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import type { ClusterView } from '../documents.ts';
+import type { Conf } from '../../consensus/core/types.ts';
+import { REVOKED_KEY } from '../../consensus/store.ts';
+import { kindOf } from '../rpc/rights.ts';
 import { trusted } from '../identity/authority-document.ts';
 import { certificatesIn, fingerprintOf } from '../identity/ca.ts';
 
@@ -75,11 +78,20 @@ export function withDeparted(
 export const lostHosts = ({ agents }: Pick<ClusterView, 'agents'>): string[] =>
   Object.entries(agents ?? {}).flatMap(([host, { departure }]) => (departure?.lost ? [host] : []));
 
-/** @param present the voters and learners of the consensus */
 export const machinesOf =
-  ({ agents }: Pick<ClusterView, 'agents'>, present: readonly string[]): Machines =>
+  ({ agents }: Pick<ClusterView, 'agents'>, { voters, learners }: Conf): Machines =>
   (host) => {
     if (agents === null) return 'present';
     if (Object.hasOwn(agents, host)) return agents[host]!.departure?.lost ? 'lost' : 'present';
-    return present.includes(host) ? 'present' : 'none';
+    return [...voters, ...learners].includes(host) ? 'present' : 'none';
   };
+
+/** While the list can't be read, every host that does not belong to the cluster counts as revoked. */
+export function isRevoked(
+  view: ClusterView,
+  { fingerprint, name }: { fingerprint: string; name: string },
+): boolean {
+  if (Object.hasOwn(view.revoked ?? {}, fingerprint)) return true;
+  if (view.isReadable(REVOKED_KEY) || kindOf(name, '') !== 'host') return false;
+  return !Object.hasOwn(view.agents?.[name]?.certificates ?? {}, fingerprint);
+}

@@ -5,40 +5,41 @@
 import { join } from 'node:path';
 import { decode, decodeText } from '../../contract/format.ts';
 import { NOTICE } from '../../contract/home.ts';
-import type { AgentAddress, Notice } from '../../model/agents.ts';
+import type { Notice } from '../../model/agents.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir, hostDir } from '../../system/home.ts';
 import type { Lifecycle } from '../../system/lifecycle.ts';
-import { fingerprintOf, type Identity } from '../identity/ca.ts';
+import type { Agent } from '../agent.ts';
+import { fingerprintOf } from '../identity/ca.ts';
 import { concerns } from '../identity/notice.ts';
 import { askUnverified } from '../rpc/guest.ts';
 
 const ASK_EVERY_MS = 1_500;
 
-export interface DismissalWatch {
-  /** Whether this agent leads, or is connected to the leading agent. */
-  hasLeader: () => boolean;
-  others: () => readonly AgentAddress[];
-  identity: () => Identity;
-  onNotice: (notice: Notice) => void;
-}
-
 /** Asks the other agents for a notice while this agent has no contact with a leading one. */
-export function watchForDismissal(life: Lifecycle, watch: DismissalWatch): void {
+export function watchForDismissal(
+  life: Lifecycle,
+  agent: Agent,
+  leader: () => string | null,
+): void {
+  const self = agent.config.host;
   let wasAlone = false;
   life.every(ASK_EVERY_MS, 'asking whether this host was removed', async () => {
-    const isAlone = !watch.hasLeader();
+    const isAlone = ![self, ...agent.transport.connected()].includes(leader() ?? '');
     // An ordinary election is over before the second look.
     const asks = wasAlone && isAlone;
     wasAlone = isAlone;
     if (!asks) return;
-    const request = { certificate: fingerprintOf(watch.identity().cert) };
+    const { identity } = agent.credentials;
+    const others = agent.agents().filter(({ host }) => host !== self);
+    const request = { certificate: fingerprintOf(identity.cert) };
     await Promise.allSettled(
-      watch.others().map(async (agent) => {
-        const answer = await askUnverified(agent, 'POST /v1/notice', request, life.signal);
+      others.map(async (other) => {
+        const answer = await askUnverified(other, 'POST /v1/notice', request, life.signal);
         const notice = answer.notice && decode(NOTICE, answer.notice, 'the notice');
-        if (notice !== null && concerns(notice, watch.identity())) watch.onNotice(notice);
+        if (notice !== null && concerns(notice, identity))
+          agent.shutDown({ stopMembers: true, leave: false, notice });
       }),
     );
   });
