@@ -115,6 +115,10 @@ describe('a cluster on three machines', () => {
   let writer: Writer;
   const serversAt = async (at: TestCluster, ...members: string[]) =>
     (await Promise.all(members.map((name) => at.uri('--member', name)))).flatMap(targetsOf);
+  const expectCommits = async () => {
+    const before = writer.acknowledgements.count;
+    await expect.poll(() => writer.acknowledgements.count, WITHIN).toBeGreaterThan(before);
+  };
 
   beforeAll(async () => {
     machines = await threeMachines('replica');
@@ -162,7 +166,7 @@ describe('a cluster on three machines', () => {
     await settled(h1, ['h1', 'h2', 'h3'], ['n1', 'n2', 'n3']);
     expect(await opens(await h1.uri('--member', 'n3'))).toBe('open');
     expect((await h1.cli('status')).stdout).toMatch(/healthy.*pgorbit rotate credentials/s);
-    await writer.acknowledgedAfter(0, 10_000);
+    await expectCommits();
   });
 
   test('removes the first host, which had the primary, from another one', async () => {
@@ -181,7 +185,7 @@ describe('a cluster on three machines', () => {
     // It no longer trusts the authority of the other agents.
     await expectDismissed(h1, 'h1', 'removed');
     targets = await serversAt(h2, 'n2', 'n3');
-    await writer.acknowledgedAfter(performance.now(), 30_000);
+    await expectCommits();
     await writer.stop();
     expect((await writer.verify()).missing).toEqual([]);
   });
