@@ -92,6 +92,12 @@ async function powerOff(at: TestCluster, host: string) {
 
 async function expectDismissed(old: TestCluster, host: string, how: string) {
   const dir = agentDir(old.home, 'test', host);
+  const keepsOff = async (...command: string[]) =>
+    expect(await old.cli(...command)).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining('would stop the cluster on the other machines'),
+    });
+  await keepsOff('destroy', '--yes');
   await old.cli('agent', '--background');
   await expect.poll(() => runningAgent(dir), WITHIN).toBeNull();
   const why = `this machine is no longer host ${host} of cluster test: the host was ${how}`;
@@ -101,6 +107,7 @@ async function expectDismissed(old: TestCluster, host: string, how: string) {
   const again = await old.cli('agent', '--background');
   expect(again.stderr).toContain(why);
   expect(again.code).toBe(3);
+  await keepsOff('down');
 }
 
 const opens = (uri: string): Promise<unknown> =>
@@ -135,6 +142,10 @@ describe('a cluster on three machines', () => {
     const refused = await h1.cli('host', 'replace', 'h3');
     expect(refused.stderr).toContain('host h3 answers');
     expect(refused.code).toBe(3);
+    expect(await h3.cli('destroy', '--yes')).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining('has only joined'),
+    });
 
     // The replica only freezes, so that it later returns without an agent that could stop it.
     const [before] = (await h1.status()).groups;

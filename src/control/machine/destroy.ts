@@ -33,6 +33,7 @@ import { withLock } from '../change/lock.ts';
 import { placeIn, ownFolders } from '../../agent/host/storage.ts';
 import { leaveSite } from '../sites/sites.ts';
 import { memberDirs, ownDirs, stopCluster } from './stop.ts';
+import { refuseOnFormerHost, refuseOnJoinedHost } from './may-stop.ts';
 import { AGENT_CONFIG, type ClusterFile } from '../../contract/home.ts';
 
 /** The checkpoint at shutdown can take minutes if there is much data to write. */
@@ -58,6 +59,8 @@ export async function destroy(
   confirm: (cluster: string) => Promise<void>,
 ): Promise<{ destroyed: string; kept: string[] }> {
   const name = await clusterName(control);
+  await refuseOnFormerHost(control, name);
+  await refuseOnJoinedHost(control, name);
   await confirm(name);
   return withLock(control.home, name, 'destroy', async () => {
     control.progress.background =

@@ -75,7 +75,7 @@ export async function installServices(
 }
 
 /** The folders that a host uses. Its servers must also start while an archive is away. */
-export function foldersOf(
+function foldersOf(
   home: string,
   spec: ClusterSpec | null,
   host: string,

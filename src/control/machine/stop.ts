@@ -21,6 +21,7 @@ import { ownFolders } from '../../agent/host/storage.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
 import type { ClusterFile } from '../../contract/home.ts';
 import { names } from './files.ts';
+import { refuseOnFormerHost } from './may-stop.ts';
 
 const POLL_MS = 50;
 /** The shutdown checkpoint writes all dirty pages, which takes minutes on a slow disk. */
@@ -30,6 +31,7 @@ const DEFAULT_TIMEOUT_MS = 300_000;
 export async function down(control: Control): Promise<{ cluster: string; stopped: string[] }> {
   const { home, progress } = control;
   const cluster = await clusterName(control);
+  await refuseOnFormerHost(control, cluster);
   return withLock(home, cluster, 'down', async () => {
     const file = await readCluster(home, cluster);
     progress.background = 'Members continue to shut down; run `pgorbit down` again to finish.';
