@@ -1,12 +1,12 @@
 /**
  * A member of a quorum group gets an earlier copy of its files, as when a virtual machine is
- * restored from a snapshot.
+ * restored from a snapshot. So does an agent, or its state is deleted.
  */
 import { execFileSync } from 'node:child_process';
-import { existsSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { memberDir } from '../src/system/home.ts';
+import { agentDir, memberDir, raftDir } from '../src/system/home.ts';
 import { identify, isAlive, withDescendants } from '../src/system/proc.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
@@ -106,6 +106,66 @@ describe.each(onVersion(18))('a disk that goes back in time, PostgreSQL %i', (ve
     await cluster.must('up');
     await expectRows('notes', 100);
   });
+
+  const agentOf = (host: string): string => agentDir(cluster.home, cluster.name, host);
+  const stateOf = (host: string): string => raftDir(agentOf(host));
+  const startAgent = (host: string) => cluster.must('agent', '--background', '--host', host);
+  const toldBy = (host: string, kind: string): number =>
+    readFileSync(join(agentOf(host), 'events.jsonl'), 'utf8').split(`"${kind}"`).length - 1;
+
+  /** Each prepares a fault of an agent's state, and returns the function that causes it. */
+  const FAULTS = {
+    reverted(host: string) {
+      const copy = join(cluster.folder, 'raft');
+      execFileSync('cp', ['-a', stateOf(host), copy]);
+      return () => {
+        rmSync(stateOf(host), { recursive: true });
+        renameSync(copy, stateOf(host));
+      };
+    },
+    deleted: (host: string) => () => rmSync(stateOf(host), { recursive: true }),
+    damaged: (host: string) => () => writeFileSync(join(stateOf(host), 'control'), 'garbage'),
+  };
+
+  test("an agent's state comes back from the leading agent", async () => {
+    const { agents } = await cluster.status();
+    const { name, pid } = await cluster.primary();
+    const { host } = agents.find((one) => one.state === 'follower' && one.host !== hostOf(name))!;
+    const faults = Object.values(FAULTS).map((prepare) => prepare(host));
+    await cluster.must('set', 'work_mem=5MB');
+    for (const fault of faults) {
+      const before = toldBy(host, 'agent-recovered');
+      await cluster.killAgent(host);
+      fault();
+      await startAgent(host);
+      await expect.poll(() => toldBy(host, 'agent-recovered'), SOON).toBe(before + 1);
+    }
+    await cluster.waitHealthy({ members: 3 });
+    expect(await cluster.primary()).toMatchObject({ name, pid });
+    expect(toldBy(host, 'agent-state-damaged')).toBe(1);
+    expect(readdirSync(agentOf(host)).filter((file) => file.startsWith('raft.'))).toHaveLength(1);
+  });
+
+  for (const how of ['reverted', 'deleted'] as const)
+    longTest(`an agent's state that is ${how} undoes no failover`, async () => {
+      await cluster.waitHealthy({ members: 3 });
+      await askMember(cluster, `create table ${how} (id int)`);
+      const { name } = await cluster.primary();
+      const successor = name === 'n1' ? 'n2' : 'n1';
+      const fault = FAULTS[how]('h3');
+      await powerOff(hostOf(name));
+      await expect.poll(() => cluster.group(), SOON).toMatchObject({ primary: successor });
+      await askMember(cluster, `insert into ${how} select generate_series(1, 100)`, successor);
+      await powerOff(hostOf(successor), 'h3');
+      fault();
+      // These two are a majority, and neither knows of the failover.
+      const before = toldBy('h3', 'agent-recovering');
+      await Promise.all([hostOf(name), 'h3'].map(startAgent));
+      await expect.poll(() => toldBy('h3', 'agent-recovering'), SOON).toBe(before + 1);
+      await startAgent(hostOf(successor));
+      await expectRows(how, 100);
+      expect((await cluster.group()).primary).toBe(successor);
+    });
 
   longTest(
     'and an absent voter lose commits: its return reports this, and its WAL is kept',

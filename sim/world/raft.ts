@@ -10,7 +10,7 @@ import type { SimProcess } from '../kernel/process.ts';
 import type { Documents } from './store.ts';
 import type { World } from './world.ts';
 
-// These are the values of TIMING in src/agent/agent.ts.
+// These are the values of TIMING in src/agent/process/consensus.ts.
 const HEARTBEAT_MS = 200;
 const ELECTION_MS = 500;
 /** The mandate ends before another leader can be elected (src/consensus/README.md). */

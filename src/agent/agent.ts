@@ -46,9 +46,10 @@ import { topologyOf } from '../topology/topology.ts';
 import { SPEC_KEY, type Leadership } from '../consensus/store.ts';
 import { openAccount, type Account } from '../system/account.ts';
 import type { OsUser } from '../system/os-user.ts';
-import { FileLog } from '../consensus/log/file-log.ts';
-import { RaftStore } from '../consensus/raft-store.ts';
-import { agentDir, raftDir } from '../system/home.ts';
+import { openConsensus } from './process/consensus.ts';
+import type { RecoveryNews } from './status/recovery.ts';
+import type { RaftStore } from '../consensus/raft-store.ts';
+import { agentDir } from '../system/home.ts';
 import { CLOCK } from '../system/clock.ts';
 import { Bell, Lifecycle, sleep } from '../system/lifecycle.ts';
 import { EventLog } from './status/event-log.ts';
@@ -58,18 +59,11 @@ import { rotateLog } from '../system/rotate.ts';
 import { recordReleases } from './leading/releases.ts';
 import type { ReportRequest } from '../contract/reports.ts';
 import type { AgentConfig } from '../contract/home.ts';
-import { decodeDocument } from '../contract/documents.ts';
 import type { AddressKeeper } from './host/address-keeper.ts';
 import { addressKeeperOf } from './host/use-addresses.ts';
 import { listenAddresses } from '../system/addresses.ts';
 import { FRESH_MS } from '../decide/group/context.ts';
 
-/**
- * An election begins after one to two election timeouts. When the leading agent fails, its
- * successor acknowledges reports before the lease of a primary on another host expires
- * (decide/group/context.ts). That primary therefore keeps running if a minority of agents fails.
- */
-const TIMING = { tickMs: 50, heartbeatMs: 200, electionMs: 500 };
 /** How long an agent that has replaced another one may take to find a leading agent. */
 const TAKE_OVER_MS = 10_000;
 const BULLETIN_EVERY_MS = 2_000;
@@ -105,12 +99,18 @@ export interface AgentOptions {
   onShutdown: (ending: Ending) => void;
 }
 
+interface Parts extends Pick<Agent, 'store' | 'transport' | 'events' | 'recovery'> {
+  seal: Seal;
+  life: Lifecycle;
+}
+
 export class Agent {
   readonly home: string;
   readonly config: AgentConfig;
   readonly log: Log;
   readonly events: EventLog;
   readonly store: RaftStore;
+  readonly recovery: RecoveryNews;
   readonly transport: AgentStreams;
   readonly view: ClusterView;
   readonly volumes: HostVolumes;
@@ -157,36 +157,22 @@ export class Agent {
     const onError = (error: unknown, what: string): void =>
       log.error({ err: error, what }, 'a background task failed');
     const seal = await Seal.open(dir);
-    const storage = await FileLog.open(raftDir(dir));
-    for (const note of storage.notes) log.warn({ note }, 'the consensus log was repaired');
     const transport = new AgentStreams({
       self: config.host,
       peers: config.agents.filter(({ host }) => host !== config.host),
       identity,
       isRevoked: (shown) => isRevoked(agent.view, shown),
-      isVoter: (host) => store.members().voters.includes(host),
+      isVoter: (host): boolean => store.members().voters.includes(host),
       log,
       now: () => performance.now(),
     });
-    const store: RaftStore = new RaftStore({
-      self: config.host,
-      storage,
-      transport,
-      timing: TIMING,
-      // No agent could act on a document that does not match its schema.
-      beforeWrite: decodeDocument,
-      onFatal: (error) => {
-        log.error(
-          { err: error },
-          'this agent takes no further part in the consensus: it ends, and its members keep running',
-        );
-        options.onShutdown({ stopMembers: false, leave: false, asked: false });
-      },
-      onError: (error) => onError(error, 'consensus'),
+    const { store, recovery, damage } = await openConsensus(dir, options, transport, {
+      onRecovery: () => agent.#tellRecovery(),
+      tell: (event) => agent.tell(event),
+      onError,
     });
-    if (storage.blank && config.founders.includes(config.host))
-      await store.bootstrap(config.founders);
     const agent: Agent = new Agent(options, {
+      recovery,
       seal,
       store,
       transport,
@@ -199,13 +185,11 @@ export class Agent {
       }),
       life: new Lifecycle(onError),
     });
+    if (damage !== null) agent.tell(damage);
     return agent;
   }
 
-  private constructor(
-    options: AgentOptions,
-    parts: Pick<Agent, 'store' | 'transport' | 'events'> & { seal: Seal; life: Lifecycle },
-  ) {
+  private constructor(options: AgentOptions, parts: Parts) {
     const { seal, store, transport, events, life } = parts;
     this.home = options.home;
     this.config = options.config;
@@ -215,6 +199,7 @@ export class Agent {
     this.store = store;
     this.sealKey = seal.publicKey;
     this.events = events;
+    this.recovery = parts.recovery;
     this.transport = transport;
     const { home, config, identity, log } = options;
     this.#standing = new Standing({
@@ -320,7 +305,11 @@ export class Agent {
     this.#reporter = new Reporter({
       host: this.config.host,
       reports: () => this.members.reports(),
-      services: () => ({ ...reportsOf(this.services), ...this.#addresses.report() }),
+      services: () => ({
+        ...reportsOf(this.services),
+        ...this.#addresses.report(),
+        ...(this.recovery.recovering && { recovering: true }),
+      }),
       leases: () => this.members.lease.isNeeded,
       send: (id, request) => this.#report(id, request),
       onTaken: () => this.#taken(),
@@ -398,6 +387,7 @@ export class Agent {
     });
     this.transport.start(predecessor !== null);
     this.store.start();
+    this.#life.every(VOTERS_EVERY_MS, 'watching the recovery', () => this.#tellRecovery());
     if (predecessor !== null)
       this.#life.run('campaigning', () => this.store.campaignAsSuccessor(predecessor.led));
     this.#unwatch = this.store.onLeadership((leadership) => this.#led(leadership));
@@ -499,6 +489,17 @@ export class Agent {
   #isTakingOver(): boolean {
     const connected = new Set([this.config.host, ...this.transport.connected()]);
     return this.#isSuccessor() && this.voters().every((host) => connected.has(host));
+  }
+
+  /** @returns whether the agent still recovers */
+  #tellRecovery(): boolean {
+    const recovery = this.store.recovery();
+    const event = this.recovery.next(recovery, this.now());
+    if (event !== null) {
+      this.tell(event);
+      this.#reporter.soon();
+    }
+    return recovery !== null;
   }
 
   #isSuccessor(): boolean {

@@ -5,7 +5,7 @@ import { StateMachine } from './state-machine.ts';
 import { FakeClock } from './testing/fake-clock.ts';
 import { MemoryStorage } from './testing/memory-storage.ts';
 
-const TIMING = { tickMs: 100, heartbeatMs: 200, electionMs: 1000 };
+const TIMING = { tickMs: 100, heartbeatMs: 200, electionMs: 1000, absentMs: 10_000 };
 
 let driver: Driver;
 afterEach(() => driver.stop());
@@ -36,6 +36,8 @@ async function one(timing: Timing = TIMING): Promise<One> {
   const messages: Message[] = [];
   driver = new Driver({
     self: 'b',
+    run: 'run',
+    trusted: true,
     timing,
     storage,
     machine: new StateMachine(),

@@ -6,7 +6,7 @@
 import type { CasResult } from './store.ts';
 import type { Clock } from '../system/clock.ts';
 import { mandateTicks } from './core/state.ts';
-import { Raft, type RaftBrief, type RaftStatus } from './core/raft.ts';
+import { Raft, type RaftBrief, type RaftStatus, type RecoveryStatus } from './core/raft.ts';
 import type { ConfChange, Message, Ready } from './core/types.ts';
 import type { RaftStorage } from './log/storage.ts';
 import type { Change, StateMachine } from './state-machine.ts';
@@ -21,10 +21,15 @@ export interface Timing {
   tickMs: number;
   heartbeatMs: number;
   electionMs: number;
+  /** How long an agent that has started waits for absent voters (core/recovery.ts). */
+  absentMs: number;
 }
 
 export interface DriverOptions {
   self: string;
+  /** See RaftOptions. */
+  run: string;
+  trusted: boolean;
   timing: Timing;
   storage: RaftStorage;
   machine: StateMachine;
@@ -98,7 +103,8 @@ export class Driver {
 
   constructor(options: DriverOptions) {
     this.#options = options;
-    const { self, timing, storage, random, clock } = options;
+    const { self, timing, storage, random, clock, run, trusted } = options;
+    const absentTicks = Math.round(timing.absentMs / timing.tickMs);
     const electionTicks = Math.round(timing.electionMs / timing.tickMs);
     this.#raft = new Raft(
       {
@@ -108,6 +114,10 @@ export class Driver {
         random,
         maxBatch: 256 * 1024,
         maxInflight: 16,
+        run,
+        trusted,
+        absentTicks,
+        vouchTicks: absentTicks,
       },
       storage.start,
     );
@@ -136,6 +146,10 @@ export class Driver {
 
   status(): RaftStatus {
     return this.#raft.status();
+  }
+
+  recovery(): RecoveryStatus | null {
+    return this.#raft.recovery();
   }
 
   brief(): RaftBrief {
@@ -359,6 +373,7 @@ export class Driver {
     this.#lastTick = this.#late ? now : this.#lastTick + passed * tickMs;
     for (let tick = 1; tick < passed; tick += 1) this.#tick(now);
     if (this.#late) this.#raft.hurryHeartbeat();
+    if (late > electionMs) this.#raft.notePause();
     if (late > electionMs / 2 && !this.#pauseExcused) {
       this.#pauseExcused = true;
       this.#raft.restartElectionTimer();

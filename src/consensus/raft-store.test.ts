@@ -1,4 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest';
+import { Forked } from './core/recovery.ts';
+import { MemoryStorage } from './testing/memory-storage.ts';
 import { TestCluster, type ClusterOptions } from './testing/cluster.ts';
 
 let cluster: TestCluster;
@@ -259,11 +261,83 @@ describe('RaftStore', () => {
   });
 });
 
+describe('a node that has started', () => {
+  const copyOf = (host: string) => cluster.hosts.get(host)!.storage.reopened();
+
+  it.each(['old', 'empty'])('gets its state back if its disk is %s', async (kind) => {
+    const leader = await start(THREE);
+    const [victim] = others(leader) as [string];
+    const disk = kind === 'old' ? copyOf(victim) : new MemoryStorage();
+    await write(leader, 'k1', 0, 1);
+    const { term } = cluster.store(leader).leadership();
+    await cluster.crash(victim);
+    cluster.restart(victim, { disk });
+    await cluster.advance(500);
+    expect(cluster.store(victim).recovery()).toBeNull();
+    expect(await cluster.during(cluster.store(victim).read('k1'))).toMatchObject({ value: 1 });
+    expect(cluster.store(leader).leadership()).toEqual({ leader, self: true, term });
+    expect(cluster.fatal).toEqual([]);
+  });
+
+  it('waits ten seconds for an absent voter, counted from when there is a majority', async () => {
+    await start(THREE);
+    for (const host of THREE) await cluster.crash(host);
+    cluster.restart('a');
+    await cluster.advance(30_000);
+    cluster.restart('b');
+    await cluster.advance(9_000);
+    expect(cluster.store('a').recovery()).toEqual({ lost: false, awaited: ['c'] });
+    await cluster.advance(4_000);
+    expect(cluster.store('a').leadership().leader).not.toBeNull();
+  });
+
+  it('does not wait for agents of an older release, which answer no inquiry', async () => {
+    const leader = await start(THREE);
+    const [newer, older] = others(leader) as [string, string];
+    cluster.older.add(leader).add(older);
+    await cluster.crash(newer);
+    cluster.restart(newer);
+    await cluster.advance(100);
+    expect(cluster.store(newer).recovery()).toBeNull();
+
+    for (const host of THREE) await cluster.crash(host);
+    for (const host of THREE) cluster.restart(host, { trusted: host !== newer });
+    await cluster.advance(2_500);
+    expect(cluster.store(newer).recovery()).toBeNull();
+  });
+
+  it('elects nobody if two of three disks are empty', async () => {
+    await start(THREE);
+    for (const host of THREE) await cluster.crash(host);
+    cluster.restart('a');
+    for (const host of ['b', 'c']) cluster.restart(host, { disk: new MemoryStorage() });
+    await cluster.advance(30_000);
+    expect(cluster.store('a').leadership().leader).toBeNull();
+    expect(cluster.store('b').recovery()).toEqual({ lost: true, awaited: ['c'] });
+  });
+
+  it('stops if its disk is from the time when it was the only voter', async () => {
+    await start(['a']);
+    const disk = copyOf('a');
+    for (const host of ['b', 'c']) {
+      cluster.addBlank(host);
+      await cluster.during(cluster.store('a').addLearner(host));
+      await cluster.during(cluster.store('a').promote(host));
+    }
+    await cluster.advance(500);
+    await cluster.crash('a');
+    await cluster.leader();
+    cluster.restart('a', { disk });
+    await cluster.advance(500);
+    expect(cluster.fatal.splice(0)).toEqual([{ host: 'a', error: expect.any(Forked) }]);
+  });
+});
+
 describe('a node that has replaced its former process', () => {
   /** Replaces a node, and returns who leads before any election timeout can have passed. */
   async function replace(host: string, led: boolean): Promise<string[]> {
     await cluster.crash(host);
-    cluster.restart(host);
+    cluster.restart(host, { trusted: true });
     await cluster.during(cluster.store(host).campaignAsSuccessor(led));
     await cluster.advance(200);
     cluster.checkLeaders();
@@ -289,7 +363,7 @@ describe('a node that has replaced its former process', () => {
     const former = await start(THREE);
     await cluster.crash(former);
     const leader = await cluster.leader();
-    cluster.restart(former);
+    cluster.restart(former, { trusted: true });
     await cluster.during(cluster.store(former).campaignAsSuccessor(true));
     await cluster.advance(200);
     expect(cluster.store(leader).leadership().self).toBe(true);

@@ -4,11 +4,14 @@
  * lists the parts.
  */
 import { randomBytes, randomInt } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import { PgorbitError } from '../system/errors.ts';
 import type { CasResult, Leadership, StateStore, Versioned } from './store.ts';
 import { PendingRequests } from './pending-requests.ts';
 import { CLOCK, type Clock } from '../system/clock.ts';
-import type { Conf } from './core/types.ts';
+import type { RecoveryStatus } from './core/raft.ts';
+import { inquiryOf } from './core/recovery.ts';
+import type { Conf, Message } from './core/types.ts';
 import { Driver, type Timing } from './driver.ts';
 import { LeaderRequests } from './leader-requests.ts';
 import { LeadershipWatch } from './leadership.ts';
@@ -41,6 +44,10 @@ export interface RaftStoreOptions {
    * Distinguishes requests of this run of the agent from those of earlier runs. Random by default.
    */
   run?: string;
+  /** Whether the stored state is known to be current, since a running agent has just handed it over. */
+  trusted?: boolean;
+  /** Called when this agent begins or ends to recover, or waits for other voters than before. */
+  onRecovery?: (recovery: RecoveryStatus | null) => void;
   compactAfter?: { entries: number; characters: number };
   /** Throws if a document must not be written. */
   beforeWrite?: (key: string, value: unknown) => void;
@@ -56,7 +63,12 @@ export interface RaftStoreOptions {
   onError: (error: unknown) => void;
 }
 
-const DEFAULT_TIMING: Timing = { tickMs: 100, heartbeatMs: 250, electionMs: 1000 };
+const DEFAULT_TIMING: Timing = {
+  tickMs: 100,
+  heartbeatMs: 250,
+  electionMs: 1000,
+  absentMs: 10_000,
+};
 
 export class RaftStore implements StateStore {
   readonly #options: Required<RaftStoreOptions>;
@@ -73,10 +85,13 @@ export class RaftStore implements StateStore {
   #failure: unknown;
   #requests = 0;
   #leaderSeen: string | null = null;
+  #recoverySeen: RecoveryStatus | null = null;
 
   constructor(options: RaftStoreOptions) {
     this.#options = {
       beforeWrite: () => undefined,
+      trusted: false,
+      onRecovery: () => undefined,
       timing: {},
       requestMs: 10_000,
       clock: CLOCK,
@@ -115,12 +130,15 @@ export class RaftStore implements StateStore {
       conf: { voters: [...hosts].sort(), learners: [] },
       data: '',
     });
+    this.#options.trusted = true;
   }
 
   start(): void {
-    const { self, storage, clock, random, transport, compactAfter, run } = this.#options;
+    const { self, storage, clock, random, transport, compactAfter, run, trusted } = this.#options;
     this.#driver = new Driver({
       self,
+      run,
+      trusted,
       timing: this.#timing,
       storage,
       machine: this.#machine,
@@ -221,6 +239,11 @@ export class RaftStore implements StateStore {
 
   onLeadership(onChange: (leadership: Leadership) => void): () => void {
     return this.#leadership.onChange(onChange);
+  }
+
+  /** Null unless this agent still has to make sure that it has forgotten nothing. */
+  recovery(): RecoveryStatus | null {
+    return this.#driver?.recovery() ?? null;
   }
 
   // ---------------------------------------------------------------- membership
@@ -370,6 +393,11 @@ export class RaftStore implements StateStore {
 
   #progress(): void {
     this.#leadership.refresh();
+    const recovery = this.recovery();
+    if (!isDeepStrictEqual(recovery, this.#recoverySeen)) {
+      this.#recoverySeen = recovery;
+      this.#options.onRecovery(recovery);
+    }
     const leader = this.#driver?.brief().leader ?? null;
     if (leader === this.#leaderSeen) return;
     this.#leaderSeen = leader;
@@ -408,9 +436,24 @@ export class RaftStore implements StateStore {
     }
     const message = parsed.envelope;
     if (!mayVote && !this.#isFromLearner(message)) return;
-    if (message.kind === 'raft') this.#driver!.receive(message.message);
+    if (message.kind === 'raft') this.#step(message.message);
     if (message.kind === 'answer') this.#pending.answered(from, message.id, message.answer);
     if (message.kind === 'ask') this.#serve(from, message.id, message.ask);
+  }
+
+  /** An agent of an older release answers no inquiry, but its pre-vote says nearly as much. */
+  #step(message: Message): void {
+    if (message.type === 'pre-vote' && this.recovery() !== null)
+      this.#driver!.receive({
+        ...message,
+        type: 'inquiry-reply',
+        term: message.term - 1,
+        context: inquiryOf(this.#options.run),
+        voters: [],
+        lost: false,
+        vouches: false,
+      });
+    this.#driver!.receive(message);
   }
 
   /**

@@ -2,7 +2,14 @@ import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import * as z from 'zod';
 import type { Message } from './core/types.ts';
-import { asWire, envelope, parseEnvelope, WIRE_VERSION } from './wire.ts';
+import {
+  asWire,
+  envelope,
+  INQUIRY_VERSION,
+  inquiryEnvelope,
+  parseEnvelope,
+  WIRE_VERSION,
+} from './wire.ts';
 
 /**
  * The hash of the message schema for each version of the wire format. Never change an entry: agents
@@ -10,16 +17,20 @@ import { asWire, envelope, parseEnvelope, WIRE_VERSION } from './wire.ts';
  */
 const PINNED: Record<number, string> = {
   1: 'feb0ad8335cad5e07f1e9296bdaacfb2',
+  2: '8053c88e7aab58f3f82ceaef0fbfe8c6',
 };
 
 const header = { from: 'a', to: 'b', term: 3 };
 
 describe('the wire format', () => {
-  it('does not change without a new version number', () => {
+  it.each([
+    [WIRE_VERSION, envelope],
+    [INQUIRY_VERSION, inquiryEnvelope],
+  ])('does not change in version %i', (version, schema) => {
     const hash = createHash('sha256')
-      .update(JSON.stringify(z.toJSONSchema(envelope, { unrepresentable: 'any' })))
+      .update(JSON.stringify(z.toJSONSchema(schema, { unrepresentable: 'any' })))
       .digest('hex');
-    expect(hash.slice(0, 32)).toBe(PINNED[WIRE_VERSION]);
+    expect(hash.slice(0, 32)).toBe(PINNED[version]);
   });
 
   it("accepts the core's messages after a round trip through JSON", () => {
@@ -92,7 +103,7 @@ describe('the wire format', () => {
 
   it.each([
     [null, /version undefined/],
-    [{ v: 2, kind: 'raft' }, /version 2/],
+    [{ v: 3, kind: 'raft' }, /version 3/],
     [asWire({ ...header, type: 'vote', term: -1, lastIndex: 0, lastTerm: 0, force: true }), /term/],
     [asWire({ ...header, type: 'timeout-now', more: 1 } as never), /more/],
   ])('refuses %j', (value, why) => {

@@ -1,13 +1,15 @@
 /**
  * The messages that agents exchange for the consensus: JSON in an envelope with a version.
  * wire.test.ts pins the shape of each version by a hash, so that any change needs a new
- * WIRE_VERSION.
+ * version. A message carries the version that introduced it, so that older agents can read it.
  */
 import * as z from 'zod';
 import type { Message } from './core/types.ts';
 import { VERSIONS } from '../contract/versions.ts';
 
-export const WIRE_VERSION = VERSIONS.raftMessage;
+export const WIRE_VERSION = 1;
+/** Adds the answer to an inquiry, which only an agent that knows this version asks for. */
+export const INQUIRY_VERSION = VERSIONS.raftMessage;
 
 const count = z.int().nonnegative();
 const entry = z.strictObject({
@@ -97,7 +99,22 @@ export const envelope = z.discriminatedUnion('kind', [
   z.strictObject({ v: z.literal(WIRE_VERSION), kind: z.literal('answer'), id: z.string(), answer }),
 ]);
 
-export type Envelope = z.infer<typeof envelope>;
+export const inquiryEnvelope = z.strictObject({
+  v: z.literal(INQUIRY_VERSION),
+  kind: z.literal('raft'),
+  message: z.strictObject({
+    ...header,
+    type: z.literal('inquiry-reply'),
+    context: z.string(),
+    lastIndex: count,
+    lastTerm: count,
+    voters: z.array(z.string()),
+    lost: z.boolean(),
+    vouches: z.boolean(),
+  }),
+});
+
+export type Envelope = z.infer<typeof envelope> | z.infer<typeof inquiryEnvelope>;
 export type LeaderRequest = z.infer<typeof ask>;
 export type LeaderReply = z.infer<typeof answer>;
 
@@ -118,7 +135,7 @@ const HEADER_FIELDS = 4;
  * A fast check for frequent messages, since the schema takes many times longer. If it returns
  * false, the schema decides.
  */
-function isFrequent(value: Record<string, unknown>): value is Extract<Envelope, { kind: 'raft' }> {
+function isFrequent(value: Record<string, unknown>): boolean {
   const message = value['message'] as Record<string, unknown> | null | undefined;
   if (value['kind'] !== 'raft' || typeof message !== 'object' || message === null) return false;
   const fields =
@@ -151,18 +168,21 @@ export function parseEnvelope(
   value: unknown,
 ): { ok: true; envelope: Envelope } | { ok: false; why: string } {
   const version = (value as { v?: unknown } | null)?.v;
-  if (version !== WIRE_VERSION)
+  if (version !== WIRE_VERSION && version !== INQUIRY_VERSION)
     return {
       ok: false,
-      why: `it has version ${String(version)}, but this pgorbit uses version ${WIRE_VERSION}`,
+      why: `it has version ${String(version)}, but this pgorbit reads versions up to ${INQUIRY_VERSION}`,
     };
-  if (isFrequent(value as Record<string, unknown>))
+  if (version === WIRE_VERSION && isFrequent(value as Record<string, unknown>))
     return { ok: true, envelope: value as Envelope };
-  const parsed = envelope.safeParse(value);
+  const parsed = (version === WIRE_VERSION ? envelope : inquiryEnvelope).safeParse(value);
   return parsed.success
     ? { ok: true, envelope: parsed.data }
     : { ok: false, why: z.prettifyError(parsed.error) };
 }
 
 /** Wraps a message of the core in an envelope. The message itself needs no conversion. */
-export const asWire = (message: Message): Envelope => ({ v: WIRE_VERSION, kind: 'raft', message });
+export const asWire = (message: Message): Envelope =>
+  message.type === 'inquiry-reply'
+    ? { v: INQUIRY_VERSION, kind: 'raft', message }
+    : { v: WIRE_VERSION, kind: 'raft', message };

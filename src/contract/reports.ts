@@ -119,6 +119,8 @@ export const REPORT = format({
     started: integer,
     number: integer,
     reports: list(member),
+    /** The agent is getting its Raft state back. */
+    recovering: optional(boolean),
     archives: optional(list(archive)),
     names: optional(object({ found: map(texts), misplaced: texts })),
     routers: optional(

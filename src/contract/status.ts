@@ -43,6 +43,7 @@ const agent = objectOf<AgentStatus>({
   pid: numberOrNull,
   state: oneOf('leader', 'follower', 'unreachable'),
   voter: boolean,
+  recovering: flag,
   release: described(textOrNull, 'of pgorbit; null if it is not known'),
 });
 

@@ -3,7 +3,7 @@ export const VERSIONS = {
   /** The frames of the consensus log, its control file and its snapshots (consensus/log). */
   raftLog: 1,
   /** The envelope of the consensus messages, whose schema consensus/wire.test.ts pins. */
-  raftMessage: 1,
+  raftMessage: 2,
   /** The frames of the streams between agents (agent/rpc/stream-frames.ts). */
   stream: 1,
   /**

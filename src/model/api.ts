@@ -93,6 +93,8 @@ export interface AgentStatus {
    * Whether the agent votes in the agents' consensus. False while it joins or leaves the cluster.
    */
   voter: boolean;
+  /** The agent gets its state back from the others, or waits for them before it votes. */
+  recovering?: true;
   /** The release of pgorbit that the agent runs, or ran when it last reported; null if not known. */
   release: string | null;
 }

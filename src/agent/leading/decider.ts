@@ -63,6 +63,7 @@ export interface Heard {
   number: number;
   release: string;
   names?: ReportRequest['names'];
+  recovering?: boolean;
 }
 
 /**
@@ -172,6 +173,7 @@ export class Decider {
       number: request.number,
       release: request.release,
       names: request.names,
+      ...(request.recovering === true && { recovering: true }),
     });
     this.#routers.set(request.host, { reports: request.routers ?? [], at });
     let news = false;

@@ -14,6 +14,8 @@ interface Details {
   build: string | null;
   /** What the agent still waits for before everything on its host runs this build. */
   waitsFor: string[];
+  /** For `status` while no agent leads. */
+  recovering?: boolean;
 }
 
 export type AgentProcess = ProcessId & Details;

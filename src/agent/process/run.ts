@@ -149,15 +149,16 @@ async function agentsHere(home: string, { cluster, agents }: AgentConfig): Promi
 
 /** Has the agent replace outdated processes, and shows its progress to the command line. */
 async function replaceAll(agent: Agent, claim: AgentClaim, signal: AbortSignal): Promise<void> {
-  let shown = [LEADER];
-  while (shown.length > 0 && !signal.aborted) {
+  let shown = { waitsFor: [LEADER], recovering: false };
+  while ((shown.waitsFor.length > 0 || shown.recovering) && !signal.aborted) {
     const waitsFor = agent.replaceOutdated() ?? [LEADER];
+    const now = { waitsFor, recovering: agent.recovery.recovering };
     // With a full disk the file can't be written, but the processes are still replaced.
-    if (!isDeepStrictEqual(waitsFor, shown))
+    if (!isDeepStrictEqual(now, shown))
       await claim
-        .publish({ waitsFor })
+        .publish(now)
         .catch((error: unknown) => agent.log.warn({ err: error }, 'could not update agent.pid'));
-    shown = waitsFor;
+    shown = now;
     await sleep(POLL_MS, signal);
   }
 }

@@ -13,11 +13,13 @@ import type { Identity } from '../identity/ca.ts';
 import { Seal } from '../identity/seal.ts';
 import { RpcClient } from '../rpc/client.ts';
 import { stopAgent } from './launch.ts';
-import { type AgentProcess, runningAgent } from './pid-file.ts';
+import { type AgentProcess, LEADER, runningAgent } from './pid-file.ts';
 
 export interface Predecessor {
   /** Whether it was the leader of the term that it has left on disk. */
   led: boolean;
+  /** Whether it had caught up with a leading agent, so that the state on disk is not an old one. */
+  current: boolean;
 }
 
 const POLL_MS = 5;
@@ -52,7 +54,8 @@ export async function takeOver(
   while ((await runningAgent(dir))?.pid === agent.pid)
     await Promise.race([stopping, sleep(POLL_MS)]);
   // Terms only grow. If the term is still the same, it is the one in which the agent was leading.
-  return { led: led && isDeepStrictEqual(vote, await FileLog.termAndVote(raftDir(dir))) };
+  const sameTerm = isDeepStrictEqual(vote, await FileLog.termAndVote(raftDir(dir)));
+  return { led: led && sameTerm, current: led || !agent.waitsFor.includes(LEADER) };
 }
 
 /**

@@ -33,8 +33,8 @@ const THIS_PROCESS = {
 export interface ReporterOptions {
   host: string;
   reports: () => MemberReport[];
-  /** The reports about the archivers and routers of this host, and about host names. */
-  services?: () => Pick<ReportRequest, 'archives' | 'routers' | 'names'>;
+  /** The reports about this host's archivers and routers, host names, and the agent's recovery. */
+  services?: () => Pick<ReportRequest, 'archives' | 'routers' | 'names' | 'recovering'>;
   /** True while a member of this host needs the lease. */
   leases: () => boolean;
   /**

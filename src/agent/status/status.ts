@@ -55,7 +55,10 @@ export interface StatusInput {
   router?: (group: string, host: string) => RouterReport | null;
   agents: readonly AgentAddress[];
   /** When each agent last reported. */
-  heard: ReadonlyMap<string, { at: number; pid: number; names?: NamesReport | undefined }>;
+  heard: ReadonlyMap<
+    string,
+    { at: number; pid: number; names?: NamesReport | undefined; recovering?: boolean }
+  >;
   /** This agent, which is the leading agent. */
   leader: { host: string; pid: number };
   voters: readonly string[];
@@ -107,6 +110,7 @@ function agentStatus(input: StatusInput, agent: AgentAddress): AgentStatus {
     state: alive ? 'follower' : 'unreachable',
     voter,
     release: input.release(agent.host),
+    ...(alive && heard.recovering === true && { recovering: true }),
   };
 }
 

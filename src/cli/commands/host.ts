@@ -60,7 +60,7 @@ function list(command: Command): void {
       renderTable(rows, (row) => ({
         host: row.host,
         address: row.port === null ? row.address : `${row.address}:${row.port}`,
-        agent: row.state,
+        agent: row.recovering ? 'recovering' : row.state,
         votes: votesOf(row, rows),
         members: row.members.join(', ') || '-',
         token: row.token ?? '-',

@@ -91,13 +91,14 @@ function releaseLines(status: StatusDocument, style: Style): string {
     .join('');
 }
 
-/** Returns a line for each agent that does not answer. */
+/** Returns a line for each agent that does not answer, or is recovering. */
 function agentLines(status: StatusDocument, style: Style): string {
   return status.agents
-    .filter((agent) => agent.state === 'unreachable')
-    .map(
-      (agent) =>
-        `${style.red('!')} the agent of ${agent.host} (${agent.address}:${agent.port}) does not answer\n`,
+    .filter((agent) => agent.state === 'unreachable' || agent.recovering)
+    .map((agent) =>
+      agent.recovering
+        ? `${style.yellow('!')} the agent of ${agent.host} is recovering: it needs the other agents before it votes\n`
+        : `${style.red('!')} the agent of ${agent.host} (${agent.address}:${agent.port}) does not answer\n`,
     )
     .join('');
 }

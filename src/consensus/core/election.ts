@@ -1,4 +1,6 @@
 /** Elections: pre-vote, vote, and a follower's promise not to vote while it hears a leader. */
+import { atLeast } from './log.ts';
+import { clearsFloor } from './recovery.ts';
 import { startLeading } from './replication.ts';
 import {
   becomeCandidate,
@@ -26,6 +28,7 @@ function confChangeWaits(state: RaftState): boolean {
 const mayCampaign = (state: RaftState): boolean =>
   isVoter(state) &&
   state.role !== 'leader' &&
+  state.recovery === null &&
   state.log.pendingSnapshot === null &&
   !confChangeWaits(state);
 
@@ -83,12 +86,11 @@ const isOnlyVoter = (state: RaftState, id: string): boolean =>
 
 const isUpToDate = (state: RaftState, message: Of<'pre-vote' | 'vote'>): boolean =>
   isDisabled(state, 'vote-log-check') ||
-  state.log.isUpToDate(message.lastIndex, message.lastTerm) ||
-  isOnlyVoter(state, message.from);
+  (clearsFloor(state, message) &&
+    (atLeast(message, state.log) || isOnlyVoter(state, message.from)));
 
 export function onPreVote(state: RaftState, message: Of<'pre-vote'>): void {
-  const granted =
-    message.term > state.term && state.conf.voters.length > 0 && isUpToDate(state, message);
+  const granted = message.term > state.term && isUpToDate(state, message);
   // A grant carries the future term. A refusal carries our own, so that a candidate with an older
   // term learns it.
   send(
@@ -100,10 +102,7 @@ export function onPreVote(state: RaftState, message: Of<'pre-vote'>): void {
 }
 
 export function onVote(state: RaftState, message: Of<'vote'>): void {
-  // A node that belongs to no group, because it is new or has lost its disk, does not vote.
-  const free =
-    state.conf.voters.length > 0 &&
-    (state.vote === message.from || (state.vote === null && state.leader === null));
+  const free = state.vote === message.from || (state.vote === null && state.leader === null);
   const granted = free && isUpToDate(state, message);
   if (granted) {
     state.vote = message.from;

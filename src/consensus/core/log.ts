@@ -5,6 +5,16 @@
  */
 import { EMPTY_SNAPSHOT, type Entry, type Snapshot } from './types.ts';
 
+/** Where a log ends. */
+export interface Position {
+  lastIndex: number;
+  lastTerm: number;
+}
+
+/** Whether log `a` is at least as up-to-date as `b` (Raft paper, 5.4.1). */
+export const atLeast = (a: Position, b: Position): boolean =>
+  a.lastTerm > b.lastTerm || (a.lastTerm === b.lastTerm && a.lastIndex >= b.lastIndex);
+
 export class RaftLog {
   /** The newest snapshot. It is sent to followers that need entries which were compacted. */
   snapshot: Snapshot = EMPTY_SNAPSHOT;
@@ -74,13 +84,6 @@ export class RaftLog {
       batch.push(entry);
     }
     return batch;
-  }
-
-  /**
-   * Whether a log with this last entry is at least as up-to-date as this one (Raft paper, 5.4.1).
-   */
-  isUpToDate(lastIndex: number, lastTerm: number): boolean {
-    return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.lastIndex);
   }
 
   /**

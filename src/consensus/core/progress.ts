@@ -9,6 +9,8 @@
 export interface Progress {
   /** The last entry that is known to be in the follower's durable log. */
   match: number;
+  /** The leader's tick when the follower last acknowledged entries. */
+  matchAt: number;
   /** The next entry to send. */
   next: number;
   state: 'probe' | 'replicate' | 'snapshot';
@@ -33,6 +35,7 @@ export interface Progress {
 export function newProgress(next: number): Progress {
   return {
     match: 0,
+    matchAt: 0,
     next,
     state: 'probe',
     probeSent: false,
@@ -59,6 +62,13 @@ export function toProbe(progress: Progress): void {
   progress.next = progress.match + 1;
   progress.probeSent = false;
   progress.inflight = [];
+}
+
+/** The follower may have lost entries that it has acknowledged: they no longer count. */
+export function forgetMatch(progress: Progress, lastIndex: number): void {
+  progress.match = 0;
+  toProbe(progress);
+  progress.next = lastIndex + 1;
 }
 
 /** Records that entries up to `last` were sent; null stands for an append without entries. */

@@ -12,6 +12,7 @@
  * - election.ts: pre-vote, vote, and the promise to the leader
  * - replication.ts: appends, commits, snapshots, transfer of leadership, membership changes
  * - reads.ts: linearizable reads
+ * - recovery.ts: a node that has started, and may have lost its state
  *
  * A change of behaviour shows up in testdata/*.txt. Run the tests with UPDATE_GOLDEN=1 to rewrite
  * the files, and review the diff. properties.test.ts and mutation.test.ts must pass unchanged. A
@@ -19,6 +20,15 @@
  */
 import { campaign, isPromised, onPreVote, onVote, onVoteReply } from './election.ts';
 import { addRead } from './reads.ts';
+import {
+  awaitedVoters,
+  beginRecovery,
+  checkRecovered,
+  inquireOf,
+  refuseFork,
+  stepRecovery,
+  tickRecovery,
+} from './recovery.ts';
 import {
   appendEntry,
   applyConfChange,
@@ -34,6 +44,7 @@ import {
   broadcastHeartbeat,
   becomeFollower,
   committedInTerm,
+  isDisabled,
   mandateStart,
   majorityHeardAt,
   newState,
@@ -51,6 +62,13 @@ import type {
   Ready,
   Snapshot,
 } from './types.ts';
+
+export interface RecoveryStatus {
+  /** Whether the node's state is known to be blank or old. */
+  lost: boolean;
+  /** The voters whose answers it waits for. */
+  awaited: string[];
+}
 
 export interface RaftStatus {
   id: string;
@@ -70,6 +88,8 @@ export interface RaftStatus {
   ticks: number;
   /** The tick at which the leader's mandate starts; null if it has none. */
   mandateStart: number | null;
+  /** Null once the node takes its full part in the group. */
+  recovery: RecoveryStatus | null;
   /** The leader's view of the members; empty on other nodes. `ackedAt` is a tick. */
   progress: {
     id: string;
@@ -109,6 +129,8 @@ export class Raft {
     }
     this.#state = newState(options, start);
     this.#saved = start.hardState;
+    if (isDisabled(this.#state, 'recovery')) this.#state.lost = false;
+    else if (this.#state.lost || !options.trusted) beginRecovery(this.#state);
   }
 
   /** Must be called once per tick. */
@@ -119,6 +141,7 @@ export class Raft {
     state.leaderContact += 1;
     if (state.role === 'leader') tickLeader(state);
     else {
+      tickRecovery(state);
       state.electionElapsed += 1;
       // A single voter has nobody to wait for. But if it has heard a leader before the others were
       // removed, it keeps its promise not to vote for an election timeout.
@@ -150,7 +173,7 @@ export class Raft {
     } = this.#state;
     const { electionTicks, heartbeatTicks } = options;
     if (role !== 'leader') {
-      if (conf.voters.length === 1) return 1;
+      if (conf.voters.length === 1 || this.#state.recovery !== null) return 1;
       return Math.max(
         1,
         Math.min(electionDeadline, heartbeatTicks + HEARTBEAT_LATE_TICKS) - electionElapsed,
@@ -169,6 +192,12 @@ export class Raft {
   restartElectionTimer(): void {
     this.#mayChange();
     this.#state.electionElapsed = 0;
+  }
+
+  /** To be called after every pause of this process, since ticks have not measured it. */
+  notePause(): void {
+    this.#mayChange();
+    this.#state.workedWith.clear();
   }
 
   /**
@@ -196,9 +225,14 @@ export class Raft {
   step(message: Message): void {
     this.#mayChange();
     const state = this.#state;
-    if (!checkTerm(state, message)) return;
-    if (FROM_LEADER.has(message.type)) hearLeader(state, message.from);
-    dispatch(state, message);
+    if (FROM_LEADER.has(message.type)) refuseFork(state, message);
+    if (!stepRecovery(state, message) && checkTerm(state, message)) {
+      if (FROM_LEADER.has(message.type)) hearLeader(state, message.from);
+      if (message.type === 'heartbeat' || message.type === 'heartbeat-reply')
+        state.workedWith.set(message.from, state.ticks);
+      dispatch(state, message);
+    }
+    inquireOf(state, message.from);
   }
 
   /**
@@ -261,7 +295,13 @@ export class Raft {
     const state = this.#state;
     const { log } = state;
     const hard: HardState = { term: state.term, vote: state.vote, commit: log.committed };
-    const voted = hard.term !== this.#saved.term || hard.vote !== this.#saved.vote;
+    if (state.lost) hard.lost = true;
+    const saved = this.#saved;
+    // A node that has stored nothing is lost without saying so.
+    const voted =
+      hard.term !== saved.term ||
+      hard.vote !== saved.vote ||
+      (hard.lost !== saved.lost && hard.term > 0);
     const changed = voted || hard.commit !== this.#saved.commit;
     const entries = log.slice(log.stable + 1, log.lastIndex);
     const committed = log.slice(
@@ -308,6 +348,7 @@ export class Raft {
       if (entry.kind === 'conf') applyConfChange(state, JSON.parse(entry.data) as ConfChange);
     }
     noteStable(state);
+    checkRecovered(state);
   }
 
   /**
@@ -333,6 +374,11 @@ export class Raft {
     return mandateStart(this.#state);
   }
 
+  recovery(): RecoveryStatus | null {
+    const state = this.#state;
+    return state.recovery && { lost: state.lost, awaited: awaitedVoters(state) ?? [] };
+  }
+
   status(): RaftStatus {
     const state = this.#state;
     return {
@@ -347,6 +393,7 @@ export class Raft {
       committedInTerm: committedInTerm(state),
       ticks: state.ticks,
       mandateStart: mandateStart(state),
+      recovery: this.recovery(),
       progress: [...state.progress].map(([id, { match, next, state: how, ackedAt }]) => ({
         id,
         match,
@@ -450,5 +497,7 @@ function dispatch(state: RaftState, message: Message): void {
       return;
     case 'read-reply':
       state.readStates.push({ context: message.context, index: message.index });
+      return;
+    case 'inquiry-reply':
   }
 }

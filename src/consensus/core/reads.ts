@@ -15,13 +15,14 @@ import {
 
 /**
  * Registers a read of node `from`. It is lost if the leader changes, and has to be repeated then.
+ * @param index the entry that the reader has to wait for, if not the last committed one
  */
-export function addRead(state: RaftState, context: string, from: string): void {
+export function addRead(state: RaftState, context: string, from: string, index?: number): void {
   state.round += 1;
   state.reads.push({
     context,
     from,
-    index: committedInTerm(state) ? state.log.committed : null,
+    index: index ?? (committedInTerm(state) ? state.log.committed : null),
     round: state.round,
   });
   releaseReads(state);

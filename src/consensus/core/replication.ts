@@ -1,6 +1,7 @@
 /** Replication of entries and snapshots from the leader to the other nodes, and commits. */
 import { changeConf, majorityValue } from './membership.ts';
 import {
+  forgetMatch,
   isPaused,
   newProgress,
   noteAccepted,
@@ -9,7 +10,9 @@ import {
   toProbe,
 } from './progress.ts';
 import { releaseReads } from './reads.ts';
+import { noteLoss } from './recovery.ts';
 import {
+  acknowledge,
   becomeFollower,
   becomeLeader,
   isDisabled,
@@ -95,12 +98,16 @@ export function onAppendReply(state: RaftState, message: Of<'append-reply'>): vo
   if (state.role !== 'leader' || progress === undefined) return;
   progress.ackedAt = Math.max(progress.ackedAt ?? 0, message.at);
   if (message.reject) {
+    // The follower refuses what it had acknowledged before it was asked.
+    if (message.index <= progress.match && message.at > progress.matchAt)
+      forgetMatch(progress, message.index);
     const hint = state.log.lastAtOrBelowTerm(message.hintIndex, message.hintTerm);
     if (noteRejected(progress, message.index, hint)) sendAppend(state, message.from, true);
     return;
   }
   const paused = isPaused(progress, state.options.maxInflight);
   if (noteAccepted(progress, message.index)) {
+    progress.matchAt = state.ticks;
     const told = maybeCommit(state);
     // Send the entries that flow control has held back. If there are none, send the commit index
     // that the follower has missed.
@@ -159,7 +166,7 @@ function continueTransfer(state: RaftState): boolean {
 
 export function onAppend(state: RaftState, message: Of<'append'>): void {
   const reply = (index: number): void =>
-    send(state, message.from, {
+    acknowledge(state, message.from, {
       type: 'append-reply',
       index,
       reject: false,
@@ -174,13 +181,24 @@ export function onAppend(state: RaftState, message: Of<'append'>): void {
     log.commitTo(Math.min(message.commit, last));
     return reply(last);
   }
-  const hintIndex = log.lastAtOrBelowTerm(
-    Math.min(message.prevIndex, log.lastIndex),
-    message.prevTerm,
-  );
-  send(state, message.from, {
+  refuse(state, message, message.prevIndex, message.prevTerm);
+}
+
+/** Tells the leader that this node does not have the entry `index` of `term`. */
+function refuse(
+  state: RaftState,
+  message: Of<'append' | 'heartbeat'>,
+  index: number,
+  term: number,
+): void {
+  const { log } = state;
+  // A leader of an older release would repeat the append at once, for ever.
+  if (state.lost && state.refused?.index === index && state.refused.at === message.at) return;
+  state.refused = { index, at: message.at };
+  const hintIndex = log.lastAtOrBelowTerm(Math.min(index, log.lastIndex), term);
+  acknowledge(state, message.from, {
     type: 'append-reply',
-    index: message.prevIndex,
+    index,
     reject: true,
     hintIndex,
     hintTerm: log.term(hintIndex) ?? 0,
@@ -189,8 +207,20 @@ export function onAppend(state: RaftState, message: Of<'append'>): void {
 }
 
 export function onHeartbeat(state: RaftState, message: Of<'heartbeat'>): void {
-  state.log.commitTo(message.commit);
-  send(state, message.from, { type: 'heartbeat-reply', at: message.at, round: message.round });
+  const { log } = state;
+  const { commit, term } = message;
+  // The leader names only an entry that this node has acknowledged. But the disk may have gone back
+  // since, so only an entry of the leader's own term is certain to be the same.
+  if (log.matches(commit, term)) log.commitTo(commit);
+  else if (commit > log.committed) {
+    if (commit > log.lastIndex) noteLoss(state);
+    refuse(state, message, commit, term);
+  }
+  acknowledge(state, message.from, {
+    type: 'heartbeat-reply',
+    at: message.at,
+    round: message.round,
+  });
 }
 
 export function onSnapshot(state: RaftState, message: Of<'snapshot'>): void {
@@ -203,7 +233,7 @@ export function onSnapshot(state: RaftState, message: Of<'snapshot'>): void {
       state.conf = snapshot.conf;
     }
   }
-  send(state, message.from, {
+  acknowledge(state, message.from, {
     type: 'append-reply',
     index: log.committed,
     reject: false,

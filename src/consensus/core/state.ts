@@ -2,6 +2,7 @@
 import { RaftLog } from './log.ts';
 import { countVotes, majorityValue, members } from './membership.ts';
 import { newProgress, type Progress } from './progress.ts';
+import type { Recovery } from './recovery.ts';
 import type {
   Conf,
   Message,
@@ -64,6 +65,14 @@ export interface RaftState {
   reads: PendingRead[];
   readStates: ReadState[];
   outbox: Message[];
+  /** Null once this node is sure that it has forgotten nothing. */
+  recovery: Recovery | null;
+  /** Whether the node is known to lack entries that it may have acknowledged. */
+  lost: boolean;
+  /** The last refusal that was sent to a leader. */
+  refused: { index: number; at: number } | null;
+  /** The last tick at which each other node was heard as this one's leader or follower. */
+  workedWith: Map<string, number>;
 }
 
 export function newState(options: RaftOptions, start: RaftStart): RaftState {
@@ -80,7 +89,7 @@ export function newState(options: RaftOptions, start: RaftStart): RaftState {
     ticks: 0,
     electionElapsed: 0,
     electionDeadline: 0,
-    leaderContact: start.hardState.term === 0 ? options.electionTicks : 0,
+    leaderContact: start.hardState.term === 0 && options.trusted ? options.electionTicks : 0,
     heartbeatElapsed: 0,
     votes: new Map(),
     progress: new Map(),
@@ -91,6 +100,10 @@ export function newState(options: RaftOptions, start: RaftStart): RaftState {
     reads: [],
     readStates: [],
     outbox: [],
+    recovery: null,
+    lost: start.hardState.lost === true || start.snapshot.conf.voters.length === 0,
+    refused: null,
+    workedWith: new Map(),
   };
   state.electionDeadline = drawDeadline(state);
   return state;
@@ -115,6 +128,12 @@ export function send(
   term: number = state.term,
 ): void {
   state.outbox.push({ from: state.id, to, term, ...body });
+}
+
+/** Answers the current leader. The reply counts towards majorities, so an inquiry holds it back. */
+export function acknowledge(state: RaftState, to: string, body: MessageBody): void {
+  if (state.recovery?.floor !== null) send(state, to, body);
+  else state.recovery.held.set(body.type, { from: state.id, to, term: state.term, ...body });
 }
 
 function reset(state: RaftState): void {

@@ -43,6 +43,8 @@ export interface HardState {
   vote: string | null;
   /** The commit index. It may be too low after a crash, unless Ready.mustSync was set. */
   commit: number;
+  /** The node has lost entries, and has not got them back yet (recovery.ts). */
+  lost?: true;
 }
 
 interface Header {
@@ -91,7 +93,20 @@ export type MessageBody =
   | { type: 'snapshot'; snapshot: Snapshot; at: number }
   | { type: 'timeout-now' }
   | { type: 'read'; context: string }
-  | { type: 'read-reply'; context: string; index: number };
+  | { type: 'read-reply'; context: string; index: number }
+  /**
+   * The answer to a node that has started (recovery.ts). `voters` is empty if they are unknown.
+   * `vouches`: one of the two nodes has led the other a moment ago.
+   */
+  | {
+      type: 'inquiry-reply';
+      context: string;
+      lastIndex: number;
+      lastTerm: number;
+      voters: string[];
+      lost: boolean;
+      vouches: boolean;
+    };
 
 export type Message = Header & MessageBody;
 
@@ -125,7 +140,12 @@ export type RaftRole = 'follower' | 'pre-candidate' | 'candidate' | 'leader';
  * Safety rules that tests can disable, to check that the violations are detected. Never used
  * otherwise.
  */
-export type Rule = 'vote-log-check' | 'commit-own-term' | 'vote-promise' | 'read-quorum';
+export type Rule =
+  | 'vote-log-check'
+  | 'commit-own-term'
+  | 'vote-promise'
+  | 'read-quorum'
+  | 'recovery';
 
 export interface RaftOptions {
   id: string;
@@ -145,6 +165,21 @@ export interface RaftOptions {
   maxBatch: number;
   /** The maximum number of unanswered append messages to one follower. */
   maxInflight: number;
+  /** Distinguishes this process from earlier ones of the same node. */
+  run: string;
+  /** How long a node that has started waits for absent voters, unless it knows of a loss. */
+  absentTicks: number;
+  /**
+   * A node vouches for another for this long after one has led the other. In so short a time the
+   * other can hardly have joined a new leader and then got an old disk, so it waits for absent
+   * voters only for an election timeout.
+   */
+  vouchTicks: number;
+  /**
+   * Whether the disk is known to be current: the group has just been created, or this process has
+   * taken over from one that had recovered.
+   */
+  trusted: boolean;
   /** Only for tests. */
   disabledRules?: ReadonlySet<Rule>;
 }

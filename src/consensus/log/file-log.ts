@@ -1,7 +1,7 @@
 /**
  * The durable log, a folder with these files:
  *
- *   control            term and vote: one frame, always replaced as a whole
+ *   control            term, vote, and whether entries are lost: one frame, always replaced as a whole
  *   snapshot-<index>   the newest snapshot: one frame, always replaced as a whole
  *   log-<number>       segments: sequences of frames that are only appended to
  *
@@ -11,24 +11,19 @@
  */
 import { mkdir, open, readdir, readFile, rm, type FileHandle } from 'node:fs/promises';
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { ifMissing, isFull, PgorbitError } from '../../system/errors.ts';
 import {
   EMPTY_HARD_STATE,
   EMPTY_SNAPSHOT,
+  type HardState,
   type RaftStart,
   type Ready,
   type Snapshot,
 } from '../core/types.ts';
 import { syncFolder, TEMPORARY, writeDurably } from '../../system/durable.ts';
 import { encodeFrame, scanFrames } from './frame.ts';
-import {
-  joinSnapshot,
-  LOG_VERSION,
-  replay,
-  REPLACE_HINT,
-  type LogRecord,
-  type Recovered,
-} from './recover.ts';
+import { joinSnapshot, LOG_VERSION, replay, type LogRecord, type Recovered } from './recover.ts';
 import type { RaftStorage } from './storage.ts';
 import { refuseNewer } from '../../contract/format.ts';
 
@@ -36,6 +31,8 @@ export interface FileLogOptions {
   /** Size after which a new segment is started, in bytes. */
   segmentBytes?: number;
 }
+
+type Control = Omit<HardState, 'commit'>;
 
 interface Segment {
   number: number;
@@ -61,7 +58,7 @@ export class FileLog implements RaftStorage {
   #segments: Segment[] = [];
   #handle: FileHandle | undefined;
   #size = 0;
-  #control: { term: number; vote: string | null } | null = null;
+  #control: Control | null = null;
   #commit = 0;
   #failure: PgorbitError | undefined;
 
@@ -96,7 +93,7 @@ export class FileLog implements RaftStorage {
       throw new PgorbitError('unsafe', `${this.dir} already contains the state of a group`);
     await this.#guard(async () => {
       await this.#writeSnapshot(snapshot);
-      await this.#writeControl(0, null);
+      await this.#writeControl({ term: 0, vote: null });
       this.start = {
         hardState: { term: 0, vote: null, commit: snapshot.index },
         snapshot,
@@ -114,12 +111,11 @@ export class FileLog implements RaftStorage {
   }: Pick<Ready, 'hardState' | 'entries' | 'snapshot' | 'mustSync'>): Promise<void> {
     await this.#guard(async () => {
       if (hardState !== null) {
-        this.#commit = hardState.commit;
+        const { commit, ...control } = hardState;
+        this.#commit = commit;
         // Write the control file before the entries, because the log must never contain an entry of
         // a term that the control file does not know yet.
-        if (this.#control?.term !== hardState.term || this.#control.vote !== hardState.vote) {
-          await this.#writeControl(hardState.term, hardState.vote);
-        }
+        if (!isDeepStrictEqual(control, this.#control)) await this.#writeControl(control);
       }
       if (snapshot !== null) {
         await this.#writeSnapshot(snapshot);
@@ -167,9 +163,9 @@ export class FileLog implements RaftStorage {
     }
   }
 
-  async #writeControl(term: number, vote: string | null): Promise<void> {
-    await writeDurably(join(this.dir, 'control'), encodeFrame({ v: LOG_VERSION, term, vote }));
-    this.#control = { term, vote };
+  async #writeControl(control: Control): Promise<void> {
+    await writeDurably(join(this.dir, 'control'), encodeFrame({ v: LOG_VERSION, ...control }));
+    this.#control = control;
   }
 
   async #writeSnapshot(snapshot: Snapshot): Promise<void> {
@@ -230,10 +226,8 @@ export class FileLog implements RaftStorage {
       // The log is new, or bootstrap() crashed before it wrote the control file.
       return;
     }
-    const control = await this.#readWhole<{ v: number; term: number; vote: string | null }>(
-      'control',
-    );
-    this.#control = { term: control.term, vote: control.vote };
+    const { term, vote, lost } = await this.#readWhole<{ v: number } & Control>('control');
+    this.#control = { term, vote, ...(lost && { lost }) };
     const newest = numbered(names, 'snapshot').at(-1);
     const snapshot =
       newest === undefined
@@ -311,8 +305,6 @@ export class FileLog implements RaftStorage {
   }
 
   #corrupt(name: string, why: string): PgorbitError {
-    return new PgorbitError('state-corrupt', `${join(this.dir, name)} is damaged: ${why}`, {
-      hint: REPLACE_HINT,
-    });
+    return new PgorbitError('state-corrupt', `${join(this.dir, name)} is damaged: ${why}`);
   }
 }

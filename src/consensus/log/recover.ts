@@ -19,12 +19,7 @@ export interface Recovered {
 }
 
 const corrupt = (what: string): PgorbitError =>
-  new PgorbitError('state-corrupt', `the consensus log is damaged: ${what}`, {
-    hint: REPLACE_HINT,
-  });
-
-export const REPLACE_HINT =
-  "Do not restore files by hand. Remove this host from the cluster and add it again; it then receives the other agents' state.";
+  new PgorbitError('state-corrupt', `the consensus log is damaged: ${what}`);
 
 /** Adds the records of one segment to the result of the earlier segments. */
 export function replay(into: Recovered, records: LogRecord[], file: string): void {

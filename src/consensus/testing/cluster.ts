@@ -32,6 +32,8 @@ export class TestCluster {
   readonly errors: unknown[] = [];
   /** The hosts whose messages are delivered with `mayVote` false. */
   readonly memberHosts = new Set<string>();
+  /** The hosts that behave as agents of a release without inquiries: they answer none. */
+  readonly older = new Set<string>();
   readonly #options: ClusterOptions;
   readonly #handlers = new Map<string, Parameters<RaftTransport['onMessage']>[0]>();
   readonly #cut = new Set<string>();
@@ -82,8 +84,9 @@ export class TestCluster {
     await host.store.stop();
   }
 
-  restart(name: string): void {
-    this.#boot(name, this.hosts.get(name)!.storage.reopened());
+  /** @param options.disk another disk than the one with which the host has stopped */
+  restart(name: string, options: { trusted?: boolean; disk?: MemoryStorage } = {}): void {
+    this.#boot(name, (options.disk ?? this.hosts.get(name)!.storage).reopened(), options.trusted);
     this.store(name).start();
   }
 
@@ -160,12 +163,13 @@ export class TestCluster {
     }
   }
 
-  #boot(name: string, storage: MemoryStorage): void {
+  #boot(name: string, storage: MemoryStorage, trusted = false): void {
     this.#runs += 1;
     const clock = this.clock.for(name);
     const options: RaftStoreOptions = {
       self: name,
       storage,
+      trusted,
       clock,
       run: `run${this.#runs}`,
       random: seeded(this.#draw(1 << 30)),
@@ -189,6 +193,7 @@ export class TestCluster {
   }
 
   #send(from: string, to: string, message: string): void {
+    if (this.older.has(from) && message.includes('inquiry-reply')) return;
     if (this.#cut.has(`${from} ${to}`) || this.#draw(100) < (this.#options.loss ?? 0)) return;
     this.clock.for('network').after(1 + this.#draw(5), () => this.#arrive(from, to, message));
   }

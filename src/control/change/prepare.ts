@@ -104,7 +104,7 @@ export async function prepareHere(
   await seed?.begin?.();
   step('identity');
   let file = await settle(control, plan, options, plan.present.file);
-  let changed = await certifyAgents(control, file);
+  let changed = await certifyAgents(control, file, plan.before !== null);
   step('volumes');
   await makeVolumes(control, spec.cluster);
   await seed?.prepare?.(file.clusterId);

@@ -1,13 +1,13 @@
 /** Manages the agents of this machine: lists them, chooses their ports, starts and stops them. */
 import { randomUUID } from 'node:crypto';
-import { rm } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { launchAgent, runningAgent, stopAgent } from '../../agent/process/launch.ts';
 import { findPort, isPortFree } from '../../agent/host/ports.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { agentDir, raftDir } from '../../system/home.ts';
+import { forgetRaftState } from '../../agent/process/raft-state.ts';
+import { agentDir } from '../../system/home.ts';
 import { listAgents, readCluster, writeCluster } from './admin.ts';
 import type { Control } from '../control.ts';
 import { planAgents } from '../plan/agents.ts';
@@ -133,7 +133,7 @@ async function forgetFounding(
   for (const { host } of file.agents) {
     const dir = agentDir(home, file.cluster, host);
     await stopAgent(dir);
-    await rm(raftDir(dir), { recursive: true, force: true });
+    await forgetRaftState(dir);
   }
 }
 

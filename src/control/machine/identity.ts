@@ -5,6 +5,7 @@ import type { SecretsDocument } from '../../model/spec.ts';
 import { agentConfigFile } from '../../agent/process/config.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import { leftMs, RENEW_MS } from '../../agent/membership/credentials.ts';
+import { markFounded } from '../../agent/process/raft-state.ts';
 import { makeHostFolders } from '../../agent/process/folders.ts';
 import {
   ADMIN,
@@ -35,8 +36,13 @@ import { AGENT_CONFIG, type AgentConfig, type ClusterFile } from '../../contract
  * Creates the missing certificates and configuration files for the agents in `file` and for the
  * administrator. If this machine does not have the CA key, the agents sign the certificates.
  * Returns the hosts whose agent must be restarted to read the changes.
+ * @param isInForce whether a manifest has been applied
  */
-export async function certifyAgents(control: Control, file: ClusterFile): Promise<string[]> {
+export async function certifyAgents(
+  control: Control,
+  file: ClusterFile,
+  isInForce = false,
+): Promise<string[]> {
   const { home, signal } = control;
   const admin = adminDir(home, file.cluster);
   const issue = async (host: string, address: string): Promise<Identity> => {
@@ -69,6 +75,8 @@ export async function certifyAgents(control: Control, file: ClusterFile): Promis
     };
     const before = await readJson(AGENT_CONFIG, agentConfigFile(dir));
     const same = before !== null && saysAsMuch(before, config, file.agents);
+    // An agent whose whole folder is lost must not found the cluster a second time.
+    if (before === null && isInForce && file.founders.includes(agent.host)) await markFounded(dir);
     if (!same) await writeJson(agentConfigFile(dir), config);
     if (renew || !same) changed.push(agent.host);
   }

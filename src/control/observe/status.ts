@@ -47,9 +47,11 @@ async function readLocalStatus(
   const isVoter = (host: string): boolean => allVote || file.founders.includes(host);
   const agents = await Promise.all(
     file.agents.map(async (agent): Promise<AgentStatus> => {
-      const pid = (await runningAgent(agentDir(home, file.cluster, agent.host)))?.pid ?? null;
+      const running = await runningAgent(agentDir(home, file.cluster, agent.host));
+      const pid = running?.pid ?? null;
       return {
         ...agent,
+        ...(running?.recovering === true && { recovering: true }),
         pid,
         state: pid === null ? 'unreachable' : 'follower',
         voter: isVoter(agent.host),

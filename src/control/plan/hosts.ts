@@ -13,6 +13,7 @@ export interface HostRow {
   port: number | null;
   state: 'leader' | 'follower' | 'unreachable' | 'not joined';
   voter: boolean;
+  recovering?: true;
   members: string[];
   /** The state of the unused token of a host that has not joined; null if there is none. */
   token: 'waits' | 'expired' | null;
@@ -40,6 +41,7 @@ export function hostRows(
       port: agent?.port ?? host.port,
       state: agent?.state ?? (joined ? 'unreachable' : 'not joined'),
       voter: agent?.voter ?? false,
+      ...(agent?.recovering && { recovering: true }),
       members: membersOn(spec, status, host.name),
       token:
         joined || token === undefined || token.used

@@ -2,10 +2,10 @@
  * Runs a golden script: a file in testdata/ with commands and their expected output. Each block
  * consists of a command, `----`, and its output. The commands are defined in COMMANDS below. Nodes
  * are numbered from 0; the election timeout of node n is 10 + 3n ticks, and heartbeats are sent
- * every 3 ticks.
+ * every 3 ticks. A node that has started waits 60 ticks for absent voters.
  */
-import { copyOf, SimNode } from './node.ts';
-import type { ConfChange, Entry, Message, Ready } from '../types.ts';
+import { blankDisk, copyOf, SimNode } from './node.ts';
+import type { ConfChange, Entry, Message, RaftStart, Ready } from '../types.ts';
 
 export interface Block {
   /** The comments before the command, which are kept. */
@@ -74,6 +74,8 @@ export class Interaction {
   readonly #nodes = new Map<string, SimNode>();
   readonly #queue: Message[] = [];
   readonly #cut = new Set<string>();
+  /** Copies of the nodes' disks. */
+  readonly copies = new Map<string, RaftStart>();
   #lines: string[] = [];
 
   /** Runs a command and returns its output. */
@@ -113,6 +115,8 @@ export class Interaction {
             heartbeatTicks: 3,
             maxBatch: 64,
             maxInflight: 2,
+            absentTicks: 60,
+            vouchTicks: 60,
             random: (limit) => (order * 3) % limit,
           },
           voters === null ? null : { voters: [...voters].sort(), learners: [...learners].sort() },
@@ -121,8 +125,9 @@ export class Interaction {
     }
   }
 
-  wipe(id: string): void {
-    this.#nodes.set(id, new SimNode(this.node(id).options, null));
+  startWith(id: string, disk: RaftStart): void {
+    this.node(id).disk = structuredClone(disk);
+    this.node(id).start();
   }
 
   cut(from: string, to: string): void {
@@ -189,7 +194,7 @@ export class Interaction {
     if (hard !== null) {
       const lazily = ready.mustSync ? '' : ' (lazily)';
       this.print(
-        `${id} ${role} saves term=${hard.term} vote=${hard.vote ?? '-'} commit=${hard.commit}${lazily}`,
+        `${id} ${role} saves term=${hard.term} vote=${hard.vote ?? '-'} commit=${hard.commit}${hard.lost ? ' lost' : ''}${lazily}`,
       );
     }
     if (ready.snapshot !== null)
@@ -266,9 +271,14 @@ const COMMANDS: Record<string, Command> = {
   /** deliver a b: delivers the messages from a to b that are on their way. */
   deliver: (run, [from, to]) => run.deliver(from!, to!),
   /** wipe a: restarts the node with an empty disk. */
-  wipe: (run, [id]) => run.wipe(id!),
+  wipe: (run, [id]) => run.startWith(id!, blankDisk()),
+  /** copy a: copies the node's disk. */
+  copy: (run, [id]) => void run.copies.set(id!, structuredClone(run.node(id!).disk)),
+  /** revert a: restarts the node with that copy. */
+  revert: (run, [id]) => run.startWith(id!, run.copies.get(id!)!),
   crash: (run, [id]) => run.node(id!).crash(),
-  restart: (run, [id]) => run.node(id!).start(),
+  /** restart a [trusted]: with `trusted`, the node believes its disk. */
+  restart: (run, [id, how]) => run.node(id!).start(how === 'trusted'),
   status: (run, ids) => {
     for (const id of ids.length > 0 ? ids : run.ids()) {
       const status = run.node(id).raft?.status();
@@ -278,7 +288,10 @@ const COMMANDS: Record<string, Command> = {
         const mandate = mandateStart === null ? 'none' : `from tick ${mandateStart} of ${ticks}`;
         run.print(
           `${id} ${role} term=${term} leader=${leader ?? '-'} committed=${committed} applied=${applied} last=${lastIndex}` +
-            (role === 'leader' ? ` mandate=${mandate}` : ''),
+            (role === 'leader' ? ` mandate=${mandate}` : '') +
+            (status.recovery === null
+              ? ''
+              : ` ${status.recovery.lost ? 'lost' : 'recovering'} awaits=${status.recovery.awaited.join(',') || '-'}`),
         );
         for (const { id: peer, match, next, state } of status.progress)
           run.print(`  ${peer} ${state} match=${match} next=${next}`);

@@ -5,9 +5,10 @@
  * list of integers that can be shrunk.
  */
 import { seeded } from '../../../system/testing/random.ts';
-import type { ConfChange, Message, Rule } from '../types.ts';
+import { atLeast, type Position } from '../log.ts';
+import type { ConfChange, Message, RaftStart, Rule } from '../types.ts';
 import { Invariants } from './invariants.ts';
-import { copyOf, CRASH_POINTS, SimNode, type CrashPoint } from './node.ts';
+import { blankDisk, copyOf, CRASH_POINTS, SimNode, type CrashPoint } from './node.ts';
 
 export interface NetworkOptions {
   voters: number;
@@ -24,6 +25,12 @@ export interface NetworkOptions {
   lockstep?: boolean;
   /** Fewer quiet periods, and more elections whose result does not reach all nodes. */
   storm?: boolean;
+  /**
+   * By default nodes believe their disks. `doubted`: they recover after each start. `faulty`: disks
+   * are also wiped or go back in time, one at a time. Nodes then wait for absent voters for ever,
+   * because both together are two faults.
+   */
+  disks?: 'doubted' | 'faulty';
 }
 
 const ELECTION_TICKS = 6;
@@ -40,6 +47,13 @@ export class Network {
   /** Messages that frozen nodes have not read yet. */
   #held: Message[] = [];
   #count = 0;
+  readonly #copies = new Map<SimNode, RaftStart>();
+  /** The node whose disk was replaced last. */
+  #victim: SimNode | null = null;
+  /** The nodes whose removal was proposed. */
+  readonly #removals: string[] = [];
+  /** How many disks were replaced. */
+  replaced = 0;
   /** Number of accepted proposals, which shows whether a run does anything. */
   proposed = 0;
 
@@ -57,6 +71,8 @@ export class Network {
             heartbeatTicks: 2,
             maxBatch: -1,
             maxInflight: 3,
+            absentTicks: options.disks === 'faulty' ? Infinity : 2 * ELECTION_TICKS,
+            vouchTicks: options.disks === 'faulty' ? 0 : 2 * ELECTION_TICKS,
             random: seeded(options.seed * 31 + at),
             ...(rules === undefined ? {} : { disabledRules: new Set(rules) }),
           },
@@ -76,7 +92,9 @@ export class Network {
     const stale = this.nodes.find(({ raft }) => raft?.status().role === 'leader');
     const dice = draw(100);
     const storm = this.#options.storm === true;
-    if (dice < (storm ? 8 : 42)) this.#rounds(draw, 1 + draw(6));
+    if (this.#options.disks === 'faulty' && draw(8) === 0)
+      this.#disk(draw(3) === 0 ? (leader ?? node) : node, draw);
+    else if (dice < (storm ? 8 : 42)) this.#rounds(draw, 1 + draw(6));
     else if (dice < (storm ? 30 : 50)) this.#onlyElections(draw(2) === 0);
     else if (dice < (storm ? 54 : 53)) this.#talk(draw, 1 + draw(8));
     else if (dice < 56) this.#deliverSome(draw, 1 + draw(8));
@@ -100,7 +118,9 @@ export class Network {
     this.#thaw();
     for (const node of this.nodes) {
       node.crashAt = null;
-      if (node.raft === null) node.start();
+      // A node that has answered may since have lost the entries that it named.
+      node.options.absentTicks = 6 * ELECTION_TICKS;
+      if (node.raft === null) node.start(this.#options.disks === undefined);
     }
     for (let round = 0; round < 20 * ELECTION_TICKS; round += 1) this.#round(() => 1);
   }
@@ -152,7 +172,10 @@ export class Network {
     const node = this.nodes.find(({ id }) => id === message.to);
     if (node === undefined || node.raft === null || this.#cut.has(`${message.from} ${message.to}`))
       return;
+    const wasLost = node.raft.recovery()?.lost === true;
     node.raft.step(copyOf(message));
+    if (this.#options.disks !== 'faulty' && !wasLost && node.raft.recovery()?.lost === true)
+      throw new Error(`${node.id} has lost entries that it has acknowledged`);
     this.#process(node);
   }
 
@@ -273,13 +296,49 @@ export class Network {
     if (node.crashAt === null) node.crash();
   }
 
+  /** Copies the node's disk, or restarts the node with its last copy or an empty disk. */
+  #disk(node: SimNode, draw: (limit: number) => number): void {
+    if (draw(3) === 0) {
+      this.#copies.set(node, structuredClone(node.disk));
+      return;
+    }
+    if (this.#victim !== null && this.#victim.raft?.recovery() !== null) return;
+    // A node that has not recovered from being blank counts as a fault, too.
+    if (this.nodes.some((other) => other !== node && other.disk.hardState.lost === true)) return;
+    // A leader that is being removed may hold the only other copy of an entry, and can't lead again.
+    if (this.#removals.some((id) => id !== node.id && this.#hasMost(id, node))) return;
+    this.#victim = node;
+    this.replaced += 1;
+    const copy = draw(3) === 0 ? undefined : this.#copies.get(node);
+    node.disk = structuredClone(copy ?? blankDisk());
+    node.start();
+  }
+
+  /** Whether node `id` has a more advanced log than all others, except perhaps `victim`. */
+  #hasMost(id: string, victim: SimNode): boolean {
+    const endOf = ({ disk }: SimNode): Position => {
+      const { index, term } = disk.entries.at(-1) ?? disk.snapshot;
+      return { lastIndex: index, lastTerm: term };
+    };
+    const own = endOf(this.nodes.find((node) => node.id === id)!);
+    return !this.nodes.some(
+      (node) => node !== victim && !this.#removals.includes(node.id) && atLeast(endOf(node), own),
+    );
+  }
+
   #restart(draw: (limit: number) => number): void {
     const down = this.nodes.filter(({ raft }) => raft === null);
-    down[draw(Math.max(1, down.length))]?.start();
+    down[draw(Math.max(1, down.length))]?.start(this.#options.disks === undefined);
   }
 
   #member(leader: SimNode, node: SimNode, draw: (limit: number) => number): void {
     const ops: ConfChange['op'][] = ['add-learner', 'promote', 'promote', 'remove'];
-    leader.raft?.proposeConf({ op: ops[draw(ops.length)]!, id: node.id });
+    const op = ops[draw(ops.length)]!;
+    if (this.#options.disks === 'faulty' && op === 'remove') {
+      // The disk of an only voter can't be replaced.
+      if ((leader.raft?.status().conf.voters.length ?? 0) <= 2) return;
+    }
+    const proposed = leader.raft?.proposeConf({ op, id: node.id });
+    if (proposed?.ok === true && op === 'remove') this.#removals.push(node.id);
   }
 }

@@ -3,11 +3,28 @@
  * machine that records everything.
  */
 import { Raft } from '../raft.ts';
-import type { Conf, Entry, Message, RaftOptions, RaftStart, Ready } from '../types.ts';
+import {
+  EMPTY_HARD_STATE,
+  EMPTY_SNAPSHOT,
+  type Conf,
+  type Entry,
+  type Message,
+  type RaftOptions,
+  type RaftStart,
+  type Ready,
+} from '../types.ts';
+
+export type NodeOptions = Omit<RaftOptions, 'run' | 'trusted'>;
+
+export const blankDisk = (): RaftStart => ({
+  hardState: EMPTY_HARD_STATE,
+  snapshot: { ...EMPTY_SNAPSHOT, data: '[]' },
+  entries: [],
+});
 
 export class SimNode {
   readonly id: string;
-  readonly options: RaftOptions;
+  readonly options: NodeOptions;
   disk: RaftStart;
   /** Null while the node is down. */
   raft: Raft | null = null;
@@ -15,23 +32,29 @@ export class SimNode {
   machine: string[] = [];
   /** If set, the node crashes at this point of its next Ready. */
   crashAt: CrashPoint | null = null;
+  #runs = 0;
 
-  constructor(options: RaftOptions, conf: Conf | null) {
+  constructor(options: NodeOptions, conf: Conf | null) {
     this.id = options.id;
     this.options = options;
-    this.disk = {
-      hardState: { term: 0, vote: null, commit: conf === null ? 0 : 1 },
-      snapshot:
-        conf === null
-          ? { index: 0, term: 0, conf: { voters: [], learners: [] }, data: '[]' }
-          : { index: 1, term: 0, conf, data: '[]' },
-      entries: [],
-    };
-    this.start();
+    this.disk =
+      conf === null
+        ? blankDisk()
+        : {
+            hardState: { term: 0, vote: null, commit: 1 },
+            snapshot: { index: 1, term: 0, conf, data: '[]' },
+            entries: [],
+          };
+    this.start(true);
   }
 
-  start(): void {
-    this.raft = new Raft(this.options, structuredClone(this.disk));
+  /** @param trusted whether the node believes its disk, and makes no inquiry */
+  start(trusted = false): void {
+    this.#runs += 1;
+    this.raft = new Raft(
+      Object.assign(this.options, { run: String(this.#runs), trusted }),
+      structuredClone(this.disk),
+    );
     this.machine = JSON.parse(this.disk.snapshot.data) as string[];
     this.crashAt = null;
   }
