@@ -158,11 +158,14 @@ describe.each(onVersion(18))('a disk that goes back in time, PostgreSQL %i', (ve
       await askMember(cluster, `insert into ${how} select generate_series(1, 100)`, successor);
       await powerOff(hostOf(successor), 'h3');
       fault();
+      await startAgent(hostOf(successor));
+      await cluster.killAgent(hostOf(successor), 'SIGSTOP');
       // These two are a majority, and neither knows of the failover.
       const before = toldBy('h3', 'agent-recovering');
-      await Promise.all([hostOf(name), 'h3'].map(startAgent));
+      const started = Promise.all([hostOf(name), 'h3'].map(startAgent));
       await expect.poll(() => toldBy('h3', 'agent-recovering'), SOON).toBe(before + 1);
-      await startAgent(hostOf(successor));
+      await cluster.killAgent(hostOf(successor), 'SIGCONT');
+      await started;
       await expectRows(how, 100);
       expect((await cluster.group()).primary).toBe(successor);
     });

@@ -316,20 +316,7 @@ export class Agent {
       clock: CLOCK,
       log: this.log,
     });
-    transport.handle({
-      report: (request) => this.#takeReport(request),
-      reportAnswered: (id, known) => this.#reporter.answered(id, known),
-      connected: () => {
-        this.#reporter.soon();
-        // The other host may have come back with another address.
-        this.#addresses.refresh();
-      },
-      beforeSend: (host) => {
-        if (host === this.#leader) this.#reporter.along();
-      },
-      status: (document) =>
-        this.#life.run('showing the status', () => this.#bulletin.take(document)),
-    });
+    this.#handleStreams();
     this.#topology = new TopologyFeed({
       folder: feedFolder(home, config.cluster, config.host),
       user: options.user,
@@ -350,6 +337,23 @@ export class Agent {
       events,
       announce: (document) => transport.announce(document),
       onNews: () => this.#topology.update(),
+    });
+  }
+
+  #handleStreams(): void {
+    this.transport.handle({
+      report: (request) => this.#takeReport(request),
+      reportAnswered: (id, known) => this.#reporter.answered(id, known),
+      connected: () => {
+        this.#reporter.soon();
+        // The other host may have come back with another address.
+        this.#addresses.refresh();
+      },
+      beforeSend: (host) => {
+        if (host === this.#leader) this.#reporter.along();
+      },
+      status: (document) =>
+        this.#life.run('showing the status', () => this.#bulletin.take(document)),
     });
   }
 

@@ -316,6 +316,23 @@ describe('a node that has started', () => {
     expect(cluster.store('b').recovery()).toEqual({ lost: true, awaited: ['c'] });
   });
 
+  it('stops if it was absent while the others lost an entry that it has committed', async () => {
+    // A snapshot makes the commit index durable.
+    const leader = await start(THREE, { compactAfter: { entries: 1, characters: 1e9 } });
+    const [victim, behind] = others(leader) as [string, string];
+    const disk = copyOf(victim);
+    await cluster.crash(behind);
+    await write(leader, 'k1', 0, 1);
+    await write(leader, 'k2', 0, 2);
+    for (const host of [leader, victim]) await cluster.crash(host);
+    cluster.restart(victim, { disk });
+    cluster.restart(behind);
+    await cluster.leader();
+    cluster.restart(leader);
+    await cluster.advance(1_000);
+    expect(cluster.fatal.splice(0)).toEqual([{ host: leader, error: expect.any(Forked) }]);
+  });
+
   it('stops if its disk is from the time when it was the only voter', async () => {
     await start(['a']);
     const disk = copyOf('a');

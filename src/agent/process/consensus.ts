@@ -37,9 +37,10 @@ export async function openConsensus(
     );
     try {
       if (error instanceof Forked) tell(await setAside(dir, error.message));
-    } finally {
-      onShutdown({ stopMembers: false, leave: false, asked: false });
+    } catch (cause) {
+      onError(cause, 'setting the state aside');
     }
+    onShutdown({ stopMembers: false, leave: false, asked: false });
   };
   const store = new RaftStore({
     self: config.host,
@@ -50,8 +51,7 @@ export async function openConsensus(
     onRecovery,
     // No agent could act on a document that does not match its schema.
     beforeWrite: decodeDocument,
-    onFatal: (error) =>
-      void end(error).catch((cause: unknown) => onError(cause, 'setting the state aside')),
+    onFatal: (error) => void end(error),
     onError: (error) => onError(error, 'consensus'),
   });
   if (founds) await store.bootstrap(config.founders);

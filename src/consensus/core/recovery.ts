@@ -36,8 +36,9 @@ export interface Recovery {
 }
 
 /**
- * The disk is from the time when this node was the only voter. It has had nobody to ask, and may
- * have committed entries alone, so its state is of no use.
+ * This node has, or may have, committed other entries than the group, so its state is of no use.
+ * Either its disk is from the time when it was the only voter, and it has had nobody to ask. Or it
+ * was absent while another node's disk went back, and the group has gone on without those entries.
  */
 export class Forked extends Error {}
 
@@ -47,6 +48,21 @@ export function refuseFork(state: RaftState, { from, term }: Message): void {
   if (term === state.term && state.role !== 'leader') return;
   if (possibleVoters(state).every((id) => id === state.id))
     throw new Forked(`${from} leads the agents, but this agent's state knows of no other voter`);
+}
+
+/** @throws Forked if the leader has other entries than those that this node has committed */
+export function refuseConflict({ log }: RaftState, message: Of<'append'>): void {
+  const entries = [{ index: message.prevIndex, term: message.prevTerm }, ...message.entries];
+  // Of a compacted entry it is only known that its term is not higher than those that follow.
+  const highest = log.term(log.committed)!;
+  const other = entries.find(
+    ({ index, term }) =>
+      index <= log.committed && (log.term(index) ?? Math.min(term, highest)) !== term,
+  );
+  if (other !== undefined)
+    throw new Forked(
+      `the other agents have gone on without the committed entry ${other.index}: decisions were lost`,
+    );
 }
 
 const INQUIRY = 'inquiry:';

@@ -10,7 +10,7 @@ import {
   toProbe,
 } from './progress.ts';
 import { releaseReads } from './reads.ts';
-import { noteLoss } from './recovery.ts';
+import { noteLoss, refuseConflict } from './recovery.ts';
 import {
   acknowledge,
   becomeFollower,
@@ -175,6 +175,7 @@ export function onAppend(state: RaftState, message: Of<'append'>): void {
       at: message.at,
     });
   const { log } = state;
+  refuseConflict(state, message);
   if (message.prevIndex < log.committed) return reply(log.committed);
   if (log.matches(message.prevIndex, message.prevTerm)) {
     const last = log.merge(message.prevIndex, message.entries);
