@@ -193,7 +193,8 @@ const messages = ({ received }: Node): unknown[] => received.map(({ message }) =
 const reasons = ({ log }: Node): unknown[] => log.flatMap(({ fields }) => fields['why'] ?? []);
 
 it('delivers messages in order in both directions, including those queued earlier', async () => {
-  const { h1, h2, between } = await agents();
+  // The clock stands still, because a message that has waited for a second is dropped.
+  const { h1, h2, between } = await agents({ now: () => 0 });
   for (const n of [1, 2, 3]) h1.streams.send('h2', { n });
   h2.streams.send('h1', { n: 'back' });
   await until(() => {
