@@ -1,75 +1,87 @@
 /**
- * The cluster into which faults are injected. It is created like a cluster on several machines:
- * `up` runs on the first host, and the other hosts join with tokens.
+ * The cluster into which faults are injected. It is created as a user would: `up` runs on the first
+ * host, the other hosts join with tokens, and an operator logs in from another machine.
  */
-import { mkdir, writeFile } from 'node:fs/promises';
-import { join as joinPath } from 'node:path';
-import type { GroupStatus, MemberStatus, StatusDocument } from '../src/model/api.ts';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { CallName, Calls } from '../src/agent/api/calls.ts';
 import { readIdentity } from '../src/agent/identity/files.ts';
 import { RpcClient } from '../src/agent/rpc/client.ts';
-import { placeOf } from '../src/members/place.ts';
-import { adminDir } from '../src/system/home.ts';
+import type { GroupStatus, MemberStatus, StatusDocument } from '../src/model/api.ts';
+import { adminDir, memberDir } from '../src/system/home.ts';
 import { sleep } from '../src/system/lifecycle.ts';
-import { BIN } from '../test/support/built.ts';
-import { type Ended, runProgram } from '../test/support/program.ts';
+import type { Ended } from '../test/support/program.ts';
 import type { Place } from './clients/protocol.ts';
-import { ChaosHost } from './host.ts';
-import type { Network } from './net/network.ts';
-import { manifestOf, type Topology } from './topologies.ts';
-import type { CallName, Calls } from '../src/agent/api/calls.ts';
+import { onThisComputer } from './computer.ts';
+import { ChaosHost, describeEnd } from './host.ts';
+import { upAndJoin } from './machines/join.ts';
+import type { Lab } from './machines/lab.ts';
+import type { SessionOptions } from './session.ts';
+import { AGENT_PORT, CLUSTER, manifestOf, OPS, topologyOf, type Topology } from './topologies.ts';
 
-const CLUSTER = 'chaos';
-const LOOK_MS = 100;
+const LOOK_MS = 250;
 const CALL_MS = 2_000;
 
-export interface ClusterOptions {
-  folder: string;
-  network: Network;
-  topology: Topology;
-  version: number;
-  volume: { path: string; driver: string } | null;
-  say: (text: string) => void;
+/** How clients reach the cluster. */
+export interface Places {
+  /** The members with data, by address. */
+  remote: Place[];
+  /** The same members, through the sockets on their hosts. */
+  local: Place[];
+  /** The ports of the routers for reading and writing. */
+  routers: Place[];
 }
 
+export const routerOf = (host: string): string => `the router of ${host}`;
+
 export class ChaosCluster {
+  readonly lab: Lab;
   readonly topology: Topology;
   readonly hosts: readonly ChaosHost[];
-  readonly #home: string;
-  readonly #empty: string;
-  #agents: { host: string; address: string; port: number }[] = [];
-  #clusterId = '';
+  readonly #order: SessionOptions;
+  #agents: RpcClient[] = [];
 
-  /**
-   * Creates the cluster. The caller must run in a network that reaches all hosts.
-   * @throws Error with the output of the CLI
-   */
-  static async up(options: ClusterOptions): Promise<ChaosCluster> {
-    const { folder, network, topology, version, volume, say } = options;
+  /** Prepares the hosts. The caller must run on the switch of the lab. */
+  static async open(lab: Lab, order: SessionOptions): Promise<ChaosCluster> {
     const hosts: ChaosHost[] = [];
-    for (const name of ['empty', 'ops'])
-      await mkdir(joinPath(folder, name), { recursive: true, mode: 0o755 });
-    for (const name of topology.hosts) {
-      const node = network.nodes[name];
-      if (node === undefined) throw new Error(`the network has no ${name}`);
-      hosts.push(await ChaosHost.make(folder, node, CLUSTER));
-    }
-    const addresses = Object.fromEntries(hosts.map((host) => [host.name, host.node.address]));
-    const manifest = joinPath(folder, 'manifest.yaml');
-    await writeFile(
-      manifest,
-      manifestOf({ topology, cluster: CLUSTER, version, addresses, volume }),
-    );
-    await joinHosts(hosts, manifest, say);
-    const cluster = new ChaosCluster(folder, topology, hosts);
-    await cluster.#logIn();
-    return cluster;
+    for (const name of topologyOf(order.topology).hosts)
+      hosts.push(
+        new ChaosHost(
+          order.shared === null
+            ? lab.machine(name)
+            : await onThisComputer(order.shared.folder, lab.client(name)),
+        ),
+      );
+    return new ChaosCluster(lab, order, hosts);
   }
 
-  private constructor(folder: string, topology: Topology, hosts: readonly ChaosHost[]) {
-    this.topology = topology;
+  private constructor(lab: Lab, order: SessionOptions, hosts: readonly ChaosHost[]) {
+    this.lab = lab;
+    this.topology = topologyOf(order.topology);
     this.hosts = hosts;
-    this.#home = joinPath(folder, 'ops');
-    this.#empty = joinPath(folder, 'empty');
+    this.#order = order;
+  }
+
+  /** @throws Error with the output of the CLI */
+  async up(): Promise<void> {
+    const { topology, hosts } = this;
+    const { version, shared } = this.#order;
+    const addresses = Object.fromEntries(
+      hosts.map((host) => [host.name, topology.names ? host.machine.hostname : host.address]),
+    );
+    const manifest = join(this.lab.shared, 'manifest.yaml');
+    const volume = shared?.volume ?? null;
+    await writeFile(manifest, manifestOf({ topology, version, addresses, volume }));
+    await upAndJoin(Object.fromEntries(hosts.map((host) => [host.name, host.computer])), manifest);
+
+    const invited = await this.host('h1').cli('host', 'admin-token', '--json');
+    if (invited.code !== 0) throw new Error(`pgorbit host admin-token ${describeEnd(invited)}`);
+    const login = await this.cli('login', (JSON.parse(invited.stdout) as { token: string }).token);
+    if (login.code !== 0) throw new Error(`pgorbit login ${describeEnd(login)}`);
+    const identity = await readIdentity(adminDir(this.lab.machine(OPS).outerHome, CLUSTER));
+    this.#agents = hosts.map(
+      ({ name, address }) => new RpcClient({ host: name, address, port: AGENT_PORT }, identity),
+    );
   }
 
   host(name: string): ChaosHost {
@@ -78,46 +90,14 @@ export class ChaosCluster {
     return found;
   }
 
-  /** Runs `pgorbit …` on a machine that only manages the cluster and is not affected by faults. */
+  /** Runs `pgorbit …` on the operator's machine. */
   cli(...args: string[]): Promise<Ended> {
-    return runProgram(process.execPath, [BIN, ...args], {
-      cwd: '/',
-      timeoutMs: 120_000,
-      env: {
-        PATH: process.env['PATH'],
-        LANG: 'C.UTF-8',
-        TERM: 'dumb',
-        CI: '1',
-        HOME: this.#empty,
-        PGORBIT_HOME: this.#home,
-        PGORBIT_DEBUG: '1',
-      },
-    });
+    return this.lab.machine(OPS).cli(...args);
   }
 
-  /** Calls the agents' API on `host`, or on the first agent that answers. */
-  async call<N extends CallName>(
-    name: N,
-    request: Calls[N]['request'],
-    host?: string,
-  ): Promise<Calls[N]['answer']> {
-    const identity = await readIdentity(adminDir(this.#home, CLUSTER));
-    let last: unknown = new Error('the cluster has no agent');
-    for (const agent of this.#agents.filter((one) => host === undefined || one.host === host)) {
-      const client = new RpcClient(agent, identity);
-      try {
-        return await client.call(name, request, { timeoutMs: CALL_MS });
-      } catch (error) {
-        last = error;
-      } finally {
-        client.close();
-      }
-    }
-    throw last;
-  }
-
-  status(): Promise<StatusDocument> {
-    return this.call('GET /v1/status', {});
+  /** The status from the agent of `host`, or from the first agent that answers. */
+  status(host?: string): Promise<StatusDocument> {
+    return this.#call('GET /v1/status', {}, host);
   }
 
   /**
@@ -164,34 +144,31 @@ export class ChaosCluster {
     return reasons.length === 0 ? null : reasons.join('; ');
   }
 
-  /** How the members with data are reached: by address, and through the sockets on their hosts. */
-  async places(): Promise<{ remote: Place[]; local: Place[] }> {
-    const { secrets } = await this.call('GET /v1/secrets', {});
+  async places(): Promise<Places> {
+    const { secrets } = await this.#call('GET /v1/secrets', {});
     const group = await this.group();
     if (secrets === null) throw new Error('the cluster has no accounts yet');
-    const remote = group.members
-      .filter((member) => member.role !== 'logger')
-      .map(({ name, address, port }) => ({
-        member: name,
-        ...secrets.superuser,
-        host: address,
-        port,
-        database: 'postgres',
-      }));
-    const local = remote.map((place) => {
-      const host = this.host(group.members.find((one) => one.name === place.member)?.host ?? '');
-      const { socketDir } = placeOf({
-        home: host.home,
-        volume: null,
-        cluster: CLUSTER,
-        clusterId: this.#clusterId,
-        group: group.name,
-        member: place.member,
-        host: host.name,
-      });
-      return { ...place, host: socketDir };
+    const at = (name: string, host: string, port: number): Place => ({
+      name,
+      ...secrets.superuser,
+      host,
+      port,
+      database: 'postgres',
     });
-    return { remote, local };
+    const members = group.members.filter((member) => member.role !== 'logger');
+    return {
+      remote: members.map(({ name, host, port }) => at(name, this.host(host).address, port)),
+      local: members.map(({ name, port }) => at(name, join(this.folderOf(name), 'socket'), port)),
+      routers: group.routers.map(({ host, ports }) =>
+        at(routerOf(host), this.host(host).address, ports.rw ?? 0),
+      ),
+    };
+  }
+
+  /** The path at which this process finds the home folder of a member. */
+  folderOf(member: string): string {
+    const { name, computer } = this.host(this.topology.members[member]?.host ?? '');
+    return memberDir(computer.outerHome, CLUSTER, name, 'main', member);
   }
 
   async group(): Promise<GroupStatus> {
@@ -200,21 +177,21 @@ export class ChaosCluster {
     return group;
   }
 
-  async #logIn(): Promise<void> {
-    const invited = await this.host('h1').cli('host', 'admin-token', '--json');
-    if (invited.code !== 0)
-      throw new Error(`pgorbit host admin-token ended with ${invited.code}: ${invited.stderr}`);
-    const { token } = JSON.parse(invited.stdout) as { token: string };
-    const login = await this.cli('login', token);
-    if (login.code !== 0)
-      throw new Error(`pgorbit login ended with ${login.code}: ${login.stderr}`);
-    const status = await this.cli('status', '--json');
-    if (status.code !== 0)
-      throw new Error(`pgorbit status ended with ${status.code}: ${status.stderr}`);
-    this.#agents = (JSON.parse(status.stdout) as StatusDocument).agents.map(
-      ({ host, address, port }) => ({ host, address, port }),
-    );
-    this.#clusterId = (await this.call('GET /v1/ping', {})).clusterId;
+  async #call<N extends CallName>(
+    name: N,
+    request: Calls[N]['request'],
+    host?: string,
+  ): Promise<Calls[N]['answer']> {
+    let last: unknown = new Error('the cluster has no agent');
+    for (const agent of this.#agents) {
+      if (host !== undefined && agent.target.host !== host) continue;
+      try {
+        return await agent.call(name, request, { timeoutMs: CALL_MS });
+      } catch (error) {
+        last = error;
+      }
+    }
+    throw last;
   }
 }
 
@@ -222,39 +199,3 @@ const describeMember = (member: MemberStatus): string =>
   [member.name, member.role, member.state, member.step, member.error?.message]
     .filter((word) => word != null)
     .join(' ');
-
-/**
- * Runs `up` on the first host. It prints how the other hosts can join, which they do while it waits
- * for them.
- */
-export async function joinHosts(
-  hosts: readonly ChaosHost[],
-  manifest: string,
-  say: (text: string) => void,
-): Promise<void> {
-  const [first, ...others] = hosts;
-  if (first === undefined) throw new Error('the topology has no hosts');
-  const up = first.start('up', manifest, '--json', '--timeout', '120s');
-  let heard = '';
-  const joining = new Map<string, Promise<void>>();
-  const join = async (host: ChaosHost, token: string): Promise<void> => {
-    const { code, stderr } = await host.cli('agent', '--join', token);
-    if (code === 0) return;
-    await up.stop();
-    throw new Error(`pgorbit agent --join on ${host.name} ended with ${code}: ${stderr}`);
-  };
-  up.child.stderr?.on('data', (text: string) => {
-    heard += text;
-    for (const [, name = '', token = ''] of heard.matchAll(
-      /on the machine of host (\S+), .*?pgorbit agent --join (\S+)\n/g,
-    )) {
-      const host = others.find((one) => one.name === name);
-      if (host !== undefined && !joining.has(name)) joining.set(name, join(host, token));
-    }
-  });
-  const outcome = await up.ended;
-  await Promise.all(joining.values());
-  if (outcome.code !== 0)
-    throw new Error(`pgorbit up ended with ${outcome.code}: ${outcome.stderr}`);
-  say(`up in ${(outcome.ms / 1000).toFixed(1)} s`);
-}

@@ -1,101 +1,85 @@
 /**
- * A host of the cluster: a network namespace, a small disk, and an agent that is restarted whenever
- * it exits, as systemd would do.
+ * A host of the cluster, whose agent is restarted whenever it exits, as systemd would do. Faults may
+ * overlap: each kind of damage ends with the last fault that causes it.
  */
-import { chmod, mkdir, statfs } from 'node:fs/promises';
-import { join } from 'node:path';
-import { runningAgent } from '../src/agent/process/pid-file.ts';
-import { identify, runsProgram, sendSignal, withDescendants } from '../src/system/proc.ts';
-import { agentDir } from '../src/system/home.ts';
+import { mkdir } from 'node:fs/promises';
 import { sleep } from '../src/system/lifecycle.ts';
-import { BIN } from '../test/support/built.ts';
 import {
-  mustRun,
-  runProgram,
-  startProgram,
-  type Ended,
-  type Running,
-} from '../test/support/program.ts';
-import { inside, processesIn, type Node } from './net/network.ts';
+  commandOf,
+  identify,
+  isAlive,
+  runsProgram,
+  sendSignal,
+  type ProcessId,
+} from '../src/system/proc.ts';
+import { runProgram, type Ended } from '../test/support/program.ts';
+import type { Computer } from './computer.ts';
+import { Machine } from './machines/machine.ts';
+import type { Undo } from './machines/network.ts';
 
-const DISK = '768m';
-const BALLAST = 'ballast';
-/** Enough steps to fill the disk to its last block, including some that fail. */
-const FILL_STEPS = 40;
+/**
+ * Fills half of the free space in each step. Other processes write at the same time, and a file that
+ * does not fit completely may be freed again.
+ */
+const FILL = `for step in $(seq 40); do
+  free=$(stat --file-system --format %a .); [ "$free" -gt 0 ] || break
+  fallocate -l $(((free + 1) / 2 * 4096)) "ballast.$$.$step"
+done`;
+
+const LIST_FILES = `find . -name base -prune -o \\( -name '*.log*' -o -name 'events.jsonl*' \\) -type f \\
+  -exec cp --parents -t "$0" {} + -o -path '*wal/0*' -fls "$0/wal.txt"`;
+
+type Damage = 'off' | 'stopped' | 'frozen' | 'full' | 'unplugged' | 'blank';
 
 export class ChaosHost {
-  readonly node: Node;
-  /** PGORBIT_HOME, where the disk of the host is mounted. */
-  readonly home: string;
-  readonly #cluster: string;
-  readonly #empty: string;
+  readonly computer: Computer;
+  readonly name: string;
+  readonly address: string;
+  /** How many faults cause each kind of damage. */
+  readonly #damage = new Map<Damage, number>();
   /** The agent is not restarted before this time, according to performance.now(). */
   #restartAt = 0;
-  #frozen = 0;
-  #fills = 0;
+  #agent: ProcessId | null = null;
 
-  static async make(folder: string, node: Node, cluster: string, disk = DISK): Promise<ChaosHost> {
-    const host = new ChaosHost(folder, node, cluster);
-    await mkdir(host.home, { mode: 0o755 });
-    await mustRun('mount', [
-      '-t',
-      'tmpfs',
-      '-o',
-      `size=${disk},mode=755`,
-      'pgorbit-chaos',
-      host.home,
-    ]);
-    await chmod(host.home, 0o755);
-    return host;
+  constructor(computer: Computer) {
+    this.computer = computer;
+    this.name = computer.place.name;
+    this.address = computer.place.address;
   }
 
-  private constructor(folder: string, node: Node, cluster: string) {
-    this.node = node;
-    this.home = join(folder, node.name);
-    this.#cluster = cluster;
-    this.#empty = join(folder, 'empty');
+  /** @throws Error on shared storage */
+  get machine(): Machine {
+    if (this.computer instanceof Machine) return this.computer;
+    throw new Error(`${this.name} is not a machine of its own`);
   }
 
-  get name(): string {
-    return this.node.name;
-  }
-
-  get agentDir(): string {
-    return agentDir(this.home, this.#cluster, this.name);
+  get isOn(): boolean {
+    return !this.#has('off') && (!(this.computer instanceof Machine) || this.computer.isOn);
   }
 
   /** Runs `pgorbit …` on this host. */
-  start(...args: string[]): Running {
-    const [file, ...rest] = inside(this.node, [process.execPath, BIN, ...args]);
-    return startProgram(file, rest, {
-      cwd: '/',
-      timeoutMs: 300_000,
-      env: {
-        PATH: process.env['PATH'],
-        LANG: 'C.UTF-8',
-        TERM: 'dumb',
-        CI: '1',
-        HOME: this.#empty,
-        PGORBIT_HOME: this.home,
-        PGORBIT_DEBUG: '1',
-      },
-    });
-  }
-
   cli(...args: string[]): Promise<Ended> {
-    return this.start(...args).ended;
+    return this.computer.start(['pgorbit', ...args]).ended;
   }
 
-  /**
-   * All processes on this host, except for ip(8), which runs in the namespace while faults are
-   * injected.
-   */
+  /** All processes on this host, except for those with which faults are injected. */
   processes(): number[] {
-    return processesIn(this.node.namespace).filter((pid) => !runsProgram(pid, 'ip'));
+    return this.computer
+      .processes()
+      .filter((pid) => !runsProgram(pid, 'ip') && !runsProgram(pid, 'nsenter'));
   }
 
-  async agentPid(): Promise<number | null> {
-    return (await runningAgent(this.agentDir))?.pid ?? null;
+  agents(): number[] {
+    return this.#running(/\/agent\/main\.js /);
+  }
+
+  postmasters(): number[] {
+    return this.#running(/^\S+\/postgres -D /);
+  }
+
+  /** The postmasters and the loggers. */
+  members(): number[] {
+    return [...this.postmasters(), ...this.#running(/\/logger\/main\.js /)];
   }
 
   /**
@@ -103,104 +87,126 @@ export class ChaosHost {
    * if there was nothing to do.
    */
   async supervise(): Promise<string | null> {
-    if (this.#frozen > 0 || performance.now() < this.#restartAt || (await this.agentPid()) !== null)
+    if (!this.isOn || this.#has('stopped', 'blank') || performance.now() < this.#restartAt)
       return null;
-    const { code, ms, stderr } = await this.cli(
-      'agent',
-      '--background',
-      '--cluster',
-      this.#cluster,
-      '--host',
-      this.name,
-    );
-    return `starting the agent of ${this.name} ended with ${code} after ${(ms / 1000).toFixed(1)} s${code === 0 ? '' : `: ${stderr.trim().split('\n').at(-1)}`}`;
+    if (this.#agent === null || !isAlive(this.#agent))
+      this.#agent = identify(this.agents()[0] ?? -1);
+    if (this.#agent !== null) return null;
+    return `starting the agent of ${this.name} ${describeEnd(await this.cli('agent', '--background'))}`;
   }
 
-  /** Allows the agent to be restarted at once. */
-  release(): void {
-    this.#restartAt = 0;
-  }
-
-  /** Kills the agent with SIGKILL and does not restart it for `ms`. */
-  async killAgent(ms: number): Promise<boolean> {
+  /** Keeps the agent from being restarted for `ms`. */
+  holdAgent(ms: number): void {
     this.#restartAt = Math.max(this.#restartAt, performance.now() + ms);
-    const pid = await this.agentPid();
-    return pid !== null && sendSignal(pid, 'SIGKILL');
   }
 
-  /**
-   * Kills all processes on this host with SIGKILL, like a power failure. The agent is not restarted
-   * for `ms`.
-   */
-  async killAll(ms: number): Promise<number> {
-    this.#restartAt = Math.max(this.#restartAt, performance.now() + ms);
-    return this.#signalAll('SIGKILL');
-  }
-
-  async freeze(): Promise<number> {
-    this.#frozen += 1;
-    return this.#signalAll('SIGSTOP');
-  }
-
-  async thaw(): Promise<void> {
-    this.#frozen = Math.max(0, this.#frozen - 1);
-    if (this.#frozen === 0) for (const pid of this.processes()) sendSignal(pid, 'SIGCONT');
-  }
-
-  async freezeAgent(): Promise<boolean> {
-    this.#frozen += 1;
-    const pid = await this.agentPid();
-    return pid !== null && sendSignal(pid, 'SIGSTOP');
-  }
-
-  /** Freezes only the processes of members. */
-  freezeMembers(pids: readonly number[]): void {
-    this.#frozen += 1;
-    for (const pid of withDescendants(pids)) if (identify(pid) !== null) sendSignal(pid, 'SIGSTOP');
-  }
-
-  /**
-   * Kills the main process of a member, or with `family` all of its processes.
-   * @returns how many processes were killed
-   */
-  killMember(pid: number, family: boolean): number {
-    const pids = family ? withDescendants([pid]) : [pid];
-    return pids.filter((one) => identify(one) !== null && sendSignal(one, 'SIGKILL')).length;
-  }
-
-  /** Fills the disk of the host completely. */
-  async fillDisk(): Promise<void> {
-    this.#fills += 1;
-    for (let i = 0; i < FILL_STEPS; i += 1) {
-      const { bavail, bsize } = await statfs(this.home);
-      if (bavail === 0) return;
-      // Fill half of the free space in each step. Other processes write at the same time, and if a
-      // file does not fit completely, fallocate frees it again.
-      await runProgram('fallocate', [
-        '-l',
-        String(Math.ceil(bavail / 2) * bsize),
-        join(this.home, `${BALLAST}.${this.#fills}.${i}`),
-      ]);
-    }
-  }
-
-  async emptyDisk(): Promise<void> {
-    this.#fills -= 1;
-    if (this.#fills <= 0) await mustRun('sh', ['-c', `rm -f "$0"/${BALLAST}.*`, this.home]);
-  }
-
-  async #signalAll(signal: 'SIGKILL' | 'SIGSTOP'): Promise<number> {
+  /** Signals all processes, also those that are forked meanwhile. */
+  async signalAll(signal: 'SIGKILL' | 'SIGSTOP'): Promise<void> {
     const done = new Set<number>();
-    // Repeat until there are no new processes, since a process may fork before it receives the
-    // signal.
     for (;;) {
-      const left = this.processes().filter((pid) => signal === 'SIGKILL' || !done.has(pid));
-      if (left.length === 0) return done.size;
+      const left = this.processes().filter((pid) => !done.has(pid));
+      if (left.length === 0) return;
       for (const pid of left) {
         sendSignal(pid, signal);
         done.add(pid);
       }
-      await sleep(signal === 'SIGKILL' ? 10 : 1);
+      await sleep(1);
     }
   }
+
+  /** Stops these processes with SIGSTOP, or else all. */
+  stop(pids?: readonly number[]): Promise<Undo> {
+    return this.#suffer(
+      'stopped',
+      async () =>
+        pids ? pids.forEach((pid) => sendSignal(pid, 'SIGSTOP')) : this.signalAll('SIGSTOP'),
+      async () => {
+        // nsenter stops itself as long as its command is stopped, so it comes last.
+        for (const pid of [...this.processes(), ...this.computer.processes()])
+          sendSignal(pid, 'SIGCONT');
+      },
+    );
+  }
+
+  /** Takes the host's interface down, so that its kernel returns errors to senders. */
+  unplug(): Promise<Undo> {
+    const set = (state: string) => async (): Promise<void> => {
+      await this.computer.place.ip(`link set eth0 ${state}`).catch((error: unknown) => {
+        if (this.isOn) throw error;
+      });
+    };
+    return this.#suffer('unplugged', set('down'), set('up'));
+  }
+
+  fillDisk(): Promise<Undo> {
+    return this.#suffer(
+      'full',
+      () => this.#shell(FILL),
+      () => this.removeBallast(),
+    );
+  }
+
+  /** Ballast survives a fault that has ended while the machine was off, and a snapshot has it too. */
+  async removeBallast(): Promise<void> {
+    if (this.computer instanceof Machine && !this.#has('full'))
+      await this.#shell('rm -f ballast.*');
+  }
+
+  freezeDisk(): Promise<Undo> {
+    return this.#suffer(
+      'frozen',
+      () => this.machine.freeze(),
+      () => this.machine.thaw(),
+    );
+  }
+
+  /** The machine boots at the end. */
+  cutPower(): Promise<Undo> {
+    return this.#suffer(
+      'off',
+      () => this.machine.powerCut(),
+      () => this.machine.boot(),
+    );
+  }
+
+  /** Empties the disk. No agent is started until the end. */
+  wipe(): Promise<Undo> {
+    return this.#suffer(
+      'blank',
+      () => this.machine.wipe(),
+      async () => undefined,
+    );
+  }
+
+  /** Copies the logs, the events and a list of the WAL files. */
+  async saveLogs(target: string): Promise<void> {
+    await mkdir(target, { recursive: true });
+    await runProgram('sh', ['-c', LIST_FILES, target], { cwd: this.computer.outerHome });
+  }
+
+  async #suffer(damage: Damage, begin: () => Promise<void>, end: Undo): Promise<Undo> {
+    const add = (step: number): void =>
+      void this.#damage.set(damage, (this.#damage.get(damage) ?? 0) + step);
+    add(1);
+    await begin();
+    return async () => {
+      add(-1);
+      if (!this.#has(damage)) await end();
+    };
+  }
+
+  #has(...kinds: Damage[]): boolean {
+    return kinds.some((kind) => (this.#damage.get(kind) ?? 0) > 0);
+  }
+
+  #running(command: RegExp): number[] {
+    return this.processes().filter((pid) => command.test(commandOf(pid).join(' ')));
+  }
+
+  async #shell(script: string): Promise<void> {
+    if (this.isOn) await this.computer.start(['sh', '-c', script]).ended;
+  }
 }
+
+export const describeEnd = ({ code, ms, stderr }: Ended): string =>
+  `ended with ${code} after ${(ms / 1000).toFixed(1)} s${code === 0 ? '' : `: ${stderr.trim().split('\n').slice(-3).join(' ')}`}`;

@@ -1,34 +1,47 @@
 /**
  * A round: wait for a healthy cluster, start the load, inject faults, wait for a healthy cluster
- * again, and check that no acknowledged commit was lost.
+ * again, and check the data and what the status has said.
  */
 import { Prng } from '../sim/kernel/prng.ts';
 import type { StatusDocument } from '../src/model/api.ts';
 import { Lifecycle, sleep } from '../src/system/lifecycle.ts';
-import { clock, type ClientHistory } from './clients/protocol.ts';
 import type { ChaosClient } from './clients/client.ts';
+import { clock, emptyHistory, type ClientHistory, type Place } from './clients/protocol.ts';
+import { startWatch } from './clients/watch.ts';
 import type { ChaosCluster } from './cluster.ts';
-import { startFault, removeTemporaryMember } from './faults/inject.ts';
-import { describeFault, drawPlan, type Fault } from './faults/plan.ts';
+import { removeTemporaryMember } from './faults/commands.ts';
+import { injectFaults } from './faults/inject.ts';
+import { describeFault, drawPlan, planOf, type FaultKind } from './faults/plan.ts';
+import { falseHealth } from './health.ts';
 import { longestGap } from './history.ts';
-import type { Cuts } from './net/cuts.ts';
+import { Monitor } from './monitor.ts';
 import { makeTables, verify } from './verify.ts';
 
 /** Time limit for the cluster to become healthy after the faults. */
 const HEALTHY_MS = 90_000;
 const WRITING_MS = 30_000;
 const WARM_ACKS = 20;
-const SUPERVISE_MS = 500;
-const OBSERVE_MS = 250;
-const AFTER_MS = 500;
+const SUPERVISE_MS = 250;
+
+export interface RoundOrder {
+  seed: number;
+  /** The maximum duration of the faults, in milliseconds. */
+  longest: number;
+  /** Without them, the seed chooses the faults. */
+  kinds?: FaultKind[];
+}
 
 export interface RoundResult {
   seed: number;
   faults: string[];
+  /** The faults that have hit something. One that is aimed at a machine without power does not. */
+  injected: FaultKind[];
   failures: string[];
   remarks: string[];
   acknowledged: number;
   transfers: number;
+  /** How many answers "healthy" were checked. */
+  claims: number;
   /**
    * The longest time without an acknowledged commit, from the first fault until the cluster was
    * healthy again, in ms.
@@ -41,130 +54,105 @@ export interface RoundResult {
 export const noResult = (seed: number): RoundResult => ({
   seed,
   faults: [],
+  injected: [],
   failures: [],
   remarks: [],
   acknowledged: 0,
   transfers: 0,
+  claims: 0,
   gapMs: 0,
   healedMs: 0,
 });
 
-export interface RoundContext {
+interface RoundContext {
   cluster: ChaosCluster;
-  cuts: Cuts;
-  load: readonly ChaosClient[];
-  watch: ChaosClient;
+  near: ChaosClient;
+  far: ChaosClient;
   note: (text: string) => void;
 }
 
 /** Additional data of a round, for the analysis of a failure. */
 export interface Evidence {
   histories: ClientHistory[];
-  status: StatusDocument | null;
+  monitor: Monitor | null;
 }
 
 export async function runRound(
-  context: RoundContext,
-  options: { seed: number; longest: number },
+  { cluster, near, far, note }: RoundContext,
+  { seed, longest, kinds }: RoundOrder,
   evidence: Evidence,
 ): Promise<RoundResult> {
-  const { cluster, load, watch, note } = context;
-  const plan = drawPlan(new Prng(options.seed, 'chaos'), cluster.topology, options.longest);
-  const result: RoundResult = { ...noResult(options.seed), faults: plan.faults.map(describeFault) };
-  const life = new Lifecycle((error, what) => note(`${what}: ${(error as Error).message}`));
+  const random = new Prng(seed, 'chaos');
+  const plan = kinds ? planOf(random, kinds, longest) : drawPlan(random, cluster.topology, longest);
+  const result: RoundResult = { ...noResult(seed), faults: plan.faults.map(describeFault) };
+  const onError = (error: unknown, what: string): void => note(`${what}: ${String(error)}`);
+  const [watching, tending] = [new Lifecycle(onError), new Lifecycle(onError)];
+  const load = [near, far];
+  let stopClients = async (): Promise<void> => undefined;
   try {
-    evidence.status = await cluster.waitHealthy(HEALTHY_MS);
-    const { remote, local } = await cluster.places();
-    const primaryOf = (status: StatusDocument): (typeof remote)[number] => {
-      const found = remote.find((place) => place.member === status.groups[0]?.primary);
-      if (found === undefined) throw new Error('the cluster has no primary');
-      return found;
+    const monitor = new Monitor(cluster, await cluster.waitHealthy(HEALTHY_MS), note);
+    evidence.monitor = monitor;
+    const { remote, local, routers } = await cluster.places();
+    const firstLsn = await makeTables(primaryOf(monitor.status, remote));
+    const watched = emptyHistory();
+    near.start({ places: remote, session: 1 });
+    far.start({ places: routers.length > 0 ? routers : remote, session: 2 });
+    startWatch(watching, watched, local, 100);
+    stopClients = async () => {
+      if (watching.stopping) return;
+      evidence.histories = [watched, monitor.history];
+      const [, ...histories] = await Promise.all([watching.stop(), near.stop(), far.stop()]);
+      evidence.histories.push(...histories);
     };
-    await makeTables(primaryOf(evidence.status));
-    load.forEach((client, i) => client.start({ places: remote, first: 1 + 10 * i }));
-    watch.start({ places: local, first: 100 });
     await writing(load, 'before any fault');
-    observe(life, context, evidence);
+    monitor.start(watching, [...remote, ...routers]);
     for (const host of cluster.hosts) {
-      life.every(SUPERVISE_MS, 'starting an agent', async () => {
+      tending.every(SUPERVISE_MS, 'starting an agent', async () => {
         const outcome = await host.supervise();
         if (outcome !== null) note(outcome);
       });
     }
 
     const from = clock();
+    const context = { cluster, note, status: () => monitor.status };
     note(`faults begin (the clients' clock: ${from.toFixed(0)} ms): ${result.faults.join(', ')}`);
-    await injectFaults(context, plan.faults, () => evidence.status as StatusDocument);
+    await injectFaults(context, plan.faults, (kind) => result.injected.push(kind));
+    if (result.injected.includes('fill-disk'))
+      await Promise.all(cluster.hosts.map((host) => host.removeBallast()));
     const healed = clock();
     note('faults are over');
-    for (const host of cluster.hosts) host.release();
-    await removeTemporaryMember(cluster, note);
-    evidence.status = await cluster.waitHealthy(HEALTHY_MS);
+    tending.every(2_000, 'removing a member', () => removeTemporaryMember(context));
+    await cluster.waitHealthy(HEALTHY_MS);
     result.healedMs = clock() - healed;
     note(`healthy again after ${(result.healedMs / 1000).toFixed(1)} s`);
     await writing(load, 'after the faults');
-    await sleep(AFTER_MS);
     const to = clock();
-    evidence.histories = await Promise.all([...load, watch].map((client) => client.stop()));
-    const acks = evidence.histories.flatMap((history) => history.acks);
+    await stopClients();
+    const { histories } = evidence;
+    const acks = histories.flatMap((history) => history.acks);
     result.gapMs = longestGap(acks, from, to);
-    result.transfers = evidence.histories.reduce((sum, history) => sum + history.transfers, 0);
-    evidence.status = await cluster.waitHealthy(HEALTHY_MS);
-    const verdict = await verify({
-      topology: cluster.topology,
-      primary: primaryOf(evidence.status),
-      places: remote,
-      histories: evidence.histories,
-    });
-    Object.assign(result, verdict);
+    result.transfers = histories.reduce((sum, history) => sum + history.transfers, 0);
+    const primary = primaryOf(await cluster.waitHealthy(HEALTHY_MS), remote);
+    const ending = { cluster, primary, places: remote, histories, from: firstLsn };
+    Object.assign(result, await verify(ending));
   } catch (error) {
     result.failures.push((error as Error).message);
     note(`the round ends: ${(error as Error).stack}`);
     // The histories of the clients are part of the evidence, even if the round has failed.
-    if (evidence.histories.length === 0)
-      evidence.histories = await Promise.all(
-        [...load, watch].map((client) => client.stop().catch(() => null)),
-      ).then((all) => all.filter((history) => history !== null));
+    await stopClients().catch((failure: unknown) => onError(failure, 'stopping the clients'));
   } finally {
-    await life.stop();
+    await tending.stop();
   }
+  const { claims = [], probes = [] } = evidence.monitor ?? {};
+  result.claims = claims.length;
+  result.failures.push(...falseHealth(claims, probes));
   return result;
 }
 
-/** Starts and ends each fault at its time. */
-async function injectFaults(
-  context: RoundContext,
-  faults: readonly Fault[],
-  status: () => StatusDocument,
-): Promise<void> {
-  const began = performance.now();
-  const outcomes = await Promise.allSettled(
-    faults.map(async (fault) => {
-      await sleep(began + fault.at - performance.now());
-      const end = await startFault({ ...context, status }, fault);
-      await sleep(fault.lasts);
-      await end();
-      if (fault.lasts > 0) context.note(`${fault.kind} (${fault.aim}) ends`);
-    }),
-  );
-  for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
-}
-
-/** Logs changes of the leading agent, the primary, and the state of the group. */
-function observe(life: Lifecycle, { cluster, note }: RoundContext, evidence: Evidence): void {
-  let before = '';
-  life.every(OBSERVE_MS, 'looking at the status', async () => {
-    const status = await cluster.status().catch(() => null);
-    const group = status?.groups[0];
-    const leader = status?.agents.find((agent) => agent.state === 'leader')?.host ?? 'nobody';
-    const now =
-      group === undefined
-        ? 'no agent answers'
-        : `leader ${leader}, term ${group.term}, primary ${group.primary ?? 'none'}, ${group.state}${group.reason === '' ? '' : `: ${group.reason}`}`;
-    if (now !== before) note(now);
-    before = now;
-    if (status !== null && group?.primary != null) evidence.status = status;
-  });
+function primaryOf(status: StatusDocument, places: readonly Place[]): Place {
+  const found = places.find(({ name }) => name === status.groups[0]?.primary);
+  if (found === undefined) throw new Error('the cluster has no primary');
+  return found;
 }
 
 /**

@@ -1,23 +1,22 @@
 /**
- * The messages between main.ts, which creates the network and cleans up, and driver.ts, which runs
- * inside the network. They are plain data, sent over Node's IPC channel.
+ * The messages between main.ts, which creates a lab and cleans up, and driver.ts, which runs on its
+ * switch. They are plain data, sent over Node's IPC channel.
  */
-import type { Network } from './net/network.ts';
-import type { RoundResult } from './round.ts';
+import type { RoundOrder, RoundResult } from './round.ts';
 import type { TopologyName } from './topologies.ts';
 
-export interface SessionOptions {
-  folder: string;
-  network: Network;
+/** Rounds that share a cluster. */
+export interface Series {
   topology: TopologyName;
   version: number;
-  /** The volume for shared storage; null for local storage. */
-  volume: { path: string; driver: string } | null;
-  /** The seed of the first round. Each further round increases it by one. */
-  seed: number;
-  rounds: number;
-  /** The maximum duration of the faults in a round, in milliseconds. */
-  longest: number;
+  rounds: RoundOrder[];
+}
+
+export interface SessionOptions extends Series {
+  /** The folder of the lab. */
+  lab: string;
+  /** For shared storage: the folder for the homes of the hosts, and the volume. */
+  shared: { folder: string; volume: { path: string; driver: string } } | null;
 }
 
 export type SessionMessage =
@@ -28,5 +27,5 @@ export type SessionMessage =
       result: RoundResult;
       timeline: string[];
       evidence: string | null;
-      hopeless?: true;
+      hopeless: boolean;
     };

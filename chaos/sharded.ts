@@ -7,7 +7,7 @@
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { StatusDocument } from '../src/model/api.ts';
@@ -15,20 +15,12 @@ import type { Client } from 'pg';
 import { childrenOf } from '../src/system/proc.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { ensureBuilt, ROOT } from '../test/support/built.ts';
-import { cleanUpWith } from '../test/support/cleanup.ts';
-import { clearLeftovers } from '../test/support/leftovers.ts';
-import { makeFolder } from '../test/support/stale.ts';
+import { cleanUpAll } from '../test/support/cleanup.ts';
 import { audit, BANK, connect, runAt, Transfers } from '../test/support/transfers.ts';
-import { joinHosts } from './cluster.ts';
+import { makeHomes, onThisComputer } from './computer.ts';
 import { ChaosHost } from './host.ts';
-import {
-  createNetwork,
-  destroyNetwork,
-  inside,
-  sweepNetworks,
-  whyNoNetwork,
-  type Node,
-} from './net/network.ts';
+import { upAndJoin } from './machines/join.ts';
+import { Lab, whyNoLab } from './machines/lab.ts';
 
 const { values: options } = parseArgs({
   options: {
@@ -49,10 +41,9 @@ async function must<T>(host: ChaosHost, ...args: string[]): Promise<T> {
   return JSON.parse(stdout) as T;
 }
 
-async function deploy(folder: string, nodes: readonly Node[]): Promise<void> {
-  await mkdir(join(folder, 'empty'));
+async function deploy(folder: string, lab: string): Promise<void> {
   const hosts = await Promise.all(
-    nodes.map((node) => ChaosHost.make(folder, node, options.citus ? 'citus' : 'xc', '3g')),
+    new Lab(lab).clients.map(async (place) => new ChaosHost(await onThisComputer(folder, place))),
   );
   const [first, ...others] = hosts as [ChaosHost, ...ChaosHost[]];
   const example = await readFile(
@@ -64,9 +55,10 @@ async function deploy(folder: string, nodes: readonly Node[]): Promise<void> {
     manifest,
     others.length === 0
       ? example
-      : example.replaceAll(/127\.0\.0\.2(\d)/g, (_, i: string) => nodes[Number(i) - 1]!.address),
+      : example.replaceAll(/127\.0\.0\.2(\d)/g, (_, i: string) => hosts[Number(i) - 1]!.address),
   );
-  await joinHosts(hosts, manifest, say);
+  await upAndJoin(Object.fromEntries(hosts.map((host) => [host.name, host.computer])), manifest);
+  say('deployed');
   const uris = await Promise.all(
     ['co1', 'co2'].map(
       async (name) => (await must<{ uri: string }>(first, 'uri', '--endpoint', name)).uri,
@@ -167,35 +159,25 @@ async function untilNothingPrepared(client: Client): Promise<number> {
 
 /** Creates the network, and runs this program again on its first host. */
 async function main(names: string[]): Promise<void> {
-  assert.equal(await whyNoNetwork(), null);
+  assert.equal(await whyNoLab(), null);
   await ensureBuilt();
-  await sweepNetworks();
-  const folder = await makeFolder();
-  const network = await createNetwork(names);
-  const cleanUp = cleanUpWith(async () => {
-    await destroyNetwork(network.prefix);
-    await clearLeftovers(folder, []);
-    await rm(folder, { recursive: true, force: true });
-  });
+  const { folder } = await makeHomes();
   try {
-    const nodes = Object.values(network.nodes);
-    const self = [
+    const lab = await Lab.create({ machines: [], clients: names });
+    const [file, ...args] = lab.clients[0]!.command([
       process.execPath,
       join(ROOT, 'scripts', 'run.mjs'),
       join(ROOT, 'chaos', 'sharded.ts'),
-    ];
-    const [file, ...args] = inside(nodes[0]!, [
-      ...self,
       ...process.argv.slice(2),
       '--inside',
-      JSON.stringify([folder, nodes]),
+      JSON.stringify([folder, lab.folder]),
     ]);
     process.exitCode = spawnSync(file, args, { stdio: 'inherit' }).status ?? 1;
   } finally {
-    await cleanUp();
+    await cleanUpAll();
   }
 }
 
 if (options.inside === undefined)
   await main(options['one-machine'] ? ['pg1'] : ['pg1', 'pg2', 'pg3']);
-else await deploy(...(JSON.parse(options.inside) as [string, Node[]]));
+else await deploy(...(JSON.parse(options.inside) as [string, string]));

@@ -1,13 +1,43 @@
-/** The kinds of groups that faults are injected into. */
+/** The kinds of clusters that faults are injected into. */
 
-export const TOPOLOGIES = ['three-node', 'five', 'local-replicas', 'shared'] as const;
-export type TopologyName = (typeof TOPOLOGIES)[number];
+export const CLUSTER = 'chaos';
+export const AGENT_PORT = 7400;
 
-export interface Topology {
+/**
+ * The places of the two load clients. NEAR may be isolated together with the primary, while FAR
+ * stays connected to the other hosts, and uses the routers if there are any.
+ */
+export const NEAR = 'near';
+export const FAR = 'far';
+/** The machine on which the operator types commands. Faults do not affect it. */
+export const OPS = 'ops';
+
+type Role = 'primary' | 'replica' | 'logger';
+
+interface Shape {
+  /** With `local`, each host is a machine. With `shared`, they are places on this computer. */
+  storage: 'local' | 'shared';
+  roles: readonly Role[];
+  router?: true;
+  /** Whether the manifest has host names instead of addresses. */
+  names?: true;
+}
+
+const SHAPES = {
+  'three-node': { storage: 'local', roles: ['primary', 'replica', 'logger'] },
+  routed: { storage: 'local', roles: ['primary', 'replica', 'logger'], router: true, names: true },
+  'local-replicas': { storage: 'local', roles: ['primary', 'replica', 'replica'], names: true },
+  five: { storage: 'local', roles: ['primary', 'replica', 'replica', 'logger', 'logger'] },
+  shared: { storage: 'shared', roles: ['primary', 'replica', 'replica'] },
+} satisfies Record<string, Shape>;
+
+export type TopologyName = keyof typeof SHAPES;
+export const TOPOLOGIES = Object.keys(SHAPES) as TopologyName[];
+
+export interface Topology extends Shape {
   name: TopologyName;
   hosts: string[];
-  storage: 'local' | 'shared';
-  members: Record<string, { host: string; role: 'primary' | 'replica' | 'logger' }>;
+  members: Record<string, { host: string; role: Role }>;
   /**
    * Whether a row that was read on a replica must never disappear. This does not hold with five
    * voters, where the primary and one replica are not a majority: a standby shows every commit that
@@ -16,21 +46,12 @@ export interface Topology {
   replicaSightsStay: boolean;
 }
 
-const ROLES: Record<
-  TopologyName,
-  { storage: 'local' | 'shared'; roles: ('primary' | 'replica' | 'logger')[] }
-> = {
-  'three-node': { storage: 'local', roles: ['primary', 'replica', 'logger'] },
-  five: { storage: 'local', roles: ['primary', 'replica', 'replica', 'logger', 'logger'] },
-  'local-replicas': { storage: 'local', roles: ['primary', 'replica', 'replica'] },
-  shared: { storage: 'shared', roles: ['primary', 'replica', 'replica'] },
-};
-
 export function topologyOf(name: TopologyName): Topology {
-  const { storage, roles } = ROLES[name];
+  const shape: Shape = SHAPES[name];
+  const { roles } = shape;
   return {
+    ...shape,
     name,
-    storage,
     replicaSightsStay: roles.length < 5,
     hosts: roles.map((_, i) => `h${i + 1}`),
     members: Object.fromEntries(roles.map((role, i) => [`n${i + 1}`, { host: `h${i + 1}`, role }])),
@@ -39,27 +60,23 @@ export function topologyOf(name: TopologyName): Topology {
 
 export interface ManifestInput {
   topology: Topology;
-  cluster: string;
   version: number;
   addresses: Record<string, string>;
   /** The path of the volume for shared storage, and its driver. */
   volume: { path: string; driver: string } | null;
 }
 
-export function manifestOf({
-  topology,
-  cluster,
-  version,
-  addresses,
-  volume,
-}: ManifestInput): string {
+export function manifestOf({ topology, version, addresses, volume }: ManifestInput): string {
   const members = Object.entries(topology.members).map(
     ([name, { host, role }]) => `      ${name}: { host: ${host}, role: ${role} }`,
   );
   return [
-    `cluster: ${cluster}`,
+    `cluster: ${CLUSTER}`,
     `engine: { kind: postgres, version: ${version} }`,
-    `hosts: { ${topology.hosts.map((host) => `${host}: ${addresses[host]}`).join(', ')} }`,
+    'hosts:',
+    ...topology.hosts.map(
+      (host) => `  ${host}: { address: ${addresses[host]}, port: ${AGENT_PORT} }`,
+    ),
     ...(volume === null
       ? []
       : [`volumes: { main: { path: ${JSON.stringify(volume.path)}, driver: ${volume.driver} } }`]),
@@ -67,9 +84,11 @@ export function manifestOf({
     ...(topology.storage === 'shared'
       ? ['    storage: shared\n    volume: main\n    commit: async']
       : ['    storage: local\n    commit: quorum']),
+    '    stall_timeout: 4s',
+    ...(topology.router ? ['    router: true'] : []),
     // Small values, since the hosts have small disks.
     '    settings: { shared_buffers: 16MB, max_wal_size: 96MB, min_wal_size: 32MB, wal_keep_size: 32MB, log_connections: off }',
-    ...(Object.values(topology.members).some((member) => member.role === 'logger')
+    ...(topology.roles.includes('logger')
       ? ['    logger: { keep: 64MB, keep_for: 0s, limit: 256MB }']
       : []),
     '    members:',

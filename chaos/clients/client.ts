@@ -2,7 +2,7 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { join } from 'node:path';
 import { ROOT } from '../../test/support/built.ts';
-import { inside, type Node } from '../net/network.ts';
+import type { Place } from '../machines/network.ts';
 import type { ClientMessage, ClientCommand, ClientHistory } from './protocol.ts';
 
 export class ChaosClient {
@@ -12,14 +12,13 @@ export class ChaosClient {
   #history: ((history: ClientHistory) => void) | undefined;
   #failed: ((error: Error) => void) | undefined;
 
-  /** @param node the network node on which the client runs */
-  constructor(name: string, node: Node, kind: 'load' | 'watch') {
+  constructor(place: Place) {
+    const { name } = place;
     this.name = name;
-    const [file, ...args] = inside(node, [
+    const [file, ...args] = place.command([
       process.execPath,
       join(ROOT, 'scripts', 'run.mjs'),
       join(ROOT, 'chaos', 'clients', 'main.ts'),
-      kind,
     ]);
     this.#child = spawn(file, args, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'], cwd: ROOT });
     this.#child.on('message', (news: ClientMessage) => {
@@ -46,11 +45,6 @@ export class ChaosClient {
       this.#failed = reject;
       this.#tell({ kind: 'stop' });
     });
-  }
-
-  end(): void {
-    this.#failed = undefined;
-    if (this.#child.connected) this.#child.disconnect();
   }
 
   #tell(order: ClientCommand): void {

@@ -1,6 +1,6 @@
 /**
- * The load of a round: sessions that insert rows, transfers between bank accounts, and bulk
- * inserts. Like an application, each session searches for the server that accepts writes.
+ * The load of a round: sessions for inserts, for transfers between bank accounts, and for bulk
+ * WAL. Like an application, each session searches for the server that accepts writes.
  */
 import type { Client } from 'pg';
 import { sleep, type Lifecycle } from '../../src/system/lifecycle.ts';
@@ -8,51 +8,48 @@ import { connectToWriter } from '../../test/support/connect.ts';
 import { ACCOUNTS, BANK_TABLE, type Place, type ClientHistory } from './protocol.ts';
 import { use, write } from './session.ts';
 
-const WRITERS = 2;
-const RETRY_MS = 20;
-const CONNECT_MS = 400;
+const RETRY_MS = 400;
+const CONNECT_MS = 1_000;
 /** If a commit is not answered within this time, its outcome is unknown. */
 const ANSWER_MS = 3_000;
 /**
- * The pause between two commits of a session. The purpose is to find faults, not to measure
+ * The pauses between two commits of a session. The purpose is to find faults, not to measure
  * throughput.
  */
-const PAUSE_MS = 3;
+const WRITE_PAUSE_MS = 15;
+const TRANSFER_PAUSE_MS = 60;
 
 /**
  * Writes WAL records that span several pages, so that a crash of the server usually leaves one of
  * them incomplete.
  */
 const BULK =
-  "select pg_logical_emit_message(false, 'bulk', repeat('x', 30000)) from generate_series(1, 40)";
-const BULK_PAUSE_MS = 250;
+  "select pg_logical_emit_message(false, 'bulk', repeat('x', 30000)) from generate_series(1, 15)";
+const BULK_PAUSE_MS = 400;
 
 export function startLoad(
   life: Lifecycle,
   history: ClientHistory,
   places: readonly Place[],
-  first: number,
+  w: number,
 ): void {
-  for (let i = 0; i < WRITERS; i += 1) {
-    const w = first + i;
-    let n = 0;
-    life.run('writing', (signal) =>
-      whileOpen(places, signal, (client, member) =>
-        use(client, history, signal, async () => {
-          // A number is never used again, even if its insert fails.
-          n += 1;
-          await write(client, history, { w, n, member });
-          await sleep(PAUSE_MS, signal);
-        }),
-      ),
-    );
-  }
+  let n = 0;
+  life.run('writing', (signal) =>
+    whileOpen(places, signal, (client) =>
+      use(client, history, signal, async () => {
+        // A number is never used again, even if its insert fails.
+        n += 1;
+        await write(client, history, { w, n });
+        await sleep(WRITE_PAUSE_MS, signal);
+      }),
+    ),
+  );
   life.run('transfers', (signal) =>
     whileOpen(places, signal, (client) =>
       use(client, history, signal, async () => {
         await transfer(client);
         history.transfers += 1;
-        await sleep(PAUSE_MS, signal);
+        await sleep(TRANSFER_PAUSE_MS, signal);
       }),
     ),
   );
@@ -69,13 +66,13 @@ export function startLoad(
 async function whileOpen(
   places: readonly Place[],
   signal: AbortSignal,
-  work: (client: Client, member: string) => Promise<void>,
+  work: (client: Client) => Promise<void>,
 ): Promise<void> {
   while (!signal.aborted) {
     for (const place of places) {
       if (signal.aborted) return;
       const client = await connectToWriter([place], { connectMs: CONNECT_MS, queryMs: ANSWER_MS });
-      if (client !== null) await work(client, place.member);
+      if (client !== null) await work(client);
     }
     await sleep(RETRY_MS, signal);
   }

@@ -1,15 +1,10 @@
-/**
- * The main program of a client process: `main.ts load
- * watch`. Its parent sends it commands, and it exits together with the parent.
- */
+/** The main program of a load client. Its parent sends it commands, and it exits with the parent. */
 import { Lifecycle } from '../../src/system/lifecycle.ts';
 import { startLoad } from './load.ts';
 import { emptyHistory, type ClientMessage, type ClientCommand } from './protocol.ts';
 import { count } from './session.ts';
-import { startWatch } from './watch.ts';
 
-const COUNT_MS = 500;
-const begin = process.argv[2] === 'watch' ? startWatch : startLoad;
+const COUNT_MS = 250;
 let history = emptyHistory();
 let life: Lifecycle | null = null;
 
@@ -26,7 +21,7 @@ function start(order: ClientCommand & { kind: 'start' }): void {
   history = fresh;
   life = new Lifecycle((error) => count(fresh, error));
   life.every(COUNT_MS, 'telling', () => tell({ kind: 'count', acks: fresh.acks.length }));
-  begin(life, fresh, order.places, order.first);
+  startLoad(life, fresh, order.places, order.session);
 }
 
 async function stop(): Promise<void> {

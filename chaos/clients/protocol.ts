@@ -2,16 +2,16 @@
 import type { Target } from '../../test/support/connect.ts';
 import type { Ack, BankSum, OpenSpan, RowRead } from '../history.ts';
 
-/** How a member is reached: by its address for the load, by its socket folder for the watcher. */
+/** How a member or a router is reached: by its address, or by the folder of its socket. */
 export interface Place extends Target {
-  member: string;
+  name: string;
 }
 
-/** A command to a client. Its sessions are numbered from `first`. */
-export type ClientCommand = { kind: 'start'; places: Place[]; first: number } | { kind: 'stop' };
+/** A command to a client. `session` is the number in the rows that it inserts. */
+export type ClientCommand = { kind: 'start'; places: Place[]; session: number } | { kind: 'stop' };
 
 /**
- * A message from a client: twice a second the number of commits acknowledged so far, and after a
+ * A message from a client: repeatedly the number of commits acknowledged so far, and after a
  * stop the complete history.
  */
 export type ClientMessage =

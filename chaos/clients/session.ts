@@ -17,7 +17,7 @@ export function count(history: ClientHistory, error: unknown): void {
 export async function write(
   client: Client,
   history: ClientHistory,
-  row: { w: number; n: number; member: string },
+  row: { w: number; n: number },
 ): Promise<void> {
   let warned = false;
   const hear = (): void => {
@@ -28,13 +28,14 @@ export async function write(
     const sent = clock();
     // The timeline is in the first eight digits of the segment's name. The function fails during
     // recovery, as does the insert.
-    const { rows } = await client.query<{ segment: string }>(
-      `insert into ${LOG_TABLE} (w, n) values ($1, $2) returning pg_walfile_name(pg_current_wal_insert_lsn()) as segment`,
+    const { rows } = await client.query<{ segment: string; member: string }>(
+      `insert into ${LOG_TABLE} (w, n) values ($1, $2) returning pg_walfile_name(pg_current_wal_insert_lsn()) as segment, current_setting('cluster_name') as member`,
       [row.w, row.n],
     );
     if (warned) throw new Error('committed with a warning');
     history.acks.push({
       ...row,
+      member: rows[0]?.member ?? '',
       sent,
       acked: clock(),
       timeline: Number.parseInt(rows[0]?.segment.slice(0, 8) ?? '', 16),

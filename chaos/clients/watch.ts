@@ -17,10 +17,10 @@ import {
 } from './protocol.ts';
 import { use, write } from './session.ts';
 
-const LOOK_MS = 40;
-const READ_MS = 250;
-const COMMIT_MS = 60;
-const RETRY_MS = 100;
+const LOOK_MS = 100;
+const READ_MS = 400;
+const COMMIT_MS = 100;
+const RETRY_MS = 250;
 const ANSWER_MS = 2_000;
 
 export function startWatch(
@@ -32,7 +32,7 @@ export function startWatch(
   const seen = new Set<string>();
   for (const [i, place] of places.entries()) {
     life.run('looking', (signal) =>
-      connected(place, history, signal, (client) => look(client, history, place.member, signal)),
+      connected(place, history, signal, (client) => look(client, history, place.name, signal)),
     );
     let n = 0;
     life.run('committing', (signal) =>
@@ -40,13 +40,13 @@ export function startWatch(
         await sleep(COMMIT_MS, signal);
         if (await inRecovery(client)) return;
         n += 1;
-        await write(client, history, { w: first + i, n, member: place.member });
+        await write(client, history, { w: first + i, n });
       }),
     );
     life.run('reading', (signal) =>
       connected(place, history, signal, async (client) => {
         await sleep(READ_MS, signal);
-        await read(client, history, seen, place.member);
+        await read(client, history, seen, place.name);
       }),
     );
   }
@@ -59,7 +59,7 @@ async function connected(
   work: (client: Client) => Promise<void>,
 ): Promise<void> {
   while (!signal.aborted) {
-    const client = await connectTo(place, { connectMs: 1_000, queryMs: ANSWER_MS }).catch(
+    const client = await connectTo(place, { connectMs: ANSWER_MS, queryMs: ANSWER_MS }).catch(
       () => null,
     );
     if (client !== null) await use(client, history, signal, () => work(client));

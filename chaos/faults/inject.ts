@@ -1,110 +1,155 @@
-/**
- * Injects faults into the cluster. Each function starts a fault and returns a function that ends
- * it.
- */
+/** Injects the faults of a plan into the cluster. */
 import { Prng } from '../../sim/kernel/prng.ts';
-import type { StatusDocument } from '../../src/model/api.ts';
 import { Lifecycle, sleep } from '../../src/system/lifecycle.ts';
-import type { Ended } from '../../test/support/program.ts';
-import type { ChaosCluster } from '../cluster.ts';
+import { sendSignal, withDescendants } from '../../src/system/proc.ts';
 import type { ChaosHost } from '../host.ts';
-import { pathsBetween, type Cuts } from '../net/cuts.ts';
-import { FAR, NEAR } from '../net/nodes.ts';
-import type { Aim, Fault } from './plan.ts';
+import type { Traffic, Undo } from '../machines/network.ts';
+import { FAR, NEAR } from '../topologies.ts';
+import { addTemporaryMember, command } from './commands.ts';
+import { aimedAt, choose, type FaultContext } from './context.ts';
+import { losesDisk, type Fault, type FaultKind } from './plan.ts';
+import { cutPower, revertDisk, wipe } from './power.ts';
 
-/** The name of the member that is temporarily added. */
-const TEMPORARY_MEMBER = 'n9';
-/** A typical timeout for commands while there are faults. */
-const PATIENCE = ['--timeout', '30s'];
-
-type End = () => Promise<void>;
-
-export interface FaultContext {
-  cluster: ChaosCluster;
-  cuts: Cuts;
-  /** The last known status. During a fault there may be no agent that answers. */
-  status: () => StatusDocument;
-  note: (text: string) => void;
-}
-
-/** Starts a fault. The returned function must be called exactly once to end it. */
-export async function startFault(context: FaultContext, fault: Fault): Promise<End> {
-  const { cluster, note } = context;
-  if (fault.kind === 'switchover')
-    return running(note, cluster.cli('switchover', ...PATIENCE), 'switchover');
-  if (fault.kind === 'add-and-remove') return addTemporaryMember(context, fault);
-  const host = cluster.host(aimedAt(context, fault));
-  note(
-    `${fault.kind} of ${host.name} (${fault.aim})${fault.lasts === 0 ? '' : ` for ${(fault.lasts / 1000).toFixed(1)} s`}`,
-  );
-  switch (fault.kind) {
-    case 'kill-postgres':
-    case 'kill-family':
-    case 'kill-logger':
-      for (const pid of pidsOn(context, host.name))
-        host.killMember(pid, fault.kind === 'kill-family');
-      return done;
-    case 'kill-agent':
-      await host.killAgent(fault.lasts);
-      return done;
-    case 'kill-host':
-      await host.killAll(fault.lasts);
-      return done;
-    case 'freeze-host':
-      await host.freeze();
-      return () => host.thaw();
-    case 'freeze-agent':
-      await host.freezeAgent();
-      return () => host.thaw();
-    case 'freeze-member':
-      host.freezeMembers(pidsOn(context, host.name));
-      return () => host.thaw();
-    case 'fill-disk':
-      await host.fillDisk();
-      return () => host.emptyDisk();
-    case 'storm':
-      return repeat(
-        fault,
-        async () => {
-          for (const pid of pidsOn(context, aimedAt(context, fault))) host.killMember(pid, false);
-        },
-        done,
-      );
-    case 'flap': {
-      const ends: End[] = [];
-      return repeat(
-        fault,
-        async () => void ends.push(await cutOff(context, fault, host)),
-        async () => void (await ends.pop()?.()),
-      );
-    }
-    case 'stutter':
-      return repeat(
-        fault,
-        async () => void (await host.freeze()),
-        () => host.thaw(),
-      );
-    case 'unplug':
-      await context.cuts.unplug(host.name);
-      return () => context.cuts.plug(host.name);
-    default:
-      return cutOff(context, fault, host);
-  }
-}
-
-const done: End = async () => undefined;
 const BREATH_MS: readonly [number, number] = [150, 2_000];
 
-/** Alternates between `act` and `undo` until the fault ends. `undo` is always called last. */
-function repeat(fault: Fault, act: () => Promise<void>, undo: End): End {
-  const random = new Prng(Math.floor(fault.pick[1] * 2 ** 31), fault.kind);
+interface Scene extends FaultContext {
+  fault: Fault;
+  /** The host that the fault is aimed at. */
+  host: ChaosHost;
+  others: ChaosHost[];
+  /** One of the others. */
+  peer: ChaosHost;
+  near: { address: string };
+  far: { address: string };
+}
+
+/** Starts a fault. Returns the function that ends it, or null if it has found nothing to hit. */
+type Start = (scene: Scene) => Undo | null | Promise<Undo | null>;
+
+const STARTS: Record<FaultKind, Start> = {
+  'kill-postgres': ({ host }) => kill(host.postmasters()),
+  'kill-family': ({ host }) => kill(withDescendants(host.postmasters())),
+  'kill-logger': ({ host }) => kill(host.members()),
+  'kill-agent': ({ host, fault }) => {
+    host.holdAgent(fault.lasts);
+    return kill(host.agents());
+  },
+  'kill-host': async ({ host, fault }) => {
+    host.holdAgent(fault.lasts);
+    await host.signalAll('SIGKILL');
+    return done;
+  },
+  'freeze-host': ({ host }) => host.stop(),
+  'freeze-agent': ({ host }) => stop(host, host.agents()),
+  'freeze-member': ({ host }) => stop(host, withDescendants(host.members())),
+  'stop-postmaster': ({ host }) => stop(host, host.postmasters()),
+  isolate: (scene) => block(scene, ...bothWays([scene.host], rest(scene))),
+  'isolate-out': (scene) => block(scene, { from: [scene.host], to: rest(scene) }),
+  'isolate-in': (scene) => block(scene, { from: rest(scene), to: [scene.host] }),
+  'isolate-with-client': (scene) =>
+    block(scene, ...bothWays([scene.host, scene.near], [...scene.others, scene.far])),
+  'cut-pair': (scene) => block(scene, ...bothWays([scene.host], [scene.peer])),
+  'cut-pair-one-way': (scene) => block(scene, { from: [scene.host], to: [scene.peer] }),
+  'block-port': (scene) => {
+    const { host, status } = scene;
+    const members = status().groups[0]?.members.filter((one) => one.host === host.name) ?? [];
+    return block(scene, ...members.map(({ port }) => ({ from: rest(scene), to: [host], port })));
+  },
+  unplug: ({ host }) => host.unplug(),
+  storm: (scene) => repeat(scene, () => kill(aimedAt(scene, scene.fault).postmasters())),
+  flap: (scene) => repeat(scene, STARTS.isolate),
+  stutter: (scene) => repeat(scene, STARTS['freeze-host']),
+  'fill-disk': ({ host }) => host.fillDisk(),
+  'freeze-disk': ({ host }) => host.freezeDisk(),
+  'power-cut': (scene) => cutPower(scene, [scene.host]),
+  'power-cut-two': (scene) => cutPower(scene, [scene.host, scene.peer]),
+  'power-cut-all': (scene) => cutPower(scene, scene.cluster.hosts),
+  'revert-disk': (scene) => revertDisk(scene, scene.fault, scene.host, [scene.host]),
+  'revert-all-off': (scene) => revertDisk(scene, scene.fault, scene.host, scene.cluster.hosts),
+  wipe: (scene) => wipe(scene, scene.host),
+  switchover: (scene) => {
+    const ended = command(scene, 'switchover');
+    return () => ended;
+  },
+  'add-and-remove': (scene) => addTemporaryMember(scene, scene.fault),
+};
+
+const isCommand = (kind: FaultKind): boolean => kind === 'switchover' || kind === 'add-and-remove';
+
+/** Starts and ends each fault at its time, and reports those that have hit something. */
+export async function injectFaults(
+  context: FaultContext,
+  faults: readonly Fault[],
+  onHit: (kind: FaultKind) => void,
+): Promise<void> {
+  const began = performance.now();
+  const play = async (fault: Fault, after: readonly Promise<void>[] = []): Promise<void> => {
+    await sleep(began + fault.at - performance.now());
+    const started = performance.now();
+    const end = await start(context, fault);
+    if (end === null) return context.note(`${fault.kind} has found nothing to hit`);
+    onHit(fault.kind);
+    await sleep(started + fault.lasts - performance.now());
+    await Promise.allSettled(after);
+    await end();
+    if (fault.lasts > 0) context.note(`${fault.kind} (${fault.aim}) ends`);
+  };
+  const commands = faults.filter(({ kind }) => isCommand(kind)).map((fault) => play(fault));
+  const passing = faults
+    .filter(({ kind }) => !isCommand(kind) && !losesDisk(kind))
+    .map((fault) => play(fault));
+  const last = faults.filter(({ kind }) => losesDisk(kind)).map((fault) => play(fault, passing));
+  for (const outcome of await Promise.allSettled([...commands, ...passing, ...last]))
+    if (outcome.status === 'rejected') throw outcome.reason;
+}
+
+async function start(context: FaultContext, fault: Fault): Promise<Undo | null> {
+  const { cluster, note } = context;
+  const { kind, aim, lasts, pick } = fault;
+  const host = aimedAt(context, fault);
+  const others = cluster.hosts.filter((one) => one !== host);
+  const peer = choose(others, pick[1]);
+  if (!isCommand(kind)) {
+    const one = kind === 'power-cut-all' ? 'all hosts' : host.name;
+    const victims = /pair|two/.test(kind) ? `${one} and ${peer.name}` : one;
+    note(
+      `${kind} of ${victims} (${aim})${lasts === 0 ? '' : ` for ${(lasts / 1000).toFixed(1)} s`}`,
+    );
+    if (!host.isOn && !losesDisk(kind) && !kind.startsWith('power-cut')) return null;
+  }
+  const [near, far] = [cluster.lab.client(NEAR), cluster.lab.client(FAR)];
+  return STARTS[kind]({ ...context, fault, host, others, peer, near, far });
+}
+
+const done: Undo = async () => undefined;
+
+const kill = (pids: readonly number[]): Undo | null =>
+  pids.filter((pid) => sendSignal(pid, 'SIGKILL')).length > 0 ? done : null;
+
+const stop = (host: ChaosHost, pids: readonly number[]): Promise<Undo> | null =>
+  pids.length > 0 ? host.stop(pids) : null;
+
+const block = ({ cluster }: Scene, ...traffic: Traffic[]): Promise<Undo> =>
+  cluster.lab.switch.block(...traffic);
+
+const rest = ({ others, near, far }: Scene): Traffic['to'] => [...others, near, far];
+
+const bothWays = (one: Traffic['from'], other: Traffic['to']): Traffic[] => [
+  { from: one, to: other },
+  { from: other, to: one },
+];
+
+/** Starts and ends another fault again and again. */
+function repeat(scene: Scene, again: Start): Undo {
+  const { kind, pick } = scene.fault;
+  const random = new Prng(Math.floor(pick[1] * 2 ** 31), kind);
   const problems: unknown[] = [];
   const life = new Lifecycle((error) => problems.push(error));
-  life.run(fault.kind, async (signal) => {
+  life.run(kind, async (signal) => {
     while (!signal.aborted) {
-      await act();
+      const end = await again(scene);
       await sleep(random.int(...BREATH_MS), signal);
-      await undo();
+      await end?.();
       await sleep(random.int(...BREATH_MS), signal);
     }
   });
@@ -112,99 +157,4 @@ function repeat(fault: Fault, act: () => Promise<void>, undo: End): End {
     await life.stop();
     if (problems.length > 0) throw problems[0];
   };
-}
-
-async function cutOff(
-  { cluster, cuts, note }: FaultContext,
-  fault: Fault,
-  host: ChaosHost,
-): Promise<End> {
-  const others = cluster.hosts.map((one) => one.name).filter((name) => name !== host.name);
-  const peer = others[Math.floor(fault.pick[1] * others.length)] as string;
-  const direction =
-    fault.kind === 'isolate-out' || fault.kind === 'cut-pair-one-way'
-      ? 'out'
-      : fault.kind === 'isolate-in'
-        ? 'in'
-        : 'both';
-  const paths = fault.kind.startsWith('cut-pair')
-    ? pathsBetween([host.name], [peer], direction)
-    : fault.kind === 'isolate-with-client'
-      ? pathsBetween([host.name, NEAR], [...others, FAR], direction)
-      : pathsBetween([host.name], [...others, NEAR, FAR], direction);
-  if (fault.kind.startsWith('cut-pair'))
-    note(`  from ${host.name} to ${peer}${direction === 'both' ? ' and back' : ''}`);
-  await cuts.cut(paths);
-  return () => cuts.mend(paths);
-}
-
-/** Adds a member during the other faults, and removes it at the end. */
-async function addTemporaryMember({ cluster, note }: FaultContext, fault: Fault): Promise<End> {
-  const hosts = cluster.hosts.map((one) => one.name);
-  const host = hosts[Math.floor(fault.pick[0] * hosts.length)] as string;
-  const role = cluster.topology.storage === 'local' && fault.pick[1] < 0.5 ? 'logger' : 'replica';
-  const added = running(
-    note,
-    cluster.cli('add', role, '--name', TEMPORARY_MEMBER, '--host', host, ...PATIENCE),
-    `add ${role} ${TEMPORARY_MEMBER} on ${host}`,
-  );
-  return async () => {
-    await added();
-    await running(
-      note,
-      cluster.cli('remove', TEMPORARY_MEMBER, ...PATIENCE),
-      `remove ${TEMPORARY_MEMBER}`,
-    )();
-  };
-}
-
-/** Logs the result of a command, which may fail. Returns a function that waits for the command. */
-function running(note: (text: string) => void, command: Promise<Ended>, what: string): End {
-  note(`${what}: begins`);
-  const told = command.then(({ code, stderr, ms }) =>
-    note(
-      `${what}: ended with ${code} after ${(ms / 1000).toFixed(1)} s${code === 0 ? '' : `: ${lastLine(stderr)}`}`,
-    ),
-  );
-  return () => told;
-}
-
-const lastLine = (text: string): string => text.trim().split('\n').at(-1) ?? '';
-
-/** Returns the host that the fault is aimed at, or any host if no member fits. */
-function aimedAt({ cluster, status }: FaultContext, { aim, pick }: Fault): string {
-  const { agents, groups } = status();
-  const members = groups[0]?.members ?? [];
-  const of: Record<Exclude<Aim, 'any'>, () => string[]> = {
-    primary: () =>
-      members.filter((member) => member.name === groups[0]?.primary).map((member) => member.host),
-    replica: () =>
-      members.filter((member) => member.role === 'replica').map((member) => member.host),
-    logger: () => members.filter((member) => member.role === 'logger').map((member) => member.host),
-    leader: () => agents.filter((agent) => agent.state === 'leader').map((agent) => agent.host),
-  };
-  const aimed = aim === 'any' ? [] : of[aim]();
-  const from = aimed.length > 0 ? aimed : cluster.hosts.map((host) => host.name);
-  return from[Math.floor(pick[0] * from.length)] as string;
-}
-
-const pidsOn = ({ status }: FaultContext, host: string): number[] =>
-  (status().groups[0]?.members ?? [])
-    .filter((member) => member.host === host)
-    .flatMap(({ pid }) => pid ?? []);
-
-/** Removes the temporary member if a fault has prevented its removal. */
-export async function removeTemporaryMember(
-  cluster: ChaosCluster,
-  note: (text: string) => void,
-): Promise<void> {
-  const group = await cluster.group().catch(() => null);
-  if (group === null || !group.members.some((member) => member.name === TEMPORARY_MEMBER)) return;
-  if (group.primary === TEMPORARY_MEMBER)
-    await running(note, cluster.cli('switchover', '--to', 'n1', ...PATIENCE), 'switchover to n1')();
-  await running(
-    note,
-    cluster.cli('remove', TEMPORARY_MEMBER, ...PATIENCE),
-    `remove ${TEMPORARY_MEMBER}`,
-  )();
 }

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { Prng } from '../../sim/kernel/prng.ts';
 import { TOPOLOGIES, topologyOf } from '../topologies.ts';
-import { drawPlan } from './plan.ts';
+import { drawPlan, FAULT_KINDS, losesDisk } from './plan.ts';
 
 const draw = (
   seed: number,
@@ -33,6 +33,15 @@ describe('a plan of faults', () => {
       );
     expect(kinds('shared')).not.toContain('fill-disk');
     expect(kinds('local-replicas')).not.toContain('kill-logger');
-    expect([...kinds('three-node')].length).toBe(21);
+    expect(kinds('shared')).not.toContain('power-cut');
+    expect(kinds('three-node')).toEqual(new Set(FAULT_KINDS));
+  });
+
+  test('loses at most one disk, which returns at the end', () => {
+    for (let seed = 1; seed <= 300; seed += 1) {
+      const { length, faults } = draw(seed, 'routed');
+      const ends = faults.filter(({ kind }) => losesDisk(kind)).map(({ at, lasts }) => at + lasts);
+      expect([[], [length]]).toContainEqual(ends);
+    }
   });
 });

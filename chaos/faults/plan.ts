@@ -24,6 +24,15 @@ export type FaultKind =
   | 'flap'
   | 'stutter'
   | 'fill-disk'
+  | 'power-cut'
+  | 'power-cut-two'
+  | 'power-cut-all'
+  | 'revert-disk'
+  | 'revert-all-off'
+  | 'wipe'
+  | 'block-port'
+  | 'freeze-disk'
+  | 'stop-postmaster'
   | 'switchover'
   | 'add-and-remove';
 
@@ -46,6 +55,11 @@ interface Kind {
   /** The range of durations in ms. Missing for faults without a duration. */
   lasts?: readonly [number, number];
   needs?: (topology: Topology) => boolean;
+  /**
+   * Whether a disk loses flushed data. pgorbit promises to survive this for one machine, if the
+   * others are there when it returns. A round therefore has at most one such fault, which ends last.
+   */
+  losesDisk?: true;
 }
 
 const HOSTS: Kind['aims'] = [
@@ -55,27 +69,19 @@ const HOSTS: Kind['aims'] = [
   [1, 'logger'],
   [2, 'any'],
 ];
+const PRIMARY_MOSTLY: Kind['aims'] = [
+  [3, 'primary'],
+  [1, 'replica'],
+];
 const local = (topology: Topology): boolean => topology.storage === 'local';
 
 const KINDS: Record<FaultKind, Kind> = {
-  'kill-postgres': {
-    weight: 5,
-    aims: [
-      [3, 'primary'],
-      [1, 'replica'],
-    ],
-  },
-  'kill-family': {
-    weight: 2,
-    aims: [
-      [3, 'primary'],
-      [1, 'replica'],
-    ],
-  },
+  'kill-postgres': { weight: 5, aims: PRIMARY_MOSTLY },
+  'kill-family': { weight: 2, aims: PRIMARY_MOSTLY },
   'kill-logger': {
     weight: 2,
     aims: [[1, 'logger']],
-    needs: (topology) => Object.values(topology.members).some(({ role }) => role === 'logger'),
+    needs: ({ roles }) => roles.includes('logger'),
   },
   'kill-agent': { weight: 3, aims: HOSTS, lasts: [200, 10_000] },
   'kill-host': { weight: 4, aims: HOSTS, lasts: [500, 15_000] },
@@ -105,6 +111,16 @@ const KINDS: Record<FaultKind, Kind> = {
   stutter: { weight: 2, aims: HOSTS, lasts: [2_000, 12_000] },
   // A shared volume is not on the disk of a single host.
   'fill-disk': { weight: 2, aims: HOSTS, lasts: [1_000, 12_000], needs: local },
+  'power-cut': { weight: 7, aims: HOSTS, lasts: [500, 15_000], needs: local },
+  'power-cut-two': { weight: 4, aims: HOSTS, lasts: [500, 10_000], needs: local },
+  'power-cut-all': { weight: 4, aims: [[1, 'any']], lasts: [200, 3_000], needs: local },
+  'revert-disk': { weight: 7, aims: HOSTS, needs: local, losesDisk: true },
+  // The disk is reverted while all machines are off, so that there is no failover before it returns.
+  'revert-all-off': { weight: 6, aims: PRIMARY_MOSTLY, needs: local, losesDisk: true },
+  wipe: { weight: 6, aims: HOSTS, needs: local, losesDisk: true },
+  'block-port': { weight: 6, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000] },
+  'freeze-disk': { weight: 6, aims: HOSTS, lasts: [4_000, 20_000], needs: local },
+  'stop-postmaster': { weight: 6, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000] },
   switchover: { weight: 3, aims: [[1, 'any']] },
   'add-and-remove': { weight: 2, aims: [[1, 'any']], lasts: [1_000, 15_000] },
 };
@@ -115,34 +131,55 @@ export interface Plan {
   faults: Fault[];
 }
 
-/** @param longest the upper limit of the plan's length in milliseconds; the lower one is 4 s */
+export const FAULT_KINDS = Object.keys(KINDS) as FaultKind[];
+
+export const losesDisk = (kind: FaultKind): boolean => KINDS[kind].losesDisk === true;
+
+export const isPossible = (kind: FaultKind, topology: Topology): boolean =>
+  KINDS[kind].needs?.(topology) ?? true;
+
+/** @param longest the upper limit of the plan's length in milliseconds; the lower one is half of it */
 export function drawPlan(random: Prng, topology: Topology, longest: number): Plan {
-  const length = random.int(Math.min(4_000, longest), longest);
+  const length = random.int(Math.floor(longest / 2), longest);
   const count = random.weighted([
-    [4, 1],
+    [3, 1],
     [5, 2],
     [4, 3],
     [2, 4],
   ] as const);
-  const kinds = Object.entries(KINDS).flatMap(([name, kind]) =>
-    kind.needs === undefined || kind.needs(topology)
-      ? [[kind.weight, { name: name as FaultKind, ...kind }] as const]
-      : [],
-  );
+  let kinds = FAULT_KINDS.filter((kind) => isPossible(kind, topology));
   const faults = Array.from({ length: count }, (_, i): Fault => {
-    const { name, aims, lasts } = random.weighted(kinds);
+    const kind = random.weighted(kinds.map((one) => [KINDS[one].weight, one] as const));
+    if (losesDisk(kind)) kinds = kinds.filter((one) => !losesDisk(one));
     // The first fault starts at once. The others start during it or shortly afterwards.
     const at = i === 0 ? 0 : random.int(0, Math.floor(length * 0.7));
-    const [from, to] = lasts ?? [0, 0];
+    const [from, to] = KINDS[kind].lasts ?? [0, 0];
     return {
-      kind: name,
+      kind,
       at,
-      lasts: Math.min(random.int(from, to), length - at),
-      aim: random.weighted(aims),
+      lasts: losesDisk(kind) ? length - at : Math.min(random.int(from, to), length - at),
+      aim: random.weighted(KINDS[kind].aims),
       pick: [random.unit(), random.unit()],
     };
   });
   return { length, faults: faults.sort((a, b) => a.at - b.at) };
+}
+
+/** The given faults one after the other, each at its most likely target, in equal shares of time. */
+export function planOf(random: Prng, kinds: readonly FaultKind[], length: number): Plan {
+  const share = Math.floor(length / kinds.length);
+  const faults = kinds.map((kind, i): Fault => {
+    const { aims, lasts } = KINDS[kind];
+    const at = i * share;
+    return {
+      kind,
+      at,
+      lasts: losesDisk(kind) ? length - at : Math.min(share, lasts?.[1] ?? 0),
+      aim: aims[0]?.[1] ?? 'any',
+      pick: [random.unit(), random.unit()],
+    };
+  });
+  return { length, faults };
 }
 
 export function describeFault({ kind, aim, at, lasts }: Fault): string {

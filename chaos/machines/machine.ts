@@ -45,6 +45,8 @@ export class Machine {
   readonly address: string;
   /** PGORBIT_HOME on the machine. */
   readonly home = ENVIRONMENT.PGORBIT_HOME;
+  /** The path at which this process finds that folder, in every boot. */
+  readonly outerHome: string;
   readonly place: Place;
   readonly #lab: string;
   readonly #folder: string;
@@ -62,6 +64,7 @@ export class Machine {
     this.#lab = lab;
     this.#folder = join(lab, place.name);
     this.#disk = new Disk(this.#folder);
+    this.outerHome = join(this.#disk.path, basename(this.home));
     this.#diskSize = diskSize;
     const cgroups = unifiedMount(readFileSync('/proc/mounts', 'utf8'));
     this.#cgroup = cgroups === null ? null : join(cgroups, `${basename(lab)}-${place.name}`);

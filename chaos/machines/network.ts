@@ -115,6 +115,8 @@ export class Switch extends Namespace {
       `addr add ${this.address}/24 dev br0`,
       'link set br0 up',
     );
+    // By default, the kernel refuses only one query a second for a name server that does not run.
+    await this.administer(['tee', '/proc/sys/net/ipv4/icmp_ratemask'], ['0']);
   }
 
   /**

@@ -1,0 +1,31 @@
+/** What the functions that inject faults have in common. */
+import type { StatusDocument } from '../../src/model/api.ts';
+import type { ChaosCluster } from '../cluster.ts';
+import type { ChaosHost } from '../host.ts';
+import type { Aim, Fault } from './plan.ts';
+
+export interface FaultContext {
+  cluster: ChaosCluster;
+  /** The last known status. */
+  status: () => StatusDocument;
+  note: (text: string) => void;
+}
+
+/** @param pick from 0 (inclusive) to 1 (exclusive) */
+export const choose = <T>(from: readonly T[], pick: number): T =>
+  from[Math.floor(pick * from.length)] as T;
+
+/** Returns the host that the fault is aimed at, or any host if no member fits. */
+export function aimedAt({ cluster, status }: FaultContext, { aim, pick }: Fault): ChaosHost {
+  const { agents, groups } = status();
+  const members = groups[0]?.members ?? [];
+  const of: Record<Aim, readonly { host: string }[]> = {
+    primary: members.filter((member) => member.name === groups[0]?.primary),
+    replica: members.filter((member) => member.role === 'replica'),
+    logger: members.filter((member) => member.role === 'logger'),
+    leader: agents.filter((agent) => agent.state === 'leader'),
+    any: [],
+  };
+  const aimed = of[aim].map(({ host }) => cluster.host(host));
+  return choose(aimed.length > 0 ? aimed : cluster.hosts, pick[0]);
+}

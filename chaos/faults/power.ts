@@ -1,0 +1,73 @@
+/** The faults in which machines lose their power, and possibly their disks. */
+import { join } from 'node:path';
+import { sleep } from '../../src/system/lifecycle.ts';
+import { clock } from '../clients/protocol.ts';
+import { describeEnd, type ChaosHost } from '../host.ts';
+import type { Lab } from '../machines/lab.ts';
+import type { Undo } from '../machines/network.ts';
+import type { FaultContext } from './context.ts';
+import type { Fault } from './plan.ts';
+
+/** How long `host replace` may be refused, for instance until there has been a failover. */
+const REPLACE_MS = 60_000;
+
+/** The logs that hosts had before they lost their power. */
+export const earlierLogs = (lab: Lab): string => join(lab.folder, 'before-power-cuts');
+
+/** Cuts the power of all these hosts at the same moment. They boot at the end. */
+export async function cutPower(
+  { cluster }: FaultContext,
+  hosts: readonly ChaosHost[],
+): Promise<Undo> {
+  const logs = join(earlierLogs(cluster.lab), clock().toFixed(0));
+  const running = hosts.filter((host) => host.isOn);
+  await Promise.all(running.map((host) => host.saveLogs(join(logs, host.name))));
+  const boots = await Promise.all(hosts.map((host) => host.cutPower()));
+  return async () => void (await Promise.all(boots.map((boot) => boot())));
+}
+
+/**
+ * Takes a snapshot of the host's disk, lets the clients write for a part of the fault's time, and
+ * reverts the disk after a power cut of the hosts in `off`.
+ */
+export async function revertDisk(
+  context: FaultContext,
+  fault: Fault,
+  host: ChaosHost,
+  off: readonly ChaosHost[],
+): Promise<Undo> {
+  await host.machine.snapshot();
+  await sleep(fault.lasts * (0.3 + 0.6 * fault.pick[1]));
+  const boot = await cutPower(context, off);
+  await host.machine.revert();
+  context.note(`the disk of ${host.name} is reverted`);
+  return boot;
+}
+
+/** Destroys the host's machine. At the end, the operator puts an empty one in its place. */
+export async function wipe(context: FaultContext, host: ChaosHost): Promise<Undo> {
+  const boot = await cutPower(context, [host]);
+  const supervise = await host.wipe();
+  return async () => {
+    await boot();
+    const joined = await host.cli('agent', '--join', await replace(context, host));
+    const outcome = `agent --join on ${host.name} ${describeEnd(joined)}`;
+    if (joined.code !== 0) throw new Error(outcome);
+    context.note(outcome);
+    await supervise();
+  };
+}
+
+/** Returns the token for the new machine. The clients keep their passwords. */
+async function replace({ cluster, note }: FaultContext, { name }: ChaosHost): Promise<string> {
+  const end = performance.now() + REPLACE_MS;
+  for (;;) {
+    const ended = await cluster.cli('host', 'replace', name, '--keep-credentials', '--json');
+    const outcome = `host replace ${name} ${describeEnd(ended)}`;
+    note(outcome);
+    if (ended.code === 0) return (JSON.parse(ended.stdout) as { token: string }).token;
+    // Code 2 means that the command line is wrong.
+    if (ended.code === 2 || performance.now() > end) throw new Error(outcome);
+    await sleep(1_000);
+  }
+}
