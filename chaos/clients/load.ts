@@ -9,7 +9,11 @@ import { ACCOUNTS, BANK_TABLE, type Place, type ClientHistory } from './protocol
 import { use, write } from './session.ts';
 
 const RETRY_MS = 400;
-const CONNECT_MS = 1_000;
+/**
+ * The time limit for a connection is short, to get past a dead host. It grows while no attempt
+ * succeeds, because a busy computer may need longer for each.
+ */
+const CONNECT_MS = { least: 1_000, most: 4_000 };
 /** If a commit is not answered within this time, its outcome is unknown. */
 const ANSWER_MS = 3_000;
 /**
@@ -68,12 +72,17 @@ async function whileOpen(
   signal: AbortSignal,
   work: (client: Client) => Promise<void>,
 ): Promise<void> {
+  let connectMs = CONNECT_MS.least;
   while (!signal.aborted) {
+    let found = false;
     for (const place of places) {
       if (signal.aborted) return;
-      const client = await connectToWriter([place], { connectMs: CONNECT_MS, queryMs: ANSWER_MS });
-      if (client !== null) await work(client);
+      const client = await connectToWriter([place], { connectMs, queryMs: ANSWER_MS });
+      if (client === null) continue;
+      found = true;
+      await work(client);
     }
+    connectMs = found ? CONNECT_MS.least : Math.min(2 * connectMs, CONNECT_MS.most);
     await sleep(RETRY_MS, signal);
   }
 }
