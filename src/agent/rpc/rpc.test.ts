@@ -717,7 +717,9 @@ it('closes an unauthenticated connection after a timeout, with or without a TLS 
   const silent = connect(port, '127.0.0.1');
   const shaken = tlsConnect({ host: '127.0.0.1', port, rejectUnauthorized: false });
   for (const socket of [silent, shaken]) socket.on('error', () => {}).resume();
-  await Promise.all([once(silent, 'close'), once(shaken, 'close')]);
+  // If the time ends during the handshake, an error precedes the close, and once() would throw it.
+  await Promise.all([silent, shaken].map((one) => new Promise((done) => one.once('close', done))));
+  expect([silent.destroyed, shaken.destroyed]).toEqual([true, true]);
 });
 
 it('answers only one request on each unauthenticated connection', async () => {

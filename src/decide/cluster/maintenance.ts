@@ -8,7 +8,7 @@ import { isMajority } from '../group/quorum.ts';
 export const pausedSince = (records: Iterable<GroupRecord>): string | undefined =>
   [...records].flatMap((record) => record.pausedSince ?? []).sort()[0];
 
-export const stoppedIn = (members: readonly MemberStatus[]): string[] =>
+const stoppedIn = (members: readonly MemberStatus[]): string[] =>
   members.filter(({ stoppedSince }) => stoppedSince !== undefined).map(({ name }) => name);
 
 /** The part of a group's `reason` that is about members that are stopped on request. */
