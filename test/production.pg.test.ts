@@ -74,6 +74,7 @@ describe.skipIf(reason !== null)(
       expect(await groupOn(h2)).toMatchObject({ state: 'healthy', primary: 'n1' });
       expect(await must(h2, 'pgorbit logs n1 -n 1000')).toContain('ready to accept connections');
       expect(await must(h2, 'pgorbit events')).toContain('host-joined');
+      expect(await must(h2, 'pgorbit status')).not.toContain('waits for a restart');
       expect(await must(h2, 'pgorbit up --dry-run')).toContain('has only joined');
       expect(await must(h2, 'pgorbit uri --all-hosts')).toMatch(
         /@db2\.lab:6432,db1\.lab:6432,db3\.lab:6432\/postgres\?connect_timeout=5&/,

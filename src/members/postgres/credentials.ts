@@ -43,11 +43,14 @@ export function ownCredentials({ environment, orders }: Member): Partial<Credent
  * Stores what pgorbit passes to the server on its command line, for a start by hand. Call it only
  * before a start, because a running server would report a new value as waiting for a restart.
  */
-export async function writeAddress({ environment, orders, place }: Member): Promise<void> {
+export async function writeAddress(
+  { environment, orders, place }: Member,
+  listen: readonly string[],
+): Promise<void> {
   const { machine, account } = environment;
   const own = {
     port: String(orders.record.port),
-    listen_addresses: orders.record.address,
+    listen_addresses: listen.join(','),
     unix_socket_directories: await machine.reach(place.socketDir, account.user),
   };
   const address = renderConfig({ own, user: {} });

@@ -63,7 +63,8 @@ export async function startServer(
   const { place, environment, orders, server, folder, configurator } = member;
   const { machine } = environment;
   await folder.prepareHome();
-  await writeAddress(member);
+  const listen = [...(orders.ips?.[orders.record.address] ?? [orders.record.address])];
+  await writeAddress(member, listen);
   await placeTablespaces(member);
   const logFrom = await machine.logSize(place.logFile);
   if (as === 'standby') {
@@ -100,7 +101,7 @@ export async function startServer(
       engine: orders.engine,
       dataDir: place.dataDir,
       port: orders.record.port,
-      listen: [...(orders.ips?.[orders.record.address] ?? [orders.record.address])],
+      listen,
       socketDir: place.socketDir,
       logFile: place.logFile,
       account: environment.account,
