@@ -11,6 +11,7 @@ import {
   electsByTheOldSetAlone,
   everybodyCounts,
   everyDiskIsBelieved,
+  everyHungPrimaryIsReplaced,
   everyPositionIsTheSame,
   everyProcessIsTheSame,
   namesAreForEver,
@@ -64,6 +65,24 @@ describe('the simulation finds a violation: without', () => {
       'the fence and the check of the lock, two members accept writes',
       { ...shared, rules: { fence: false, lock: false } },
       ['two-writers'],
+    ],
+    [
+      'the kill of a postmaster that hangs, its sessions outlast the lease',
+      {
+        topology: 'local-async',
+        rules: { killsHung: false },
+        faults: ['hang-postmaster', 'isolate-primary'],
+      },
+      ['two-writers'],
+    ],
+    [
+      'the need for a quorum, replacing a primary that hangs loses commits',
+      {
+        topology: 'local-async',
+        decide: everyHungPrimaryIsReplaced,
+        faults: ['hang-postmaster', 'block-port'],
+      },
+      LOST,
     ],
     ['replay to the last record, commits are lost', { ...shared, rules: { replay: false } }, LOST],
     [

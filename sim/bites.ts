@@ -202,3 +202,15 @@ export const everyDiskIsBelieved: Decide = (input) => {
 
 /** A member that has restarted still counts as a witness. */
 export const everyProcessIsTheSame = reporting((report) => ({ ...report, process: 'the same' }));
+
+/** A primary that hangs is replaced as in a quorum group, although its commits wait for nobody. */
+export const everyHungPrimaryIsReplaced: Decide = (input) => {
+  const { record, seen } = input;
+  if (record === null || seen[record.primary ?? '']?.report.stall === undefined)
+    return decideGroup(input);
+  const voters = Object.keys(record.members);
+  const decision = decideGroup({ ...input, record: { ...record, voters } });
+  return decision.record?.promotion == null
+    ? { ...decision, record }
+    : { ...decision, record: { ...decision.record, voters: [] } };
+};

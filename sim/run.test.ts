@@ -48,6 +48,34 @@ describe('simulated groups', () => {
     120_000,
   );
 
+  it.each([
+    ['hang-postmaster', true],
+    ['hang-server', true],
+    ['hang-disk', true],
+    ['block-port', true],
+    ['disk-slow', false],
+  ])(
+    'replace a primary only if it hangs: %s',
+    async (fault, replaces) => {
+      let replaced = false;
+      for (let seed = 1; seed <= 4 && !replaced; seed += 1) {
+        const { violation } = await runSeed({
+          seed,
+          topology: 'local-quorum',
+          faults: [fault],
+          wishes: 'none',
+          decide: (input) => {
+            replaced ||= input.record?.stallFailovers !== undefined;
+            return decideGroup(input);
+          },
+        });
+        expect(violation).toBeNull();
+      }
+      expect(replaced).toBe(replaces);
+    },
+    120_000,
+  );
+
   it('include standbys that follow a logger', async () => {
     let streaming = 0;
     for (let seed = 1; seed <= 20; seed += 1) {

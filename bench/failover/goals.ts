@@ -7,6 +7,8 @@ export type Figure =
   | 'host frozen'
   | 'host lost'
   | 'host of the leading agent lost'
+  | 'postmaster hung'
+  | 'disk hung'
   | 'switchover'
   | 'old primary back'
   | 'empty folder to healthy';
@@ -27,6 +29,8 @@ const GOALS: Record<Figure, { goal: number; others: string }> = {
   'host frozen': { goal: 4, others: 'repmgr tuned 14.5 with hundreds lost, Patroni tuned 22.9' },
   'host lost': { goal: 4, others: 'repmgr tuned 2.8 (asynchronous), Patroni tuned 20' },
   'host of the leading agent lost': { goal: 4, others: 'as above' },
+  'postmaster hung': { goal: 18, others: 'Patroni and pg_auto_failover do not fail over' },
+  'disk hung': { goal: 18, others: 'as above' },
   switchover: { goal: 0.35, others: 'repmgr 1.2, Patroni 1.5' },
   'old primary back': { goal: 3, others: 'pg_auto_failover 4 to 9, Patroni 6 to 21' },
   'empty folder to healthy': {

@@ -41,7 +41,7 @@ const SETTLED_MS = 13_000;
 /** The value of the column `group` for results that floor.ts measures without agents. */
 const BARE = 'quorum, bare commands';
 
-type Step = Exclude<Figure, 'old primary back' | 'empty folder to healthy'>;
+type Step = Exclude<Figure, `${string} hung` | 'old primary back' | 'empty folder to healthy'>;
 
 /** Runs all rounds and summarises them. */
 export async function quorum(context: BenchContext): Promise<BenchResult> {

@@ -34,6 +34,8 @@ export class Invariants {
   /** The first record of each timeline that began because somebody promoted a member by hand. */
   readonly strays = new Set<WalRecord>();
   readonly #maintenance = new MaintenanceCheck();
+  /** The terms whose primary was replaced because it hung, which must never cost a commit. */
+  readonly #hung = new Set<number>();
   #record: GroupRecord | null = null;
   #excused = false;
 
@@ -79,10 +81,11 @@ export class Invariants {
    * because a superseded primary may not know about them.
    */
   #complete(server: Server, what: string): void {
-    if (this.#mayLose) return;
+    if (this.#mayLose && this.#hung.size === 0) return;
     const own = server.folder.marker.term;
     const missing = this.acknowledged.filter(
-      ({ record, at, term }) => term <= own && server.data.wal[at] !== record,
+      ({ record, at, term }) =>
+        term <= own && server.data.wal[at] !== record && (!this.#mayLose || this.#hung.has(term)),
     );
     if (missing.length > 0 && !this.#forfeit(missing)) {
       throw this.#violation(
@@ -246,6 +249,8 @@ export class Invariants {
     this.#voters(before, record);
     const broken = this.#maintenance.look(before, record, this.#world.spec);
     if (broken !== null) throw this.#violation('maintenance', broken);
+    if ((record.stallFailovers ?? 0) > (before?.stallFailovers ?? 0))
+      this.#hung.add(record.term - 1);
     if (record.primary === null) return;
     const earlier = this.#primaries.get(record.term);
     if (earlier !== undefined && earlier !== record.primary)

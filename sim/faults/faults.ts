@@ -8,6 +8,7 @@ import type { World } from '../world/world.ts';
 import { atPromises, atSwitchover, CONSPIRACIES } from './conspiracies.ts';
 import { DISK_FAULTS } from './disks.ts';
 import type { Fault } from './fault.ts';
+import { endHangs, HANGS } from './hangs.ts';
 import { HOST_FAULTS, crashAgent, freezeAgent, kill, later, powerOn, standStill } from './hosts.ts';
 import { NETWORK_FAULTS } from './network.ts';
 import { mayRevert, REVERTS } from './reverts.ts';
@@ -16,6 +17,7 @@ export const FAULTS: Record<FaultName, Fault> = {
   ...HOST_FAULTS,
   ...NETWORK_FAULTS,
   ...DISK_FAULTS,
+  ...HANGS,
   ...CONSPIRACIES,
   ...REVERTS,
 };
@@ -125,6 +127,7 @@ export class Faults {
     world.troubled = false;
     world.network.mendAll();
     world.network.trouble = 0;
+    endHangs(world);
     for (const set of [world.startsFail, world.copiesFail, world.disksFull, world.slow])
       set.clear();
     for (const name of Object.keys(world.shares)) world.shares[name] = 0;

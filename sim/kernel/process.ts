@@ -11,6 +11,7 @@ export class SimProcess implements SystemClock {
   readonly startedAt: number;
   alive = true;
   #frozenAt: number | null = null;
+  #frozenForGood = false;
   readonly #clock: Clock;
   readonly #isAsync: boolean;
   #attentiveSince: number;
@@ -31,7 +32,8 @@ export class SimProcess implements SystemClock {
     this.#held = [];
   }
 
-  freeze(): void {
+  freeze({ forGood = false } = {}): void {
+    this.#frozenForGood ||= forGood;
     this.#frozenAt ??= this.#clock.now;
   }
 
@@ -50,13 +52,15 @@ export class SimProcess implements SystemClock {
   }
 
   thaw(): void {
-    if (!this.frozen) return;
+    if (!this.frozen || this.#frozenForGood) return;
     this.#frozenAt = null;
     this.#attentiveSince = this.#clock.now;
-    const held = this.#held;
-    this.#held = [];
-    for (const run of held) this.#clock.after(0, run, this);
+    for (let left = this.#held.length; left > 0; left -= 1) this.#clock.after(0, this.#runHeld);
   }
+
+  readonly #runHeld = (): void => {
+    if (!this.frozen) this.#held.shift()?.();
+  };
 
   /**
    * Delivers an event from outside. It is lost if the process is dead, and kept while the process
@@ -64,11 +68,10 @@ export class SimProcess implements SystemClock {
    */
   deliver(run: () => void): void {
     if (!this.alive) return;
-    if (this.#frozenAt !== null) {
-      this.#held.push(run);
-      return;
-    }
-    run();
+    if (this.#frozenAt === null && this.#held.length === 0) return run();
+    // Just after a pause, the event must not overtake those that were kept.
+    this.#held.push(run);
+    if (this.#frozenAt === null) this.#clock.after(0, this.#runHeld);
   }
 
   now(): number {

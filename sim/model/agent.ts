@@ -36,6 +36,7 @@ import type { World } from '../world/world.ts';
 import { machineOf } from './machine.ts';
 import { volumeOf } from './storage.ts';
 import type { ReportRequest } from '../../src/contract/reports.ts';
+import { otherReplicas } from '../../src/members/ports.ts';
 
 const CLUSTER = 'simulated';
 const ENGINE: Engine = {
@@ -81,6 +82,7 @@ export class ModelAgent {
   readonly #life: Lifecycle;
   readonly #lives = new Map<string, Lifecycle>();
   #updating = Promise.resolve();
+  #storing: (() => void) | null = null;
   readonly #log: Log;
   readonly #environment: Omit<MemberEnvironment, 'wake' | 'progressed'>;
 
@@ -146,7 +148,7 @@ export class ModelAgent {
       leased: () => !rules.lease || this.#lease.isValid(world.group),
       justStarted: () => this.#lease.justStarted(world.group),
       superseded: () => false,
-      current: () => !rules.current || this.raft.current,
+      current: () => !rules.current || (this.raft.current && this.#storing === null),
     };
   }
 
@@ -169,6 +171,11 @@ export class ModelAgent {
   pause(most = 4, least = 0, signal?: AbortSignal): Promise<void> {
     const ms = this.world.random.int(least, most);
     return ms > 0 ? sleep(ms, signal, this.process) : Promise.resolve();
+  }
+
+  /** Waits until the host's disk does not hang. */
+  async awaitDisk(): Promise<void> {
+    while (this.world.disksHang.has(this.host)) await this.pause(LATE_MS, LATE_MS);
   }
 
   /** Begins an operation that a user requests. */
@@ -268,6 +275,14 @@ export class ModelAgent {
   // ------------------------------------------------------------------ the members
 
   #learned(): void {
+    // An agent applies only what it has stored.
+    if (this.world.disksHang.has(this.host)) {
+      this.#storing ??= this.process.after(LATE_MS, () => {
+        this.#storing = null;
+        this.#learned();
+      });
+      return;
+    }
     const { spec, record } = this.raft.committed;
     this.view.cluster = { revision: spec.revision, document: clusterOf(this.world, spec.value) };
     if (record !== null)
@@ -303,6 +318,7 @@ export class ModelAgent {
       spec,
       systemIdentifier: record.systemIdentifier,
       addresses: NO_ADDRESSES,
+      replicas: otherReplicas(record, name),
       engine: ENGINE,
     };
     const running = this.runners.get(name);

@@ -114,7 +114,9 @@ export class ModelLogger extends Server {
       const upstream = world.disks.listening(to.port);
       const silent =
         upstream !== undefined &&
-        (upstream.process.frozen || !world.network.linked(this.host, upstream.host));
+        (upstream.process.frozen ||
+          upstream.postmasterHangs ||
+          !world.network.reaches(this.host, upstream.host));
       if (silent) this.process.after(2_000, () => receiver.end());
       else if (upstream === undefined || upstream.phase !== 'ready' || !this.#fits(upstream, to))
         receiver.end();

@@ -17,7 +17,8 @@ import type { PromiseFile } from '../../src/contract/member-files.ts';
 export function machineOf(agent: ModelAgent): Machine {
   const { world } = agent;
   const { disks, rules } = world;
-  const pause = (most?: number): Promise<void> => agent.pause(most);
+  const pause = (most?: number): Promise<void> =>
+    world.disksHang.has(agent.host) ? agent.awaitDisk() : agent.pause(most);
   /** Only if the rule `promiseFirst` is off: WAL positions read before the promise was stored. */
   const early = new Map<string, PromiseFile['position']>();
   return {

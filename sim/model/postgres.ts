@@ -65,7 +65,9 @@ export class ModelPostgres extends Server {
 
   stop(mode: 'smart' | 'fast' | 'immediate'): void {
     if (!this.alive) return;
-    if (mode === 'immediate') this.process.after(this.world.random.int(1, 10), () => this.kill());
+    if (this.postmasterHangs) this.process.after(STATUS_MS, () => this.stop(mode));
+    else if (mode === 'immediate')
+      this.process.after(this.world.random.int(1, 10), () => this.kill());
     else this.process.deliver(() => this.#stopGently(mode));
   }
 
@@ -293,7 +295,9 @@ export class ModelPostgres extends Server {
       const upstream = world.disks.listening(receiver.port);
       const silent =
         upstream !== undefined &&
-        (upstream.process.frozen || !world.network.linked(this.host, upstream.host));
+        (upstream.process.frozen ||
+          upstream.postmasterHangs ||
+          !world.network.reaches(this.host, upstream.host));
       if (silent) this.process.after(CONNECT_TIMEOUT_MS, () => receiver.end());
       else if (
         upstream === undefined ||

@@ -1,7 +1,7 @@
 /** The part of the simulated machine (machine.ts) that manages processes and connections. */
 import { dirname } from 'node:path';
 import type { Machine } from '../../src/members/machine.ts';
-import type { Cgroup } from '../../src/system/cgroup.ts';
+import { KILL_WITHIN_MS, notKilled, type Cgroup } from '../../src/system/cgroup.ts';
 import { PgorbitError } from '../../src/system/errors.ts';
 import { Bell } from '../../src/system/lifecycle.ts';
 import type { WatchedProcess } from '../../src/system/watched-process.ts';
@@ -14,10 +14,15 @@ import type { Server } from './server.ts';
 import { ModelSql } from './sql.ts';
 import { folderAt, newData } from './storage.ts';
 
+const FENCE_POLL_MS = 100;
+
 type Effects =
   | 'findPostmaster'
   | 'startPostgres'
   | 'stopPostgres'
+  | 'killPostgres'
+  | 'activityOf'
+  | 'blockedChildOf'
   | 'openCgroup'
   | 'removeCgroup'
   | 'fence'
@@ -92,6 +97,20 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
       return started(new ModelPostgres(world, { folder, port, home: dirname(socketDir) }));
     },
     stopPostgres: (postmaster, mode, ms, signal) => stop(running(postmaster), mode, ms, signal),
+    killPostgres(postmaster) {
+      if (rules.killsHung) running(postmaster)?.kill();
+    },
+    /** The process that flushes a server's WAL has the negative of the postmaster's ID. */
+    activityOf(pid) {
+      const server = disks.servers.find((one) => one.pid === Math.abs(pid));
+      if (server === undefined) return null;
+      if (server.doomed || (pid < 0 && server.waitsForDisk)) return { state: 'blocked', runs: 0 };
+      if (server.process.frozen || (pid > 0 && server.postmasterHangs))
+        return { state: 'stopped', runs: 0 };
+      return { state: pid < 0 ? 'blocked' : 'running', runs: world.clock.now };
+    },
+    blockedChildOf: (pid) =>
+      disks.servers.some((one) => one.pid === pid && one.waitsForDisk) ? -pid : null,
     async openCgroup(name) {
       await pause();
       disks.cgroups.add(name);
@@ -109,6 +128,10 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
         const server = rules.fence ? disks.serverIn(disks.folderOf(dataDir)) : undefined;
         if (server !== undefined) killed += 1;
         server?.kill();
+        for (let waited = 0; server?.alive === true; waited += FENCE_POLL_MS) {
+          if (waited >= KILL_WITHIN_MS) throw notKilled([server.pid], dataDir);
+          await agent.pause(FENCE_POLL_MS, FENCE_POLL_MS);
+        }
       }
       return { killed, how: killed > 0 ? 'cgroup' : 'nothing-ran' };
     },
@@ -147,14 +170,18 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
     async makeLoggerSlot(logger, name) {
       await pause();
       const server = disks.listening(logger.port);
-      if (!(server instanceof ModelLogger) || !server.answers || !network.linked(host, server.host))
+      if (
+        !(server instanceof ModelLogger) ||
+        !server.answers ||
+        !network.reaches(host, server.host)
+      )
         throw new PgorbitError('host-unreachable', `${logger.member} does not answer`);
       server.data.slots.add(name);
     },
     /** The kernel accepts connections even for a frozen server. */
     knock(_, port, __, done) {
       const server = disks.listening(port);
-      const reached = server !== undefined && network.linked(host, server.host);
+      const reached = server !== undefined && network.reaches(host, server.host);
       return clock.after(random.int(1, 5), () => done(reached ? null : 'no answer'));
     },
   };

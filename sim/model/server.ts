@@ -8,6 +8,9 @@ import type { Data, Folder } from '../world/disks.ts';
 import type { Receiver } from './receiver.ts';
 import type { Stream } from './stream.ts';
 
+/** The interval at which a flush on a hung disk checks whether it can end, in ms. */
+const HUNG_MS = 200;
+
 export type Phase = 'booting' | 'recovering' | 'ready' | 'stopping';
 
 export interface ServerOptions {
@@ -38,6 +41,10 @@ export abstract class Server {
    */
   streams: readonly Stream[] = [];
   readonly onExit: (() => void)[] = [];
+  /** Whether the postmaster alone is stopped. Sessions and WAL senders then continue. */
+  postmasterHangs = false;
+  /** Whether SIGKILL has been sent, and the processes remain until their disk answers. */
+  doomed = false;
   #flushing = false;
 
   constructor(world: World, options: ServerOptions) {
@@ -61,7 +68,7 @@ export abstract class Server {
 
   /** Whether the server accepts writes. It does not while it shuts down. */
   get open(): boolean {
-    return this.alive && !this.inRecovery && this.phase !== 'stopping';
+    return this.alive && !this.doomed && !this.inRecovery && this.phase !== 'stopping';
   }
 
   /** Whether the server would answer a new connection now. */
@@ -79,7 +86,20 @@ export abstract class Server {
 
   /** Sends SIGKILL to all processes of the server. Written data remain. */
   kill(): void {
-    if (this.alive) this.exit();
+    if (!this.alive || this.doomed) return;
+    if (!this.waitsForDisk) return this.exit();
+    this.doomed = true;
+    this.process.freeze({ forGood: true });
+    this.world.trace(() => `${this.member}'s process ${this.pid} cannot be killed`);
+  }
+
+  get flushing(): boolean {
+    return this.#flushing;
+  }
+
+  /** Whether a process is blocked by a disk that hangs. */
+  get waitsForDisk(): boolean {
+    return this.#flushing && this.world.disksHang.has(this.host);
   }
 
   /** Flushes all WAL written so far. If a flush is already in progress, another one follows. */
@@ -87,7 +107,8 @@ export abstract class Server {
     if (this.#flushing || !this.alive || this.data.flushed >= this.data.wal.length) return;
     this.#flushing = true;
     const end = this.data.wal.length;
-    this.process.after(this.world.fsyncMs(this.host), () => {
+    const done = (): void => {
+      if (this.waitsForDisk) return void this.process.after(HUNG_MS, done);
       this.#flushing = false;
       if (this.world.disksFull.has(this.member)) {
         this.process.after(200, () => this.flush());
@@ -97,7 +118,8 @@ export abstract class Server {
       this.spread();
       this.advanced();
       this.flush();
-    });
+    };
+    this.process.after(this.world.fsyncMs(this.host), done);
   }
 
   /** Sends flushed WAL to the followers. Other WAL is never sent. */

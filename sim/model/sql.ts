@@ -28,6 +28,8 @@ const IN_FORCE: InForce = {
 export class ModelSql implements PostgresClient {
   readonly #agent: ModelAgent;
   readonly #target: SqlTarget;
+  /** The server with which the session is open, so that it does not need the postmaster. */
+  #connected: ModelPostgres | null = null;
 
   constructor(agent: ModelAgent, target: SqlTarget) {
     this.#agent = agent;
@@ -43,7 +45,7 @@ export class ModelSql implements PostgresClient {
       await this.#agent.pause(RETRY_MS, RETRY_MS);
       server = this.#find();
     }
-    if (server?.answers) return server;
+    if (server?.answers) return (this.#connected = server);
     throw Object.assign(new Error('the server refuses the connection'), { code: 'ECONNREFUSED' });
   }
 
@@ -60,7 +62,9 @@ export class ModelSql implements PostgresClient {
   #isSilent(server: ModelPostgres | undefined): boolean {
     return (
       server !== undefined &&
-      (server.process.frozen || !this.#agent.world.network.linked(this.#agent.host, server.host))
+      (server.process.frozen ||
+        (server.postmasterHangs && server !== this.#connected) ||
+        !this.#agent.world.network.reaches(this.#agent.host, server.host))
     );
   }
 
@@ -106,7 +110,8 @@ export class ModelSql implements PostgresClient {
       consumers: [],
       crowded: false,
       sendersUsedUp: false,
-      awaitedAfter: null,
+      flushed: inRecovery ? null : lsnOf(data.flushed),
+      waiter: !inRecovery && server.flushing ? { pid: -server.pid, forWal: true } : null,
     };
   }
 
@@ -143,6 +148,7 @@ export class ModelSql implements PostgresClient {
 
   async reload(): Promise<void> {
     const server = await this.#server();
+    if (server.postmasterHangs) throw new PgorbitError('timed-out', 'the postmaster hangs');
     const reload = server.reload();
     while (!reload.done && (await this.#server()) === server);
   }
@@ -191,6 +197,17 @@ export class ModelSql implements PostgresClient {
 
   async hasTablespacesOutside(): Promise<boolean> {
     return false;
+  }
+
+  async commitNothing(): Promise<void> {
+    await this.#server();
+  }
+
+  async endConflicts(): Promise<number[]> {
+    const server = await this.#server();
+    const waits = server.pausedUntil > server.world.clock.now;
+    server.pausedUntil = 0;
+    return waits ? [server.pid] : [];
   }
 
   async promote(): Promise<void> {

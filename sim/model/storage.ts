@@ -151,7 +151,7 @@ export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory 
         if (
           source instanceof ModelPostgres &&
           source.answers &&
-          world.network.linked(agent.host, source.host)
+          world.network.reaches(agent.host, source.host)
         )
           return source;
         throw new PgorbitError('postgres-failed', `port ${port} does not answer`);

@@ -43,8 +43,8 @@ export class Stream {
     this.names = options.names;
     this.#sent = options.from;
     const { network } = sender.world;
-    this.#there = network.pipe(sender.host, receiver.server.host);
-    this.#back = network.pipe(receiver.server.host, sender.host);
+    this.#there = network.pipe(sender.host, receiver.server.host, sender.host);
+    this.#back = network.pipe(receiver.server.host, sender.host, sender.host);
     sender.streams = [...sender.streams, this];
   }
 
@@ -107,6 +107,7 @@ export class Stream {
     const quiet = Math.max(
       network.silence(receiver.server.host, sender.host),
       receiver.server.process.frozenFor(),
+      network.blockedFor(receiver.server.host, sender.host) ?? 0,
       gone,
     );
     if (quiet > SILENCE_MS && !sender.process.frozen) this.closeBySender(false);
@@ -117,6 +118,7 @@ export class Stream {
     const { sender, receiver } = this;
     return Math.max(
       sender.world.network.silence(sender.host, receiver.server.host),
+      sender.world.network.blockedFor(receiver.server.host, sender.host) ?? 0,
       sender.process.frozenFor(),
       sender.alive ? 0 : SILENCE_MS + 1,
     );

@@ -16,6 +16,8 @@ export class Network {
   readonly #random: Prng;
   /** The time since which a connection has been cut, by sender and receiver. */
   readonly #cut = new Map<string, Map<string, number>>();
+  /** The time since which other hosts cannot connect to the servers of a host. */
+  readonly #blocked = new Map<string, number>();
 
   constructor(clock: Clock, random: Prng) {
     this.#clock = clock;
@@ -35,6 +37,26 @@ export class Network {
 
   mendAll(): void {
     this.#cut.clear();
+    this.#blocked.clear();
+  }
+
+  blockPorts(host: string): void {
+    if (!this.#blocked.has(host)) this.#blocked.set(host, this.#clock.now);
+  }
+
+  openPorts(host: string): void {
+    this.#blocked.delete(host);
+  }
+
+  /** How long the servers' ports on `to` have been blocked for `from`, in ms; null if they are not. */
+  blockedFor(from: string, to: string): number | null {
+    const since = from === to ? undefined : this.#blocked.get(to);
+    return since === undefined ? null : this.#clock.now - since;
+  }
+
+  /** Whether a process on `from` can connect to a server on `to`. */
+  reaches(from: string, to: string): boolean {
+    return this.linked(from, to) && this.blockedFor(from, to) === null;
   }
 
   passes(from: string, to: string): boolean {
@@ -71,41 +93,42 @@ export class Network {
     });
   }
 
-  pipe(from: string, to: string): Pipe {
-    return new Pipe(this, this.#clock, this.#random, from, to);
+  /** @param server the one of the two hosts that has accepted the connection */
+  pipe(from: string, to: string, server: string): Pipe {
+    const client = server === from ? to : from;
+    const passes = (): boolean => this.passes(from, to) && this.blockedFor(client, server) === null;
+    return new Pipe(passes, this.#clock, this.#random, from === to);
   }
 }
 
 /** One direction of a TCP connection. */
 export class Pipe {
-  readonly #network: Network;
+  readonly #passes: () => boolean;
   readonly #clock: Clock;
   readonly #random: Prng;
-  readonly #from: string;
-  readonly #to: string;
+  readonly #isLocal: boolean;
   readonly #queue: { due: number; arrive: () => void }[] = [];
   #pumping = false;
   #closed = false;
   readonly #arrived = (): void => {
     this.#pumping = false;
     if (this.#closed) return;
-    if (this.#network.passes(this.#from, this.#to)) this.#queue.shift()!.arrive();
+    if (this.#passes()) this.#queue.shift()!.arrive();
     this.#pump();
   };
 
-  constructor(network: Network, clock: Clock, random: Prng, from: string, to: string) {
-    this.#network = network;
+  constructor(passes: () => boolean, clock: Clock, random: Prng, isLocal: boolean) {
+    this.#passes = passes;
     this.#clock = clock;
     this.#random = random;
-    this.#from = from;
-    this.#to = to;
+    this.#isLocal = isLocal;
   }
 
   send(arrive: () => void): void {
     if (this.#closed) return;
     // Sometimes a packet is lost and has to be retransmitted.
     const ms = this.#random.chance(0.02) ? this.#random.int(20, 300) : this.#random.int(1, 5);
-    this.#queue.push({ due: this.#clock.now + (this.#from === this.#to ? 0 : ms), arrive });
+    this.#queue.push({ due: this.#clock.now + (this.#isLocal ? 0 : ms), arrive });
     this.#pump();
   }
 
@@ -119,7 +142,7 @@ export class Pipe {
     const head = this.#queue[0];
     if (this.#pumping || head === undefined) return;
     this.#pumping = true;
-    const blocked = !this.#network.passes(this.#from, this.#to);
+    const blocked = !this.#passes();
     this.#clock.after(blocked ? RETRY_MS : head.due - this.#clock.now, this.#arrived);
   }
 }

@@ -25,6 +25,7 @@ export interface Rules {
   removeOnce: boolean;
   lock: boolean;
   runnerByRole: boolean;
+  killsHung: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -76,4 +77,6 @@ export const ALL_RULES: Rules = {
    * one.
    */
   runnerByRole: true,
+  /** A server whose postmaster does not pass an immediate shutdown on is killed. */
+  killsHung: true,
 };

@@ -87,6 +87,7 @@ export function drawTopology(random: Prng, name: TopologyName | null): Topology 
     joinLagBytes: random.pick([8, 200]),
     membershipTimeoutMs: random.pick([3_000, 15_000]),
     withoutMajority: random.chance(0.8) ? 'stop' : 'run',
+    stallTimeoutMs: random.pick([3_000, 5_000, 15_000]),
     members,
   };
   if (storage === 'local' && random.chance(0.3)) spec.members[STANDBY] = standbySpec(random, hosts);

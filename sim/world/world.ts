@@ -59,6 +59,9 @@ export class World {
   readonly copiesFail = new Set<string>();
   /** Members whose disk is full. */
   readonly disksFull = new Set<string>();
+  /** Hosts whose disk hangs, and when the disk of each host last ceased to hang. */
+  readonly disksHang = new Set<string>();
+  readonly disksMendedAt = new Map<string, number>();
   /** Hosts without power, and hosts with slow disks. */
   readonly off = new Set<string>();
   readonly slow = new Set<string>();
@@ -140,13 +143,15 @@ export class World {
   }
 
   /**
-   * Whether the agent of a host runs, and has had enough time to check its members since its start
+   * Whether the agent of a host and its disk work, and it has had enough time to check its members since its start
    * or last pause. A new agent lets a primary continue for the duration of a lease.
    */
   attended(host: string): boolean {
     const process = this.agents.get(host)?.process;
     return (
       process !== undefined &&
+      !this.disksHang.has(host) &&
+      this.clock.now - (this.disksMendedAt.get(host) ?? -Infinity) > ATTENTIVE_MS &&
       process.attentiveFor() > ATTENTIVE_MS &&
       this.clock.now - process.startedAt > leaseMs(this.spec) + ATTENTIVE_MS
     );

@@ -56,6 +56,7 @@ import { EventLog } from './status/event-log.ts';
 import type { EventDraft } from '../system/event.ts';
 import type { Log } from '../system/log.ts';
 import { rotateLog } from '../system/rotate.ts';
+import { stepAside } from './leading/step-aside.ts';
 import { recordReleases } from './leading/releases.ts';
 import type { ReportRequest } from '../contract/reports.ts';
 import type { AgentConfig } from '../contract/home.ts';
@@ -136,6 +137,7 @@ export class Agent {
   readonly #certificateBell = new Bell();
   readonly #shardsBell = new Bell();
   readonly #addresses: AddressKeeper;
+  readonly #bulletinBell = new Bell();
   readonly #reporter: Reporter;
   readonly #bulletin: Bulletin;
   readonly #topology: TopologyFeed;
@@ -287,6 +289,7 @@ export class Agent {
       excused: () => this.#isTakingOver(),
       superseded: () => this.#gate.superseded(),
       placed: () => this.#addresses.placed(),
+      status: () => this.#bulletin.newest,
     });
     this.services = servicesOf(common);
     this.decider = new Decider({
@@ -296,6 +299,7 @@ export class Agent {
       site: (group) => this.keeper.viewOf(group),
       decide: decideGroup,
       machines: () => machinesOf(view, store.members()),
+      avoid: (host) => stepAside(this, host),
       isHeld: (group) => view.obstacle(group) !== null,
       tell,
       log: this.log,
@@ -422,8 +426,11 @@ export class Agent {
         await this.#leaseBell.wait(this.members.watchLease(), signal);
       }
     });
-    this.#everyAsLeader(BULLETIN_EVERY_MS, 'telling the status', async () =>
-      this.#bulletin.publish(await currentStatus(this)),
+    this.#everyAsLeader(
+      BULLETIN_EVERY_MS,
+      'telling the status',
+      async () => this.#bulletin.publish(await currentStatus(this)),
+      this.#bulletinBell,
     );
     this.#life.every(COUNTS_EVERY_MS, 'counting events', async () => this.events.flush('due'));
     this.#life.every(UPKEEP_EVERY_MS, 'looking after the members', () => this.members.runUpkeep());
@@ -534,6 +541,7 @@ export class Agent {
     await this.#topology.close();
     await this.#server?.close();
     this.#standing.directory.close();
+    await this.events.written();
   }
 
   /** Answers a call that was made within this agent. The caller's rights are not checked. */
@@ -614,6 +622,9 @@ export class Agent {
     if (this.view !== undefined) this.transport.closeRevoked();
     this.#certificateBell.ring();
     this.#shardsBell.ring();
+    // An agent whose disk hangs can't store the record, and learns of a failover from the status.
+    for (const { record } of this.view?.groups.values() ?? [])
+      if (record.promotion?.hung || record.stallFailovers !== undefined) this.#bulletinBell.ring();
     this.#life.run('following the documents', async () => {
       await this.members.update();
       this.#topology.update();
@@ -656,8 +667,7 @@ export class Agent {
   }
 
   /** Repeats `work` while this agent is the leading agent. */
-  #everyAsLeader(ms: number, what: string, work: () => Promise<void>): void {
-    const bell = new Bell();
+  #everyAsLeader(ms: number, what: string, work: () => Promise<void>, bell = new Bell()): void {
     this.#leaderBells.push(bell);
     this.#life.every(
       ms,

@@ -18,7 +18,7 @@ const { values } = parseArgs({
     'take-over': { type: 'boolean' },
   },
 });
-const log = createLog({ fields: { host: values.host } });
+const log = createLog({ fields: { host: values.host }, background: true });
 
 try {
   const { home, cluster, host } = values;

@@ -93,6 +93,8 @@ export class Driver {
   #stopped = false;
   /** Whether a pause of this process has restarted the election timer since a leader was heard. */
   #pauseExcused = false;
+  /** The sender of the last message from a leader, while such messages wait for the disk. */
+  #waitingFrom: { leader: string; term: number } | null = null;
   /** When the last counted tick was due. */
   #lastTick: number;
   /** The next wake-up: when it is due, and how many ticks will have passed by then. */
@@ -162,7 +164,7 @@ export class Driver {
    */
   mandateEnd(): number {
     const { timing } = this.#options;
-    const { role, term } = this.#raft.brief();
+    const { role, term } = this.known();
     // Until a leader has applied an entry of its own term, it may not know all decisions of its
     // predecessors.
     if (role !== 'leader' || this.#stopped || this.#appliedTerm !== term) return -Infinity;
@@ -172,7 +174,26 @@ export class Driver {
 
   receive(message: Message): void {
     if (FROM_LEADER.has(message.type)) this.#pauseExcused = false;
-    this.#enqueue(() => this.#raft.step(message));
+    this.#enqueue(() => {
+      this.#waitingFrom = null;
+      this.#raft.step(message);
+    });
+    const { term, leader } = this.known();
+    const isNew = message.term > term || (message.term === term && leader === null);
+    if (!FROM_LEADER.has(message.type) || this.#inbox.length === 0 || !isNew) return;
+    this.#waitingFrom = { leader: message.from, term: message.term };
+    this.#options.onProgress();
+  }
+
+  /**
+   * Like brief(), but includes a new leader whose messages still wait for the disk. An agent whose
+   * disk hangs has to find the leader, to report that.
+   */
+  known(): RaftBrief {
+    const brief = this.#raft.brief();
+    return this.#waitingFrom === null
+      ? brief
+      : { ...brief, role: 'follower', ...this.#waitingFrom };
   }
 
   /**

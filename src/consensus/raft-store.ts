@@ -109,7 +109,7 @@ export class RaftStore implements StateStore {
     this.#leadership = new LeadershipWatch(
       {
         status: () =>
-          this.#driver?.brief() ?? { id: options.self, role: 'follower', term: 0, leader: null },
+          this.#driver?.known() ?? { id: options.self, role: 'follower', term: 0, leader: null },
         mandateEnd: () => this.#driver?.mandateEnd() ?? -Infinity,
       },
       this.#options.clock,
@@ -231,6 +231,11 @@ export class RaftStore implements StateStore {
 
   watch(prefix: string, onChange: (document: Versioned) => void): () => void {
     return this.#watchers.watch(prefix, onChange);
+  }
+
+  /** On the leader: begins to transfer the leadership, unless `to` can't take over. */
+  handOver(to: string): void {
+    void this.#driver?.transfer(to);
   }
 
   leadership(): Leadership {

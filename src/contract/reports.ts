@@ -26,6 +26,7 @@ import {
   texts,
   word,
 } from './schema.ts';
+import type { Stall } from '../model/stall.ts';
 
 export const postgresRelease = nullable(objectOf<Release>({ runs: text, installed: text }));
 export const problems = list(
@@ -37,6 +38,8 @@ export const problems = list(
     since: text,
   }),
 );
+
+const stall = optional(objectOf<Stall>({ cause: oneOf('postmaster', 'disk'), forMs: number }));
 
 const member = objectOf<MemberReport>({
   group: text,
@@ -82,6 +85,9 @@ const member = objectOf<MemberReport>({
   reloads: optional(number),
   problems,
   check: optional(objectOf({ member: text, page: textOrNull, time: text })),
+  stall,
+  upstreamStall: stall,
+  reaches: optional(map(boolean)),
   reached: nullable(word()),
   goalTerm: number,
   removal: optional(number),

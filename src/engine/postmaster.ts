@@ -23,6 +23,7 @@ import {
   parentOf,
   runsProgram,
   sendSignal,
+  withDescendants,
 } from '../system/proc.ts';
 import { reach } from '../system/reach.ts';
 import { guardTablespacesTask } from './tablespaces.ts';
@@ -204,4 +205,14 @@ export async function stopPostgres(
   void postmaster.exited.then(() => exit.ring());
   await exit.wait(timeoutMs, signal);
   return !isAlive(postmaster.id);
+}
+
+/**
+ * Sends SIGKILL to all processes of the server, and does not wait. One that is blocked by a disk
+ * remains until the disk answers, but executes nothing more.
+ */
+export function killPostgres({ id }: Postmaster): void {
+  // The postmaster is suspended first, so that it starts no new backends.
+  if (!isAlive(id) || !sendSignal(id.pid, 'SIGSTOP')) return;
+  for (const pid of withDescendants([id.pid]).toReversed()) sendSignal(pid, 'SIGKILL');
 }

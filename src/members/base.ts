@@ -1,6 +1,6 @@
 /** What every member has, whatever its role: its place, its storage, its agent's services, and its orders. */
 import type { Engine } from '../engine/find.ts';
-import type { Goal, MemberRecord } from '../model/record.ts';
+import type { Endpoint, Goal, MemberRecord } from '../model/record.ts';
 import type { GroupSpec, SecretsDocument } from '../model/spec.ts';
 import type { Account } from '../system/account.ts';
 import type { EventDraft } from '../system/event.ts';
@@ -36,6 +36,11 @@ export interface MemberEnvironment {
   /** Whether the agent knows that the other site has become the primary site. */
   superseded: () => boolean;
   /**
+   * Whether the leading agent's status shows a term after this one, in which the member is not the
+   * primary. The agent gets no new orders while its disk hangs.
+   */
+  replaced?: (term: number) => boolean;
+  /**
    * Whether the agent has the current documents of the cluster, not only those that it had stored
    * before it was restarted.
    */
@@ -62,6 +67,8 @@ export interface Orders {
   addresses: string[];
   /** What the names of the hosts stand for. */
   ips?: AddressBook;
+  /** The other members that are the primary or could be. */
+  replicas?: Endpoint[];
   /** Omitted if connections are not encrypted. */
   tls?: MemberTls;
   /**

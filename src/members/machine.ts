@@ -7,8 +7,9 @@ import { mkdir, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { openDataDirectory } from '../engine/data-directory.ts';
 import { fence, type FenceResult } from '../engine/fence.ts';
-import { findPostmaster, startPostgres, stopPostgres } from '../engine/postmaster.ts';
+import { findPostmaster, killPostgres, startPostgres, stopPostgres } from '../engine/postmaster.ts';
 import type { SqlTarget } from '../engine/sql.ts';
+import { activityOf, blockedChildOf } from '../system/activity.ts';
 import { findCgroup, openCgroup } from '../system/cgroup.ts';
 import { CLOCK } from '../system/clock.ts';
 import { KeptReads } from '../system/durable.ts';
@@ -127,6 +128,9 @@ export const MACHINE = {
   findPostmaster,
   startPostgres,
   stopPostgres,
+  killPostgres,
+  activityOf,
+  blockedChildOf,
   openCgroup,
   async removeCgroup(name: string): Promise<void> {
     await (await findCgroup(name))?.remove();

@@ -48,6 +48,7 @@ export type Goal =
    * - `makesSlot`: the upstream is a logger, where each follower creates its own slot.
    * - `slots`: the slots to keep for members that follow this one.
    * - `synchronousNames`: set in advance on a member that is about to be promoted.
+   * - `watch`: the upstream is a primary whose agent is silent; report whether it hangs.
    */
   | {
       kind: 'follow';
@@ -57,6 +58,7 @@ export type Goal =
       base?: Endpoint;
       rewindFrom?: Endpoint;
       makesSlot?: true;
+      watch?: true;
       slots?: string[];
       synchronousNames?: string;
     }
@@ -259,6 +261,8 @@ export interface Promotion {
   restart?: true;
   /** A member that has the most WAL but may not be promoted. It has to run and send that WAL. */
   source?: string;
+  /** Present if the old primary's disk hung, so that its processes may be impossible to kill. */
+  hung?: true;
   /** Number of candidates that have failed. Each further attempt waits longer. */
   attempts: number;
   /**
@@ -378,6 +382,8 @@ export interface GroupRecord {
   voterChange: VoterChange | null;
   /** Number of changes of the voters so far. */
   voterChanges: number;
+  /** How many primaries in a row were replaced because they hung. Absent if none was of late. */
+  stallFailovers?: number;
   /** The highest timeline that a diverged member has begun. Its standbys may still be on it. */
   strayTimeline?: number;
   /** Where each timeline that a promotion began forks from its parent, oldest first. */

@@ -1,6 +1,7 @@
 /** What an agent observes about a member and reports to the leading agent. */
 import type { ErrorReport } from '../system/errors.ts';
 import type { Goal, PromisedPosition, WalPosition, TimelineFork } from './record.ts';
+import type { Stall } from './stall.ts';
 
 export type MemberState =
   | 'creating'
@@ -157,6 +158,15 @@ export interface MemberReport {
   problems: MemberProblem[];
   /** What this member has found when it last copied another one. */
   check?: PageCheck | undefined;
+  /** Present while the server is a primary and hangs. */
+  stall?: Stall;
+  /** Present while the goal has the member watch the primary, and that hangs. */
+  upstreamStall?: Stall;
+  /**
+   * Whether the member can connect to each member that has data. Tried only while it does not hear
+   * from its upstream.
+   */
+  reaches?: Record<string, boolean>;
   /** The last goal that the member has fully reached. The decider's rules wait for this value. */
   reached: Goal['kind'] | null;
   /** The term of the record on which the agent acted when it wrote this report. */

@@ -1,7 +1,30 @@
 /** A primary that runs, but makes no progress. */
+import type { MemberProblem } from './report.ts';
 import type { GroupSpec } from './spec.ts';
 
 export const STALL_TIMEOUT_MS = 15_000;
 
 export const stallTimeoutOf = (spec: Pick<GroupSpec, 'stallTimeoutMs'>): number =>
   spec.stallTimeoutMs ?? STALL_TIMEOUT_MS;
+
+export interface Stall {
+  /** `postmaster`: it accepts no connection. `disk`: a process waits for it, and WAL stands still. */
+  cause: 'postmaster' | 'disk';
+  /** For how many milliseconds an agent has seen this, without the time in which it did not run. */
+  forMs: number;
+}
+
+export const STALL_PROBLEMS: Record<Stall['cause'], Omit<MemberProblem, 'since'>> = {
+  postmaster: {
+    code: 'clients-refused',
+    level: 'warning',
+    message: "new clients can't connect: the postmaster hangs, and does not answer them",
+    hint: 'if no failover follows, `pgorbit switchover`, or kill the postmaster',
+  },
+  disk: {
+    code: 'disk-stalled',
+    level: 'warning',
+    message: 'commits hang, because the disk does not write WAL',
+    hint: 'look at the disk of its host; if no failover follows, `pgorbit switchover`, or turn the host off',
+  },
+};

@@ -19,14 +19,28 @@ export interface Log {
 /** Fields that may contain a secret. Their values are masked in the top three levels of nesting. */
 const SECRET_FIELDS = ['password', 'conninfo', 'primary_conninfo', 'secrets', 'passphrase'];
 
+/** Further lines are dropped while this many characters wait for the disk. */
+const WAITING_AT_MOST = 4 * 1024 * 1024;
+
 /**
- * Creates a Log that writes to `fd` (by default 1, standard output). It writes synchronously, so
- * that no line is lost in a crash.
+ * Creates a Log that writes to `fd` (by default 1, standard output). With `background`, no call
+ * waits for the disk, which may hang; lines that are not written yet are written at the exit.
  */
 export function createLog(
-  options: { level?: LogLevel; fd?: number; fields?: Record<string, unknown> } = {},
+  options: {
+    level?: LogLevel;
+    fd?: number;
+    fields?: Record<string, unknown>;
+    background?: boolean;
+  } = {},
 ): Log {
-  const destination = pino.destination({ dest: options.fd ?? 1, sync: true });
+  const destination = pino.destination({
+    dest: options.fd ?? 1,
+    sync: options.background !== true,
+    maxLength: WAITING_AT_MOST,
+  });
+  // There is no other place to report to. Lines that could not be written are tried again.
+  if (options.background === true) destination.on('error', () => undefined);
   const logger: Logger = pino(
     {
       level: options.level ?? 'info',

@@ -83,16 +83,20 @@ function groupOf(
   record: GroupRecord,
   stopped: boolean,
 ): GroupTopology {
-  const seen = status?.groups.find(({ name }) => name === record.group)?.members ?? [];
   const wanted = document?.spec.groups[record.group]?.members;
-  const primary =
-    record.standbySite === true ? null : (record.primary ?? record.promotion?.primary ?? null);
+  const told = status?.groups.find(({ name }) => name === record.group);
+  const seen = told?.members ?? [];
+  // An agent whose disk hangs can't store newer records, but still receives the status.
+  const newer = told !== undefined && told.term > record.term && !record.standbySite ? told : null;
+  const recorded = record.primary ?? record.promotion?.primary ?? null;
+  const primary = record.standbySite === true ? null : (newer?.primary ?? recorded);
+  const writes = newer === null ? writesIn(record) : newer.primary === null ? 'paused' : 'open';
   return {
     name: record.group,
-    term: record.term,
-    writes: stopped || record.standbySite === true ? 'closed' : writesIn(record),
+    term: (newer ?? record).term,
+    writes: stopped || record.standbySite === true ? 'closed' : writes,
     primary,
-    next: nextOf(record),
+    next: newer === null ? nextOf(record) : null,
     members: Object.values(record.members).map(({ name, role, host, address, port, goal }) => {
       const { state, lsn, lagBytes, lagMs } = seen.find((one) => one.name === name) ?? UNKNOWN;
       return {

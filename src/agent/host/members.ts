@@ -33,6 +33,7 @@ import type { Volume } from '../../volume/volume.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
 import type { HostOptions } from './services.ts';
 import { knownIps } from '../../system/addresses.ts';
+import { otherReplicas } from '../../members/ports.ts';
 
 /** How long a call waits for the runner of a member, because the agent may just have started. */
 const BEGIN_MS = 10_000;
@@ -50,6 +51,8 @@ export interface HostMembersOptions extends HostOptions {
   superseded: () => boolean;
   /** Resolves when it is known on which addresses a server has to listen. */
   placed: () => Promise<void>;
+  /** The last status that the leading agent has sent; null if there is none yet. */
+  status: () => StatusDocument | null;
 }
 
 /**
@@ -274,6 +277,7 @@ export class HostMembers {
         ...Object.values(spec.hosts).map((one) => one.address),
         ...(this.#options.view.site?.document.peer.addresses ?? []),
       ]),
+      replicas: otherReplicas(record, member.name),
       tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major),
     };
     if (record.copyOf !== undefined && member.goal.kind === 'create') {
@@ -304,6 +308,12 @@ export class HostMembers {
       leased: () => this.lease.isValid(record.group),
       justStarted: () => this.lease.justStarted(record.group),
       superseded: this.#options.superseded,
+      replaced: (term: number) =>
+        this.#options
+          .status()
+          ?.groups.some(
+            (one) => one.name === record.group && one.term > term && one.primary !== member.name,
+          ) === true,
       current: () => this.#current && view.obstacle(record.group) === null,
     };
     const detached = await detachmentFrom(place);

@@ -6,6 +6,7 @@
 import type { ClusterView } from '../documents.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import {
+  Context,
   FRESH_MS,
   type Decision,
   type DecisionInput,
@@ -16,6 +17,7 @@ import { isFromRecordedHost, isNews } from '../../decide/group/report-filter.ts'
 import { nextDecisionIn, ROUND_MS } from '../../decide/group/next-decision.ts';
 import { acceptMaintenance } from '../../decide/group/maintenance.ts';
 import { acceptRequest, type GroupRequest } from '../../decide/group/request.ts';
+import { hostAboutToFail } from '../../decide/group/stall.ts';
 import type { SiteView } from '../../decide/group/site-view.ts';
 import type { GroupRecord, MaintenanceRequest } from '../../model/record.ts';
 import type { ArchiveReport, RouterReport } from '../../model/report.ts';
@@ -46,6 +48,8 @@ export interface DeciderOptions {
   exclusiveShare: (group: string) => Readonly<Record<string, number>>;
   /** The state of the two sites, as far as it affects the group; null without another site. */
   site: (group: string) => SiteView | null;
+  /** Called while the agent of this host should not lead, because its disk hangs. */
+  avoid?: (host: string) => void;
   tell: (event: EventDraft) => void;
   log: Log;
   clock: Clock;
@@ -344,10 +348,14 @@ export class Decider {
     const revision = view.cluster?.revision ?? 0;
     const current = view.groups.get(group.name);
     const before = current?.record ?? null;
-    const decision = this.#options.decide(this.#input(spec, group, before));
+    const input = this.#input(spec, group, before);
+    const decision = this.#options.decide(input);
+    const failing = before === null ? null : hostAboutToFail(new Context(input, before));
+    if (failing !== null) this.#options.avoid?.(failing);
     this.#timers.set(group.name, decision.timers);
     if (decision.record === null || same(decision.record, before)) {
       this.#settled.set(group.name, revision);
+      for (const event of decision.events) tell(event);
       return;
     }
     const result = await store.compareAndSet(

@@ -1,6 +1,6 @@
 import { appendFileSync, readFileSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
-import { beforeEach, expect, it } from 'vitest';
+import { beforeEach, expect, it, onTestFinished } from 'vitest';
 import type { EventDraft } from '../../system/event.ts';
 import { EventLog } from './event-log.ts';
 import { rethrow, temporaryFolder } from '../../system/testing/fixtures.ts';
@@ -11,8 +11,11 @@ let file: string;
 beforeEach(() => {
   file = join(temporaryFolder(), 'events');
 });
-const open = (options: { limit?: number } = {}): EventLog =>
-  new EventLog({ file, host: 'h1', now: () => 0, onError: rethrow, ...options });
+function open(options: { limit?: number } = {}): EventLog {
+  const log = new EventLog({ file, host: 'h1', now: () => 0, onError: rethrow, ...options });
+  onTestFinished(() => log.written());
+  return log;
+}
 const messagesIn = (log: EventLog): string[] => log.after(0, 10).map((event) => event.message);
 
 it('adds the time, a sequence number and the host to an event', () => {
@@ -39,29 +42,34 @@ it('returns the events after a sequence number, up to a limit', () => {
   expect(log.after(10, 3)).toEqual([]);
 });
 
-it('continues the numbering after a restart, and still has the earlier events', () => {
-  open().append(draft('before'));
+it('continues the numbering after a restart, and still has the earlier events', async () => {
+  const before = open();
+  before.append(draft('before'));
+  await before.written();
   const again = open();
   expect(again.append(draft('after')).sequence).toBe(2);
   expect(messagesIn(again)).toEqual(['before', 'after']);
 });
 
-it('ignores a line that is incomplete after a crash, and starts a new one', () => {
+it('ignores a line that is incomplete after a crash, and starts a new one', async () => {
   const first = open();
   first.append(draft('one'));
   first.append(draft('two'));
+  await first.written();
   truncateSync(file, statSync(file).size - 10);
   const second = open();
   expect(messagesIn(second)).toEqual(['one']);
   second.append(draft('three'));
+  await second.written();
   expect(messagesIn(open())).toEqual(['one', 'three']);
   appendFileSync(file, '\0\0\0');
   expect(open().sequence).toBe(2);
 });
 
-it('keeps two files of limited size, and continues the numbering', () => {
+it('keeps two files of limited size, and continues the numbering', async () => {
   const log = open({ limit: 2_000 });
   for (let n = 1; n <= 1_000; n++) log.append(draft(`event ${n}`));
+  await log.written();
   expect(statSync(file).size).toBeLessThanOrEqual(2_000);
   expect(statSync(`${file}.1`).size).toBeLessThanOrEqual(2_000);
   // A reopened log has only the events that are still in the two files.
@@ -73,9 +81,10 @@ it('keeps two files of limited size, and continues the numbering', () => {
   expect(open({ limit: 2_000 }).append(draft('next')).sequence).toBe(1_001);
 });
 
-it('reads events from the files if they are no longer in memory', () => {
+it('reads events from the files if they are no longer in memory', async () => {
   const log = open();
   for (let n = 1; n <= 500; n++) log.append(draft(`event ${n}`));
+  await log.written();
   expect(log.after(0, 1_000).length).toBe(500);
   expect(log.after(2, 1).map((event) => event.message)).toEqual(['event 3']);
 });
@@ -101,7 +110,7 @@ it('delivers new events to a caller whose sequence number is ahead of the log, a
   expect((await waiting).map((event) => event.message)).toEqual(['two']);
 });
 
-it('still returns events that it could not write', () => {
+it('still returns events that it could not write', async () => {
   const dir = temporaryFolder();
   const errors: unknown[] = [];
   const log = new EventLog({
@@ -111,18 +120,22 @@ it('still returns events that it could not write', () => {
   });
   log.append(draft('one'));
   expect(log.after(0, 10).length).toBe(1);
+  await log.written();
   expect(errors).toEqual([expect.objectContaining({ code: 'ENOENT' })]);
 });
 
-it('writes one JSON document per line', () => {
-  open().append(draft('two\nlines'));
+it('writes one JSON document per line', async () => {
+  const log = open();
+  log.append(draft('two\nlines'));
+  await log.written();
   expect(readFileSync(file, 'utf8').split('\n').length).toBe(2);
 });
 
-it('counts an event that repeats, and stores the count', () => {
+it('counts an event that repeats, and stores the count', async () => {
   const log = open();
   for (let n = 0; n < 50; n++) log.tell(draft('again'));
   log.flush('all');
+  await log.written();
   expect(
     open()
       .after(0, 10)

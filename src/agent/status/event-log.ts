@@ -1,8 +1,10 @@
 /**
  * Stores the events of one agent as JSON lines in two files of limited size. The events are
  * numbered across restarts. Events that repeat are counted (repeats.ts).
+ * They are written in the background, because the agent has to keep working while its disk hangs.
  */
-import { appendFileSync, readFileSync, renameSync, statSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
+import { appendFile, rename, stat } from 'node:fs/promises';
 import { errnoOf } from '../../system/errors.ts';
 import { Bell } from '../../system/lifecycle.ts';
 import type { EventDraft, OrbitEvent } from '../../system/event.ts';
@@ -43,6 +45,7 @@ export class EventLog {
   #sequence: number;
   /** The newest events in order, without gaps. */
   #recent: OrbitEvent[];
+  #written: Promise<void> = Promise.resolve();
   readonly #waiters = new Set<Bell>();
   readonly #repeats = new Repeats();
 
@@ -89,7 +92,8 @@ export class EventLog {
       operation: draft.operation ?? null,
       ...(draft.count !== undefined && { count: draft.count }),
     };
-    this.#write(`${JSON.stringify(event)}\n`);
+    const line = `${JSON.stringify(event)}\n`;
+    this.#written = this.#written.then(() => this.#write(line));
     this.#recent.push(event);
     if (this.#recent.length > RECENT) this.#recent.shift();
     for (const waiter of this.#waiters) waiter.ring();
@@ -104,9 +108,10 @@ export class EventLog {
   after(sequence: number, limit: number): OrbitEvent[] {
     const oldest = this.#recent[0]?.sequence ?? 0;
     const inMemory = sequence >= oldest - 1;
-    const all = inMemory
-      ? this.#recent
+    const stored = inMemory
+      ? []
       : [...parse(readText(`${this.#options.file}.1`)), ...parse(readText(this.#options.file))];
+    const all = [...stored.filter((event) => event.sequence < oldest), ...this.#recent];
     return all.filter((event) => event.sequence > sequence).slice(0, limit);
   }
 
@@ -127,20 +132,25 @@ export class EventLog {
     return this.after(after, 1000);
   }
 
-  #write(line: string): void {
+  /** Resolves when all events so far are in the file, or could not be written. */
+  written(): Promise<void> {
+    return this.#written;
+  }
+
+  async #write(line: string): Promise<void> {
     const text = this.#torn ? `\n${line}` : line;
     try {
       if (this.#size > 0 && this.#size + text.length > this.#limit) {
-        renameSync(this.#options.file, `${this.#options.file}.1`);
+        await rename(this.#options.file, `${this.#options.file}.1`);
         this.#size = 0;
       }
-      appendFileSync(this.#options.file, text, { mode: 0o600 });
+      await appendFile(this.#options.file, text, { mode: 0o600 });
       this.#size += Buffer.byteLength(text);
       this.#torn = false;
     } catch (error) {
       // If the disk is full, part of the line may have been written.
       this.#torn = true;
-      this.#size = statSync(this.#options.file, { throwIfNoEntry: false })?.size ?? 0;
+      this.#size = (await stat(this.#options.file).catch(() => null))?.size ?? 0;
       this.#options.onError(error, 'writing the event log');
     }
   }

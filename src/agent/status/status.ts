@@ -41,6 +41,8 @@ import { electionObstacles, pauseStatus, restrictions } from './maintenance.ts';
 import { RELEASE } from '../../contract/release.ts';
 import { nameTroubles, withNames } from './names.ts';
 import { byPreference, CONNECT_TIMEOUT } from '../../decide/cluster/routers.ts';
+import { stallOf } from '../../decide/group/stall.ts';
+import { STALL_PROBLEMS } from '../../model/stall.ts';
 
 export interface StatusInput {
   cluster: string;
@@ -377,6 +379,9 @@ function health(look: Look): Health {
   const primary = members.find((member) => member.name === record.primary);
   if (primary?.stoppedSince !== undefined)
     return { state: 'down', reason: `the primary ${primary.name} is stopped on request` };
+  const stall = stallOf(record, (name) => look.reports.get(name) ?? null, [...look.reports.keys()]);
+  if (stall !== null)
+    return { state: 'down', reason: `${record.primary}: ${STALL_PROBLEMS[stall.cause].message}` };
   if (primary?.state === 'unknown' && members.some((member) => member.state === 'streaming')) {
     return {
       state: 'degraded',

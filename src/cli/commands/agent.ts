@@ -69,7 +69,7 @@ async function run(
   { cluster, host }: { cluster: string; host: string },
 ): Promise<void> {
   context.watchdog.release();
-  await runAgent({ home, cluster, host, log: createLog({ fields: { host } }) });
+  await runAgent({ home, cluster, host, log: createLog({ fields: { host }, background: true }) });
 }
 
 function installService(command: Command): void {

@@ -24,6 +24,7 @@ import { beforeStraying, forkBefore, nextTimeline } from './timelines.ts';
 import { mayElect } from './quorum.ts';
 import {
   areConclusive,
+  arePromisesAFence,
   awaitsMembers,
   hasHeardMajority,
   hasSeveralDisks,
@@ -36,6 +37,7 @@ import type {
   Promotion,
   WalPosition,
 } from '../../model/record.ts';
+import { stallTimeoutOf } from '../../model/stall.ts';
 
 /**
  * With `commit: async` there is no quorum that would prove anything. The members that answer within
@@ -47,6 +49,8 @@ const ASYNC_WAIT_MS = 1_000;
  * predecessor (a member that may have accepted writes).
  */
 const WRITERS_WAIT_MS = 2_000;
+/** How long the agent of a primary whose disk hangs gets to kill it. */
+const KILL_MS = 300;
 /** After this many failed promotions, the other members do without a predecessor's WAL. */
 const ATTEMPTS_WITH_WRITERS = 3;
 /** The pause before the next election. It doubles with each failed promotion, up to the limit. */
@@ -166,10 +170,17 @@ const namesOf = (set: PromisedMember[]): string[] => set.map(({ member }) => mem
 
 /**
  * Whether a predecessor can no longer acknowledge commits: in this term it has promised or its agent
- * has reported it as stopped, or its lease has expired without having been renewed.
+ * has reported it as stopped, or its lease has expired without having been renewed. If its agent
+ * reports, but can't stop it, the promises of the other voters have to do.
  */
 function cannotAcknowledge(context: Context, writer: Predecessor): boolean {
   const report = context.report(writer.member);
+  const { promotion, term, voters } = context.record;
+  const hangs = promotion?.hung === true && writer.member === promotion.primary;
+  const patience = hangs ? KILL_MS : stallTimeoutOf(context.spec);
+  const waited = context.heldFor(`pause:${term}`, true);
+  const isFenced = arePromisesAFence(context) && voters.includes(writer.member);
+  if (report !== null && isFenced && waited >= patience) return true;
   // This includes a member that has lost its data: it can't accept writes either.
   if (report?.promised?.term === context.record.term) return true;
   if (report !== null && report.goalTerm === context.record.term && report.incarnation > 0)
@@ -379,7 +390,7 @@ function isCandidate(context: Context, member: MemberRecord): boolean {
 }
 
 /**
- * Chooses the candidate: the requested one in a switchover, else the one with the most WAL, then by
+ * Chooses the candidate: the one that a user has requested, else the one with the most WAL, then by
  * name. Candidates that failed before come last, the latest failure at the very end.
  *
  * A member with WAL from beyond a fork can't stream the rest from the most advanced member. If that
@@ -409,8 +420,10 @@ function choose(
       byRestart(promotion, a, b) ||
       a.member.name.localeCompare(b.member.name),
   );
+  const isRequested =
+    promotion.planned || (promotion.operation !== null && promotion.attempts === 0);
   const wished =
-    able.find(({ member }) => promotion.planned && member.name === promotion.candidate) ?? able[0];
+    able.find(({ member }) => isRequested && member.name === promotion.candidate) ?? able[0];
   const [fullest] = replicas;
   const hopeless =
     fullest !== undefined && (wished === undefined || failedAt(fullest) < failedAt(wished));

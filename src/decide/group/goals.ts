@@ -3,7 +3,7 @@
  * goal themselves, so that goals and record can't disagree.
  */
 import { same } from '../../system/same.ts';
-import { covers, positionOf, type Context } from './context.ts';
+import { covers, FRESH_MS, positionOf, type Context } from './context.ts';
 import { followerName, startNewIncarnation } from './proof.ts';
 import { synchronousNames } from './quorum.ts';
 import { baseOf, upstreamOf } from './source.ts';
@@ -188,9 +188,18 @@ function followOf(
     name: followerName(context, member),
     ...baseFor(context, member, primary),
     ...(upstream.role === 'logger' ? { makesSlot: true } : {}),
+    ...(watches(context, member, upstream.name) && { watch: true }),
     ...(kept.length === 0 ? {} : { slots: kept }),
   };
 }
+
+/** The replicas watch a primary whose own agent is silent. */
+const watches = (context: Context, { role }: MemberRecord, upstream: string): boolean =>
+  role === 'replica' &&
+  upstream === context.record.primary &&
+  context.record.standbySite !== true &&
+  context.record.pausedSince === undefined &&
+  context.silence(upstream) > FRESH_MS;
 
 function baseFor(context: Context, member: MemberRecord, primary: string): { base?: Endpoint } {
   const base = baseOf(context, member, primary);

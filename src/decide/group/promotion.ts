@@ -93,6 +93,7 @@ export function startPromotion(
       primary: old?.name ?? null,
       acceptLoss: false,
       attempts: 0,
+      ...(context.report(old?.name ?? '')?.stall?.cause === 'disk' && { hung: true }),
       ...how,
       atLeast,
     },

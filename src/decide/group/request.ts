@@ -16,6 +16,7 @@ import { isDamaged, noteCheck } from './damage.ts';
 import { beginReinit } from './reinit.ts';
 import { finish, RESULTS_KEPT } from './finish.ts';
 import { refuseForMaintenance } from './maintenance.ts';
+import { cannotHandOver, isFailoverDue } from './stall.ts';
 import type { GroupRecord, OperateRequest, Operation } from '../../model/record.ts';
 import type { PageCheck } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -137,6 +138,12 @@ function operationFor(
   const { record } = context;
   switch (request.kind) {
     case 'switchover':
+      // An orderly shutdown needs a primary that works.
+      if (isFailoverDue(context)) {
+        const to = request.to ?? candidates(context)[0]!;
+        if (candidates(context).includes(to)) return { id, kind: 'promote', to, acceptLoss: false };
+      }
+      refuseIfHung(context, request.to);
       return {
         id,
         kind: 'switchover',
@@ -163,7 +170,8 @@ function operationFor(
         );
       }
       const primary = record.primary === null ? null : context.report(record.primary);
-      if (primary?.ready && request.member !== record.primary) {
+      const works = primary?.ready && !cannotHandOver(context, request.member);
+      if (works && request.member !== record.primary) {
         // The primary is running, so a switchover gives the same result without aborting
         // transactions.
         return {
@@ -250,6 +258,17 @@ function promotionAcceptingLoss(
       { hint: `pgorbit promote ${name} --force --accept-loss` },
     );
   return { id, kind: 'promote', to: name, acceptLoss: true };
+}
+
+function refuseIfHung(context: Context, wanted: string | null): void {
+  const { group, primary } = context.record;
+  const able = candidates(context).filter((name) => (wanted ?? name) === name);
+  if (able.length > 0 && able.every((name) => cannotHandOver(context, name)))
+    throw new PgorbitError(
+      'unsafe',
+      `the primary ${primary} of group ${group} cannot hand over: it hangs, or ${able[0]} can't reach it`,
+      { hint: `pgorbit promote ${able[0]} --force` },
+    );
 }
 
 function presentPrimary(context: Context): string {

@@ -269,6 +269,10 @@ const TESTS: Record<string, () => void> = {
     expect(scene.decide().promotion).toMatchObject({ phase: 'promise', restart: true });
   },
 
+  'primary-hung'() {
+    const scene = new Scene().report('n1', { stall: { cause: 'postmaster', forMs: 15_000 } });
+    expect(scene.decide()).toMatchObject({ term: 2, promotion: { candidate: 'n2' } });
+  },
   'primary-silent'() {
     const scene = new Scene().quiet('n1');
     expect(scene.wait(10_000).primary, 'its replicas still stream from it').toBe('n1');

@@ -21,6 +21,7 @@ import { startRequested } from './maintenance.ts';
 import { operationRules } from './operations.ts';
 import { primaryDown, primarySilent, promoted, promotionFailed } from './promotion.ts';
 import { proven } from './proof.ts';
+import { primaryHung } from './stall.ts';
 import { demoted, leaderLost, takeOverSite } from './standby-site.ts';
 import { learnTimelines } from './timelines.ts';
 import { settleVoters } from './voters.ts';
@@ -74,6 +75,9 @@ export const RULES: Rule[] = [
   { name: 'start-requested', whilePaused: true, apply: startRequested },
   // Neither the primary nor its agent can be reached: fail over.
   { name: 'primary-silent', apply: primarySilent },
+  // The primary runs, but its postmaster or disk hangs, or its voters can't reach it: fail over.
+  // During a pause, the rule only reports.
+  { name: 'primary-hung', whilePaused: true, apply: primaryHung },
   // A voter that missed an election has returned, perhaps with WAL that the group lacks.
   { name: 'unheard', whilePaused: true, apply: hearUnheard },
   // The running primary has less WAL than it has sent.

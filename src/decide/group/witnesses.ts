@@ -24,6 +24,10 @@ export const voterSets = ({ record }: Context): string[][] =>
 export const hasSeveralDisks = (context: Context): boolean =>
   !traitsOf(context.spec).onVolume && voterSets(context).some((set) => set.length > 1);
 
+/** Whether every commit needs another voter, so that the promises of the others stop the primary. */
+export const arePromisesAFence = ({ record: { voters, voterChange } }: Context): boolean =>
+  voters.length > 1 && (voterChange === null || voterChange.to.length > 1);
+
 /** An agent of an earlier release reports only the process ID. */
 const processOf = (report: MemberReport | null): string | null =>
   report?.pid == null ? null : (report.process ?? String(report.pid));
@@ -55,6 +59,7 @@ export function hasAnswered(context: Context, name: string): boolean {
 
 /** Whether an election without enough witnesses still has to wait for a member. */
 export function awaitsMembers(context: Context): boolean {
+  const { promotion } = context.record;
   const waited = context.heldFor(`members:${context.record.term}`, true);
   return askedMembers(context).some(({ name, role, stoppedSince }) => {
     if (hasAnswered(context, name) || waited >= BUSY_MS) return false;
@@ -62,7 +67,8 @@ export function awaitsMembers(context: Context): boolean {
     if (role === 'logger' && stoppedSince !== undefined) return false;
     const report = context.report(name);
     if (report === null) return context.silence(name) < ABSENT_MS;
-    return report.failures === 0 || waited < ABSENT_MS;
+    const hangs = promotion?.hung === true && name === promotion.primary;
+    return (report.failures === 0 && !hangs) || waited < ABSENT_MS;
   });
 }
 

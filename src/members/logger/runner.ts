@@ -9,6 +9,7 @@ import { processKey } from '../postgres/runtime.ts';
 import { LoggerMember, type LoggerEnvironment } from './member.ts';
 import { nextStep, type Facts, type Step } from './next-step.ts';
 import { reportOf } from './report.ts';
+import { Ports } from '../ports.ts';
 
 /** The pause between rounds when the goal is reached. */
 const IDLE_MS = 1_000;
@@ -26,6 +27,7 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
    * accordingly.
    */
   #deaths = 0;
+  readonly #ports: Ports;
 
   constructor(
     place: Place,
@@ -35,6 +37,7 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
   ) {
     super(publish, environment.machine.clock);
     this.member = new LoggerMember(place, { ...environment, wake: () => this.#died() }, orders);
+    this.#ports = new Ports(environment.machine.knock);
   }
 
   /**
@@ -74,7 +77,7 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
 
   report(): MemberReport {
     const { member } = this;
-    return reportOf({
+    const report = reportOf({
       place: member.place,
       orders: this.seenUnder ?? member.orders,
       facts: this.facts,
@@ -88,10 +91,17 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
       error: this.error,
       failures: this.failures,
     });
+    return Object.assign(report, this.#ports.found);
   }
 
-  protected examine(): Promise<Facts> {
-    return this.member.examine();
+  protected async examine(): Promise<Facts> {
+    const { member } = this;
+    const facts = await member.examine();
+    const upstream = member.status?.upstream;
+    const heardMs = upstream?.state === 'streaming' ? (upstream.heardMs ?? 0) : null;
+    if (member.status === null) this.#ports.stop();
+    else this.#ports.look(member.orders, heardMs, this.clock.now());
+    return facts;
   }
 
   protected decide(orders: Orders, facts: Facts): Step {
@@ -112,6 +122,7 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
   }
 
   protected release(): void {
+    this.#ports.stop();
     this.member.release();
   }
 

@@ -56,6 +56,13 @@ export interface PostgresClient extends Sql {
   hasTablespacesOutside(): Promise<boolean>;
   /** Requests a promotion, and does not wait until it is complete. */
   promote(): Promise<void>;
+  /** Commits an empty transaction without waiting for it, so that the WAL writer has to write. */
+  commitNothing(): Promise<void>;
+  /**
+   * Terminates the sessions for which replay is waiting.
+   * @returns their process IDs
+   */
+  endConflicts(): Promise<number[]>;
 }
 
 /**
@@ -149,6 +156,28 @@ export class SqlClient extends SqlSession implements PostgresClient {
 
   async promote(): Promise<void> {
     await this.query('select pg_promote(false)');
+  }
+
+  async commitNothing(): Promise<void> {
+    await this.query('select pg_current_xact_id()');
+  }
+
+  /**
+   * The sessions are known exactly only for a lock; otherwise any open transaction may be one.
+   * pg_blocking_pids() finds nothing for the startup process.
+   */
+  async endConflicts(): Promise<number[]> {
+    const rows = await this.query<{ pid: number }>(
+      `select a.pid, pg_terminate_backend(a.pid)
+       from pg_stat_get_activity(null) s, pg_stat_get_activity(null) a
+       where s.backend_type = 'startup' and a.backend_type = 'client backend' and a.pid <> pg_backend_pid()
+         and case when s.wait_event_type = 'Lock' then a.pid in (
+             select held.pid from pg_locks wanted join pg_locks held using (locktype, database, relation)
+             where wanted.pid = s.pid and not wanted.granted and held.granted)
+           when s.wait_event = 'RecoveryConflictSnapshot' then a.backend_xmin is not null
+           else s.wait_event in ('BufferPin', 'BufferCleanup', 'RecoveryConflictTablespace') and a.xact_start is not null end`,
+    );
+    return rows.map(({ pid }) => pid);
   }
 
   async #row<T extends object>(text: string): Promise<T | undefined> {

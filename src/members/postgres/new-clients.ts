@@ -105,7 +105,7 @@ function refusalIn(error: unknown): Refusal | null {
   if (isTimeout(error))
     return {
       message: 'the server does not answer them',
-      hint: 'a session may have locked a system catalog such as pg_authid (`select * from pg_locks where granted`); if the postmaster itself hangs, kill it',
+      hint: 'a session may have locked a system catalog such as pg_authid (`select * from pg_locks where granted`)',
     };
   if (!(error instanceof DatabaseError) || isAway(error) || ACCOUNT.test(error.code ?? ''))
     return null;
@@ -118,7 +118,7 @@ function refusalIn(error: unknown): Refusal | null {
 }
 
 /** The pg driver's connection timeout has no error code, so its message is compared. */
-const isTimeout = (error: unknown): boolean =>
+export const isTimeout = (error: unknown): boolean =>
   error instanceof PgorbitError
     ? error.code === 'timed-out'
     : error instanceof Error && error.message === 'timeout expired';

@@ -19,8 +19,13 @@ export interface Observation {
   sessions: number;
   /** Whether clients that are not superusers find no free connection. */
   crowded: boolean;
-  /** A primary's flush position while a process waits for a WAL write or sync; otherwise null. */
-  awaitedAfter: string | null;
+  /** The flush position of a primary; null on a standby. */
+  flushed: string | null;
+  /**
+   * A process of a primary that may be waiting for a disk. One that writes WAL comes first, then one
+   * that waits for the lock of the WAL. Creating a file has no wait event.
+   */
+  waiter: { pid: number; forWal: boolean } | null;
   /** Whether max_wal_senders is reached, so that no further replica can connect. */
   sendersUsedUp: boolean;
   systemIdentifier: string;
@@ -77,8 +82,11 @@ select r.recovery as "inRecovery",
   (select count(*) from pg_stat_activity where backend_type = 'client backend') + current_setting('superuser_reserved_connections')::int
     + coalesce(current_setting('reserved_connections', true), '0')::int >= current_setting('max_connections')::int as crowded,
   (select count(*) from pg_stat_activity where backend_type = 'walsender') >= current_setting('max_wal_senders')::int as "sendersUsedUp",
-  case when not r.recovery and exists (select from pg_stat_activity where lower(wait_event) in ('walsync', 'walwrite'))
-    then pg_current_wal_flush_lsn()::text end as "awaitedAfter",
+  case when not r.recovery then pg_current_wal_flush_lsn()::text end as flushed,
+  case when not r.recovery then (select json_build_object('pid', pid, 'forWal', wal)
+     from pg_stat_get_activity(null), coalesce(lower(wait_event) in ('walsync', 'walwrite', 'walinitsync', 'walinitwrite'), false) wal
+     where wal or wait_event_type = 'IO' or (state = 'active' and wait_event is null and backend_xid is not null)
+     order by wal desc, wait_event_type is distinct from 'IO', pid limit 1) end as waiter,
   current_setting('synchronous_standby_names') as "synchronousNames",
   (select system_identifier::text from pg_control_system()) as "systemIdentifier",
   (select coalesce(json_agg(json_build_object('name', application_name, 'replay', replay_lsn::text, 'flush', flush_lsn::text,

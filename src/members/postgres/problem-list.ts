@@ -6,20 +6,14 @@ import { NewClients, type Connect } from './new-clients.ts';
 import type { Observation } from './observe.ts';
 import { compareProblems, findProblems, type Looked } from './problems.ts';
 
-/** A disk that writes no WAL for this long is reported. */
-const STALLED_MS = 5_000;
 const NO_SETTINGS: ReadonlyMap<string, string> = new Map();
 
 export class ProblemList {
-  readonly #clock: Clock;
   readonly #newClients: NewClients;
   #present: MemberProblem[] = [];
-  /** The last value of Observation.awaitedAfter, and when it was first seen. */
-  #awaited: { after: string | null; since: number } = { after: null, since: 0 };
 
   /** @param changed is called when the server begins or ceases to refuse new clients */
   constructor(connect: Connect, clock: Clock, changed: () => void) {
-    this.#clock = clock;
     this.#newClients = new NewClients(connect, clock, changed);
   }
 
@@ -42,7 +36,7 @@ export class ProblemList {
    * @returns an event for each problem that has begun or ended
    */
   look(
-    looked: Omit<Looked, 'refusal' | 'stalled' | 'wanted'> & { observation: Observation },
+    looked: Omit<Looked, 'refusal' | 'wanted'> & { observation: Observation },
     written: string | null,
   ): ReturnType<typeof compareProblems>['events'] {
     const { member, quorum, observation, inForce, free, refused, limits } = looked;
@@ -55,7 +49,6 @@ export class ProblemList {
       refused,
       limits,
       refusal: this.#newClients.look(observation.crowded),
-      stalled: this.#isStalled(observation),
       // Parsing pgorbit.conf is slow, and needed only if settings come from other files.
       wanted: inForce.foreign.length > 0 ? settingsIn(written ?? '') : NO_SETTINGS,
     });
@@ -63,12 +56,5 @@ export class ProblemList {
     const changes = compareProblems(this.#present, found, new Date().toISOString());
     this.#present = changes.problems;
     return changes.events;
-  }
-
-  #isStalled({ awaitedAfter }: Observation): boolean {
-    const now = this.#clock.now();
-    if (awaitedAfter === null || awaitedAfter !== this.#awaited.after)
-      this.#awaited = { after: awaitedAfter, since: now };
-    return awaitedAfter !== null && now - this.#awaited.since >= STALLED_MS;
   }
 }

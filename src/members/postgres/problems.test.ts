@@ -27,7 +27,6 @@ const found = (patch: Partial<Looked>): Finding[] =>
     observation: primary,
     inForce: calm,
     refusal: null,
-    stalled: false,
     free: null,
     refused: undefined,
     limits: null,
@@ -53,8 +52,7 @@ describe('the problems of a running member', () => {
     expect(found({ observation: { ...primary, logicalSlots } })).toEqual([]);
   });
 
-  it('include a stalled or full disk, and refused replicas', () => {
-    expect(found({ stalled: true })).toMatchObject([{ code: 'disk-stalled' }]);
+  it('include a full disk, and refused replicas', () => {
     expect(found({ free: 0 })).toMatchObject([{ code: 'disk-full' }]);
     expect(found({ free: 1e9 })).toEqual([]);
     const observation = { ...primary, sendersUsedUp: true };

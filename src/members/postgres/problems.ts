@@ -29,8 +29,6 @@ export interface Looked {
   refusal: Refusal | null;
   /** The free space on the disk that has the data, in bytes; null if it is not known. */
   free: number | null;
-  /** Whether the disk has written no WAL for some time, although the server waits for it. */
-  stalled: boolean;
   /** Why the server runs with former settings, if it does not start with the changed ones. */
   refused: RefusedSettings | undefined;
   /** The primary's limits, from this member's pg_control. Used if replay is paused. */
@@ -58,13 +56,6 @@ export function findProblems(looked: Looked): Finding[] {
       level: 'warning',
       message: 'the disk is full: writes fail, and PostgreSQL may stop',
       hint: 'free space on it, or `pgorbit switchover` to a member with more',
-    });
-  if (looked.stalled)
-    found.push({
-      code: 'disk-stalled',
-      level: 'warning',
-      message: 'commits hang, because the disk does not write WAL',
-      hint: 'look at the disk of its host; if it does not recover, turn the host off, so that a replica takes over',
     });
   if (observation.sendersUsedUp)
     found.push({

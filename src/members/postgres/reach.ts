@@ -16,10 +16,16 @@ export class Reach {
   #end: (() => void) | null = null;
   #failure: string | null = null;
   #nextAt = 0;
+  #tried = false;
   readonly #knock: Machine['knock'];
 
   constructor(knock: Machine['knock']) {
     this.#knock = knock;
+  }
+
+  /** Whether the last attempt has succeeded; null until one has ended. */
+  get reached(): boolean | null {
+    return this.#tried ? this.#failure === null : null;
   }
 
   /**
@@ -38,6 +44,7 @@ export class Reach {
       this.#end = this.#knock(address, port, ANSWER_MS, (failure) => {
         this.#end = null;
         this.#failure = failure;
+        this.#tried = true;
       });
     }
     if (this.#failure === null) return null;
@@ -55,5 +62,6 @@ export class Reach {
     this.#of = '';
     this.#failure = null;
     this.#nextAt = 0;
+    this.#tried = false;
   }
 }

@@ -31,7 +31,8 @@ const observation: Observation = {
   release: '18.4',
   crowded: false,
   sendersUsedUp: false,
-  awaitedAfter: null,
+  flushed: null,
+  waiter: null,
 };
 const follow: Goal = { ...GOAL.follow, upstream: { member: 'n1', address: 'a', port: 1 } };
 

@@ -18,6 +18,9 @@ import { IDLE_MS, restAsFollower, restAsPrimary } from './rest.ts';
 import { processKey } from './runtime.ts';
 import { promise } from './steps/promise.ts';
 import { stopServer } from './steps/stop.ts';
+import { Ports } from '../ports.ts';
+import { StallWatch } from './stall-watch.ts';
+import { UpstreamWatch } from './upstream-watch.ts';
 
 type Doing = Exclude<Step, { do: 'nothing' }>;
 
@@ -30,6 +33,9 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
    */
   #asks = { change: -1, since: 0 };
   readonly #reach: Reach;
+  readonly #ports: Ports;
+  readonly #watch: StallWatch;
+  readonly #upstream: UpstreamWatch;
 
   constructor(
     place: Place,
@@ -44,6 +50,14 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       { ...environment, wake: () => this.woken(), progressed: () => this.tell() },
       orders,
     );
+    this.#ports = new Ports(environment.machine.knock);
+    this.#watch = new StallWatch(this.member);
+    this.#upstream = new UpstreamWatch(this.member);
+  }
+
+  override obey(orders: Orders): void {
+    super.obey(orders);
+    if (this.#watch.stall !== null) this.#watch.look();
   }
 
   /**
@@ -60,7 +74,9 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   report(): MemberReport {
     const { member } = this;
     const { postmaster } = member.server;
-    return reportOf({
+    const { stall } = this.#watch;
+    const upstreamStall = this.#upstream.stall;
+    const report = reportOf({
       place: member.place,
       orders: this.seenUnder ?? member.orders,
       facts: this.facts,
@@ -81,10 +97,13 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       systemIdentifier: this.facts?.systemIdentifier ?? member.orders.systemIdentifier,
       pendingRestart: member.observer.settings.value?.pendingRestart ?? [],
       reloads: this.facts?.reloads ?? null,
-      problems: [...member.observer.problems.present, ...this.kept],
       check: member.copies.check,
+      problems: [...this.#watch.addTo(member.observer.problems.present), ...this.kept],
       history: member.observer.history,
     });
+    if (stall !== null) report.stall = stall;
+    if (upstreamStall !== null) report.upstreamStall = upstreamStall;
+    return Object.assign(report, this.#ports.found);
   }
 
   /**
@@ -104,8 +123,14 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     return elected || (followed && (goal.kind === 'promise' || switchover)) ? facts : null;
   }
 
-  protected examine(): Promise<Examined> {
-    return examine(this.member);
+  protected async examine(): Promise<Examined> {
+    const { member } = this;
+    const facts = await examine(member);
+    this.#watch.look();
+    this.#upstream.look();
+    if (member.observation === null) this.#ports.stop();
+    else this.#ports.look(member.orders, member.observation.heardMs, member.now());
+    return facts;
   }
 
   protected decide(orders: Orders, facts: Examined): Step {
@@ -168,6 +193,8 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
 
   protected release(): Promise<void> {
     this.#reach.stop();
+    this.#ports.stop();
+    this.#watch.stop();
     return this.member.release();
   }
 

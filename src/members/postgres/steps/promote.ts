@@ -3,8 +3,11 @@ import { allEnded } from '../../../system/all-ended.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import type { Member } from '../member.ts';
 import { processKey } from '../runtime.ts';
+import { conflictEnder } from './replay.ts';
 
 const POLL_MS = 10;
+/** A promotion that takes longer than this may be waiting for a query. */
+const USUAL_MS = 500;
 const PROMOTE_MS = 20_000;
 
 /**
@@ -32,6 +35,7 @@ export async function promote(member: Member, signal: AbortSignal): Promise<void
   const sql = member.sql();
   if (await sql.isInRecovery()) await sql.promote();
   const started = member.now();
+  const endConflicts = conflictEnder(member);
   while (await sql.isInRecovery()) {
     if (member.now() - started > PROMOTE_MS) {
       throw new PgorbitError(
@@ -41,6 +45,7 @@ export async function promote(member: Member, signal: AbortSignal): Promise<void
       );
     }
     signal.throwIfAborted();
+    await endConflicts(started + USUAL_MS);
     await member.sleep(POLL_MS, signal);
   }
 }

@@ -8,6 +8,31 @@ import type { Member } from '../member.ts';
 const STALLED_MS = 10_000;
 const POLL_MS = 10;
 
+/** How long replay may stand still before the sessions that hold it up are terminated. */
+const CONFLICT_MS = 50;
+
+/**
+ * Returns a function to call whenever replay has made no progress since `since`, which terminates
+ * the sessions that hold it up. A candidate has max_standby_streaming_delay = 0, but replay that is
+ * already waiting for a query does not load new settings.
+ */
+export function conflictEnder(member: Member): (since: number) => Promise<void> {
+  const ended = new Set<number>();
+  let askedAt = -Infinity;
+  return async (since) => {
+    if (member.now() - Math.max(since, askedAt) < CONFLICT_MS) return;
+    const pids = (await member.sql().endConflicts()).filter((pid) => !ended.has(pid));
+    askedAt = member.now();
+    for (const pid of pids) ended.add(pid);
+    if (pids.length > 0)
+      member.tell({
+        level: 'warning',
+        kind: 'queries-canceled',
+        message: `${member.place.member}: terminated the sessions that held up its promotion (process IDs ${pids.join(', ')})`,
+      });
+  };
+}
+
 export async function replayed(member: Member): Promise<Lsn> {
   const lsn = await member.sql().replayed();
   if (!lsn)
@@ -26,8 +51,10 @@ export async function replayed(member: Member): Promise<Lsn> {
 export async function replayTo(member: Member, end: Lsn, signal: AbortSignal): Promise<void> {
   let last = await replayed(member);
   let movedAt = member.now();
+  const endConflicts = conflictEnder(member);
   while (last < end) {
     signal.throwIfAborted();
+    await endConflicts(movedAt);
     await member.sleep(POLL_MS, signal);
     const now = await replayed(member);
     if (now > last) movedAt = member.now();

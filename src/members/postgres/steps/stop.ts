@@ -9,6 +9,8 @@ const CONSUMERS_MS = 3_000;
  * needs crash recovery.
  */
 export const FAST_STOP_MS = 60_000;
+/** A postmaster that hangs does not pass an immediate shutdown on, so its processes are killed. */
+const KILL_AFTER_MS = 1_000;
 
 /**
  * @returns true if the server has stopped; false if a smart shutdown still waits for clients, or if
@@ -29,8 +31,15 @@ export async function stopServer(
     await settings.storeFormer();
   }
   server.noteShutdown();
-  const within = (ms: number, how = mode): Promise<boolean> =>
-    environment.machine.stopPostgres(postmaster, how, ms, signal);
+  const { machine } = environment;
+  const within = async (ms: number, how = mode): Promise<boolean> => {
+    if (how === 'immediate') {
+      const isStopped = machine.activityOf(postmaster.id.pid)?.state === 'stopped';
+      if (!isStopped && (await machine.stopPostgres(postmaster, how, KILL_AFTER_MS))) return true;
+      machine.killPostgres(postmaster);
+    }
+    return machine.stopPostgres(postmaster, how, ms, signal);
+  };
   if (mode === 'fast') await awaitClients(member, () => within(0, 'smart'), signal);
   await member.connections.close();
   if (mode === 'immediate') return within(FAST_STOP_MS);

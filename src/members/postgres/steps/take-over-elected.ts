@@ -13,7 +13,7 @@ import type { Member } from '../member.ts';
 import { sameSlots } from '../slots.ts';
 import { cutUpstream } from './promise.ts';
 import { notePromotion, promote, reserveTimelines } from './promote.ts';
-import { positionOfStandby, replayed, replayTo } from './replay.ts';
+import { conflictEnder, positionOfStandby, replayed, replayTo } from './replay.ts';
 
 type Promote = Extract<Goal, { kind: 'promote' }>;
 
@@ -139,6 +139,7 @@ async function catchUp(
   const end = parseLsn(target.lsn);
   let last = -1n;
   let movedAt = member.now();
+  const endConflicts = conflictEnder(member);
   for (;;) {
     signal.throwIfAborted();
     const progress = await member.sql().progress();
@@ -159,6 +160,8 @@ async function catchUp(
       );
     }
     last = now;
+    // It is the startup process that starts the WAL receiver.
+    await endConflicts(movedAt);
     await member.sleep(POLL_MS, signal);
   }
 }

@@ -1,0 +1,224 @@
+/**
+ * The rule for a primary that runs, but does not work: its postmaster or its disk hangs, or its
+ * voters can't reach it. It is replaced only if that loses no commit, and another member can do
+ * better.
+ */
+import { candidates, isStopped, type Context } from './context.ts';
+import { finish } from './finish.ts';
+import { HEARD_MS, startPromotion } from './promotion.ts';
+import { acknowledgementsOf } from './quorum.ts';
+import { arePromisesAFence, voterSets } from './witnesses.ts';
+import type { GroupRecord } from '../../model/record.ts';
+import type { MemberReport } from '../../model/report.ts';
+import { stallTimeoutOf, type Stall } from '../../model/stall.ts';
+import { traitsOf } from '../../model/storage.ts';
+
+/** This many failovers in a row wait for `stall_timeout`. Each further one waits twice as long. */
+const PROMPT_FAILOVERS = 2;
+/** The count begins anew when a primary has worked for this many times `stall_timeout`. */
+const CALM = 20;
+/** Commits that wait for the voters for this long are reported as an event. */
+const WAITING_MS = 5_000;
+/** How long before a failover the leadership leaves a host whose disk hangs. */
+const AHEAD_MS = 3_000;
+
+interface Hang {
+  cause: Stall['cause'] | 'voters';
+  forMs: number;
+}
+
+const WHAT: Record<Hang['cause'], string> = {
+  postmaster: 'its postmaster has accepted no connection',
+  disk: 'its disk has written no WAL',
+  voters: 'too few voters have received its WAL',
+};
+
+/** The primary's stall as its agent sees it or, while that is silent, as a replica does. */
+export function stallOf(
+  { primary, term }: GroupRecord,
+  reportOf: (member: string) => MemberReport | null,
+  members: readonly string[],
+): Stall | null {
+  if (primary === null) return null;
+  const own = reportOf(primary);
+  if (own !== null) return own.goalTerm === term ? (own.stall ?? null) : null;
+  const seen = members.flatMap((name) => {
+    const report = reportOf(name);
+    return report?.goalTerm === term ? (report.upstreamStall ?? []) : [];
+  });
+  return seen.toSorted((a, b) => b.forMs - a.forMs)[0] ?? null;
+}
+
+const reportedStall = (context: Context): Stall | null =>
+  stallOf(context.record, (name) => context.report(name), Object.keys(context.record.members));
+
+/** For how long the running primary has had too few voters for a commit; null if it has enough. */
+function withoutVotersMs(context: Context, primary: string): number | null {
+  const { voters, voterChange, term } = context.record;
+  const own = context.report(primary);
+  if (own?.inRecovery !== false || own.goalTerm !== term) return null;
+  const others = (voterChange?.to ?? voters).filter((name) => name !== primary);
+  const confirming = others.filter((name) => {
+    const report = context.report(name);
+    return (
+      own.followers.some((one) => one.name === name && one.term === term) &&
+      (report === null || (report.streamingFrom !== null && (report.heardMs ?? 0) < HEARD_MS))
+    );
+  });
+  if (confirming.length >= acknowledgementsOf(others.length + 1)) return null;
+  // A connection whose packets are dropped is noticed only after it has been silent for a while.
+  const key = `${term}:${own.pid}`;
+  const wasSilent = others.some((name) => (context.report(name)?.heardMs ?? 0) >= HEARD_MS);
+  const before = context.recall(`silence-before:${key}`) ?? (wasSilent ? HEARD_MS : 0);
+  context.remember(`silence-before:${key}`, before);
+  return before + context.heldFor(`without-voters:${key}`, true);
+}
+
+function hangOf(context: Context, primary: string): Hang | null {
+  const forMs = withoutVotersMs(context, primary);
+  return reportedStall(context) ?? (forMs === null ? null : { cause: 'voters', forMs });
+}
+
+/** Whether the member has tried to connect to the primary, and has failed. */
+const isCutOff = (context: Context, name: string): boolean =>
+  context.report(name)?.reaches?.[context.record.primary ?? ''] === false;
+
+/** Whether a promotion keeps all acknowledged commits, even if the primary acknowledges more. */
+const losesNothing = (context: Context): boolean =>
+  traitsOf(context.spec).readsLeftWal || arePromisesAFence(context);
+
+/** The member that could do better than the primary, or the reason why there is none. */
+function successorOf(
+  context: Context,
+  primary: string,
+  cause: Hang['cause'],
+): { name: string } | { why: string } {
+  const { spec } = context;
+  if (!losesNothing(context))
+    return { why: 'without `commit: quorum`, a failover could lose commits' };
+  if (cause === 'disk' && traitsOf(spec).onVolume)
+    return { why: 'the other members have the same disk' };
+  const isSound = (name: string): boolean => {
+    const member = context.record.members[name];
+    const report = context.report(name);
+    return (
+      name !== primary &&
+      member?.joined === true &&
+      report?.ready === true &&
+      report.incarnation === member.incarnation &&
+      (cause !== 'disk' || member.host !== context.member(primary).host) &&
+      (cause !== 'voters' || isCutOff(context, name))
+    );
+  };
+  // The agent kills a postmaster that hangs, and its member soon votes again.
+  const returning = cause === 'postmaster' && context.report(primary) !== null ? 1 : 0;
+  const couldCommit = (candidate: string, voters: string[]): boolean =>
+    voters.includes(candidate) &&
+    voters.filter(
+      (name) =>
+        name !== candidate &&
+        isSound(name) &&
+        (cause !== 'voters' || context.report(name)?.reaches?.[candidate] === true),
+    ).length +
+      returning >=
+      acknowledgementsOf(voters.length);
+  const name = candidates(context).find(
+    (one) => isSound(one) && voterSets(context).every((voters) => couldCommit(one, voters)),
+  );
+  return name === undefined
+    ? { why: 'no replica could take over and reach enough voters' }
+    : { name };
+}
+
+function patienceOf({ spec, record }: Context): number {
+  const doublings = Math.max(0, (record.stallFailovers ?? 0) + 1 - PROMPT_FAILOVERS);
+  return stallTimeoutOf(spec) * 2 ** doublings + spec.electionDelayMs;
+}
+
+const automaticSuccessorOf: typeof successorOf = (context, primary, cause) => {
+  if (context.record.pausedSince !== undefined) return { why: 'the cluster is paused' };
+  if (isStopped(context, primary)) return { why: 'it is being stopped on request' };
+  if (context.spec.failover !== 'automatic') return { why: 'failover is manual' };
+  return successorOf(context, primary, cause);
+};
+
+export function primaryHung(context: Context): boolean {
+  const { primary, promotion, operation, term, stallFailovers = 0 } = context.record;
+  if (primary === null || promotion !== null) return false;
+  const hang = hangOf(context, primary);
+  if (hang === null) return calmDown(context, primary);
+  const what = `${WHAT[hang.cause]} for ${Math.floor(hang.forMs / 1000)} s`;
+  const tellOnce = (kind: string, message: string): void => {
+    if (context.recall(`${kind}:${term}`) === undefined)
+      context.tell({ level: 'error', kind, member: primary, message });
+    context.remember(`${kind}:${term}`, 1);
+  };
+  // The primary's agent reports its own findings.
+  if (
+    context.report(primary)?.stall === undefined &&
+    (hang.cause !== 'voters' || hang.forMs >= WAITING_MS)
+  )
+    tellOnce('commits-stalled', `the primary ${primary} does not work: ${what}`);
+  if (hang.forMs < stallTimeoutOf(context.spec) + context.spec.electionDelayMs) return false;
+  const next = automaticSuccessorOf(context, primary, hang.cause);
+  if ('why' in next || hang.forMs < patienceOf(context)) {
+    const why =
+      'why' in next
+        ? next.why
+        : `after ${stallFailovers} such failovers in a row, the next one waits for ${patienceOf(context) / 1000} s`;
+    tellOnce(
+      'failover-withheld',
+      `the primary ${primary} is not replaced, although ${what}: ${why}`,
+    );
+    return false;
+  }
+  startPromotion(context, next.name, { planned: false, operation: null });
+  context.change({ stallFailovers: stallFailovers + 1 });
+  context.tell({
+    level: 'warning',
+    kind: 'primary-hung',
+    member: primary,
+    message: `replacing the primary ${primary}, because ${what}; promoting ${next.name} in term ${context.record.term}`,
+  });
+  if (operation !== null) finish(context, false, `canceled because the primary ${primary} hangs`);
+  return true;
+}
+
+/** Forgets the failovers so far once the primary has worked for long enough. */
+function calmDown(context: Context, primary: string): boolean {
+  const { stallFailovers, ...record } = context.record;
+  const works = stallFailovers !== undefined && context.report(primary)?.ready === true;
+  if (context.heldFor('calm', works) < CALM * stallTimeoutOf(context.spec)) return false;
+  context.record = record;
+  return true;
+}
+
+/**
+ * The host of a primary that is about to be replaced because its disk hangs, or null. If the leading
+ * agent runs there, it may be unable to store that decision.
+ */
+export function hostAboutToFail(context: Context): string | null {
+  const { primary } = context.record;
+  const stall = reportedStall(context);
+  return primary !== null &&
+    stall?.cause === 'disk' &&
+    stall.forMs >= patienceOf(context) - AHEAD_MS &&
+    'name' in automaticSuccessorOf(context, primary, 'disk')
+    ? context.member(primary).host
+    : null;
+}
+
+/**
+ * For a user's request: whether the primary could not hand over to this member in an orderly way,
+ * because it hangs, or because the member is a voter that can't reach it.
+ */
+export const cannotHandOver = (context: Context, name: string): boolean =>
+  reportedStall(context) !== null ||
+  (losesNothing(context) && context.record.voters.includes(name) && isCutOff(context, name));
+
+/** For a user's request: whether commits hang, and a promotion would end that without a loss. */
+export function isFailoverDue(context: Context): boolean {
+  const { primary } = context.record;
+  const hang = primary === null ? null : hangOf(context, primary);
+  return primary !== null && hang !== null && 'name' in successorOf(context, primary, hang.cause);
+}
