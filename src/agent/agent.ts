@@ -137,7 +137,6 @@ export class Agent {
   readonly #certificateBell = new Bell();
   readonly #shardsBell = new Bell();
   readonly #addresses: AddressKeeper;
-  readonly #bulletinBell = new Bell();
   readonly #reporter: Reporter;
   readonly #bulletin: Bulletin;
   readonly #topology: TopologyFeed;
@@ -426,12 +425,8 @@ export class Agent {
         await this.#leaseBell.wait(this.members.watchLease(), signal);
       }
     });
-    this.#everyAsLeader(
-      BULLETIN_EVERY_MS,
-      'telling the status',
-      async () => this.#bulletin.publish(await currentStatus(this)),
-      this.#bulletinBell,
-    );
+    const publish = async (): Promise<void> => this.#bulletin.publish(await currentStatus(this));
+    this.#everyAsLeader(BULLETIN_EVERY_MS, 'telling the status', publish, this.#bulletin.due);
     this.#life.every(COUNTS_EVERY_MS, 'counting events', async () => this.events.flush('due'));
     this.#life.every(UPKEEP_EVERY_MS, 'looking after the members', () => this.members.runUpkeep());
     lookAfterShards(this.#life, this.#shardsBell, this.tell, () => ({
@@ -622,9 +617,7 @@ export class Agent {
     if (this.view !== undefined) this.transport.closeRevoked();
     this.#certificateBell.ring();
     this.#shardsBell.ring();
-    // An agent whose disk hangs can't store the record, and learns of a failover from the status.
-    for (const { record } of this.view?.groups.values() ?? [])
-      if (record.promotion?.hung || record.stallFailovers !== undefined) this.#bulletinBell.ring();
+    this.#bulletin?.hurryFor(this.view.groups.values());
     this.#life.run('following the documents', async () => {
       await this.members.update();
       this.#topology.update();

@@ -9,6 +9,8 @@ import type { Account } from '../../system/account.ts';
 import { ViewsFeed } from '../../members/postgres/views/feed.ts';
 import type { EventLog } from './event-log.ts';
 import type { Log } from '../../system/log.ts';
+import { Bell } from '../../system/lifecycle.ts';
+import type { RecordAt } from '../documents.ts';
 
 /** An unchanged status is sent again after this time, because the views show its age. */
 const REPEAT_MS = 4_000;
@@ -30,6 +32,8 @@ export class Bulletin {
   readonly #feed: ViewsFeed;
   /** The last status that the leading agent has sent; null if there is none yet. */
   newest: StatusDocument | null = null;
+  /** Rings when the status should be sent before its time. */
+  readonly due = new Bell();
   #told = { text: '', at: -Infinity };
 
   constructor(options: BulletinOptions) {
@@ -55,6 +59,12 @@ export class Bulletin {
     this.#told = { text, at: now() };
     announce(document);
     await this.take(document);
+  }
+
+  /** An agent whose disk hangs can't store these records, and learns of a failover from the status. */
+  hurryFor(groups: Iterable<RecordAt>): void {
+    for (const { record } of groups)
+      if (record.promotion?.hung || record.stallFailovers !== undefined) this.due.ring();
   }
 
   take(document: StatusDocument): Promise<void> {
