@@ -157,6 +157,20 @@ describe.skipIf(reason !== null)(
     });
     afterAll(() => lab.destroy());
 
+    test('gets a voter back whose replay waits for a query', async () => {
+      const { primary, replica } = await healthy();
+      const checkQuery = await holdUpReplay(servers[primary.host]!, servers[replica.host]!);
+      await ask(
+        servers[primary.host]!,
+        `select pg_terminate_backend(pid) from pg_stat_replication where application_name like '${replica.name}@%'`,
+      );
+      await checkQuery();
+      await healthy();
+      const told = await events();
+      expect(told).toContain('held up its connection to the primary');
+      expect(told).not.toContain('reinitializing');
+    });
+
     test('is replaced while its disk hangs, also for its own router, and despite a query on the replica', async () => {
       let checkQuery = async () => {};
       await replacedDuring(async ({ primary, replica, machine }) => {

@@ -12,6 +12,7 @@ import type { Member } from './member.ts';
 import type { Facts } from './next-step.ts';
 import { isAstray, processKey, ifRuntimeDamaged } from './runtime.ts';
 import { sameSlots } from './slots.ts';
+import { freeVoter } from './steps/replay.ts';
 import { howItStopped, type Stopped } from './stopped.ts';
 import type { Marker, PromiseFile, Runtime } from '../../contract/member-files.ts';
 
@@ -43,8 +44,8 @@ interface Readings {
 
 /**
  * Does the chores and returns the facts. The chores: adopt a running server, kill what a dead one
- * has left behind, restore pgorbit's accounts, store the settings that a restart would replace, and
- * allow tablespaces on a primary.
+ * has left behind, restore pgorbit's accounts, store the settings that a restart would replace,
+ * allow tablespaces on a primary, and end queries that keep a voter from streaming.
  */
 export async function examine(member: Member): Promise<Examined> {
   const { server, observer, configurator, memory } = member;
@@ -58,6 +59,7 @@ export async function examine(member: Member): Promise<Examined> {
     await regainAccess(member, found);
     await observer.settings.storeFormer();
     await configurator.allowTablespaces();
+    if (observer.observation?.heldUp === true) await freeVoter(member);
   }
   // The server exited in the meantime, so some of the readings may be outdated.
   if (server.postmaster !== postmaster) return examine(member);

@@ -42,6 +42,8 @@ export interface Observation {
   loadedAt: string;
   /** Whether replay on a standby is paused, or is about to be. */
   replayPaused: boolean;
+  /** Whether a standby does not stream, and its replay waits for a query. */
+  heldUp?: boolean;
   /** The PostgreSQL release, such as `18.7`. Packages may add their own version after a space. */
   release: string;
 }
@@ -102,6 +104,9 @@ select r.recovery as "inRecovery",
   array(select active_pid from pg_replication_slots where slot_type = 'logical' and active_pid is not null) as consumers,
   pg_conf_load_time()::text as "loadedAt",
   case when r.recovery then pg_get_wal_replay_pause_state() <> 'not paused' else false end as "replayPaused",
+  case when r.recovery and not exists (select from pg_stat_wal_receiver where status = 'streaming')
+    then exists (select from pg_stat_get_activity(null) where backend_type = 'startup'
+      and (wait_event_type = 'Lock' or wait_event like 'RecoveryConflict%' or wait_event like 'Buffer%')) else false end as "heldUp",
   split_part(current_setting('server_version'), ' ', 1) as release
 from (select pg_is_in_recovery() as recovery) r`;
 

@@ -16,7 +16,10 @@ const CONFLICT_MS = 50;
  * the sessions that hold it up. A candidate has max_standby_streaming_delay = 0, but replay that is
  * already waiting for a query does not load new settings.
  */
-export function conflictEnder(member: Member): (since: number) => Promise<void> {
+export function conflictEnder(
+  member: Member,
+  what = 'its promotion',
+): (since: number) => Promise<void> {
   const ended = new Set<number>();
   let askedAt = -Infinity;
   return async (since) => {
@@ -28,9 +31,24 @@ export function conflictEnder(member: Member): (since: number) => Promise<void> 
       member.tell({
         level: 'warning',
         kind: 'queries-canceled',
-        message: `${member.place.member}: terminated the sessions that held up its promotion (process IDs ${pids.join(', ')})`,
+        message: `${member.place.member}: terminated the sessions that held up ${what} (process IDs ${pids.join(', ')})`,
       });
   };
+}
+
+/**
+ * A standby connects to its upstream only when it has replayed the WAL that it has. Commits wait for
+ * the voters, so a query must not keep one from that, for example after a failover.
+ */
+export async function freeVoter(member: Member): Promise<void> {
+  const { goal, spec, record } = member.orders;
+  if (goal.kind !== 'follow' || spec.commit !== 'quorum' || record.role !== 'replica') return;
+  await conflictEnder(
+    member,
+    'its connection to the primary',
+  )(-Infinity).catch((error: unknown) =>
+    member.environment.log.warn({ err: error }, 'could not end the queries that hold up replay'),
+  );
 }
 
 export async function replayed(member: Member): Promise<Lsn> {
