@@ -74,6 +74,7 @@ describe.skipIf(reason !== null)(
       expect(await groupOn(h2)).toMatchObject({ state: 'healthy', primary: 'n1' });
       expect(await must(h2, 'pgorbit logs n1 -n 1000')).toContain('ready to accept connections');
       expect(await must(h2, 'pgorbit events')).toContain('host-joined');
+      expect(await must(h3, 'pgorbit agent install-service --print 2>&1')).not.toContain('warning');
       expect(await must(h2, 'pgorbit status')).not.toContain('waits for a restart');
       expect(await must(h2, 'pgorbit up --dry-run')).toContain('has only joined');
       expect(await must(h2, 'pgorbit uri --all-hosts')).toMatch(

@@ -4,14 +4,15 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { agentCommand } from '../../agent/process/launch.ts';
 import { ASKED_TO_END, HALT_SIGNAL } from '../../agent/process/run.ts';
+import type { AgentConfig } from '../../contract/home.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { writeDurably } from '../../system/durable.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { agentDir } from '../../system/home.ts';
-import { withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { readApplied } from './admin.ts';
+import { askOwnAgent } from './joined.ts';
 import { renderUnit, unitName, type UnitFacts } from './systemd-unit.ts';
 
 export interface Unit {
@@ -31,7 +32,7 @@ const PASSED =
 /** Generates a unit for each agent, and writes it unless `print` is set. Throws `permission`. */
 export async function installServices(
   control: Control,
-  agents: readonly { cluster: string; host: string }[],
+  agents: readonly AgentConfig[],
   options: { folder: string | undefined; print: boolean },
 ): Promise<Unit[]> {
   const root = process.getuid?.() === 0;
@@ -43,7 +44,8 @@ export async function installServices(
       `the keys in PGORBIT_S3_* are left out, because every user can read a unit: put them into ${join(control.home, 's3.yaml')}`,
     );
   const units: Unit[] = [];
-  for (const { cluster, host } of agents) {
+  for (const agent of agents) {
+    const { cluster, host } = agent;
     const dir = agentDir(control.home, cluster, host);
     const owner = (await stat(dir)).uid;
     // The system's service manager runs the agent as the owner of the agent's folder, and sets HOME
@@ -58,7 +60,7 @@ export async function installServices(
     const text = renderUnit({
       cluster,
       host,
-      ...foldersOf(control.home, await specOf(control, cluster), host),
+      ...foldersOf(control.home, await specOf(control, agent), host),
       environment,
       user: other ? String(owner) : null,
       logFile: join(dir, 'agent.log'),
@@ -94,19 +96,17 @@ function foldersOf(
   return { needs: [...needs], wants: [...wants] };
 }
 
-/** The cluster's spec from its agents, or else as this machine has last applied it. */
-async function specOf(control: Control, name: string): Promise<ClusterSpec | null> {
-  try {
-    return (await withNamedCluster(control, name, (cluster) => cluster.document())).spec;
-  } catch (error) {
-    if (!(error instanceof PgorbitError) || control.signal.aborted) throw error;
-    const applied = await readApplied(control.home, name);
-    if (applied === null)
-      control.progress.warn(
-        `the unit does not wait for the mounts of volumes and archives, because the manifest is not known here (${error.message}): run this command again when the cluster is up`,
-      );
-    return applied?.spec ?? null;
-  }
+/** The cluster's spec from the agent, or else as this machine has last applied it. */
+async function specOf(control: Control, agent: AgentConfig): Promise<ClusterSpec | null> {
+  const spec =
+    (await askOwnAgent(control, agent))?.document?.spec ??
+    (await readApplied(control.home, agent.cluster))?.spec ??
+    null;
+  if (spec === null)
+    control.progress.warn(
+      `the unit of ${agent.host} does not wait for the mounts of volumes and archives, because its agent does not answer: run \`pgorbit up\`, and then this command again`,
+    );
+  return spec;
 }
 
 async function write(folder: string, name: string, text: string): Promise<void> {
