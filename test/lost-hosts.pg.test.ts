@@ -95,7 +95,7 @@ async function expectDismissed(old: TestCluster, host: string, how: string) {
   const keepsOff = async (...command: string[]) =>
     expect(await old.cli(...command)).toMatchObject({
       code: 3,
-      stderr: expect.stringContaining('would stop the cluster on the other machines'),
+      stderr: expect.stringContaining('would act on the cluster on the other machines'),
     });
   await keepsOff('destroy', '--yes');
   await old.cli('agent', '--background');
@@ -108,6 +108,7 @@ async function expectDismissed(old: TestCluster, host: string, how: string) {
   expect(again.stderr).toContain(why);
   expect(again.code).toBe(3);
   await keepsOff('down');
+  expect((await old.cli('up', '--timeout', '20s')).code).toBe(3);
 }
 
 const opens = (uri: string): Promise<unknown> =>

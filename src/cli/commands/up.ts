@@ -16,6 +16,7 @@ import {
   unlessEdited,
   type ManifestInput,
 } from '../../control/change/manifest.ts';
+import { refuseOnFormerHost } from '../../control/machine/whole-cluster.ts';
 import { replaceAgents } from '../../control/machine/replace-agents.ts';
 import { chooseCluster } from '../../control/cluster.ts';
 import { formatMs } from '../../control/units.ts';
@@ -67,6 +68,7 @@ export const define: Define = (command) => {
         { hint: 'leave out --cluster and PGORBIT_CLUSTER, or name the right manifest' },
       );
     }
+    await refuseOnFormerHost(context, cluster);
     await replaceAgents(context, cluster, { dryRun });
     await requireRights(context, cluster);
     const { status, changes } = await applyManifest(context, manifest, {

@@ -33,7 +33,7 @@ import { withLock } from '../change/lock.ts';
 import { placeIn, ownFolders } from '../../agent/host/storage.ts';
 import { leaveSite } from '../sites/sites.ts';
 import { memberDirs, ownDirs, stopCluster } from './stop.ts';
-import { refuseOnFormerHost, refuseOnJoinedHost } from './may-stop.ts';
+import { refuseOnFormerHost, refuseOnJoinedHost } from './whole-cluster.ts';
 import { AGENT_CONFIG, type ClusterFile } from '../../contract/home.ts';
 
 /** The checkpoint at shutdown can take minutes if there is much data to write. */

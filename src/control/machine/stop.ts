@@ -21,7 +21,7 @@ import { ownFolders } from '../../agent/host/storage.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
 import type { ClusterFile } from '../../contract/home.ts';
 import { names } from './files.ts';
-import { refuseOnFormerHost } from './may-stop.ts';
+import { refuseOnFormerHost } from './whole-cluster.ts';
 
 const POLL_MS = 50;
 /** The shutdown checkpoint writes all dirty pages, which takes minutes on a slow disk. */

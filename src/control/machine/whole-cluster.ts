@@ -1,5 +1,5 @@
 /**
- * `down` and `destroy` act on the whole cluster. Somebody who types them on one of its machines may
+ * `up`, `down` and `destroy` act on the whole cluster. Somebody who types them on one of its machines may
  * mean only that machine, so they are refused where that is likely.
  */
 import { fingerprintOf } from '../../agent/identity/ca.ts';
@@ -21,7 +21,7 @@ export async function refuseOnFormerHost(control: Control, cluster: string): Pro
   if (agents.length > 0)
     throw new PgorbitError(
       'host-removed',
-      `this machine is no longer a host of cluster ${cluster}, and this command would stop the cluster on the other machines`,
+      `this machine is no longer a host of cluster ${cluster}, and this command would act on the cluster on the other machines`,
       {
         hint: `to clear this machine, run \`pgorbit agent --background\`, which stops its servers, and delete ${clusterDir(control.home, cluster)}`,
       },
