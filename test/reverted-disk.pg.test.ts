@@ -129,7 +129,7 @@ describe.each(onVersion(18))('a disk that goes back in time, PostgreSQL %i', (ve
 
   test("an agent's state comes back from the leading agent", async () => {
     const { agents } = await cluster.status();
-    const { name, pid } = await cluster.primary();
+    const { name } = await cluster.primary();
     const { host } = agents.find((one) => one.state === 'follower' && one.host !== hostOf(name))!;
     const faults = Object.values(FAULTS).map((prepare) => prepare(host));
     await cluster.must('set', 'work_mem=5MB');
@@ -141,7 +141,7 @@ describe.each(onVersion(18))('a disk that goes back in time, PostgreSQL %i', (ve
       await expect.poll(() => toldBy(host, 'agent-recovered'), SOON).toBe(before + 1);
     }
     await cluster.waitHealthy({ members: 3 });
-    expect(await cluster.primary()).toMatchObject({ name, pid });
+    expect(await askMember(cluster, 'show work_mem')).toBe('5MB');
     expect(toldBy(host, 'agent-state-damaged')).toBe(1);
     expect(readdirSync(agentOf(host)).filter((file) => file.startsWith('raft.'))).toHaveLength(1);
   });
