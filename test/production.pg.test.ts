@@ -104,6 +104,8 @@ describe.skipIf(reason !== null)(
       expect(await isReady()).toBe(0);
       await h1.place.setPlugged(false);
       await expect.poll(isReady, SOON).toBe(1);
+      const { members } = await groupOn(h1);
+      expect(members.slice(1).map(({ state }) => state)).toEqual(['unknown', 'unknown']);
       await h1.place.setPlugged(true);
       await expect.poll(isReady, SOON).toBe(0);
     });

@@ -169,7 +169,7 @@ async function awaitFailover(
           group.members.some((member) => member.host !== host && member.role === 'replica'),
       )
       .map((group) => `group ${group.name} has no primary on another host yet`);
-  if (pending(status).length === 0) return;
+  if (status.paused !== undefined || pending(status).length === 0) return;
   const deadline = new Deadline({ ...control, timeoutMs: undefined }, FAILOVER_MS);
   await waitFor(control, cluster, deadline, 'for the failover', pending).catch((error: unknown) => {
     if (!hasCode(error, 'timed-out')) throw error;

@@ -106,6 +106,14 @@ async function readGroup(
     : alone
       ? 'the primary has stopped, because another might take over where it cannot see it; the others still serve reads'
       : 'PostgreSQL keeps running, but nothing is repaired';
+  const roles =
+    file.remote.length === 0
+      ? ''
+      : "; unless a member runs on this machine, its role is the manifest's and may be outdated";
+  const mend =
+    alive < agents.length
+      ? '`pgorbit up` starts the agents'
+      : "look at the agents' disks and at the network between them";
   return {
     name: group.name,
     storage: group.storage,
@@ -113,7 +121,7 @@ async function readGroup(
     term: 0,
     primary: primary?.name ?? null,
     state: primary === null ? 'down' : 'degraded',
-    reason: `${deciding}: ${watched}; \`pgorbit up\` starts the agents`,
+    reason: `${deciding}: ${watched}${roles}; ${mend}`,
     engine: null,
     operation: null,
     results: [],
@@ -131,6 +139,8 @@ async function readMember(
   group: GroupSpec,
   member: MemberSpec,
 ): Promise<MemberStatus> {
+  if (file.remote.some(({ host }) => host === member.host))
+    return { ...blankStatus(member, spec), state: 'unknown' };
   const { dataDir } = placeIn(home, file.clusterId, spec, group, member);
   const account = await postgresAccount();
   const postmaster = await (member.role === 'logger' ? adoptLogger : adoptPostgres)(
