@@ -278,6 +278,11 @@ describe('the simulation finds a violation: without', () => {
       LOST,
     ],
     [
+      'the recovery of agents, one whose disk went back in time helps to undo a failover',
+      { ...quorum, rules: { recovery: false }, faults: ['revert-decided'] },
+      ['two-histories', 'lost-commit'],
+    ],
+    [
       'flushing before acknowledging, a power failure loses acknowledged commits',
       { ...quorum, rules: { flushFirst: false }, faults: ['blackout', 'disks-slow'] },
       LOST,

@@ -33,6 +33,8 @@ describe('simulated groups', () => {
   it.each([
     ['revert-disk', false],
     ['revert-stopped', false],
+    ['revert-decided', false],
+    ['wipe-disk', false],
     ['revert-unheard', true],
   ])(
     'lose commits to a reverted disk only if a voter is absent, too: %s',

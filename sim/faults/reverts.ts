@@ -13,12 +13,18 @@ import { crashHost, kill, later } from './hosts.ts';
 
 /** A host needs at least this long to boot with another disk, in ms. */
 const SWAP_MS = 1_500;
+/** The time in which a primary that is cut off is replaced, and its successor commits. */
+const DEPOSE_MS = 6_000;
 
 export const REVERTS: Record<string, Fault> = {
   'revert-disk': (world, random) => goBack(world, random, 'snapshot'),
   'wipe-disk': (world, random) => goBack(world, random, 'empty'),
   // The only voter that still has the last commits stays away for longer than an election waits.
   'revert-unheard': (world, random) => goBack(world, random, 'snapshot', 'absent'),
+  // The primary is replaced while its host is cut off. Then all hosts lose power, and one of those
+  // that know of the failover forgets it. It is back before the others that know.
+  'revert-decided': (world, random) => goBack(world, random, 'snapshot', 'decided'),
+  'wipe-decided': (world, random) => goBack(world, random, 'empty', 'decided'),
   // All servers are shut down cleanly, as by `pgorbit down`. The disk is copied then, and put back
   // after the group has run again.
   'revert-stopped': (world, random) => {
@@ -40,12 +46,15 @@ function goBack(
   world: World,
   random: Prng,
   to: 'snapshot' | 'empty',
-  holder?: 'absent',
+  holder?: 'absent' | 'decided',
   chosen?: string,
 ): void {
   const primary = world.disks.servers.find(({ open }) => open)?.host;
   if (!mayRevert(world)) return;
-  const host = chosen ?? (random.chance(0.5) ? primary : undefined) ?? random.pick(world.hosts);
+  const host =
+    holder === 'decided'
+      ? random.pick(world.hosts.filter((one) => one !== primary))
+      : (chosen ?? (random.chance(0.5) ? primary : undefined) ?? random.pick(world.hosts));
   const snapshot = to === 'empty' ? null : world.disks.snapshot(host);
   const raft = { ...world.raftDisks.get(host)! };
   const { removals, members = {} } = world.store.documents.record?.value ?? {};
@@ -56,28 +65,34 @@ function goBack(
   later(world, random.int(300, 9_000), () => {
     // The last disk that went back counts as a fault until the group has repaired it.
     if (world.reverted && (unsettled(world) !== null || !isOnAllVoters(world))) return;
+    if ([...world.raftDisks.values()].some(({ doubted }) => doubted)) return;
     world.reverted = true;
     // One host falls behind, so that the last commits are on as few disks as possible.
     const writer = world.disks.servers.find(({ open }) => open)?.host;
     const behind = random.pick(world.hosts.filter((one) => one !== host && one !== writer));
-    const lagMs = random.pick([0, 300, 900]);
-    if (lagMs > 0 && writer !== undefined)
+    const lagMs = holder === 'decided' ? DEPOSE_MS : random.pick([0, 300, 900]);
+    if (holder === 'decided' && writer !== undefined)
+      cutOff(
+        world,
+        [writer],
+        world.hosts.filter((one) => one !== writer),
+        lagMs + 100,
+      );
+    else if (lagMs > 0 && writer !== undefined)
       cutOff(world, [behind], [writer, CLIENT_HOST], lagMs + 100);
     later(world, lagMs, () => {
       const record = world.store.documents.record?.value;
       if (world.off.has(host) || record?.removals !== removals || !isElsewhere(world, host)) return;
       if (leaves || (!keepsData(world, host, snapshot) && !isReplaceable(world, host))) return;
-      const all = holder === 'absent' || random.chance(0.5);
+      const all = holder !== undefined || random.chance(0.5);
       for (const one of all ? world.hosts : [host]) {
         const stays = holder === 'absent' && one !== host && one !== behind && random.chance(0.7);
-        crashHost(
-          world,
-          random,
-          one,
-          stays ? random.int(14_000, 20_000) : random.int(SWAP_MS, 5_000),
-        );
+        const late = holder === 'decided' && one !== host && one !== writer;
+        const ms = stays ? random.int(14_000, 20_000) : random.int(SWAP_MS, 5_000);
+        crashHost(world, random, one, late ? ms + 4_000 : ms);
       }
-      swap(world, host, snapshot, raft);
+      swap(world, host, snapshot);
+      if (holder !== 'absent') swapAgent(world, host, raft, to);
       if (!all) later(world, random.int(0, 6_000), () => killPrimary(world));
     });
   });
@@ -87,18 +102,21 @@ function killPrimary(world: World): void {
   for (const server of world.disks.servers.filter(({ open }) => open)) kill(world, server);
 }
 
-function swap(world: World, host: string, snapshot: Snapshot | null, raft: RaftDisk): void {
+function swap(world: World, host: string, snapshot: Snapshot | null): void {
   world.trace(
     () => `fault: the disk of ${host} ${snapshot === null ? 'is wiped' : 'goes back in time'}`,
   );
   world.disks.restore(host, snapshot);
   world.invariants.reverted();
-  // The consensus itself does not survive the loss of an entry that only a bare majority has
-  // (docs/limits.md). The agent's state therefore goes back only if all other voters have it.
-  const own = world.raftDisks.get(host)!;
-  const others = world.voters.filter((one) => one !== host).map((one) => world.raftDisks.get(one)!);
-  if (others.length > 1 && others.every(({ term, last }) => term === own.term && last === own.last))
-    Object.assign(own, raft);
+}
+
+/** The agent's Raft state is on the same disk. An only voter could not get it back. */
+function swapAgent(world: World, host: string, old: RaftDisk, to: 'snapshot' | 'empty'): void {
+  if (world.voters.length < 2) return;
+  const blank = { term: 0, vote: null, last: { ...old.last, term: 0, index: 0 } };
+  Object.assign(world.raftDisks.get(host)!, old, to === 'empty' ? blank : {}, {
+    doubted: world.rules.recovery,
+  });
 }
 
 /** The folders of the voters whose promises would count, in the old and in the new set. */

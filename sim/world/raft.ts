@@ -45,6 +45,11 @@ export interface RaftDisk {
    */
   committed: Documents;
   committedDurably: Documents;
+  /**
+   * Set by the fault that replaces the disk, until the agent has recovered. A real agent can't know
+   * this: it asks after every start, and gives up on absent voters after a while, which is two faults.
+   */
+  doubted?: boolean;
 }
 
 type Message =
@@ -58,7 +63,10 @@ type Message =
       entry: Entry;
       committed: Documents;
       leads: boolean;
+      majorityAt: number;
     }
+  | { type: 'inquiry'; from: string; at: number }
+  | { type: 'answer'; from: string; term: number; at: number; last: Position }
   | { type: 'held'; from: string; term: number; at: number; index: number };
 
 const atLeast = (a: Position, b: Position): boolean =>
@@ -101,6 +109,9 @@ export class RaftNode {
   readonly #writes = new Set<Bell>();
   /** The leader at the time of the last announcement. */
   #announced: string | null = null;
+  /** With a doubted disk: the answers, and once they suffice, the position that a log must reach. */
+  readonly #answers = new Map<string, { term: number; last: Position }>();
+  #floor: Position | null = null;
 
   constructor(world: World, host: string, process: SimProcess, disk: RaftDisk, tell: RaftListener) {
     this.#world = world;
@@ -175,7 +186,8 @@ export class RaftNode {
     if (this.role === 'leader') {
       if (now >= this.#mandateEnd() + ELECTION_MS - MANDATE_MS) this.#follow(null);
       else this.#spread();
-    } else if (this.isVoter && now - this.#heardAt >= this.#patience) this.#campaign(true);
+    } else if (this.#disk.doubted) this.#inquire();
+    else if (this.isVoter && now - this.#heardAt >= this.#patience) this.#campaign(true);
     this.#announce();
     this.#world.clock.after(
       this.role === 'leader' ? HEARTBEAT_MS : this.#world.random.int(150, 300),
@@ -244,6 +256,32 @@ export class RaftNode {
     for (const bell of this.#writes) bell.ring();
   }
 
+  // ------------------------------------------------------------------ recovery
+
+  #inquire(): void {
+    const { voters, clock } = this.#world;
+    if (this.#floor !== null) return;
+    for (const host of voters)
+      this.#send(host, { type: 'inquiry', from: this.#host, at: clock.now });
+  }
+
+  #onAnswer(answer: Extract<Message, { type: 'answer' }>): void {
+    const disk = this.#disk;
+    if (!disk.doubted || this.#floor !== null || answer.at < this.#startedAt) return;
+    this.#answers.set(answer.from, answer);
+    if (this.#world.voters.some((host) => host !== this.#host && !this.#answers.has(host))) return;
+    const answers = [...this.#answers.values()];
+    disk.term = Math.max(disk.term, ...answers.map(({ term }) => term));
+    this.#setFloor(answers.map(({ last }) => last).reduce((a, b) => (atLeast(a, b) ? a : b)));
+  }
+
+  #setFloor(floor: Position): void {
+    const disk = this.#disk;
+    this.#floor = floor;
+    disk.vote = this.#host;
+    if (atLeast(disk.last, floor)) disk.doubted = false;
+  }
+
   // ------------------------------------------------------------------ messages
 
   #send(to: string, message: Message): void {
@@ -260,6 +298,15 @@ export class RaftNode {
 
   take(message: Message): void {
     const disk = this.#disk;
+    if (message.type === 'inquiry') {
+      const { term, last } = disk;
+      this.#send(message.from, { type: 'answer', from: this.#host, term, last, at: message.at });
+      return;
+    }
+    if (message.type === 'answer') {
+      this.#onAnswer(message);
+      return;
+    }
     if (message.type === 'ask') {
       this.#onAsk(message);
       return;
@@ -300,6 +347,7 @@ export class RaftNode {
     const disk = this.#disk;
     const promised = this.role === 'leader' || this.#world.clock.now - this.#heardAt < ELECTION_MS;
     if (promised || message.term < disk.term || !atLeast(message.last, disk.last)) return;
+    if (disk.doubted && (this.#floor === null || !atLeast(message.last, this.#floor))) return;
     if (message.pre) {
       if (message.term <= disk.term) return;
     } else {
@@ -328,6 +376,12 @@ export class RaftNode {
     this.#heardAt = this.#world.clock.now;
     if (atLeast(message.entry, disk.last)) disk.last = message.entry;
     this.#commit(message.committed);
+    if (disk.doubted) {
+      // A majority without this agent has confirmed the leader since the agent's start.
+      const floor = this.#floor ?? (message.majorityAt > this.#startedAt ? message.entry : null);
+      if (floor === null) return;
+      this.#setFloor(floor);
+    }
     if (message.leads && message.at >= this.#startedAt) this.current = true;
     this.#send(message.from, {
       type: 'held',
@@ -359,6 +413,7 @@ export class RaftNode {
       entry: this.#disk.last,
       committed: this.committed,
       leads: this.self(),
+      majorityAt: this.#majorityAt,
     };
     for (const host of world.hosts) this.#send(host, message);
   }

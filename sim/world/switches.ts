@@ -26,6 +26,7 @@ export interface Rules {
   lock: boolean;
   runnerByRole: boolean;
   killsHung: boolean;
+  recovery: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -79,4 +80,6 @@ export const ALL_RULES: Rules = {
   runnerByRole: true,
   /** A server whose postmaster does not pass an immediate shutdown on is killed. */
   killsHung: true,
+  /** An agent asks the others before it votes or acknowledges with a disk that went back. */
+  recovery: true,
 };
