@@ -62,7 +62,7 @@ async function bringUp(
   context: Context,
   agents: readonly Host[],
   { home = context.home, only, dryRun = false }: StartOptions,
-): Promise<object> {
+): Promise<{ dryRun: true; agents: Host[] } | { agents: (Host & { pid: number })[] }> {
   for (const cluster of new Set(agents.map((one) => one.cluster)))
     await replaceAgents({ ...context, home }, cluster, { only, dryRun });
   if (dryRun) {
