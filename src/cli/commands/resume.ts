@@ -1,8 +1,12 @@
 import { resume } from '../../control/operate/maintain.ts';
 import type { Define } from '../command.ts';
-import { printOperated } from '../print/operated.ts';
 
 export const define: Define = (command) => {
   command.example('pgorbit resume');
-  command.run(async (context) => printOperated(context, await resume(context)));
+  command.run(async (context) => {
+    const result = await resume(context);
+    context.out.text(`${result.message}.
+`);
+    context.out.document(result);
+  });
 };

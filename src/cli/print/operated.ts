@@ -1,6 +1,7 @@
+import type { Operated } from '../../control/operate/operate.ts';
 import type { Context } from '../context.ts';
 
-export function printOperated<R extends { message: string }>({ out }: Context, result: R): void {
+export function printOperated({ out }: Context, result: Operated): void {
   out.text(`${result.message}.\n`);
   out.document(result);
 }
