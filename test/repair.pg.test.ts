@@ -1,5 +1,5 @@
 /** Members are reinitialized on request, and after a damaged page has been found. */
-import { closeSync, openSync, rmSync, writeFileSync, writeSync } from 'node:fs';
+import { closeSync, mkdirSync, openSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { memberDir } from '../src/system/home.ts';
@@ -123,6 +123,36 @@ describe.each(onVersion(18))('repairs in a quorum group, PostgreSQL %i', (versio
     expect(events.map(({ kind }) => kind)).not.toContain('member-diverged');
     expect(events.map(({ message }) => message)).toContainEqual(
       expect.stringContaining('the data of n1 have been deleted'),
+    );
+  });
+
+  longTest('a replica that dies in replay after each start is copied again', async () => {
+    await createTable(cluster, 'w');
+    const ask = (sql: string) => askMember(cluster, sql, 'n1');
+    await expect.poll(() => ask('select count(*) from w').catch(String), SOON).toBe('1000');
+    const { pid } = await cluster.member('n1');
+    const file = join(
+      (await ask('show data_directory'))!,
+      (await ask("select pg_relation_filepath('w')"))!,
+    );
+    const family = withDescendants([pid!]);
+    signal(family, 'SIGSTOP');
+    try {
+      rmSync(file);
+      mkdirSync(file);
+    } finally {
+      signal(family, 'SIGKILL');
+    }
+    await askMember(cluster, 'delete from w where i > 10');
+    await expect.poll(() => ask('select count(*) from w').catch(String), SOON).toBe('10');
+    await cluster.waitHealthy();
+    const events = await cluster.events();
+    // The logger has confirmed the commits meanwhile.
+    expect(events.map(({ kind }) => kind)).not.toContain('commits-stalled');
+    expect(events.map(({ message }) => message)).toContainEqual(
+      expect.stringMatching(
+        /^n1 cannot follow its upstream: .*could not .* file.*; reinitializing it/,
+      ),
     );
   });
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { explainStartFailure, lastCrash } from './explain.ts';
+import { explainStartFailure, lastCrash, replayFailed } from './explain.ts';
 
 // Original output of PostgreSQL 15 to 18.
 test.each([
@@ -118,4 +118,12 @@ test('finds the last crash of a process, and ignores normal exits', () => {
 2026-01-01 00:00:01.000 UTC [7] LOG:  background worker "w" (PID 9) exited with exit code 1`;
   expect(lastCrash(log)).toBe('client backend (PID 8) was terminated by signal 9: Killed');
   expect(lastCrash('')).toBeNull();
+});
+
+test.each([
+  ['exited with exit code 1', true],
+  ['was terminated by signal 6: Aborted', true],
+  ['was terminated by signal 9: Killed', false],
+])('whether replay has failed if the startup process %s', (how, expected) => {
+  expect(replayFailed(`LOG:  startup process (PID 8) ${how}`)).toBe(expected);
 });

@@ -200,6 +200,12 @@ export function explainStartFailure(logTail: string): ErrorReport {
 const CRASHED =
   /LOG:\s+(.* \(PID \d+\) (?:was terminated by .*|exited with exit code (?![01]$)\d+))$/gm;
 
+/** Whether the replay of WAL has failed. A startup process that was killed has not. */
+export const replayFailed = (log: string): boolean =>
+  /startup process \(PID \d+\) (?:exited with exit code [1-9]|was terminated by signal (?:6|11):)/.test(
+    log,
+  );
+
 /** The server's last message about a process that crashed, or null. */
 export const lastCrash = (log: string): string | null =>
   [...log.matchAll(CRASHED)].at(-1)?.[1] ?? null;

@@ -272,11 +272,13 @@ export function reinitialize(context: Context): boolean {
         `silent:${member.name}:${member.incarnation}`,
         newDataMayHelp && report.ready && !streams(context, member.name),
       ) > patience;
+    // A server that dies in replay runs for a moment after each start.
     const broken =
-      report.pid === null &&
       newDataMayHelp &&
       report.failures >= FAILURES_BEFORE_REINITIALIZING &&
-      context.heldFor(`broken:${member.name}:${member.incarnation}`, true) >= patience - REJOIN_MS;
+      context.heldFor(`broken:${member.name}:${member.incarnation}`, true) >=
+        patience - REJOIN_MS &&
+      report.pid === null;
     if (!silent && !broken) continue;
     const why = broken
       ? (report.error?.message ?? 'it does not start')

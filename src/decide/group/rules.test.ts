@@ -436,6 +436,8 @@ const TESTS: Record<string, () => void> = {
     });
     scene.report('n3', { ...down(true), failures: 3 });
     expect(scene.decide().members['n3']?.incarnation).toBe(2);
+    const dying = new Scene().report('n3', { ready: false, streamingFrom: null, failures: 3 });
+    expect(dying.wait(60_000).members['n3']?.incarnation, 'this start may succeed').toBe(1);
     const apart = new Scene().report('n2', {
       streamingFrom: null,
       error: { code: 'host-unreachable', message: 'x' },

@@ -155,6 +155,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   #forgetFailures(): void {
     this.failures = 0;
     this.error = null;
+    this.member.server.failsInReplay = false;
   }
 
   /** Promises the term and updates the facts directly, so that the promise is reported at once. */
@@ -176,10 +177,11 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       if (step.error !== undefined) this.complain(step.error);
       return step.error === undefined ? this.pause() : IDLE_MS;
     }
-    this.#forgetFailures();
     const { goal } = member.orders;
-    if (dataProven(goal, member.observation?.streamingFrom ?? null))
-      await member.storage.dropAside();
+    const isProven = dataProven(goal, member.observation?.streamingFrom ?? null);
+    if (isProven || !member.server.failsInReplay || goal.kind !== 'follow') this.#forgetFailures();
+    else this.error = null;
+    if (isProven) await member.storage.dropAside();
     if (goal.kind === 'follow') return this.#following(goal);
     this.arrived();
     if (goal.kind !== 'primary') return IDLE_MS;

@@ -1,5 +1,5 @@
 /** Finds in a server's log why it did not start, and which of its processes crashed. */
-import { explainStartFailure, lastCrash } from '../../engine/explain.ts';
+import { explainStartFailure, lastCrash, replayFailed } from '../../engine/explain.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Machine } from '../machine.ts';
 
@@ -10,7 +10,8 @@ export class ServerLog {
   #from = 0;
   /** The result of lastCrash(); undefined until the running server has answered. */
   #lastCrash: string | null | undefined;
-  #failed = false;
+  /** When the last server has exited without being asked to, if that has not been handled. */
+  #died: 'starting' | 'running' | null = null;
   /** The size of the log when lastCrash() was last applied to it, in bytes. */
   #size = 0;
 
@@ -37,18 +38,21 @@ export class ServerLog {
    * @param asked whether the agent requested the shutdown
    */
   exited(asked: boolean): void {
-    this.#failed = this.#lastCrash === undefined && !asked;
+    this.#died = asked ? null : this.#lastCrash === undefined ? 'starting' : 'running';
   }
 
   /**
-   * Returns why the last server has exited before it accepted connections; null if it has not. The
-   * next call returns null.
+   * Returns why the last server has exited, if that was before it accepted connections, or because
+   * it could not replay its WAL (`inReplay`); otherwise null. The next call returns null.
    */
-  async failedStart(): Promise<PgorbitError | null> {
-    const failed = this.#failed;
-    this.#failed = false;
-    const log = failed ? await this.#read() : '';
-    return /(FATAL|PANIC):/.test(log) ? PgorbitError.fromReport(explainStartFailure(log)) : null;
+  async failedStart(): Promise<{ error: PgorbitError; inReplay: boolean } | null> {
+    const died = this.#died;
+    this.#died = null;
+    const log = died === null ? '' : await this.#read();
+    const inReplay = replayFailed(log);
+    return inReplay || (died === 'starting' && /(FATAL|PANIC):/.test(log))
+      ? { error: PgorbitError.fromReport(explainStartFailure(log)), inReplay }
+      : null;
   }
 
   /**

@@ -19,6 +19,11 @@ const isShutDown = (state: unknown): boolean =>
 
 export class ServerProcess {
   readonly log: ServerLog;
+  /**
+   * Whether a standby has died of its WAL, and has not streamed since. It may answer for a moment
+   * after each start, which is no sign that it has recovered.
+   */
+  failsInReplay = false;
   readonly #member: Parts;
   readonly #listener: Listener;
   #postmaster: Postmaster | null = null;

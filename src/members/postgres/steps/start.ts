@@ -23,8 +23,14 @@ export async function start(member: Member, as: 'primary' | 'standby'): Promise<
   if (takesOver && !(await member.folder.look()).standbySignal)
     await member.storage.releaseLeftWal();
   const failure = await member.server.log.failedStart();
-  if (failure !== null && !(await placeTablespaces(member)))
-    return startServer(member, as, await refusedFor(member, as, failure));
+  if (failure !== null && !(await placeTablespaces(member))) {
+    const refused = await refusedFor(member, as, failure.error);
+    if (refused !== undefined || as === 'primary' || !failure.inReplay)
+      return startServer(member, as, refused);
+    // The last start has only seemed to succeed. The next attempt starts the server again.
+    member.server.failsInReplay = true;
+    throw failure.error;
+  }
   try {
     await startServer(member, as);
   } catch (error) {
