@@ -1,7 +1,7 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { UpstreamError } from '../wire/client.ts';
 import type { ReplicationClient } from '../wire/replication-client.ts';
-import { fetchHistory } from './receive.ts';
+import { fetchHistory, WalStream } from './receive.ts';
 
 it('fetches the timeline history even if the server lacks the history file of an earlier timeline', async () => {
   const files = new Map([
@@ -26,4 +26,18 @@ it('fetches the timeline history even if the server lacks the history file of an
   );
   expect(history.parents.map(({ timeline }) => timeline)).toEqual([1, 2, 3]);
   expect(saved).toEqual([4, 3]);
+});
+
+it('asks an idle server for a reply, so that only a lost one is silent', () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const asked: boolean[] = [];
+  const client = { stream: () => {}, write: (status: Buffer) => asked.push(status.at(-1) === 1) };
+  void new WalStream(
+    client as unknown as ReplicationClient,
+    { write: () => {}, durable: () => 0n, end: () => {} },
+    { isCut: () => false, silenceMs: 60_000, statusMs: 1_000 },
+  ).run();
+  vi.advanceTimersByTime(2_000);
+  expect(asked).toEqual([false, true, true]);
 });

@@ -226,7 +226,7 @@ export class WalStream {
   }
 
   #tick(): void {
-    const { silenceMs } = this.#options;
+    const { silenceMs, statusMs } = this.#options;
     if (this.#paused) {
       this.heardAt = performance.now();
       this.#paused = this.#sink.isFull?.() === true;
@@ -238,7 +238,8 @@ export class WalStream {
         'host-unreachable',
         `${this.#client.where} has been silent for ${Math.round(silent)} ms`,
       );
-    this.report(silent > silenceMs / 2);
+    // An idle server that gets status messages sends nothing by itself, like one that is cut off.
+    this.report(silent > statusMs / 2);
   }
 
   #take({ type, payload }: { type: string; payload: Buffer }): void {
