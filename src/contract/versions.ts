@@ -1,4 +1,6 @@
 /** The versions of the formats that are not JSON documents with a schema in this folder. */
+import { BOOK_FORMAT } from '../system/addresses.ts';
+
 export const VERSIONS = {
   /** The frames of the consensus log, its control file and its snapshots (consensus/log). */
   raftLog: 1,
@@ -17,4 +19,6 @@ export const VERSIONS = {
   shardingCatalogs: 1,
   /** The files that name the process that owns a folder, such as agent.pid. They store none either. */
   ownerFile: 1,
+  /** The last known addresses of the host names. A file of another version is ignored. */
+  addressBook: BOOK_FORMAT,
 } as const;

@@ -20,6 +20,8 @@ const VARIABLE = 'PGORBIT_ADDRESS_BOOK';
 /** Long enough for the resolver to give up its first name server and ask the second. */
 const LOOKUP_MS = 12_000;
 const REREAD_MS = 500;
+/** The version of the book's file. */
+export const BOOK_FORMAT = 1;
 
 export const bookFolder = (agentDir: string): string => join(agentDir, 'addresses');
 export const bookFile = (folder: string): string => join(folder, 'known.json');
@@ -40,10 +42,14 @@ export const inOrder = (ips: readonly string[]): string[] =>
     .sort()
     .sort((a, b) => Number(isLoopback(a)) - Number(isLoopback(b)) || isIP(a) - isIP(b));
 
-/** The book is only a cache: one that is missing or damaged is empty. */
+export const bookText = (names: AddressBook): string =>
+  `${JSON.stringify({ format: BOOK_FORMAT, names }, null, 2)}\n`;
+
+/** The book is only a cache: one that is missing, damaged or of another version is empty. */
 export function readBook(folder: string): AddressBook {
   try {
-    const entries = Object.entries<unknown>(JSON.parse(readFileSync(bookFile(folder), 'utf8')));
+    const { format, names } = JSON.parse(readFileSync(bookFile(folder), 'utf8'));
+    const entries = Object.entries<unknown>(format === BOOK_FORMAT ? names : {});
     const isSound = (entry: [string, unknown]): entry is [string, string[]] =>
       Array.isArray(entry[1]) && entry[1].length > 0 && entry[1].every((ip) => isIP(ip) !== 0);
     return Object.fromEntries(entries.filter(isSound));

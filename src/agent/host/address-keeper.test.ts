@@ -77,7 +77,12 @@ test("forgets a name only when the cluster's newest state lacks it", async () =>
   await expect.poll(() => readBook(folder)).toEqual({});
 });
 
-test.each(['', 'null', '{"db2":["all"]}', '{"db2":7}'])('ignores the book %j', async (text) => {
+test.each([
+  '',
+  'null',
+  '{"format":1,"names":{"db2":["all"],"db3":7}}',
+  '{"format":2,"names":{"db2":["192.0.2.2"]}}',
+])('ignores the book %j', async (text) => {
   const { folder } = await scene();
   await writeFile(bookFile(folder), text);
   expect(readBook(folder)).toEqual({});

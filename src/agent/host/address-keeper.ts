@@ -11,6 +11,7 @@ import type { NamesReport } from '../../model/report.ts';
 import {
   type AddressBook,
   bookFile,
+  bookText,
   inOrder,
   isHostName,
   isLoopback,
@@ -191,7 +192,7 @@ export class AddressKeeper {
     const book = this.#book;
     if (book === this.#stored) return false;
     const file = bookFile(this.#options.folder);
-    await writeDurably(file, `${JSON.stringify(book, null, 2)}\n`, { mode: 0o644 });
+    await writeDurably(file, bookText(book), { mode: 0o644 });
     // The umask may have taken permissions away.
     await chmod(file, 0o644);
     this.#stored = book;
