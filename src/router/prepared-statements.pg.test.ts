@@ -317,6 +317,12 @@ describe.each(suiteVersions(18))('prepared statements on PostgreSQL %i', (versio
     expect(await compare(turns)).toContain(last);
   });
 
+  it('asks for the answers that it waits for, within a request', async () => {
+    const write = parse('w', 'insert into t values (1)');
+    const turns: Turn[] = [[0, write, SYNC], EVICT, [0, call('w'), q('execute w'), SYNC]];
+    expect(await compare(turns)).toMatch(/^2 INSERT_0_1 INSERT_0_1 /);
+  });
+
   it('prepares nothing again for sessions that take turns with equal statements', async () => {
     const WHEN = "select prepare_time from pg_prepared_statements where name = 's'";
     const uses = ([0, 1, 0, 1] as const).map((who): Turn => [who, call('s'), SYNC]);

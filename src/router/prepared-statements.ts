@@ -14,7 +14,6 @@ import { isControl } from './transaction.ts';
 
 const HEAD = 5;
 const STATEMENT = Buffer.from('S');
-const FLUSH = message('H');
 /** The reported settings that determine the value of a constant in a statement. */
 const SETTINGS = [
   'TimeZone',
@@ -234,9 +233,7 @@ export class PreparedStatements {
       own.types ??= again.types;
       own.rows ??= again.rows;
     });
-    const waits = own.needsCheck || forSql;
-    if (waits) this.#added.push(FLUSH);
-    return !waits;
+    return !own.needsCheck && !forSql;
   }
 
   /** If the session has a statement of this name, ensures that the server has any. It can't fail. */

@@ -69,6 +69,7 @@ const MAX_MESSAGE = 0x3fff_ffff;
 const HELD_BYTES = 64 * 1024;
 const SYNC = 'S'.charCodeAt(0);
 const STATEMENT = 'S'.charCodeAt(0);
+const FLUSH = message('H');
 const CANCELED = new ClientError('57014', 'canceling statement due to user request');
 /** The SQLSTATEs by which a server refuses a login: the password, the role or the database is gone. */
 const LOGIN_REFUSED = new Set(['28000', '28P01', '3D000']);
@@ -427,8 +428,10 @@ export class Session implements BackendUser {
       if (decision === 'wait' || decision === 'queue') {
         this.#held = part(bytes, at, bytes.length);
         if (this.#held.length > HELD_BYTES) this.#client.pause();
-        if (decision === 'queue') this.#queued = true;
-        else void this.#prepareForNext();
+        if (decision === 'wait') return void this.#prepareForNext();
+        this.#queued = true;
+        // The server holds the awaited answers back until the end of their request.
+        if (this.conversation.isUnsynced) this.#send(FLUSH);
         return;
       }
       this.#left = Math.max(0, end - bytes.length);
