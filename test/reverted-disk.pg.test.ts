@@ -2,7 +2,7 @@
  * A member of a quorum group gets an earlier copy of its files, as when a virtual machine is
  * restored from a snapshot. So does an agent, or its state is deleted.
  */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -131,14 +131,19 @@ describe.each(onVersion(18))('a disk that goes back in time, PostgreSQL %i', (ve
     const { agents } = await cluster.status();
     const { name } = await cluster.primary();
     const { host } = agents.find((one) => one.state === 'follower' && one.host !== hostOf(name))!;
-    const faults = Object.values(FAULTS).map((prepare) => prepare(host));
+    const faults = Object.entries(FAULTS).map(([how, prepare]) => [how, prepare(host)] as const);
     await cluster.must('set', 'work_mem=5MB');
-    for (const fault of faults) {
+    const hasSetting = () => spawnSync('grep', ['-rq', 'work_mem', stateOf(host)]).status === 0;
+    for (const [how, fault] of faults) {
       const before = toldBy(host, 'agent-recovered');
       await cluster.killAgent(host);
       fault();
+      if (how !== 'damaged') expect(hasSetting()).toBe(false);
       await startAgent(host);
-      await expect.poll(() => toldBy(host, 'agent-recovered'), SOON).toBe(before + 1);
+      await expect.poll(hasSetting, SOON).toBe(true);
+      // An old state looks like that of a follower that lags, unless a heartbeat arrives first.
+      if (how !== 'reverted')
+        await expect.poll(() => toldBy(host, 'agent-recovered'), SOON).toBeGreaterThan(before);
     }
     await cluster.waitHealthy({ members: 3 });
     expect(await askMember(cluster, 'show work_mem')).toBe('5MB');
