@@ -87,7 +87,7 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
     users.stop();
     faults.stop();
     world.trace(() => 'no more faults');
-    await settle(world, clientsRest);
+    await settle(world, users, clientsRest);
     return outcome(null);
   } catch (error) {
     if (!(error instanceof Error)) throw error;
@@ -108,12 +108,14 @@ function whenWell(world: World): () => boolean {
   };
 }
 
-async function settle(world: World, clientsRest: () => void): Promise<void> {
+async function settle(world: World, users: Users, clientsRest: () => void): Promise<void> {
   const { clock } = world;
   const end = clock.now + PEACE_MS;
   // Wait for the requests that are still pending at agents that were frozen.
   await clock.run(clock.now + 2_000);
   await clock.run(end, whenWell(world));
+  if (world.reverted && unsettled(world) !== null && users.putBack())
+    await clock.run(clock.now + PEACE_MS, whenWell(world));
   const reason = unsettled(world);
   if (reason !== null)
     throw new Violation('liveness', `${PEACE_MS / 60_000} minutes after the last fault: ${reason}`);

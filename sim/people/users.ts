@@ -24,8 +24,12 @@ const PACES: Record<Exclude<Wishes, 'none'>, readonly number[]> = {
 
 export class Users {
   #on = true;
+  readonly #world: World;
+  /** Each member that has ever been in the manifest. */
+  readonly #known: Record<string, MemberSpec> = {};
 
   constructor(world: World, random: Prng, wishes: Wishes) {
+    this.#world = world;
     if (wishes === 'none') return;
     const mean = random.pick(PACES[wishes]);
     const careless = random.chance(0.3);
@@ -36,6 +40,7 @@ export class Users {
         wishes === 'loggers' ||
         (wishes !== 'switchovers' && random.chance(0.3));
       const agent = world.leader();
+      if (edits) Object.assign(this.#known, world.spec.members);
       if (wishes === 'hectic') {
         if (!world.disks.servers.some(({ open }) => open))
           agent?.operate({ kind: 'reload', group: world.group, members: null });
@@ -58,6 +63,24 @@ export class Users {
 
   stop(): void {
     this.#on = false;
+  }
+
+  /**
+   * Adds the members to the manifest again that were removed from it, but still exist. If the
+   * primary's disk has gone back, one of them may have the only data, and the group rightly waits.
+   * @returns whether there are any
+   */
+  putBack(): boolean {
+    const world = this.#world;
+    const { members = {} } = world.store.documents.record?.value ?? {};
+    const missing = Object.values(this.#known)
+      .filter(({ name }) => name in members && !(name in world.spec.members))
+      .map((one): MemberSpec => (one.role === 'primary' ? { ...one, role: 'replica' } : one));
+    if (missing.length === 0) return false;
+    world.trace(() => `manifest: ${missing.map(({ name }) => name).join(' ')} put back`);
+    const back = Object.fromEntries(missing.map((one) => [one.name, one]));
+    world.leader()?.apply((spec) => ({ ...spec, members: { ...spec.members, ...back } }));
+    return true;
   }
 }
 
