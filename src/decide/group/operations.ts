@@ -250,7 +250,7 @@ function restart(context: Context, operation: Of<'restart'>): boolean {
   if (operation.current === null) {
     const [next, ...left] = operation.left;
     if (next === undefined) {
-      finish(context, true, 'all members have restarted');
+      finish(context, true, 'the restart is complete');
       return true;
     }
     if (operation.switchover === true && next === context.record.primary && hasReplica(context))
