@@ -1,4 +1,5 @@
 /** Faults of processes and hosts: crashes, power failures and pauses. */
+import { unsettled } from '../check/settled.ts';
 import type { Prng } from '../kernel/prng.ts';
 import { ModelPostgres } from '../model/postgres.ts';
 import type { Server } from '../model/server.ts';
@@ -34,6 +35,8 @@ export const HOST_FAULTS: Record<string, Fault> = {
     ) as ModelPostgres[];
     const isFirst = world.invariants.strays.size === 0;
     if (world.spec.commit !== 'quorum' || standbys.length === 0 || !isFirst) return;
+    // Its data would be discarded, which is a second fault while a disk has gone back.
+    if (world.reverted && unsettled(world) !== null) return;
     const server = random.pick(standbys);
     world.trace(() => `fault: somebody promotes ${server.member} by hand`);
     server.promote(true);
