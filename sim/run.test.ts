@@ -19,6 +19,10 @@ describe('simulated groups', () => {
     120_000,
   );
 
+  it('stop a primary without a lease while its agent waits for that server', async () => {
+    expect((await runSeed({ seed: 8139 })).violation).toBeNull();
+  });
+
   it('give the same result for the same seed, with or without a trace', async () => {
     const story = async (seed: number): Promise<string[]> => {
       const lines: string[] = [];

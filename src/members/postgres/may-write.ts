@@ -26,9 +26,12 @@ export function mayKeepWriting(member: Member): boolean {
 /** Whether the server accepts writes without the lease. If so, no query may delay its shutdown. */
 export function mustStop(member: Member): boolean {
   const { goal, leaves } = member.orders;
+  const { observation, server } = member;
+  // A server that does not answer the agent may still serve its clients.
+  const isSilentPrimary = goal.kind === 'primary' && server.postmaster !== null;
   return (
-    member.observation?.inRecovery === false &&
-    !member.server.stopping &&
+    (observation === null ? isSilentPrimary : !observation.inRecovery) &&
+    !server.stopping &&
     goal.kind !== 'create' &&
     leaves !== true &&
     !mayKeepWriting(member)

@@ -7,6 +7,7 @@ import type { MemberReport } from '../../model/report.ts';
 import { MemberLoop, UNREACHED_MS, type Rest } from '../loop.ts';
 import type { MemberEnvironment, Orders } from '../base.ts';
 import { unlessPaused } from '../paused.ts';
+import { mustStop } from './may-write.ts';
 import { Member } from './member.ts';
 import { examine, type Examined } from './examine.ts';
 import { dataProven, nextStep, type Step } from './next-step.ts';
@@ -58,6 +59,11 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   override obey(orders: Orders): void {
     super.obey(orders);
     if (this.#watch.stall !== null) this.#watch.look();
+  }
+
+  override look(): void {
+    super.look();
+    if (mustStop(this.member)) this.#watch.look();
   }
 
   /**
