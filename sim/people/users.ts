@@ -3,6 +3,7 @@
  */
 import type { OperateRequest } from '../../src/model/record.ts';
 import type { GroupSpec, MemberSpec } from '../../src/model/spec.ts';
+import { unsettled } from '../check/settled.ts';
 import type { Prng } from '../kernel/prng.ts';
 import { memberSpec, NAMES, STANDBY, standbySpec } from '../world/topology.ts';
 import type { World } from '../world/world.ts';
@@ -30,6 +31,7 @@ export class Users {
 
   constructor(world: World, random: Prng, wishes: Wishes) {
     this.#world = world;
+    Object.assign(this.#known, world.spec.members);
     if (wishes === 'none') return;
     const mean = random.pick(PACES[wishes]);
     const careless = random.chance(0.3);
@@ -50,12 +52,14 @@ export class Users {
             ? editLoggers(spec, random, world.hosts)
             : edit(world, spec, random, careless),
         );
-      else if (agent !== undefined)
-        agent.operate(
-          wishes === 'switchovers'
-            ? { kind: 'switchover', group: world.group, to: null }
-            : draw(world, random),
-        );
+      else if (agent !== undefined && wishes === 'switchovers')
+        agent.operate({ kind: 'switchover', group: world.group, to: null });
+      else if (agent !== undefined) {
+        const request = draw(world, random);
+        // Discarding a voter's data is a second fault while a disk has gone back.
+        if (request.kind !== 'reclone' || !world.reverted || unsettled(world) === null)
+          agent.operate(request);
+      }
       world.clock.after(random.gap(mean), act);
     };
     world.clock.after(random.gap(mean), act);
