@@ -271,7 +271,8 @@ export class Agent {
       log,
       dir: join(agentDir(home, config.cluster, config.host), 'servers'),
       address: () => this.view.cluster?.document.spec.hosts[config.host]?.address ?? null,
-      usesCitus: () => this.view.cluster?.document.spec.engine.needsCitus === true,
+      hasRouters: () =>
+        Object.values(this.view.cluster?.document.spec.groups ?? {}).some(({ router }) => router),
       major: () => this.view.cluster?.document.spec.engine.version ?? null,
       certify: (request) => this.#standing.certify(request),
       onChange: () => this.#life.run('using the certificate', () => this.#useCertificate()),

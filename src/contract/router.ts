@@ -32,6 +32,7 @@ const config = {
   requireTls: boolean,
   hba: texts,
   remoteTls: nullable(remoteTls),
+  loginKey: optional(text),
   version: text,
   feed: text,
 };

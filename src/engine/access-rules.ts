@@ -122,15 +122,26 @@ function optionsProblem(kind: string, how: string, options: string[]): RuleError
     : { message: `\`${how}\` needs the option \`${missing}\``, expected: `\`${missing}=…\`` };
 }
 
+/** A word of a rule. If it begins with a quotation mark, it is a name, and never a keyword. */
+export interface Token {
+  text: string;
+  isQuoted: boolean;
+}
+
+function fieldsOfRule(line: string): string[][] | RuleError {
+  const fields = tokensOfRule(line);
+  return 'message' in fields ? fields : fields.map((field) => field.map(({ text }) => text));
+}
+
 /** Splits a line into fields, and each field into its comma-separated words. */
-export function fieldsOfRule(line: string): string[][] | RuleError {
+export function tokensOfRule(line: string): Token[][] | RuleError {
   const one = 'one rule on one line, without a comment';
   // A backslash at the end would join the next line to this one.
   if (/\p{Cc}/u.test(line.replaceAll('\t', ' ')) || line.trimEnd().endsWith('\\'))
     return { message: 'a rule cannot continue on another line', expected: one };
-  const fields: string[][] = [];
+  const fields: Token[][] = [];
   let listGoesOn = false;
-  const word = /[\s,]*((?:"[^"]*"|[^\s,"#])+)(,?)/y;
+  const word = /[ \t,]*((?:"[^"]*"|[^ \t,"#])+)(,?)/y;
   const text = line.trimEnd();
   while (word.lastIndex < text.length) {
     const match = word.exec(text);
@@ -147,9 +158,12 @@ export function fieldsOfRule(line: string): string[][] | RuleError {
         message: 'a rule cannot refer to another file, which other members may not have',
         expected: 'the rules themselves',
       };
-    const plain = raw.replaceAll('"', '');
-    if (listGoesOn) fields.at(-1)!.push(plain);
-    else fields.push([plain]);
+    const token = {
+      text: raw.replaceAll(/"((?:[^"]|"")*)"/g, (_, inner: string) => inner.replaceAll('""', '"')),
+      isQuoted: raw.startsWith('"'),
+    };
+    if (listGoesOn) fields.at(-1)!.push(token);
+    else fields.push([token]);
     listGoesOn = comma === ',';
   }
   return fields.length === 0 ? { message: 'the rule is empty', expected: one } : fields;

@@ -4,6 +4,7 @@
  * only from the cluster's addresses, and only for replication.
  */
 import { isIP } from 'node:net';
+import { ROUTER_SOURCE } from './node-certificate.ts';
 import { sealed } from './sealed-file.ts';
 
 export interface HbaInput {
@@ -34,6 +35,8 @@ export interface HbaInput {
   tls: boolean;
   /** Whether the members' hosts log in as any user with a certificate (node-certificate.ts). */
   citus?: boolean | undefined;
+  /** Whether routers may log in with a certificate. */
+  trustsRouters?: boolean;
 }
 
 const KEYWORDS = new Set(['all', 'samehost', 'samenet']);
@@ -84,6 +87,11 @@ export function renderHba(input: HbaInput): string {
     add(kind(address), 'all', own, address, scram);
   }
   add('host', 'all,replication', replication, 'all', 'reject');
+  if (input.trustsRouters === true) {
+    lines.push('# For the sessions of routers whose password has changed:');
+    add('hostssl', 'all', 'all', hbaAddress(ROUTER_SOURCE), 'cert');
+    add('host', 'all,replication', 'all', hbaAddress(ROUTER_SOURCE), 'reject');
+  }
   if (input.citus) {
     lines.push('# For the other nodes of Citus:');
     for (const address of near)

@@ -1,5 +1,6 @@
 /** Pure functions that derive from a group's settings how its servers use TLS. */
 import { isOff } from './settings.ts';
+import type { GroupSpec } from '../model/spec.ts';
 import { isLocal, type RemoteTls } from '../wire/remote-tls.ts';
 
 /**
@@ -18,6 +19,20 @@ export function remoteTlsOf(kind: ServerTls, ca: string): RemoteTls | undefined 
   if (kind === 'off') return undefined;
   return kind === 'own' ? { rejectUnauthorized: false } : { ca };
 }
+
+/**
+ * Whether the servers accept the certificates of routers (node-certificate.ts). A server has only
+ * one file of authorities for clients, which the user may need.
+ */
+export const trustsRouters = ({
+  router,
+  sharding,
+  settings,
+}: Pick<GroupSpec, 'router' | 'sharding' | 'settings'>): boolean =>
+  router != null &&
+  sharding === undefined &&
+  serverTls(settings) !== 'off' &&
+  settings['ssl_ca_file'] === undefined;
 
 /** Whether the libpq of this major version has the parameter `require_auth`. */
 export const hasRequireAuth = (major: number): boolean => major >= 16;

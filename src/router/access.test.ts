@@ -9,9 +9,14 @@ const ann: Stranger = {
   replicates: false,
 };
 
+const catalog = {
+  isMember: async (user: string, role: string) => user === 'ann' && role === 'staff',
+  matches: async (word: string, name: string) => word === '/^a' && name === 'ann',
+};
+
 /** Returns the error message if the rules refuse the client, and null if they admit it. */
 async function refusal(rules: string[], client: Partial<Stranger> = {}): Promise<string | null> {
-  const access = new AccessRules(rules, async (user, role) => user === 'ann' && role === 'staff');
+  const access = new AccessRules(rules, catalog);
   return access.admit({ ...ann, ...client }).then(
     () => null,
     (error: Error) => error.message,
@@ -37,6 +42,27 @@ it.each<[rule: string, applies: boolean, client?: Partial<Stranger>]>([
   ['host all all 10.2.0.0 255.255.0.0 reject', false],
   ['host all all fd00::/8 reject', true, { address: 'fd00::7' }],
   ['host all all 127.0.0.1/32 reject', false],
+  ['host all all ::/0 reject', false],
+  ['host all all ::/0 reject', true, { address: 'fe80::1%eth0' }],
+  ['host all all 0.0.0.0/0 reject', true],
+  ['host all all 0.0.0.0/0 reject', false, { address: '::1' }],
+  ['host all all ::ffff:10.0.0.0/104 reject', false],
+  ['host all all fd00::7 ffff::ffff reject', true, { address: 'fd00:1::7' }],
+  ['host all all 10.0.0.3 255.0.0.255 reject', true],
+  ['host all all 10.1.0.4 255.0.0.255 reject', false],
+  ['host all all localhost reject', true, { address: '127.0.0.1' }],
+  ['host all all "all" reject', false, { address: '127.0.0.1' }],
+  ['host "all" all all reject', false],
+  ['host "all" all all reject', true, { database: 'all' }],
+  ['host all "all" all reject', false],
+  ['host all "+staff" all reject', false],
+  ['host all +"staff" all reject', true],
+  ['host all "a""b" all reject', true, { user: 'a"b' }],
+  ['host all "/^a" all reject', true],
+  ['host sameuser all all reject', false, { database: 'sameuser' }],
+  ['host replication all all reject', false, { database: 'replication' }],
+  ['host "replication" all all reject', true, { database: 'replication' }],
+  ['host "replication" all all reject', false, { replicates: true }],
   ['host all all samehost reject', true, { address: '127.0.0.1' }],
   ['host all all samenet reject', true, { address: '127.0.0.9' }],
   ['host all all samehost reject', false],
@@ -71,9 +97,10 @@ it.each<[rule: string, parameters: Record<string, string>]>([
   [`host ${'d'.repeat(63)} all all reject`, { database: 'd'.repeat(64) }],
   [`host all ${'u'.repeat(63)} all reject`, { user: 'u'.repeat(64), database: 'shop' }],
   ['host replication all all reject', { replication: 'Ye' }],
+  ['host all all 10.0.0.0/8 reject', {}],
 ])('does not let a client evade "%s" by another spelling', async (rule, parameters) => {
-  const admit = admission(new AccessRules([rule], async () => false), {
-    remoteAddress: '10.1.2.3',
+  const admit = admission(new AccessRules([rule], catalog), {
+    remoteAddress: '::ffff:10.1.2.3',
   });
   await expect(
     admit(new Map(Object.entries({ user: 'ann', ...parameters })), true),

@@ -3,10 +3,10 @@
  * can't do it, because it sees the router's address in place of the client's. The rules are matched
  * as in check_hba() in PostgreSQL's src/backend/libpq/hba.c.
  */
-import { lookup, reverse } from 'node:dns/promises';
-import { BlockList, isIP, isIPv4, type Socket } from 'node:net';
+import { lookup, lookupService } from 'node:dns/promises';
+import { isIP, isIPv4, type Socket } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { fieldsOfRule } from '../engine/access-rules.ts';
+import { tokensOfRule, type Token } from '../engine/access-rules.ts';
 import { ClientError } from '../wire/server.ts';
 
 export interface Stranger {
@@ -29,7 +29,8 @@ export const admission =
   async (given: ReadonlyMap<string, string>, isEncrypted: boolean): Promise<void> => {
     const user = given.get('user') ?? '';
     const replicates = /^(?:t|tr|tru|true|y|ye|yes|on|1)$/i.test(given.get('replication') ?? '');
-    const { remoteAddress: address = '' } = socket;
+    // PostgreSQL listens for each family separately, and so never sees a mapped address.
+    const address = (socket.remoteAddress ?? '').replace(/^::ffff:(?=[\d.]+$)/, '');
     const database = given.get('database') || user;
     if ([user, database].some((name) => Buffer.byteLength(name) > NAME_BYTES))
       throw new ClientError('42622', `a user or database name is longer than ${NAME_BYTES} bytes`);
@@ -41,12 +42,22 @@ const NAME_BYTES = 63;
 
 interface Rule {
   type: string;
-  databases: string[];
-  users: string[];
-  /** An address with its mask, a keyword or a host name. */
-  address: string;
+  databases: Token[];
+  users: Token[];
+  /** A keyword, a host name, or an IP address with or without the length of its prefix. */
+  address: Token;
+  /** The mask, if it is a field of its own. */
+  mask: string | undefined;
   method: string;
   options: string[];
+}
+
+/** What only a server can decide. */
+export interface Catalog {
+  /** Whether the user has the role, directly or not. */
+  isMember(user: string, role: string): Promise<boolean>;
+  /** Whether a word of a rule that begins with a slash matches the name. */
+  matches(word: string, name: string): Promise<boolean>;
 }
 
 /** The router asks for a password by SCRAM where a rule has one of these methods. */
@@ -54,15 +65,12 @@ const PASSWORDS = new Set(['scram-sha-256', 'md5', 'password', 'trust']);
 
 export class AccessRules {
   readonly #rules: Rule[];
-  readonly #isMember: (user: string, role: string) => Promise<boolean>;
+  readonly #catalog: Catalog;
 
   /** @param rules rules that checkHbaRule() has accepted */
-  constructor(
-    rules: readonly string[],
-    isMember: (user: string, role: string) => Promise<boolean>,
-  ) {
+  constructor(rules: readonly string[], catalog: Catalog) {
     this.#rules = rules.map(parse).filter(({ type }) => type !== 'local');
-    this.#isMember = isMember;
+    this.#catalog = catalog;
   }
 
   /**
@@ -89,75 +97,82 @@ export class AccessRules {
   }
 
   async #applies(rule: Rule, client: Stranger): Promise<boolean> {
-    const { type, databases, users, address } = rule;
+    const { type, databases, users } = rule;
     const { isEncrypted, user, database, replicates } = client;
     if (type === 'hostgssenc' || type === (isEncrypted ? 'hostnossl' : 'hostssl')) return false;
-    const isFor = async (wanted: string): Promise<boolean> => {
-      if (replicates) return wanted === 'replication';
-      if (wanted === 'samerole' || wanted === 'samegroup') return this.#isMember(user, database);
-      return (wanted === 'sameuser' && user === database) || isCalled(wanted, database);
+    const catalog = this.#catalog;
+    const isCalled = async (token: Token, name: string): Promise<boolean> =>
+      token.text.startsWith('/')
+        ? catalog.matches(token.text, name)
+        : keywordOf(token) === 'all' || token.text === name;
+    const isFor = async (token: Token): Promise<boolean> => {
+      const keyword = keywordOf(token);
+      if (replicates || keyword === 'replication') return replicates && keyword === 'replication';
+      if (keyword === 'samerole' || keyword === 'samegroup')
+        return catalog.isMember(user, database);
+      return keyword === 'sameuser' ? user === database : isCalled(token, database);
     };
-    const isOf = async (wanted: string): Promise<boolean> =>
-      wanted.startsWith('+') ? this.#isMember(user, wanted.slice(1)) : isCalled(wanted, user);
+    const isOf = (token: Token): Promise<boolean> =>
+      keywordOf(token).startsWith('+')
+        ? catalog.isMember(user, token.text.slice(1))
+        : isCalled(token, user);
     return (
-      (await some(databases, isFor)) && (await some(users, isOf)) && isAt(address, client.address)
+      (await some(databases, isFor)) && (await some(users, isOf)) && isAt(rule, client.address)
     );
   }
 }
 
+const keywordOf = ({ text, isQuoted }: Token): string => (isQuoted ? '' : text);
+
 function parse(line: string): Rule {
-  const fields = fieldsOfRule(line);
+  const fields = tokensOfRule(line);
   if ('message' in fields) throw new Error(fields.message);
-  const [[type = ''] = [], databases = [], users = [], ...rest] = fields;
-  const [first = ''] = type === 'local' ? [] : rest.shift()!;
-  const address = isIP(first) === 0 ? first : `${first}/${bitsOf(rest.shift()![0]!)}`;
-  const [[method = ''] = [], ...options] = rest;
-  return { type, databases, users, address, method, options: options.flat() };
+  const [[first] = [], databases = [], users = [], ...rest] = fields;
+  const type = first!.text;
+  const address = type === 'local' ? first! : rest.shift()![0]!;
+  const mask = isIP(address.text) === 0 ? undefined : rest.shift()![0]!.text;
+  const [method = '', ...options] = rest.flat().map(({ text }) => text);
+  return { type, databases, users, address, mask, method, options };
 }
 
-/** The length of the prefix that a mask such as 255.255.0.0 stands for. */
-const bitsOf = (mask: string): number =>
-  (isIPv4(mask)
-    ? mask.split('.').map((part) => Number(part).toString(2))
-    : mask.split(':').map((part) => (parseInt(part, 16) || 0).toString(2))
-  )
-    .join('')
-    .replaceAll('0', '').length;
-
-async function isAt(wanted: string, address: string): Promise<boolean> {
-  if (wanted === 'all') return true;
-  if (wanted === 'samehost' || wanted === 'samenet')
+async function isAt({ address: wanted, mask }: Rule, address: string): Promise<boolean> {
+  const keyword = keywordOf(wanted);
+  if (keyword === 'all') return true;
+  if (keyword === 'samehost' || keyword === 'samenet')
     return Object.values(networkInterfaces())
       .flatMap((all) => all ?? [])
-      .some(({ address: own, cidr }) =>
-        isIn(
-          wanted === 'samenet' && cidr !== null ? cidr : `${own}/${own.includes(':') ? 128 : 32}`,
-          address,
-        ),
+      .some((own) =>
+        isIn(address, own.address, keyword === 'samenet' ? bitsOf(own.netmask) : ALL_BITS),
       );
-  if (wanted.includes('/')) return isIn(wanted, address);
-  const name = wanted.toLowerCase();
-  return some(await reverse(address).catch(() => []), async (found) => {
-    const isName = name.startsWith('.')
-      ? found.toLowerCase().endsWith(name)
-      : found.toLowerCase() === name;
-    // The owner of an IP address can give it any host name in the reverse DNS.
-    return isName && (await lookup(found, { all: true })).some((one) => one.address === address);
-  });
+  const [net = '', prefix] = wanted.text.split('/');
+  if (isIP(net) !== 0) {
+    const hostBits = BigInt((isIPv4(net) ? 32 : 128) - Number(prefix ?? 0));
+    return isIn(address, net, mask === undefined ? ALL_BITS << hostBits : bitsOf(mask));
+  }
+  const { hostname } = await lookupService(address, 0).catch(() => ({ hostname: address }));
+  const [name, found] = [wanted.text.toLowerCase(), hostname.toLowerCase()];
+  if (isIP(found) !== 0 || !(name.startsWith('.') ? found.endsWith(name) : found === name))
+    return false;
+  // The owner of an IP address can give it any host name in the reverse DNS.
+  const addresses = await lookup(found, { all: true }).catch(() => []);
+  return addresses.some((one) => isIn(address, one.address, ALL_BITS));
 }
 
-function isIn(block: string, address: string): boolean {
-  const [net = '', bits] = block.split('/');
-  const list = new BlockList();
-  list.addSubnet(net, Number(bits), isIPv4(net) ? 'ipv4' : 'ipv6');
-  return list.check(address, isIPv4(address) ? 'ipv4' : 'ipv6');
-}
+const ALL_BITS = -1n;
 
-/** `wanted` is a name, `all`, or from PostgreSQL 16 on a regular expression after a slash. */
-const isCalled = (wanted: string, name: string): boolean =>
-  wanted === 'all' ||
-  wanted === name ||
-  (wanted.startsWith('/') && new RegExp(wanted.slice(1), 'u').test(name));
+/** An address of one family never matches a network of the other. A mask may have gaps. */
+const isIn = (address: string, net: string, mask: bigint): boolean =>
+  isIP(address) === isIP(net) && ((bitsOf(address) ^ bitsOf(net)) & mask) === 0n;
+
+function bitsOf(address: string): bigint {
+  if (isIPv4(address))
+    return address.split('.').reduce((bits, part) => (bits << 8n) | BigInt(part), 0n);
+  // The URL parser turns an IPv4 address at the end into two groups.
+  const plain = new URL(`tcp://[${address.replace(/%.*/, '')}]`).hostname.slice(1, -1);
+  const [head = [], tail = []] = plain.split('::').map((half) => half.split(':').filter(Boolean));
+  const groups = [...head, ...Array<string>(8 - head.length - tail.length).fill('0'), ...tail];
+  return groups.reduce((bits, group) => (bits << 16n) | BigInt(`0x${group}`), 0n);
+}
 
 async function some<T>(all: readonly T[], test: (one: T) => Promise<boolean>): Promise<boolean> {
   for (const one of all) if (await test(one)) return true;

@@ -6,16 +6,16 @@ import { once } from 'node:events';
 import {
   commandComplete,
   dataRow,
+  emptyQueryResponse,
   readyForQuery,
   rowDescription,
   TEXT_OID,
 } from '../wire/backend.ts';
 import { ClientError, type ServerConnection } from '../wire/server.ts';
+import { COLUMNS, type Table } from './admin-tables.ts';
 
 export const ADMIN_DATABASE = 'pgorbit';
-
-/** The rows of a SHOW command: all have the same columns. */
-export type Table = Record<string, string | number | boolean | null>[];
+const COMMANDS = ['PAUSE', 'RESUME', 'RELOAD'];
 
 export interface Administered {
   /** The SHOW commands, keyed by the word after SHOW in upper case. */
@@ -27,8 +27,12 @@ export interface Administered {
   reload(): Promise<void>;
 }
 
-/** Answers the commands of a client until it disconnects. */
-export async function administer(client: ServerConnection, router: Administered): Promise<void> {
+/** Answers the commands of a client until it disconnects. Others than superusers may only look. */
+export async function administer(
+  client: ServerConnection,
+  router: Administered,
+  isSuperuser: boolean,
+): Promise<void> {
   const gone = new AbortController();
   client.onArrival(() => {
     if (client.closed) gone.abort();
@@ -47,7 +51,7 @@ export async function administer(client: ServerConnection, router: Administered)
       continue;
     }
     const text = message.payload.toString('utf8', 0, message.payload.length - 1);
-    const answer = await run(text, router, gone.signal).catch((error: unknown) =>
+    const answer = await run(text, router, isSuperuser, gone.signal).catch((error: unknown) =>
       (error instanceof ClientError
         ? error
         : new ClientError('XX000', error instanceof Error ? error.message : String(error))
@@ -58,21 +62,28 @@ export async function administer(client: ServerConnection, router: Administered)
   client.end();
 }
 
-async function run(text: string, router: Administered, signal: AbortSignal): Promise<Buffer> {
+async function run(
+  text: string,
+  router: Administered,
+  isSuperuser: boolean,
+  signal: AbortSignal,
+): Promise<Buffer> {
   const [command = '', argument = '', ...more] = text
     .replace(/;\s*$/, '')
     .trim()
     .toUpperCase()
     .split(/\s+/);
+  if (command === '') return emptyQueryResponse();
   if (command === 'SHOW' && more.length === 0) {
     const table = argument === 'HELP' ? helpOf(router) : await router.tables[argument]?.();
-    if (table !== undefined) return tableOf(table);
+    if (table !== undefined) return tableOf(table, COLUMNS[argument]);
   }
-  if (argument === '') {
+  if (argument === '' && COMMANDS.includes(command)) {
+    if (!isSuperuser) throw new ClientError('42501', `only a superuser may use ${command}`);
     if (command === 'PAUSE') await pause(router, signal);
     if (command === 'RESUME') await router.resume();
     if (command === 'RELOAD') await router.reload();
-    if (['PAUSE', 'RESUME', 'RELOAD'].includes(command)) return commandComplete(command);
+    return commandComplete(command);
   }
   throw new ClientError('42601', 'unknown command', { hint: 'SHOW HELP lists the commands.' });
 }
@@ -85,36 +96,15 @@ async function pause(router: Administered, gone: AbortSignal): Promise<void> {
   throw new ClientError('57014', 'the pause was ended before all transactions had finished');
 }
 
-/** Computes SHOW POOLS from the rows of SHOW CLIENTS, with pgbouncer's column names. */
-export function poolsOf(clients: Table): Table {
-  const pools = new Map<string, Table>();
-  for (const client of clients) {
-    const key = JSON.stringify([client['database'], client['user']]);
-    if (!pools.has(key)) pools.set(key, []);
-    pools.get(key)!.push(client);
-  }
-  return [...pools.values()].map((rows) => ({
-    database: rows[0]!['database']!,
-    user: rows[0]!['user']!,
-    cl_active: rows.filter(({ state }) => state !== 'waiting').length,
-    cl_waiting: rows.filter(({ state }) => state === 'waiting').length,
-    sv_active: rows.filter(({ member }) => member !== null).length,
-  }));
-}
-
 const helpOf = ({ tables }: Administered): Table =>
-  [...Object.keys(tables).map((name) => `SHOW ${name}`), 'PAUSE', 'RESUME', 'RELOAD'].map(
-    (command) => ({ command }),
-  );
+  [...Object.keys(tables).map((name) => `SHOW ${name}`), ...COMMANDS].map((command) => ({
+    command,
+  }));
 
-function tableOf(rows: Table): Buffer {
+function tableOf(rows: Table, columns = Object.keys(rows[0] ?? { nothing: '' })): Buffer {
   return Buffer.concat([
-    rowDescription(
-      Object.keys(rows[0] ?? { nothing: '' }).map((name) => ({ name, type: TEXT_OID })),
-    ),
-    ...rows.map((row) =>
-      dataRow(Object.values(row).map((value) => (value === null ? null : String(value)))),
-    ),
+    rowDescription(columns.map((name) => ({ name, type: TEXT_OID }))),
+    ...rows.map((row) => dataRow(columns.map((name) => row[name]?.toString() ?? null))),
     commandComplete('SHOW'),
   ]);
 }

@@ -21,10 +21,15 @@ interface Free {
   since: number | null;
 }
 
+/** What a session has left in its last connection. One that still has it is preferred. */
+interface Left {
+  state: SessionState;
+  traces?: symbol | null;
+}
+
 interface Waiting {
   kind: Kind;
-  /** The session's settings. A connection that still has them is preferred. */
-  state: SessionState;
+  left: Left;
   /** The time at which the wait times out, as a value of performance.now(). */
   until: number;
   resolve: (backend: Backend) => void;
@@ -74,6 +79,9 @@ export class BackendPool {
   get size(): number {
     return this.#count;
   }
+  get backends(): Backend[] {
+    return [...this.#keys.keys()];
+  }
   get free(): number {
     return this.#free.length;
   }
@@ -86,9 +94,9 @@ export class BackendPool {
    * @param until performance.now() after which sweep() ends the wait
    * @throws the errors of `open`, TIMED_OUT, and `host-unreachable` after vacate()
    */
-  acquire(kind: Kind, state: SessionState, until: number): Promise<Backend> {
+  acquire(kind: Kind, left: Left, until: number): Promise<Backend> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ kind, state, until, resolve, reject });
+      this.#waiting.push({ kind, left, until, resolve, reject });
       this.#serve();
     });
   }
@@ -105,6 +113,7 @@ export class BackendPool {
     for (const free of this.#free) free.since ??= now;
     for (const { backend } of this.#free.filter(({ since }) => now - since! >= unusedMs))
       backend.close();
+    for (const { user } of this.#resting) user?.mayBeIdle?.();
     this.#serve();
   }
 
@@ -195,11 +204,13 @@ export class BackendPool {
     this.#serving = false;
   }
 
-  #reuse({ kind, state, resolve, reject }: Waiting): boolean {
+  #reuse({ kind, left: { state, traces }, resolve, reject }: Waiting): boolean {
     if (this.#free.length === 0) return false;
     let found: Free | undefined;
     const rankOf = ({ backend }: Free): number =>
-      backend.state === state ? 2 : Number(backend.state === NO_STATE);
+      backend.state === state
+        ? 2 + Number(backend.traces === traces)
+        : Number(backend.state === NO_STATE);
     for (const free of this.#free)
       if (free.key === kind.key && (found === undefined || rankOf(free) >= rankOf(found)))
         found = free;

@@ -31,6 +31,8 @@ export interface BackendUser {
   readonly conversation?: Conversation;
   /** Answers have arrived, but answered() is not due. */
   progressed?(): void;
+  /** Called about twice a second, once the session has rested. */
+  mayBeIdle?(): void;
   lost(loss: Loss): void;
   /** The server waits for the data of a COPY. */
   copiesIn?(): void;
@@ -77,11 +79,12 @@ type Due = 'query' | 'sync' | 'close' | { name: string; hidden: boolean } | OwnR
 const HEAD = 5;
 /** Marks a prepared statement whose definition is unknown. It equals no real Parse message. */
 const UNKNOWN = Buffer.from('?');
+/** The encodings in which the byte of a backslash can be part of another character. */
+const HIDE_BACKSLASHES = /^(?:SJIS|SHIFT_JIS_2004|BIG5|GBK|GB18030|UHC|JOHAB)$/;
 const code = (letter: string): number => letter.charCodeAt(0);
-const [READY, ERROR, NOTICE, STATUS, PARSED, CLOSED, COPY_IN, COMPLETE, DATA, NOTIFICATION] = [
+const [READY, ERROR, STATUS, PARSED, CLOSED, COPY_IN, COMPLETE, DATA, NOTIFICATION] = [
   code('Z'),
   code('E'),
-  code('N'),
   code('S'),
   code('1'),
   code('3'),
@@ -90,25 +93,24 @@ const [READY, ERROR, NOTICE, STATUS, PARSED, CLOSED, COPY_IN, COMPLETE, DATA, NO
   code('d'),
   code('A'),
 ] as const;
-/** The message types that are parsed. Others are forwarded without waiting for their end. */
-const READ: ReadonlySet<number> = new Set([
-  READY,
-  ERROR,
-  NOTICE,
-  STATUS,
-  PARSED,
-  CLOSED,
-  COPY_IN,
-  COMPLETE,
-  // BindComplete, ParameterDescription, RowDescription, NoData, EmptyQueryResponse, PortalSuspended
-  ...['2', 't', 'T', 'n', 'I', 's'].map(code),
-]);
+const tableOf = (types: string): boolean[] =>
+  Array.from({ length: 256 }, (_, type) => types.includes(String.fromCharCode(type)));
+/**
+ * The message types that are parsed. Others are forwarded without waiting for their end. Those
+ * without a name above are BindComplete, ParameterDescription, RowDescription, NoData,
+ * EmptyQueryResponse and PortalSuspended.
+ */
+const READ = tableOf('ZENS13GC2tTnIs');
+const READ_WITH_ROWS = tableOf('ZENS13GC2tTnIsD');
 
 export class Backend {
   readonly connection: ClientConnection;
   readonly login: string;
   readonly member: string;
   readonly isReplica: boolean;
+  database = '';
+  /** Whether the session's conversation sees DataRow messages, too. */
+  showsRows = false;
   /** Whether the connection is to be closed as soon as its session can release it. */
   retired = false;
   /**
@@ -143,6 +145,7 @@ export class Backend {
   /** How many bytes of a message that is being passed on are still to come. */
   #left = 0;
   #reported: string | null = null;
+  #misreads: boolean | null = null;
   #onClosed: () => void = () => {};
 
   /**
@@ -169,6 +172,13 @@ export class Backend {
   /** A text that is equal for connections with equal `parameters`. */
   get reported(): string {
     return (this.#reported ??= JSON.stringify([...this.parameters]));
+  }
+
+  /** Whether the server may read a backslash in a string otherwise than the router's parser. */
+  get misreadsBackslash(): boolean {
+    return (this.#misreads ??=
+      this.parameters.get('standard_conforming_strings') === 'off' ||
+      HIDE_BACKSLASHES.test(this.parameters.get('client_encoding') ?? ''));
   }
 
   /** Whether everything that was sent has been answered. */
@@ -207,6 +217,14 @@ export class Backend {
       if (type === 'D') rows.push(parseDataRow(message.subarray(HEAD)));
     });
     return rows;
+  }
+
+  /**
+   * Like run(), outside a transaction, and whatever the session's default isolation level is. A
+   * replica refuses SERIALIZABLE, and on the primary it may have to wait.
+   */
+  runPlainly(sql: string): Promise<(string | null)[][]> {
+    return this.run(`set transaction isolation level read committed; ${sql}`);
   }
 
   /**
@@ -267,6 +285,7 @@ export class Backend {
     let from = 0;
     let ready = false;
     let copies = false;
+    const isRead = this.showsRows ? READ_WITH_ROWS : READ;
     while (bytes.length - at >= HEAD) {
       const type = bytes[at]!;
       const length = bytes.readInt32BE(at + 1);
@@ -275,7 +294,7 @@ export class Backend {
       const own = type === NOTIFICATION ? null : this.#ownRequest();
       if (length < 4) return this.#close(null);
       if (end > bytes.length) {
-        if (own !== null || READ.has(type)) break;
+        if (own !== null || isRead[type] === true) break;
         this.#left = end - bytes.length;
         at = bytes.length;
         break;
@@ -288,7 +307,7 @@ export class Backend {
       if (own !== null && type === DATA) end = endOfData(bytes, end);
       const isForClient =
         own === null
-          ? !READ.has(type) ||
+          ? isRead[type] !== true ||
             (this.#read(type, bytes, at + HEAD, end) && this.#tell(type, bytes, at + HEAD, end))
           : this.#readOwn(own, type, bytes.subarray(at, end));
       if (this.closed) return;
@@ -336,7 +355,7 @@ export class Backend {
     } else if (type === STATUS) {
       const { name, value } = parseParameterStatus(bytes.subarray(from, end));
       this.parameters.set(name, value);
-      this.#reported = null;
+      this.#reported = this.#misreads = null;
     } else if (type === ERROR) {
       this.copiesIn = false;
       this.failed = true;

@@ -3,8 +3,8 @@ import type { ChildProcess } from 'node:child_process';
 import type { Socket } from 'node:net';
 import { PgorbitError, toReport, type ErrorReport } from '../system/errors.ts';
 import type { OwnProcess } from '../wire/cancel.ts';
-import type { Table } from './admin.ts';
-import type { Endpoint } from './listener.ts';
+import type { Table } from './admin-tables.ts';
+import type { Endpoint } from './backends.ts';
 import type { RouterConfig } from './router.ts';
 
 /** The environment variable with the process from which a new supervisor takes its ports, as JSON. */

@@ -1,9 +1,7 @@
 /**
  * Cluster statements, which the router answers itself. `ALTER SYSTEM DMA` changes the members, as
- * in PolarDB's three-node edition; the router passes it to its host's agent. pg_cancel_backend(),
- * which pgAdmin uses, is answered for process IDs that the router issued, as no server knows them.
+ * in PolarDB's three-node edition; the router passes it to its host's agent.
  */
-import { commandComplete, dataRow, rowDescription } from '../wire/backend.ts';
 import { int16, message } from '../wire/buffer.ts';
 import { ClientError } from '../wire/server.ts';
 import type { MemberOperation } from '../topology/member-operation.ts';
@@ -45,22 +43,6 @@ export function operationOf(statement: string): MemberOperation {
   throw new ClientError('42601', `syntax error in ALTER SYSTEM DMA at "${text}"`);
 }
 
-const CANCEL = /^select pg_cancel_backend\((\d{10})\)[\s;]*$/i;
-const BOOL_OID = 16;
-
-/** If the statement is pg_cancel_backend() of a process ID from CancelKeys, returns that ID. */
-export function canceledBy(statement: string): number | null {
-  const pid = CANCEL.exec(statement)?.[1];
-  return pid === undefined ? null : Number(pid);
-}
-
-export const cancelResult = (isFound: boolean): Buffer =>
-  Buffer.concat([
-    rowDescription([{ name: 'pg_cancel_backend', type: BOOL_OID }]),
-    dataRow([isFound ? 't' : 'f']),
-    commandComplete('SELECT 1'),
-  ]);
-
 const HEAD = 5;
 const PARSED = message('1');
 const BOUND = message('2');
@@ -89,7 +71,7 @@ export class ClusterStatements {
     const [first = '', second = ''] = bytes.toString('latin1', HEAD, HEAD + LONGEST).split('\0', 2);
     switch (type) {
       case 'Q':
-        return START.test(first) || CANCEL.test(first) ? first : null;
+        return START.test(first) ? first : null;
       case 'P':
         this.#prepared.delete(first);
         if (!START.test(second)) return null;
@@ -117,9 +99,8 @@ export class ClusterStatements {
 function mayBegin(type: string, bytes: Buffer, body: number): boolean {
   if (type !== 'Q' && type !== 'P') return false;
   const first = bytes[type === 'Q' ? body : bytes.indexOf(0, body) + 1] ?? 0;
-  return (first | 0x20) === A || first <= SPACE || bytes[body + 'select pg'.length] === UNDERSCORE;
+  return (first | 0x20) === A || first <= SPACE;
 }
 
 const A = 'a'.charCodeAt(0);
-const UNDERSCORE = '_'.charCodeAt(0);
 const SPACE = ' '.charCodeAt(0);

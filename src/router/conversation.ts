@@ -42,8 +42,11 @@ export type Kind =
   | 'bad-flush'
   | 'copy-end';
 
-/** Sees each answer to a message, including an error. It is not called for a skipped message. */
-export type Watch = (type: string, bytes: Buffer, from: number, end: number) => void;
+/**
+ * Sees each answer to a message, including an error. It is not called for a skipped message. If it
+ * returns false, the client does not get the answer.
+ */
+export type Watch = (type: string, bytes: Buffer, from: number, end: number) => boolean | void;
 
 interface Sent {
   kind: Kind;
@@ -98,6 +101,8 @@ const runs = ({ kind }: Sent): boolean => kind === 'query' || kind === 'execute'
 export class Conversation {
   /** If set, requests are not forwarded until answerAlone() has reported this error. */
   refusal: ServerError | null = null;
+  /** The SQLSTATE of the last error that the client has got. Its reader resets it. */
+  errorCode: string | null = null;
   /** The unanswered messages, as a linked list: pipelines can be very long. */
   #first: Sent | null = null;
   #last: Sent | null = null;
@@ -119,6 +124,8 @@ export class Conversation {
   #copiesIn = false;
   /** Whether the server's failed transaction only stands in for one that was lost. */
   #standsIn = false;
+  /** The request that repeats an undone one. Its transaction has run nothing, and can begin anew. */
+  #rewoundAt = 0;
 
   get status(): TransactionStatus {
     return STATUS[this.#phase];
@@ -171,18 +178,26 @@ export class Conversation {
     return this.#readies > 0 && request > this.#answeredRequest && request < this.#request;
   }
 
-  /** Must be called for each of the client's messages that has a Kind, in the order of sending. */
-  add(kind: Kind, steps: readonly Step[] = NO_STEPS, watch: Watch | null = null): void {
+  /**
+   * Must be called for each of the client's messages that has a Kind, in the order of sending.
+   * @param error the error to report if the message fails, instead of the server's
+   */
+  add(
+    kind: Kind,
+    steps: readonly Step[] = NO_STEPS,
+    watch: Watch | null = null,
+    error: ServerError | null = null,
+  ): void {
     if (this.#copiesIn && isIgnoredInCopy(kind)) return;
     if (kind === 'copy-end') {
       this.#copiesIn = false;
       // It marks the point from which the server no longer ignores Sync.
       if (this.#first !== null) this.#append(kind, steps, watch);
     } else if (kind !== 'query' && kind !== 'sync') {
-      this.#append(kind, steps, watch);
+      this.#append(kind, steps, watch).error = error;
       this.#open = 'client';
     } else {
-      this.#append(kind, steps, watch);
+      this.#append(kind, steps, watch).error = error;
       this.#request += 1;
       this.#readies += 1;
       this.#open = 'nobody';
@@ -230,7 +245,7 @@ export class Conversation {
       }
       return true;
     }
-    sent.watch?.(type, bytes, from, end);
+    if (sent.watch?.(type, bytes, from, end) === false) return false;
     if (type === 'E') return this.#hearError(sent, bytes.subarray(from, end));
     if (type === 'G') this.#beginCopy(sent);
     if (type === 'C' || type === 's') {
@@ -252,10 +267,10 @@ export class Conversation {
     this.#failure = endsRequest(sent) ? 'query' : sent.hidden ? 'hidden' : 'message';
     if (this.#awaitsSync)
       while (this.#first !== null && this.#first.kind !== 'sync') this.#removeFirst();
+    this.errorCode = parseError(payload).code;
     if (sent.error !== null) return errorResponse(sent.error);
     // The savepoints were lost with the transaction, which the client has to repeat as a whole.
-    if (this.#standsIn && parseError(payload).code === NO_SUCH_SAVEPOINT)
-      return errorResponse(ROLLED_BACK);
+    if (this.#standsIn && this.errorCode === NO_SUCH_SAVEPOINT) return errorResponse(ROLLED_BACK);
     return true;
   }
 
@@ -274,6 +289,13 @@ export class Conversation {
     this.#committed = this.#isStuck = this.#copiesIn = false;
   }
 
+  /** Undoes the last request, which is answered. The client has got none of the answers. */
+  rewind(status: TransactionStatus): void {
+    this.#phase = status === 'T' ? 'block' : 'idle';
+    this.#rewoundAt = this.#request;
+    this.refusal = null;
+  }
+
   // ------------------------------------------------------------------ without a server
 
   /**
@@ -281,6 +303,7 @@ export class Conversation {
    * @param cause the server's fatal error, if it sent one
    */
   lose(cause: ServerError | null): Buffer {
+    this.#rewoundAt = 0;
     const isUnknown = this.#mayHaveCommitted();
     const error = lossError(isUnknown, cause);
     const answers = this.#answerAll(error, isUnknown);
@@ -299,7 +322,7 @@ export class Conversation {
    * transaction thus reaches a server only after it has failed.
    */
   get staysAlone(): boolean {
-    return this.#phase === 'block' || this.#failure !== null;
+    return (this.#phase === 'block' && this.#rewoundAt !== this.#request) || this.#failure !== null;
   }
 
   /**
@@ -392,6 +415,7 @@ export class Conversation {
     isUnknown: boolean,
   ): Buffer {
     this.#failure = failure;
+    this.errorCode = error.code;
     this.#isStuck = !isUnknown && phaseAfterError(this.#phase, step) === 'failed';
     if (isBlock(this.#phase)) this.#phase = 'failed';
     return errorResponse(error);

@@ -7,12 +7,10 @@ import { sleep } from '../system/lifecycle.ts';
 import { cstring, int16, int32, message } from '../wire/buffer.ts';
 import { cancelRequest, copyFail, query } from '../wire/frontend.ts';
 import { ClientConnection } from '../wire/client.ts';
-import { formatVerifier, makeVerifier } from '../wire/scram.ts';
 import { EVERYTHING } from '../system/testing/long-tests.ts';
-import { suiteVersions, TestPostgres } from '../wal/testing/postgres.ts';
-import { loadParser } from './statement.ts';
+import { suiteVersions, type TestPostgres } from '../wal/testing/postgres.ts';
 import { failure, TestRouter, value } from './testing/test-router.ts';
-import { Users } from './users.ts';
+import { serverForRouter } from './testing/test-server.ts';
 
 const PASSWORD = "ann's";
 const MESSAGES = EVERYTHING ? 1_000_000 : 10_000;
@@ -25,16 +23,10 @@ describe.each(suiteVersions(18).slice(0, 1))('a router in front of PostgreSQL %i
   let honest: Client;
 
   beforeAll(async () => {
-    await loadParser();
-    server = await TestPostgres.create(version, { settings: { log_min_messages: 'panic' } });
-    const verifier = formatVerifier(makeVerifier(PASSWORD, undefined, 1));
-    const admin = await server.connect();
-    await admin.query(`create role ann login password '${verifier}'`);
-    await admin.end();
-    await server.requirePasswords();
+    server = await serverForRouter(version);
     router = await TestRouter.start(
       { primary: { member: 'n1', host: '127.0.0.1', port: server.port }, replicas: [] },
-      { users: new Users(async () => ({ verifier, isSuperuser: false })), connections: 9 },
+      { connections: 9 },
     );
     honest = await router.connect();
   });

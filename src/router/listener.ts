@@ -1,42 +1,31 @@
-/** Authenticates the clients of one endpoint (port) of a router, and starts their sessions. */
+/** Accepts the clients of one endpoint (port) of a router, and starts their sessions. */
 import type { Socket } from 'node:net';
-import type { SecureContextOptions } from 'node:tls';
-import type { RemoteTls } from '../wire/remote-tls.ts';
 import type { CancelKeys, OwnProcess } from '../wire/cancel.ts';
 import type { ScramKeys } from '../wire/scram.ts';
 import { forwardMessages } from '../wire/forward.ts';
 import { ClientError, ServerConnection } from '../wire/server.ts';
-import { admission, type AccessRules } from './access.ts';
-import { ADMIN_DATABASE, administer, type Administered, type Table } from './admin.ts';
+import { ADMIN_DATABASE, administer, type Administered } from './admin.ts';
+import type { Table } from './admin-tables.ts';
 import type { Outage } from './outage.ts';
-import type { Users } from './users.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { commandComplete, errorResponse } from '../wire/backend.ts';
-import { canceledBy, cancelResult } from './cluster-statement.ts';
-import { loginOf } from './login.ts';
-import type { Login, Servers } from './servers.ts';
+import type { Backends, Consistency, Endpoint } from './backends.ts';
+import { serverErrorOf, TERMINATED } from './client-errors.ts';
+import type { ClientLogin } from './login.ts';
+import type { Logins } from './logins.ts';
+import { Meter, newTotals, type Totals } from './meter.ts';
+import type { Servers } from './servers.ts';
 import { ReadOnlyStatements } from './read-only.ts';
 import { NO_STATE } from './session-state.ts';
-import { serverErrorOf, Session, type Backends, type Consistency } from './session.ts';
-
-/** `split` sends reads to replicas, and all else to the primary. */
-export type Endpoint = 'write' | 'read' | 'split';
+import { Session } from './session.ts';
 
 export interface ListenerOptions {
   servers: Servers;
   endpoint: Endpoint;
   consistency: Consistency;
-  users: Users;
-  /** Decides who may try to log in; by default everybody. */
-  access?: AccessRules;
+  logins: Logins;
   /** Refuses new clients while no server can be reached. */
   outage?: Outage;
-  /** Offers TLS to clients. */
-  tls?: SecureContextOptions | undefined;
-  /** Refuses clients without TLS. */
-  requireTls?: boolean;
-  /** How servers on other machines are verified. */
-  remoteTls?: RemoteTls | undefined;
   /** The cancel keys issued to this worker's clients. */
   cancelKeys: CancelKeys;
   /** Calls that go through the supervisor, because they involve all workers. */
@@ -53,6 +42,8 @@ export interface ListenerOptions {
 }
 
 const KEPT_LOGINS = 1_000;
+const YOUNG_MS = 3_000;
+const CLOSING_MS = 50;
 /** What psql and drivers need to know about the server before they send a command. */
 const ADMIN_PARAMETERS = {
   server_version: '15.0 (pgorbit)',
@@ -62,16 +53,18 @@ const ADMIN_PARAMETERS = {
   integer_datetimes: 'on',
   standard_conforming_strings: 'on',
 };
+const ANY_STATE = { state: NO_STATE, after: null, member: null };
 
 export class Listener {
   readonly #options: ListenerOptions;
   /** `since` is performance.now() at the login. */
   readonly #sessions = new Map<
     Session,
-    { user: string; database: string; address: string; since: number }
+    { login: ClientLogin; pid: number; address: string; since: number }
   >();
   /** Caches which statements are read-only, for each Login.key. */
   readonly #readOnly = new Map<string, ReadOnlyStatements>();
+  readonly #totals = new Map<string, Totals>();
   /** All client sockets, including those that have no session. */
   readonly #sockets = new Set<Socket>();
 
@@ -81,19 +74,27 @@ export class Listener {
 
   /** For the command SHOW CLIENTS. */
   clients(): Table {
-    return [...this.#sessions].map(([session, { user, database, address }]) => ({
-      user,
-      database,
+    return [...this.#sessions].map(([session, { login, pid, address }]) => ({
+      user: login.user,
+      database: login.database,
       address,
       endpoint: this.#options.endpoint,
       member: session.backend?.member ?? null,
       state: session.isWaiting ? 'waiting' : session.conversation.isBusy ? 'active' : 'idle',
+      pid,
+      application_name: login.startup['application_name'] ?? '',
+      wait_us: Math.round(session.meter.waited),
     }));
   }
 
-  /** New clients are offered this certificate. */
-  useTls(tls: SecureContextOptions | undefined): void {
-    this.#options.tls = tls;
+  /** For the command SHOW STATS. */
+  totals(): Table {
+    return [...this.#totals].map(([database, totals]) => ({ database, ...totals }));
+  }
+
+  /** How many clients are connected, and have no session. */
+  get others(): number {
+    return Math.max(0, this.#sockets.size - this.#sessions.size);
   }
 
   /**
@@ -104,10 +105,10 @@ export class Listener {
     const until = performance.now() + drainMs;
     while (this.#sockets.size > 0 && performance.now() < until) {
       for (const [session, { since }] of this.#sessions)
-        if (performance.now() - since > YOUNG_MS) session.endWhenAtRest(SHUTDOWN);
+        if (performance.now() - since > YOUNG_MS) session.endWhenAtRest(TERMINATED);
       await sleep(CLOSING_MS);
     }
-    for (const session of this.#sessions.keys()) session.end(SHUTDOWN);
+    for (const session of this.#sessions.keys()) session.end(TERMINATED);
     if (this.#sockets.size > 0) await sleep(CLOSING_MS);
     for (const socket of this.#sockets) socket.destroy();
   }
@@ -121,62 +122,62 @@ export class Listener {
   async #logIn(socket: Socket): Promise<void> {
     const client = new ServerConnection(socket);
     try {
-      const { users, access, outage, endpoint, tls, requireTls = false } = this.#options;
-      const parameters = await client.handshake({
-        users,
-        tls,
-        requireTls,
-        admit: async (given, isEncrypted) => {
+      const { logins, outage, endpoint, workers } = this.#options;
+      const login = await logins.accept(client, socket, {
+        admit: async (given) => {
           if (given.get('database') !== ADMIN_DATABASE) await outage?.admit(endpoint);
-          await admission(access, socket)(given, isEncrypted);
         },
-        cancelKeys: this.#options.workers,
+        cancelKeys: workers,
+        // Without a replica, the read endpoint uses the primary, and must refuse writes there too.
+        ...(endpoint === 'read' && { settings: { default_transaction_read_only: 'on' } }),
       });
-      if (parameters === null) client.close();
-      else await this.#begin(client, parameters, socket);
+      if (login === null) client.close();
+      else await this.#begin(client, login, socket);
     } catch (error) {
       await client.write(errorResponse({ ...serverErrorOf(error), severity: 'FATAL' }));
       client.close();
     }
   }
 
-  async #begin(
-    client: ServerConnection,
-    parameters: Map<string, string>,
-    socket: Socket,
-  ): Promise<void> {
-    const { workers, cancelKeys, users, administered } = this.#options;
-    const user = parameters.get('user') ?? '';
-    const database = parameters.get('database') ?? user;
-    if (database === ADMIN_DATABASE && (await users.isSuperuser(user))) {
+  async #begin(client: ServerConnection, login: ClientLogin, socket: Socket): Promise<void> {
+    const { workers, cancelKeys, administered, endpoint, servers } = this.#options;
+    const { user, database, facts } = login;
+    const { isSuperuser } = facts;
+    // For a member of pg_monitor, a real database of that name comes first.
+    if (database === ADMIN_DATABASE && (isSuperuser || (facts.monitors && !facts.hasDatabase))) {
       await client.welcome(ADMIN_PARAMETERS);
-      return administer(client, administered);
+      return administer(client, administered, isSuperuser);
     }
     if (!(await workers.enter())) throw new ClientError('53300', 'sorry, too many clients already');
     if (socket.destroyed) return workers.leave();
     socket.on('close', workers.leave);
-    const login = this.#loginOf(parameters, client.keys);
-    if (parameters.has('replication')) return this.#replicate(client, login);
-    const backends = this.#backendsFor(login, client.keys);
+    if ('replication' in login.startup) return this.#replicate(client, login);
+    login.hidesReplicas = endpoint === 'split';
+    const backends = this.#backendsFor(login);
     // Acquire a connection now, so that a missing database or privilege makes the login fail.
-    const backend = await backends.acquire({
-      need: this.#options.endpoint === 'write' ? 'write' : 'read',
-      state: NO_STATE,
-      after: null,
-      member: null,
-    });
+    const usesPrimary = endpoint === 'write' || (endpoint === 'split' && servers.hasPrimary);
+    const backend = await backends.acquire({ ...ANY_STATE, need: usesPrimary ? 'write' : 'read' });
+    login.hasBegun = true;
     let session: Session | null = null;
-    const key = cancelKeys.issue(client.minor, async () => session?.cancel(), user);
+    const terminate = (): void => session?.terminate();
+    const key = cancelKeys.issue(client.minor, async () => session?.cancel(), {
+      user,
+      isSuperuser,
+      terminate,
+    });
     await client.welcome(Object.fromEntries(backend.parameters), key);
     if (client.closed) {
       cancelKeys.revoke(key);
       return backends.release(backend, true);
     }
-    session = new Session(client.detach(), backends, backend);
+    if (!this.#totals.has(database)) this.#totals.set(database, newTotals());
+    const meter = new Meter(this.#totals.get(database)!);
+    session = new Session(client.detach(), backends, backend, meter);
+    const address = socket.remoteAddress ?? '';
     this.#sessions.set(session, {
-      user,
-      database,
-      address: socket.remoteAddress ?? '',
+      login,
+      pid: key.readInt32BE(),
+      address,
       since: performance.now(),
     });
     socket.once('close', () => {
@@ -186,8 +187,8 @@ export class Listener {
   }
 
   /** A replication client gets a dedicated connection to the primary. */
-  async #replicate(client: ServerConnection, login: Login): Promise<void> {
-    const server = await this.#options.servers.connectToPrimary(login);
+  async #replicate(client: ServerConnection, login: ClientLogin): Promise<void> {
+    const server = await this.#options.servers.connectToPrimary(login.plain);
     const { cancelKeys } = this.#options;
     const key = cancelKeys.issue(client.minor, () => server.cancel());
     await client.welcome(Object.fromEntries(server.parameters), key);
@@ -201,14 +202,16 @@ export class Listener {
     }
   }
 
-  #backendsFor(login: Login, keys: ScramKeys | null): Backends {
+  #backendsFor(login: ClientLogin): Backends {
     const { servers, endpoint, consistency, carryOut, workers } = this.#options;
+    const { user, keys, facts } = login;
     let readOnly = this.#readOnly.get(login.key);
     if (readOnly === undefined) {
       if (this.#readOnly.size >= KEPT_LOGINS) this.#readOnly.clear();
       readOnly = new ReadOnlyStatements();
       this.#readOnly.set(login.key, readOnly);
     }
+    const reach = facts.isSuperuser ? 'all' : facts.signals && 'no superusers';
     return {
       endpoint,
       consistency,
@@ -216,36 +219,22 @@ export class Listener {
       acquire: (wish) => servers.acquire(login, wish),
       rests: (backend) => servers.rests(backend),
       release: (backend, usable) => servers.release(backend, usable),
-      check: (traits) =>
-        readOnly.check(traits, async (sql) => {
-          const wish = { need: 'read', state: NO_STATE, after: null, member: null } as const;
-          const backend = await servers.acquire(login, wish);
-          return backend.run(sql).finally(() => servers.release(backend, true));
-        }),
+      borrow: (need) => async (sql) => {
+        const backend = await servers.acquire(login, { ...ANY_STATE, need });
+        return backend.run(sql).finally(() => servers.release(backend, true));
+      },
+      expectsPrimary: () => servers.expectsPrimary,
       position: () => servers.position(),
       isUserDefined: (name) => !servers.builtIn.has(name),
+      requirePassword: () => login.requirePassword(),
+      signal: (pid, terminates) =>
+        workers.cancelOwn({ pid, user, terminates, ...(reach !== false && { reach }) }),
       carryOut: async (statement) => {
-        const pid = canceledBy(statement);
-        if (pid !== null) return cancelResult(await workers.cancelOwn({ pid, user: login.user }));
-        if (carryOut === undefined || keys === null)
+        if (carryOut === undefined)
           throw new ClientError('0A000', "this session can't change the cluster");
-        await carryOut(statement, login.user, keys);
+        await carryOut(statement, user, keys);
         return commandComplete('ALTER SYSTEM');
       },
     };
   }
-
-  #loginOf(parameters: Map<string, string>, keys: ScramKeys | null): Login {
-    const { remoteTls, endpoint } = this.#options;
-    // Without a replica, the read endpoint uses the primary, and must refuse writes there too.
-    const settings = endpoint === 'read' ? { default_transaction_read_only: 'on' } : {};
-    return loginOf(parameters, keys, remoteTls, settings);
-  }
 }
-
-const SHUTDOWN = {
-  code: '57P01',
-  message: 'terminating connection due to administrator command',
-};
-const YOUNG_MS = 3_000;
-const CLOSING_MS = 50;

@@ -1,43 +1,224 @@
-/** How the router logs in to servers for a client: with the client's own parameters and keys. */
-import { ClientConnection } from '../wire/client.ts';
+/**
+ * Opens the server connections of a client that has logged in. Each begins as the first one did,
+ * even if the password or the settings of the role and the database have changed since.
+ */
+import { parseDataRow } from '../wire/backend.ts';
+import { ClientConnection, UpstreamError, type ConnectOptions } from '../wire/client.ts';
+import { query as queryMessage } from '../wire/frontend.ts';
 import type { RemoteTls } from '../wire/remote-tls.ts';
-import type { ScramKeys } from '../wire/scram.ts';
-import type { Login } from './servers.ts';
+import { parseVerifier, type ScramKeys } from '../wire/scram.ts';
+import { ClientError } from '../wire/server.ts';
+import {
+  formerDefaults,
+  INITIAL_SQL,
+  type FactsQuery,
+  type InitialSettings,
+  type LoginFacts,
+} from './login-facts.ts';
+import { isUnreachable, REPLICA_BEHIND, type Login, type Servers, type Target } from './servers.ts';
+import type { Tunnels } from './tunnel.ts';
+
+export interface LoginOptions {
+  servers: Pick<Servers, 'facts' | 'addressOf'>;
+  /** How servers on other machines are verified. */
+  remoteTls?: RemoteTls | undefined;
+  /** Without them, a session whose password has changed gets no new connection. */
+  tunnels?: Tunnels | undefined;
+}
+
+/** The logins with equal startup parameters, for which the servers have looked up equal facts. */
+export interface Generation {
+  key: string;
+  facts: LoginFacts;
+  /** False if no server has answered at the login, so that `facts` are earlier ones. */
+  isCurrent: boolean;
+  /** Whether the facts have changed since. No new login joins the generation then. */
+  isOver: boolean;
+  initial: InitialSettings | null;
+}
 
 const CONNECT_MS = 10_000;
 
-/**
- * @param parameters the client's startup parameters
- * @param settings further settings for the sessions on the servers
- */
-export function loginOf(
-  parameters: ReadonlyMap<string, string>,
-  keys: ScramKeys | null,
-  remoteTls: RemoteTls | undefined,
-  settings: Record<string, string> = {},
-): Login {
-  const {
-    user = '',
-    application_name: applicationName = '',
-    ...others
-  } = Object.fromEntries([...parameters].filter(([name]) => !name.startsWith('_pq_.')));
-  const startup: Record<string, string> = { database: user, ...others, ...settings };
-  return {
-    key: JSON.stringify([user, applicationName, startup]),
-    user,
-    connect: ({ host, port }, signal) =>
-      ClientConnection.connect(
-        {
-          host,
-          port,
-          user,
-          applicationName,
-          parameters: startup,
-          keys: keys ?? undefined,
-          remoteTls,
-          timeoutMs: CONNECT_MS,
-        },
+export function queryOf(startup: ReadonlyMap<string, string>): FactsQuery {
+  const user = startup.get('user') ?? '';
+  const choosesRole = /role/i.test(`${[...startup.keys()].join()} ${startup.get('options') ?? ''}`);
+  return { user, database: startup.get('database') || user, choosesRole };
+}
+
+export class ClientLogin implements Login {
+  readonly key: string;
+  readonly user: string;
+  readonly database: string;
+  /** The client's startup parameters. */
+  readonly startup: Readonly<Record<string, string>>;
+  readonly keys: ScramKeys;
+  hidesReplicas = false;
+  /** Whether a server has accepted the session. Until then, only its own keys are used. */
+  hasBegun = false;
+  readonly #options: LoginOptions;
+  readonly #query: FactsQuery;
+  readonly #generation: Generation;
+
+  constructor(
+    options: LoginOptions,
+    startup: Record<string, string>,
+    keys: ScramKeys,
+    generation: Generation,
+  ) {
+    this.#options = options;
+    this.#query = queryOf(new Map(Object.entries(startup)));
+    this.#generation = generation;
+    this.key = generation.key;
+    this.user = this.#query.user;
+    this.database = this.#query.database;
+    this.startup = startup;
+    this.keys = keys;
+  }
+
+  get facts(): LoginFacts {
+    return this.#generation.facts;
+  }
+
+  /** For servers of any group, whose catalogs can't be compared with the facts. */
+  get plain(): Login {
+    const { key, user } = this;
+    return { key, user, connect: (server, signal) => this.#open(server, [], signal) };
+  }
+
+  async connect(server: Target, signal: AbortSignal): Promise<ClientConnection> {
+    const generation = this.#generation;
+    const now = await this.#factsOn(server);
+    if (now === null) return this.#open(server, [], signal);
+    const { facts, initial } = generation;
+    const isSame = now.print === facts.print;
+    const options =
+      isSame || !this.hasBegun ? [] : formerDefaults(facts.defaults, now.defaults, initial ?? {});
+    const connection = await this.#open(
+      server,
+      options,
+      signal,
+      this.hasBegun && !this.#opens(now),
+    ).catch((error: unknown) => {
+      const hasJustChanged = error instanceof UpstreamError && error.state === '28P01';
+      if (!hasJustChanged || !this.hasBegun) throw error;
+      return this.#open(server, options, signal, true);
+    });
+    if (isSame && initial === null) generation.initial = await readInitial(connection, signal);
+    return connection;
+  }
+
+  /**
+   * For a session whose server process an administrator has terminated. Together with a new
+   * password, that is how a client is locked out.
+   * @throws ClientError
+   */
+  async requirePassword(): Promise<void> {
+    if (!this.#opens(await this.#options.servers.facts(this.#query))) throw this.#changed();
+  }
+
+  /** @returns null if the server refuses the router's own account, as when it is full */
+  async #factsOn({ probe, isPrimary }: Target): Promise<LoginFacts | null> {
+    const generation = this.#generation;
+    const now = await probe.facts(this.#query).catch((error: unknown) => {
+      if (isUnreachable(error)) throw error;
+      return null;
+    });
+    if (!generation.isCurrent && !this.hasBegun) {
+      if (now !== null) Object.assign(generation, { facts: now, isCurrent: true });
+      return now;
+    }
+    if (now === null || now.print === generation.facts.print) return now;
+    const newest = isPrimary ? now : await this.#options.servers.facts(this.#query);
+    if (newest.print !== now.print) throw REPLICA_BEHIND;
+    generation.isOver = true;
+    if (this.hasBegun) this.#requireIdentity(now);
+    return now;
+  }
+
+  #requireIdentity({ identity }: LoginFacts): void {
+    if (identity !== this.facts.identity)
+      throw new ClientError('28000', 'the role or database of this session was dropped or renamed');
+  }
+
+  /** Whether the client's keys are still those of the role's password. */
+  #opens({ verifier }: LoginFacts): boolean {
+    return (
+      verifier?.startsWith('SCRAM') === true &&
+      parseVerifier(verifier).serverKey.equals(this.keys.serverKey)
+    );
+  }
+
+  #changed(): ClientError {
+    return new ClientError('28P01', `the password of user "${this.user}" has changed`, {
+      hint: 'Connect again with the new password.',
+    });
+  }
+
+  /** @param options are overridden by the client's own */
+  async #open(
+    server: Target,
+    options: string[],
+    signal: AbortSignal,
+    needsCertificate = false,
+  ): Promise<ClientConnection> {
+    const { user, startup } = this;
+    const { remoteTls, tunnels } = this.#options;
+    const { application_name: applicationName = '', options: own = [] } = startup;
+    const common = {
+      user,
+      applicationName,
+      parameters: {
+        ...startup,
+        ...(options.length > 0 && { options: options.concat(own).join(' ') }),
+      },
+      timeoutMs: CONNECT_MS,
+    } satisfies Partial<ConnectOptions>;
+    const { host, port } = server;
+    if (!needsCertificate)
+      return ClientConnection.connect(
+        { ...common, host, port, keys: this.keys, remoteTls },
         signal,
-      ),
-  };
+      );
+    if (tunnels === undefined) throw this.#changed();
+    const connection = await ClientConnection.connect(
+      { ...common, ...tunnels.optionsFor(server, user) },
+      signal,
+    ).catch((error: unknown) => {
+      // The server may have no router beside it, or may not accept the certificate.
+      throw error instanceof UpstreamError && !error.state.startsWith('28')
+        ? error
+        : this.#changed();
+    });
+    // A certificate names a role, which may have been replaced in the meantime.
+    try {
+      this.#requireIdentity(await server.probe.facts(this.#query));
+    } catch (error) {
+      connection.destroy();
+      throw error;
+    }
+    return connection;
+  }
+}
+
+/** @returns null if the query fails, as under a very short statement_timeout */
+async function readInitial(
+  connection: ClientConnection,
+  signal: AbortSignal,
+): Promise<InitialSettings | null> {
+  const cut = (): void => connection.destroy();
+  signal.addEventListener('abort', cut);
+  try {
+    connection.write(
+      queryMessage(`set transaction isolation level read committed; ${INITIAL_SQL}`),
+    );
+    let found: InitialSettings | null = null;
+    for (;;) {
+      const { type, payload } = await connection.next();
+      if (type === 'Z') return found;
+      if (type === 'D')
+        found = JSON.parse(Buffer.from(parseDataRow(payload)[0]!, 'hex').toString());
+    }
+  } finally {
+    signal.removeEventListener('abort', cut);
+  }
 }

@@ -18,24 +18,19 @@ import {
 } from './testing/raw-session.ts';
 import { TestRouter, value, type TestRouterOptions } from './testing/test-router.ts';
 import { serverForRouter } from './testing/test-server.ts';
-import type { Users } from './users.ts';
 
 const INSERT = 'insert into ledger values (1)';
 const [BEGIN, WRITE, COMMIT, ROLLBACK] = [q('begin'), q(INSERT), q('commit'), q('rollback')];
 
 describe.each(suiteVersions(18))('a session that loses PostgreSQL %i', (version) => {
   let server: TestPostgres;
-  let users: Users;
   let admin: Client;
   let router: TestRouter;
   let session: RawSession;
 
   const address = (member: string) => ({ member, host: '127.0.0.1', port: server.port });
   const start = async (options: Partial<TestRouterOptions>) => {
-    router = await TestRouter.start(
-      { primary: address('n1'), replicas: [] },
-      { users, ...options },
-    );
+    router = await TestRouter.start({ primary: address('n1'), replicas: [] }, options);
     session = await RawSession.open(router.port);
   };
   const stop = async (): Promise<void> => {
@@ -43,7 +38,7 @@ describe.each(suiteVersions(18))('a session that loses PostgreSQL %i', (version)
     await router.stop();
   };
   beforeAll(async () => {
-    ({ server, users } = await serverForRouter(version));
+    server = await serverForRouter(version);
     admin = await server.connect();
     await admin.query(`create table ledger (a int); grant all on ledger to ann;
       create procedure book() language sql as '${INSERT}'`);

@@ -42,13 +42,9 @@ describe.each(suiteVersions(18))('prepared statements on PostgreSQL %i', (versio
   let router: TestRouter;
 
   beforeAll(async () => {
-    const made = await serverForRouter(version);
-    server = made.server;
+    server = await serverForRouter(version);
     const primary = { member: 'n1', host: '127.0.0.1', port: server.port };
-    router = await TestRouter.start(
-      { primary, replicas: [] },
-      { users: made.users, connections: 1 },
-    );
+    router = await TestRouter.start({ primary, replicas: [] }, { connections: 1 });
   });
   afterAll(async () => {
     await router?.stop();

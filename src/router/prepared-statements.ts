@@ -9,7 +9,8 @@ import type { Backend } from './backend.ts';
 import { NO_STEPS, type Conversation, type Watch } from './conversation.ts';
 import { keep, Prepared } from './prepared.ts';
 import { describesItself, endOfName, nameAt, nameOf } from './requests.ts';
-import { traitsAt, type Traits } from './statement.ts';
+import { traitsAt } from './statement.ts';
+import type { Traits } from './traits.ts';
 import { isControl } from './transaction.ts';
 
 const HEAD = 5;
@@ -53,6 +54,8 @@ export class PreparedStatements {
   #added: Buffer[] = [];
   /** The last request with a statement that may change a setting. */
   #setsIn = 0;
+  /** What names have stood for before the request that may be undone; null if there is none. */
+  #before: [name: string, own: Prepared | undefined][] | null = null;
 
   constructor(conversation: Conversation) {
     this.#conversation = conversation;
@@ -63,6 +66,29 @@ export class PreparedStatements {
     this.#expected.clear();
   }
 
+  /** From now on, changes can be undone. */
+  mark(): void {
+    this.#before = [];
+  }
+
+  /** Keeps the changes since mark(), or undoes them. */
+  unmark(undoes: boolean): void {
+    const before = this.#before ?? [];
+    this.#before = null;
+    if (undoes) for (const [name, own] of before.toReversed()) this.#define(name, own);
+  }
+
+  #define(name: string, own: Prepared | undefined): void {
+    this.#before?.push([name, this.#byName.get(name)]);
+    if (own === undefined) this.#byName.delete(name);
+    else this.#byName.set(name, own);
+  }
+
+  /** Adds a message to those of takeAdded(). */
+  add(bytes: Buffer): void {
+    this.#added.push(bytes);
+  }
+
   /** Returns the messages to send before the client's message, or null if there are none. */
   takeAdded(): Buffer | null {
     if (this.#added.length === 0) return null;
@@ -71,18 +97,28 @@ export class PreparedStatements {
     return added;
   }
 
+  ownOf(name: string): Prepared | undefined {
+    return this.#named(name, null).own;
+  }
+
   traitsOf(name: string): Traits | undefined {
-    return this.#named(name, null).own?.traits;
+    return this.ownOf(name)?.traits;
   }
 
   /**
    * For the Parse message from `at` to `end`, whose end may not have arrived.
    * @param backend null, here and below, if no server gets the message
    */
-  parse(bytes: Buffer, at: number, end: number, backend: Backend | null): Verdict {
+  parse(
+    bytes: Buffer,
+    at: number,
+    end: number,
+    backend: Backend | null,
+    doubtsBackslash: boolean,
+  ): Verdict {
     const name = nameAt(bytes, at + HEAD, end);
     const text = endOfName(bytes, at + HEAD, end) + 1;
-    const traits = traitsAt(bytes, text, bytes.indexOf(0, text));
+    const traits = traitsAt(bytes, text, bytes.indexOf(0, text), doubtsBackslash);
     // Even a Parse that fails destroys the unnamed statement, but one that is skipped does not.
     if (name === '' && traits.seesPrepared && backend !== null) this.#destroyUnnamed(backend);
     if (!this.showToSql(traits, backend)) return 'queue';
@@ -107,7 +143,7 @@ export class PreparedStatements {
     this.#conversation.add('parse', traits.steps, (type) => {
       if (type === '1') {
         if (name !== '') own.settings = settingsFor(traits, backend, hasSet);
-        this.#byName.set(name, own);
+        this.#define(name, own);
         backend?.prepared.set(name, own);
       } else if (type === 'E' && name === '') this.#forget('', backend);
     });
@@ -277,7 +313,7 @@ export class PreparedStatements {
   }
 
   #forget(name: string, backend: Backend | null): void {
-    this.#byName.delete(name);
+    this.#define(name, undefined);
     backend?.prepared.delete(name);
   }
 

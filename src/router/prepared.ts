@@ -4,7 +4,7 @@
  */
 import { message } from '../wire/buffer.ts';
 import { NOTHING, typesAt } from './requests.ts';
-import type { Traits } from './statement.ts';
+import type { Traits } from './traits.ts';
 
 const HEAD = 5;
 let preparations = 0;

@@ -1,14 +1,20 @@
 /**
- * The router's own connection to a server, used to read the server's WAL position and the users'
- * password verifiers. Concurrent requests for the position share one query.
+ * The router's own connection to a server, used to read the server's WAL position and what decides
+ * on a login. Concurrent requests for the same thing share one query.
  */
 import { PgorbitError } from '../system/errors.ts';
 import { parseLsn, type Lsn } from '../system/lsn.ts';
+import { UpstreamError } from '../wire/client.ts';
 import type { Backend } from './backend.ts';
 import { quoteLiteral } from '../engine/quote.ts';
+import { FACTS_SQL, factsOf, type FactsQuery, type LoginFacts } from './login-facts.ts';
 
-/** A server that does not answer within this time is not used for reads. */
-const ANSWER_MS = 1_000;
+type Rows = (string | null)[][];
+
+/** A server that does not tell its position within this time is not used for reads. */
+const POSITION_MS = 1_000;
+/** After this time without an answer, the connection is closed. */
+const ANSWER_MS = 5_000;
 
 /**
  * On the primary, the end of the WAL that exists; on a replica, of the WAL that is visible to
@@ -16,6 +22,8 @@ const ANSWER_MS = 1_000;
  */
 const POSITION = `select case when pg_catalog.pg_is_in_recovery() then pg_catalog.pg_last_wal_replay_lsn()
   else pg_catalog.pg_current_wal_insert_lsn() end`;
+const SETTINGS = `set search_path = pg_catalog, pg_temp; set plan_cache_mode = force_generic_plan;
+  set jit = off; set default_transaction_isolation = 'read committed'`;
 
 /**
  * If the last record ends at a page boundary, the primary reports the position after the next page
@@ -27,20 +35,13 @@ const withoutPageHeader = (lsn: Lsn): Lsn => {
   return offset <= 40n ? lsn - offset : lsn;
 };
 
-export interface KnownUser {
-  /**
-   * What PostgreSQL stores of the password; null if the user does not exist, may not log in, or has
-   * no valid password.
-   */
-  verifier: string | null;
-  isSuperuser: boolean;
-}
-
 export class Probe {
+  /** Whether the last connection has failed, and no other one has answered since. */
+  isLost = false;
   readonly #connect: (signal: AbortSignal) => Promise<Backend>;
   #backend: Promise<Backend> | null = null;
-  #asked: Promise<Lsn> | null = null;
-  #next: Promise<Lsn> | null = null;
+  /** For each query in progress, its answer and that of the next one with the same text. */
+  readonly #asked = new Map<string, { now: Promise<Rows>; next: Promise<Rows> | null }>();
   #closed = false;
 
   constructor(connect: (signal: AbortSignal) => Promise<Backend>) {
@@ -51,47 +52,45 @@ export class Probe {
    * Returns a position that was read after this call.
    * @throws PgorbitError if the server does not answer in time
    */
-  position(): Promise<Lsn> {
-    if (this.#asked === null) {
-      this.#asked = this.#run(POSITION)
-        .then((rows) => withoutPageHeader(parseLsn(rows[0]?.[0] ?? '0/0')))
-        .finally(() => (this.#asked = null));
-      return this.#asked;
-    }
-    // The query in progress may have read its position before this call, so another one is needed.
-    this.#next ??= this.#asked
-      .catch(() => undefined)
-      .then(() => {
-        this.#next = null;
-        return this.position();
-      });
-    return this.#next;
+  async position(): Promise<Lsn> {
+    const [[position] = []] = await within(POSITION_MS, this.#ask(POSITION));
+    return withoutPageHeader(parseLsn(position ?? '0/0'));
   }
 
-  async user(name: string): Promise<KnownUser> {
-    const [[verifier = null, isSuperuser] = []] = await this.#run(
-      `select pgorbit.password_verifier(rolname), rolsuper from pg_catalog.pg_roles
-       where rolname operator(pg_catalog.=) ${quoteLiteral(name)}`,
-    );
-    return { verifier, isSuperuser: isSuperuser === 't' };
+  /** Returns facts that were read after this call. */
+  async facts({ user, database, choosesRole }: FactsQuery): Promise<LoginFacts> {
+    const sql = `execute facts(${quoteLiteral(user)}, ${quoteLiteral(database)}, ${choosesRole})`;
+    const [row = []] = await this.#ask(sql).catch((error: unknown) => {
+      if (!(error instanceof UpstreamError) || error.state !== '26000') throw error;
+      return this.#run(`deallocate all; prepare facts as ${FACTS_SQL}; ${sql}`);
+    });
+    return factsOf(row);
   }
 
   /** Unlike pg_has_role(), this does not make superusers members of all roles. */
   async isMember(user: string, role: string): Promise<boolean> {
-    const [[found] = []] = await this.#run(
+    const [[found] = []] = await this.#ask(
       `with recursive roles(oid) as (
-         select oid from pg_catalog.pg_roles where rolname operator(pg_catalog.=) ${quoteLiteral(user)}
-         union select m.roleid from pg_catalog.pg_auth_members m, roles r where m.member operator(pg_catalog.=) r.oid)
-       select exists (select from roles r, pg_catalog.pg_roles p
-         where p.oid operator(pg_catalog.=) r.oid and p.rolname operator(pg_catalog.=) ${quoteLiteral(role)})`,
+         select oid from pg_roles where rolname = ${quoteLiteral(user)}
+         union select m.roleid from pg_auth_members m, roles r where m.member = r.oid)
+       select exists (select from roles join pg_roles using (oid) where rolname = ${quoteLiteral(role)})`,
+    );
+    return found === 't';
+  }
+
+  /** From PostgreSQL 16 on, such a word is a regular expression, and before that a name. */
+  async matches(word: string, name: string): Promise<boolean> {
+    const [[found] = []] = await this.#ask(
+      `select case when current_setting('server_version_num')::int < 160000 then name = word
+         else name collate "C" ~ substr(word, 2) end
+       from unnest(array[${quoteLiteral(word)}], array[${quoteLiteral(name)}]) as given(word, name)`,
     );
     return found === 't';
   }
 
   async builtInFunctions(): Promise<Set<string>> {
-    const rows = await this.#run(
-      `select distinct proname from pg_catalog.pg_proc
-       where pronamespace operator(pg_catalog.=) 'pg_catalog'::pg_catalog.regnamespace`,
+    const rows = await this.#ask(
+      `select distinct proname from pg_proc where pronamespace = 'pg_catalog'::regnamespace`,
     );
     return new Set(rows.map(([name]) => name ?? ''));
   }
@@ -109,18 +108,51 @@ export class Probe {
     this.#backend = null;
   }
 
-  async #run(sql: string): Promise<(string | null)[][]> {
+  /** A query in progress may have read its answer before this call, so another one follows it. */
+  #ask(sql: string): Promise<Rows> {
+    const asked = this.#asked.get(sql);
+    if (asked !== undefined) {
+      const again = (): Promise<Rows> => this.#ask(sql);
+      return (asked.next ??= asked.now.then(again, again));
+    }
+    const now = this.#run(sql).finally(() => this.#asked.delete(sql));
+    this.#asked.set(sql, { now, next: null });
+    return now;
+  }
+
+  async #run(sql: string): Promise<Rows> {
     if (this.#closed) throw new PgorbitError('host-unreachable', 'the server is not used any more');
-    const deadline = AbortSignal.timeout(ANSWER_MS);
-    const late = new Promise<never>((_, reject) => {
-      deadline.addEventListener('abort', () => reject(deadline.reason as Error), { once: true });
-    });
-    this.#backend ??= this.#connect(deadline);
+    const opened = (this.#backend ??= this.#open());
+    let backend: Backend | undefined;
     try {
-      return await Promise.race([this.#backend.then((backend) => backend.run(sql)), late]);
+      const answer = opened.then((one) => (backend = one).run(sql));
+      const rows = await within(ANSWER_MS, answer);
+      this.isLost = false;
+      return rows;
     } catch (error) {
-      this.#end();
+      const hasAnswered = backend !== undefined && error instanceof UpstreamError;
+      if (!hasAnswered && this.#backend === opened) {
+        this.isLost = true;
+        this.#end();
+      }
       throw error;
     }
   }
+
+  async #open(): Promise<Backend> {
+    const backend = await this.#connect(AbortSignal.timeout(ANSWER_MS));
+    backend.run(SETTINGS).catch(() => backend.close());
+    // The function is missing until an agent has installed it. facts() then tries again.
+    backend.run(`prepare facts as ${FACTS_SQL}`).catch(() => undefined);
+    return backend;
+  }
+}
+
+/** @throws PgorbitError `timed-out` */
+function within<T>(ms: number, work: Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const late = (): void => reject(new PgorbitError('timed-out', 'the server does not answer'));
+    const timer = setTimeout(late, ms);
+    work.finally(() => clearTimeout(timer)).then(resolve, reject);
+  });
 }

@@ -3,14 +3,17 @@
  * write. The answer comes from the catalogs of the database, and is kept for some seconds.
  */
 import { quoteLiteral } from '../engine/quote.ts';
-import { traitsOf, type Traits } from './statement.ts';
-import type { Run } from './stored-code.ts';
+import { traitsOf } from './statement.ts';
+import { StoredCode, type Run } from './stored-code.ts';
+import type { Traits } from './traits.ts';
 
 /** How long a result is cached, and so how long a changed view or function can go unnoticed. */
 const KEPT_MS = 10_000;
 
 export class ReadOnlyStatements {
   readonly #known = new WeakMap<Traits, { at: number; readOnly: boolean }>();
+  /** For the statements of a read-only transaction that are not known to be such. */
+  readonly code = new StoredCode();
 
   /** Returns false for a statement that has not been checked yet. */
   mayRunOnReplica(traits: Traits): boolean {
@@ -45,11 +48,13 @@ const HARMLESS = ['random', 'clock_timestamp', 'timeofday', 'gen_random_uuid', '
 
 /**
  * An SQL condition that holds if the function `proc` cannot write. User-defined aggregates, and SQL
- * or PL/pgSQL functions even if declared stable, fail it: they can call a function that writes.
+ * or PL/pgSQL functions even if declared stable, fail it: they can call a function that writes. So do
+ * built-in functions that are not parallel safe, since they depend on their server process.
  */
 const harmless = (proc: string): string => `(
   case when ${proc}.pronamespace ${EQ} 'pg_catalog'::pg_catalog.regnamespace
-    then ${proc}.provolatile operator(pg_catalog.<>) 'v' or ${proc}.proname ${EQ} any (${names(HARMLESS)})
+    then ${proc}.provolatile operator(pg_catalog.<>) 'v' and ${proc}.proparallel ${EQ} 's'
+      or ${proc}.proname ${EQ} any (${names(HARMLESS)})
     else ${proc}.provolatile operator(pg_catalog.<>) 'v' and ${proc}.prokind ${EQ} 'f' and exists (
       select from pg_catalog.pg_language l where l.oid ${EQ} ${proc}.prolang and l.lanname ${EQ} any (${names(['c', 'internal'])}))
   end)`;
@@ -60,13 +65,16 @@ const names = (list: readonly string[]): string =>
 /**
  * A query that returns whether all objects with the given names are safe on a replica, and the
  * definitions of the views among them. Foreign and unlogged tables can't be read on a replica,
- * policies call functions, and system views describe the server on which they are read.
+ * policies and domains call functions, and system views describe the server on which they are read.
  */
-const lookUp = ({ functions, operators, relations }: Traits): string => `select
+const lookUp = ({ functions, operators, relations, types }: Traits): string => `select
   not exists (select from pg_catalog.pg_proc p
     where p.proname ${EQ} any (${names(functions)}) and not ${harmless('p')})
   and not exists (select from pg_catalog.pg_operator o, pg_catalog.pg_proc p
     where o.oprname ${EQ} any (${names(operators)}) and p.oid ${EQ} o.oprcode and not ${harmless('p')})
+  and not exists (select from pg_catalog.pg_type t where t.typname ${EQ} any (${names(types)})
+    and (t.typtype ${EQ} 'd' or exists (select from pg_catalog.pg_cast k, pg_catalog.pg_proc p
+      where k.casttarget ${EQ} t.oid and p.oid ${EQ} k.castfunc and p.provolatile ${EQ} 'v')))
   and not exists (select from pg_catalog.pg_class c
     where c.relname ${EQ} any (${names(relations)}) and c.relkind ${EQ} any ('{r,p,m,v,f,S}'::"char"[])
       and (c.relkind ${EQ} any ('{f,S}'::"char"[]) or c.relpersistence operator(pg_catalog.<>) 'p' or c.relrowsecurity

@@ -1,75 +1,75 @@
 /** Finds the statements in the messages that a client sends together. */
-import { traitsAt, PARSED_BYTES, type Traits } from './statement.ts';
+import { traitsAt } from './statement.ts';
+import type { Traits } from './traits.ts';
 
 const HEAD = 5;
 const STATEMENT = 'S'.charCodeAt(0);
 /** The maximum number of statements to examine. A longer pipeline runs on the primary. */
 const MOST = 100;
 
-/**
- * Returns the traits of all statements up to the next ReadyForQuery, or null if they have not all
- * arrived, or can't be known.
- * @param bytes begins with a message
- * @param prepared the traits of a statement that was prepared earlier
- */
-export function statementsIn(
+/** The messages up to the next ReadyForQuery. */
+export interface Request {
+  /** The statements that it runs, or else those that it parses or describes, as far as known. */
+  statements: Traits[];
+  /** Null if the messages have not all arrived, or their statements can't all be known. */
+  bytes: Buffer | null;
+}
+
+/** @param prepared knows the statements that were prepared earlier */
+export function requestAt(
   bytes: Buffer,
-  prepared: (name: string) => Traits | undefined,
-): Traits[] | null {
+  first: number,
+  prepared: { traitsOf(name: string): Traits | undefined },
+  doubtsBackslash: boolean,
+): Request {
   const found: Traits[] = [];
   let parsed: Map<string, Traits> | undefined;
-  /** Statements that are parsed or described, preferably on the server that will run them. */
   const mentioned: Traits[] = [];
-  for (let at = 0; bytes.length - at >= HEAD && found.length <= MOST;) {
+  const endingAt = (end: number | null): Request => ({
+    statements: found.length > 0 ? found : mentioned,
+    bytes: end === null ? null : part(bytes, first, end),
+  });
+  for (let at = first; bytes.length - at >= HEAD && found.length <= MOST;) {
     const end = at + 1 + bytes.readInt32BE(at + 1);
-    if (end <= at + 4 || end > bytes.length) return null;
+    if (end <= at + 4 || end > bytes.length) break;
     const body = at + HEAD;
-    switch (String.fromCharCode(bytes[at]!)) {
-      case 'Q':
-        return at === 0 ? [traitsAt(bytes, body, end - 1)] : null;
-      case 'P': {
-        const first = endOfName(bytes, body, end);
-        const traits = traitsAt(bytes, first + 1, bytes.indexOf(0, first + 1));
-        (parsed ??= new Map()).set(nameAt(bytes, body, end), traits);
-        mentioned.push(traits);
-        break;
-      }
-      case 'B': {
-        const name = nameAt(bytes, endOfName(bytes, body, end) + 1, end);
-        const traits = parsed?.get(name) ?? prepared(name);
-        if (traits === undefined) return null;
-        found.push(traits);
-        break;
-      }
-      case 'S':
-        return found.length > 0 ? found : mentioned;
-      case 'D': {
-        const traits =
-          bytes[body] === STATEMENT ? prepared(nameAt(bytes, body + 1, end)) : undefined;
-        if (traits !== undefined) mentioned.push(traits);
-        break;
-      }
-      case 'E':
-      case 'C':
-      case 'H':
-        break;
-      default:
-        return null;
+    const type = String.fromCharCode(bytes[at]!);
+    if (type === 'S') return endingAt(end);
+    if (type === 'Q') {
+      found.push(traitsAt(bytes, body, end - 1, doubtsBackslash));
+      return endingAt(at === first ? end : null);
     }
+    if (type === 'P') {
+      const text = endOfName(bytes, body, end) + 1;
+      const traits = traitsAt(bytes, text, bytes.indexOf(0, text), doubtsBackslash);
+      (parsed ??= new Map()).set(nameAt(bytes, body, end), traits);
+      mentioned.push(traits);
+    } else if (type === 'B') {
+      const name = boundAt(bytes, at, end);
+      const traits = parsed?.get(name) ?? prepared.traitsOf(name);
+      if (traits === undefined) break;
+      found.push(traits);
+    } else if (type === 'D' && bytes[body] === STATEMENT) {
+      const traits = prepared.traitsOf(nameAt(bytes, body + 1, end));
+      if (traits !== undefined) mentioned.push(traits);
+    } else if (!'DECH'.includes(type)) break;
     at = end;
   }
-  return null;
+  return endingAt(null);
 }
+
+/** The name of the statement in the Bind message from `at` to `end`. */
+export const boundAt = (bytes: Buffer, at: number, end: number): string =>
+  nameAt(bytes, endOfName(bytes, at + HEAD, end) + 1, end);
 
 export const NOTHING = Buffer.alloc(0);
 /** How much of a Bind, Describe, Execute or Close message is awaited in order to read the names in it. */
 const NAMES_BYTES = 1024;
-/** A longer Parse message is not stored, which ties the session to its server connection. */
-const KEPT_PARSE_BYTES = 16 * 1024 * 1024;
+/** A longer statement is not read, which ties the session to its server connection. */
+const READ_BYTES = 16 * 1024 * 1024;
 /** How many bytes of a message must have arrived before it is forwarded. */
 export function neededOf(type: string): number {
-  if (type === 'Q') return PARSED_BYTES;
-  if (type === 'P') return KEPT_PARSE_BYTES;
+  if (type === 'Q' || type === 'P') return READ_BYTES;
   return type === 'B' || type === 'D' || type === 'E' || type === 'C' ? NAMES_BYTES : 0;
 }
 

@@ -7,9 +7,8 @@ import { afterAll, beforeAll, beforeEach, afterEach, describe, expect, it } from
 import { PgorbitError } from '../system/errors.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
-import { formatVerifier, makeVerifier } from '../wire/scram.ts';
-import { command, suiteVersions, TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
-import { loadParser, traitsOf } from './statement.ts';
+import { command, suiteVersions, type TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
+import { traitsOf } from './statement.ts';
 import { StoredCode, type Run } from './stored-code.ts';
 import {
   cancel,
@@ -18,35 +17,20 @@ import {
   value,
   type TestRouterOptions,
 } from './testing/test-router.ts';
-import { Users } from './users.ts';
+import { serverForRouter } from './testing/test-server.ts';
 
 describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (version) => {
   let server: TestPostgres;
-  let users: Users;
   let router: TestRouter;
 
   beforeAll(async () => {
-    await loadParser();
-    server = await TestPostgres.create(version);
-    const admin = await server.connect();
-    await admin.query(`set password_encryption = 'scram-sha-256';
-      create role root superuser replication login password 'root'; create role ann login password 'ann''s'; grant all on schema public to ann`);
-    const { rows } = await admin.query<{ rolname: string; rolpassword: string }>(
-      'select rolname, rolpassword from pg_authid where rolpassword is not null',
-    );
-    await admin.end();
-    const passwords = new Map(rows.map((row) => [row.rolname, row.rolpassword]));
-    users = new Users(async (user) => ({
-      verifier: passwords.get(user) ?? null,
-      isSuperuser: user === 'root',
-    }));
-    await server.requirePasswords();
+    server = await serverForRouter(version);
   });
   afterAll(() => server.destroy());
 
   const start = async (options: Partial<TestRouterOptions> = {}): Promise<void> => {
     const primary = { member: 'n1', host: '127.0.0.1', port: server.port };
-    router = await TestRouter.start({ primary, replicas: [] }, { users, ...options });
+    router = await TestRouter.start({ primary, replicas: [] }, options);
   };
   const restart = async (options: Partial<TestRouterOptions>): Promise<void> => {
     await router.stop();
@@ -313,12 +297,6 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     await root.query('create database scratch');
     await (await connect({ database: 'scratch' })).end();
     expect(await failure(root.query('drop database scratch'))).toBeUndefined();
-  });
-
-  it('reports to the client that a server has refused the password', async () => {
-    const verifier = formatVerifier(makeVerifier('former'));
-    await restart({ users: new Users(async () => ({ verifier, isSuperuser: false })) });
-    expect(await failure(connect({ password: 'former' }))).toBe('28P01');
   });
 
   it('does not leak a setting from a session that disconnects right after SET', async () => {

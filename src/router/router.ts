@@ -9,13 +9,15 @@ import { CancelKeys } from '../wire/cancel.ts';
 import { ClientConnection } from '../wire/client.ts';
 import type { RemoteTls } from '../wire/remote-tls.ts';
 import { AccessRules } from './access.ts';
-import { poolsOf, type Administered, type Table } from './admin.ts';
+import type { Administered } from './admin.ts';
+import { tablesOf, type Table } from './admin-tables.ts';
+import type { Consistency, Endpoint } from './backends.ts';
 import type { Channel, SupervisorCalls, WorkerStart } from './channel.ts';
 import { operationOf } from './cluster-statement.ts';
-import { Listener, type Endpoint } from './listener.ts';
+import { Listener } from './listener.ts';
+import { Logins } from './logins.ts';
 import { Servers, type ServerAddress, type ServersOptions, type Topology } from './servers.ts';
-import type { Consistency } from './session.ts';
-import { Users } from './users.ts';
+import { Tunnels } from './tunnel.ts';
 import { Outage } from './outage.ts';
 
 export interface RouterConfig {
@@ -46,6 +48,8 @@ export interface RouterConfig {
   /** The manifest's rules for pg_hba.conf. */
   hba: string[];
   remoteTls: RemoteTls | null;
+  /** The key with which it logs in for sessions whose password has changed (tunnel.ts). */
+  loginKey?: string;
   /** The version of pgorbit: a router of another version is replaced. */
   version: string;
 }
@@ -59,6 +63,7 @@ const KEY_BYTES = 36;
 export class Router {
   readonly servers: Servers;
   readonly cancelKeys = new CancelKeys();
+  readonly #logins: Logins;
   readonly #listeners = new Map<Endpoint, Listener>();
   readonly #life: Lifecycle;
 
@@ -67,7 +72,7 @@ export class Router {
     supervisor: Channel<SupervisorCalls>,
     log: (text: string) => void,
   ) {
-    const { waitMs, maxLagMs, remoteTls } = config;
+    const { waitMs, maxLagMs } = config;
     this.#life = new Lifecycle((error, what) => log(`${what}: ${String(error)}`));
     const servers = new Servers({
       connections,
@@ -80,7 +85,7 @@ export class Router {
     if (paused) this.#life.run('pausing', async () => void (await servers.pause()));
     const outage = new Outage(servers);
     outage.start(this.#life);
-    const users = new Users((user) => servers.user(user));
+    this.#logins = loginsOf(config, servers);
     const administered = administeredBy(supervisor, config);
     for (const { endpoint } of config.endpoints)
       this.#listeners.set(
@@ -89,12 +94,8 @@ export class Router {
           servers,
           endpoint,
           consistency: config.consistency,
-          users,
+          logins: this.#logins,
           outage,
-          access: new AccessRules(config.hba, (user, role) => servers.isMember(user, role)),
-          tls: config.tls ?? undefined,
-          requireTls: config.requireTls,
-          remoteTls: remoteTls ?? undefined,
           cancelKeys: this.cancelKeys,
           workers: {
             enter: () => supervisor.call('enter', endpoint),
@@ -135,16 +136,32 @@ export class Router {
   }
 
   useTls(tls: RouterConfig['tls']): void {
-    for (const listener of this.#listeners.values()) listener.useTls(tls ?? undefined);
+    this.#logins.useTls(tls ?? undefined);
   }
 
   /** This worker's rows of a SHOW command. */
   show(table: string): Table {
-    if (table === 'SERVERS') return this.servers.table();
-    const clients = [...this.#listeners.values()].flatMap((listener) => listener.clients());
-    return table === 'CLIENTS'
-      ? clients
-      : [{ clients: clients.length, memory: process.memoryUsage.rss() }];
+    const { servers } = this;
+    const listeners = [...this.#listeners.values()];
+    if (table === 'SERVERS') return servers.table();
+    if (table === 'TOTALS') return listeners.flatMap((listener) => listener.totals());
+    if (table === 'LINKS')
+      return servers.backends.map(({ database, login, user }) => ({
+        database,
+        user: login,
+        state: user === null ? 'free' : 'used',
+      }));
+    const clients = listeners.flatMap((listener) => listener.clients());
+    if (table === 'CLIENTS') return clients;
+    const others = listeners.reduce((sum, listener) => sum + listener.others, 0);
+    return [
+      {
+        clients: clients.length,
+        memory: process.memoryUsage.rss(),
+        logging_in: others,
+        paused: servers.isPaused,
+      },
+    ];
   }
 
   /** Terminates the sessions, giving transactions `drainMs` to finish. */
@@ -161,18 +178,30 @@ function administeredBy(supervisor: Channel<SupervisorCalls>, config: RouterConf
   const { workers, connections, clients, consistency, waitMs, maxLagMs, version } = config;
   const settings = { workers, connections, clients, consistency, waitMs, maxLagMs };
   return {
-    tables: {
-      CLIENTS: () => supervisor.call('show', 'CLIENTS'),
-      POOLS: async () => poolsOf(await supervisor.call('show', 'CLIENTS')),
-      SERVERS: () => supervisor.call('show', 'SERVERS'),
-      WORKERS: () => supervisor.call('show', 'WORKERS'),
-      CONFIG: async () => Object.entries(settings).map(([name, value]) => ({ name, value })),
-      VERSION: async () => [{ version: `pgorbit ${version}` }],
-    },
+    tables: tablesOf({
+      read: (source) => supervisor.call('show', source),
+      settings: { ...settings, max_client_conn: clients },
+      version,
+    }),
     pause: () => supervisor.call('pause', null),
     resume: () => supervisor.call('resume', null),
     reload: () => supervisor.call('reload', null),
   };
+}
+
+export function loginsOf(config: RouterConfig, servers: Servers): Logins {
+  const { hba, tls, requireTls, remoteTls, loginKey, endpoints } = config;
+  return new Logins({
+    servers,
+    access: new AccessRules(hba, servers),
+    tls: tls ?? undefined,
+    requireTls,
+    remoteTls: remoteTls ?? undefined,
+    tunnels:
+      loginKey === undefined || remoteTls === null
+        ? undefined
+        : new Tunnels(loginKey, remoteTls, endpoints[0]!.port),
+  });
 }
 
 /** Opens connections for the router's own queries. */
@@ -199,6 +228,7 @@ export function serversOf({ writes, members }: GroupTopology): Topology {
   const addressOf = ({ name, address, port, socketDir }: MemberTopology): ServerAddress => ({
     member: name,
     host: socketDir ?? address,
+    address,
     port,
   });
   const primary = members.find(({ role }) => role === 'primary');
@@ -207,6 +237,7 @@ export function serversOf({ writes, members }: GroupTopology): Topology {
     replicas: members
       .filter(({ role, state, reads }) => role === 'replica' && reads !== false && READS.has(state))
       .map(addressOf),
+    isClosed: writes === 'closed',
   };
 }
 

@@ -7,17 +7,20 @@ import { PgorbitError } from '../system/errors.ts';
 import { Lifecycle, sleep } from '../system/lifecycle.ts';
 import type { Lsn } from '../system/lsn.ts';
 import { ClientError } from '../wire/server.ts';
-import type { ClientConnection } from '../wire/client.ts';
+import { UpstreamError, type ClientConnection } from '../wire/client.ts';
 import { Backend } from './backend.ts';
 import { BackendPool, TIMED_OUT, type Kind } from './backend-pool.ts';
-import { Probe, type KnownUser } from './probe.ts';
+import type { FactsQuery, LoginFacts } from './login-facts.ts';
+import { Probe } from './probe.ts';
 import type { SessionState } from './session-state.ts';
-import type { Table } from './admin.ts';
+import type { Table } from './admin-tables.ts';
 
 export interface ServerAddress {
   member: string;
   /** An IP address, or the folder of a Unix socket. */
   host: string;
+  /** The address of its host, if `host` is a folder. */
+  address?: string;
   port: number;
 }
 
@@ -25,6 +28,8 @@ export interface Topology {
   /** Null while there is no primary: new requests wait, and open transactions continue. */
   primary: ServerAddress | null;
   replicas: readonly ServerAddress[];
+  /** Set if no primary is expected, as on a standby site. */
+  isClosed?: boolean;
 }
 
 export interface ServersOptions {
@@ -44,8 +49,20 @@ export interface ServersOptions {
 export interface Login {
   key: string;
   user: string;
-  connect(server: ServerAddress, signal: AbortSignal): Promise<ClientConnection>;
+  database?: string;
+  /** Whether the client is to take each server for the primary. */
+  hidesReplicas?: boolean;
+  connect(server: Target, signal: AbortSignal): Promise<ClientConnection>;
 }
+
+/** The server to which a login connects. */
+export interface Target extends ServerAddress {
+  isPrimary: boolean;
+  probe: Pick<Probe, 'facts'>;
+}
+
+/** What Login.connect() throws for a replica that has not replayed a change of role or database. */
+export const REPLICA_BEHIND = new Error('the replica is behind');
 
 export type Need = 'write' | 'read';
 
@@ -59,6 +76,10 @@ export interface Wish {
   after: Lsn | null;
   /** The replica that the session last used. It is preferred, as another may have older data. */
   member: string | null;
+  /** Whether all sessions have to get the same replica, because they share a snapshot. */
+  isCommon?: boolean;
+  /** Backend.traces of the connection that the session last wrote with, which is preferred. */
+  traces?: symbol | null;
 }
 
 interface Server {
@@ -91,6 +112,7 @@ export class Servers {
   /** Servers that get no more requests, and on which transactions may still run. */
   readonly #former = new Set<Server>();
   #paused = false;
+  #isClosed = false;
   #unusedMs: number;
   #primary: Server | null = null;
   #replicas: Server[] = [];
@@ -137,7 +159,8 @@ export class Servers {
   }
 
   /** Uses these servers from now on. */
-  use({ primary, replicas }: Topology): void {
+  use({ primary, replicas, isClosed = false }: Topology): void {
+    this.#isClosed = isClosed;
     const wanted = new Set<string>();
     const serverOf = (role: string, address: ServerAddress): Server => {
       const id = idOf(role, address);
@@ -186,34 +209,31 @@ export class Servers {
   async acquire(login: Login, wish: Wish): Promise<Backend> {
     const until = performance.now() + this.#options.waitMs;
     let last: unknown = null;
+    let { need } = wish;
     do {
-      const reader = wish.need === 'read' ? await this.#reader(wish) : null;
+      const reader = need === 'read' ? await this.#reader(wish) : null;
       const server = reader ?? this.#primary;
       if (server === null || this.#paused) {
         await this.#change(LOOK_MS);
+        ({ need } = wish);
         continue;
       }
       try {
-        const { pool, address } = server;
-        const kind: Kind = {
-          key: login.key,
-          open: async (aborted) => {
-            const connection = await login.connect(address, aborted);
-            const opened = new Backend(connection, login.user, address.member, reader !== null);
-            this.#serverOf.set(opened, server);
-            return opened;
-          },
-        };
-        const backend = await pool.acquire(kind, wish.state, until);
+        const kind: Kind = { key: login.key, open: (signal) => this.#open(login, server, signal) };
+        const backend = await server.pool.acquire(kind, wish, until);
         if (!backend.retired && !backend.closed) return backend;
         backend.close();
       } catch (error) {
         if (error === TIMED_OUT) break;
-        if (!isUnreachable(error)) throw error;
-        last = error;
-        if (reader !== null) reader.answers = false;
-        // Retry soon, because the primary may restart without any change of the topology.
-        else if (server === this.#primary) await this.#change(RETRY_MS);
+        // The primary judges a login that a replica refuses.
+        const isRefused = error === REPLICA_BEHIND || this.#primary !== null;
+        if (isUnreachable(error)) {
+          last = error;
+          if (reader !== null) reader.answers = false;
+          // Retry soon, because the primary may restart without any change of the topology.
+          else if (server === this.#primary) await this.#change(RETRY_MS);
+        } else if (reader !== null && isRefused) need = 'write';
+        else throw error;
       }
     } while (this.#mayWait(until));
     if (this.#primary === null || this.#paused || last !== null) throw this.#noServer();
@@ -222,12 +242,47 @@ export class Servers {
     });
   }
 
+  async #open(login: Login, server: Server, signal: AbortSignal): Promise<Backend> {
+    const { address, isPrimary, probe } = server;
+    const connection = await login.connect({ ...address, isPrimary, probe }, signal);
+    if (login.hidesReplicas === true && !this.#isClosed)
+      connection.parameters.set('in_hot_standby', 'off');
+    const backend = new Backend(connection, login.user, address.member, !isPrimary);
+    backend.database = login.database ?? '';
+    this.#serverOf.set(backend, server);
+    return backend;
+  }
+
+  get hasPrimary(): boolean {
+    return this.#primary !== null;
+  }
+
+  get expectsPrimary(): boolean {
+    return !this.#isClosed;
+  }
+
+  get isPaused(): boolean {
+    return this.#paused;
+  }
+
+  /** The address of a member that gets requests. */
+  addressOf(member: string): ServerAddress | undefined {
+    return [...this.#servers.values()].find(({ address }) => address.member === member)?.address;
+  }
+
+  /** All open connections. */
+  get backends(): Backend[] {
+    return this.#pools().flatMap(({ backends }) => backends);
+  }
+
   /** Opens a connection that is not shared. */
   async connectToPrimary(login: Login): Promise<ClientConnection> {
     const until = performance.now() + this.#options.waitMs;
     do {
-      if (this.#primary !== null && !this.#paused)
-        return login.connect(this.#primary.address, this.#life.signal);
+      if (this.#primary !== null && !this.#paused) {
+        const { address, probe } = this.#primary;
+        return login.connect({ ...address, isPrimary: true, probe }, this.#life.signal);
+      }
       await this.#change(LOOK_MS);
     } while (this.#mayWait(until));
     throw this.#noServer();
@@ -288,24 +343,33 @@ export class Servers {
     }));
   }
 
-  /** Looks up a user. Retries while no server answers, and throws the last error on timeout. */
-  user(name: string): Promise<KnownUser> {
-    return this.#ask((probe) => probe.user(name));
+  /** Asks the primary, or else a replica. Retries while none answers, and throws the last error. */
+  facts(query: FactsQuery): Promise<LoginFacts> {
+    return this.#ask((probe) => probe.facts(query));
   }
 
-  /** Whether the user has the role, directly or not. Waits like user(). */
+  /** Whether the user has the role, directly or not. Waits like facts(). */
   isMember(user: string, role: string): Promise<boolean> {
     return this.#ask((probe) => probe.isMember(user, role));
+  }
+
+  /** Whether a word in pg_hba.conf that begins with a slash matches the name. Waits like facts(). */
+  matches(word: string, name: string): Promise<boolean> {
+    return this.#ask((probe) => probe.matches(word, name));
   }
 
   async #ask<T>(question: (probe: Probe) => Promise<T>): Promise<T> {
     const until = performance.now() + Math.min(this.#options.waitMs, LOGIN_MS);
     let last: unknown = new ClientError('57P03', 'no server is available');
     do {
-      for (const server of [this.#primary, ...this.#replicas])
+      const all = [this.#primary ?? [], this.#replicas].flat();
+      const isLost = ({ probe }: Server): number => Number(probe.isLost);
+      for (const { probe } of all.sort((a, b) => isLost(a) - isLost(b)))
         try {
-          if (server !== null) return await question(server.probe);
+          return await question(probe);
         } catch (error) {
+          // Data exceptions, such as an invalid pattern, would be the same everywhere.
+          if (error instanceof UpstreamError && error.state.startsWith('22')) throw error;
           last = error;
         }
       await this.#change(RETRY_MS);
@@ -324,10 +388,13 @@ export class Servers {
    * The replica that the session has used before, or else the one with the least load and lag; null
    * if none will do.
    */
-  async #reader({ after, member }: Wish): Promise<Server | null> {
-    const near = this.#replicas
-      .filter(({ answers, lagMs }) => answers && lagMs <= this.#options.maxLagMs)
-      .sort((a, b) => burdenOf(a) - burdenOf(b));
+  async #reader({ after, member, isCommon }: Wish): Promise<Server | null> {
+    const near = this.#replicas.filter(
+      ({ answers, lagMs }) => answers && lagMs <= this.#options.maxLagMs,
+    );
+    if (isCommon === true)
+      return near.sort((a, b) => (a.address.member < b.address.member ? -1 : 1))[0] ?? null;
+    near.sort((a, b) => burdenOf(a) - burdenOf(b));
     const best = near.find(({ address }) => address.member === member) ?? near[0] ?? null;
     if (best === null || after === null || best.position >= after) return best;
     await this.#update(best);
@@ -399,7 +466,7 @@ const burdenOf = ({ pool, lagMs }: Server): number =>
 /** SQLSTATEs of a server that starts, stops or crashes ("PostgreSQL Error Codes"). */
 const NOT_RUNNING = new Set(['57P01', '57P02', '57P03']);
 
-function isUnreachable(error: unknown): boolean {
+export function isUnreachable(error: unknown): boolean {
   return (
     error instanceof PgorbitError &&
     (error.code === 'host-unreachable' ||

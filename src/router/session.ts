@@ -1,470 +1,319 @@
 /**
- * A client's session. It moves to another server connection if its server stops, or if another
- * session has taken its connection while it was at rest (idle outside a transaction).
+ * A client's session: it decides what happens to each message. Its state is in three tables and the
+ * parts around them: gate.ts says what the next message waits for, conversation.ts what is still to
+ * be answered, and transaction.ts what the client believes about its transaction.
  */
 import type { Socket } from 'node:net';
-import { UpstreamError } from '../wire/client.ts';
-import { toReport, type ErrorCode } from '../system/errors.ts';
-import {
-  errorResponse,
-  parameterStatus,
-  readyForQuery,
-  type ServerError,
-} from '../wire/backend.ts';
+import { errorResponse, readyForQuery, type ServerError } from '../wire/backend.ts';
 import { message } from '../wire/buffer.ts';
 import { readFrom, writerOf } from '../wire/direct-io.ts';
 import type { DetachedSocket } from '../wire/forward.ts';
-import { ClientError } from '../wire/server.ts';
-import type { Backend, BackendUser, Loss } from './backend.ts';
+import { Attempt, isWorthRepeating } from './attempt.ts';
+import type { Backend, Loss } from './backend.ts';
+import type { Backends } from './backends.ts';
+import { serverErrorOf, TERMINATED, type Farewell } from './client-errors.ts';
 import { ClusterStatements } from './cluster-statement.ts';
 import { Conversation, NO_STEPS } from './conversation.ts';
-import { restoreState } from './session-state.ts';
-import type { Prepared } from './prepared.ts';
-import { learning, PreparedStatements, type Verdict } from './prepared-statements.ts';
-import { traitsAt, FUNCTION_CALL, type Traits } from './statement.ts';
-import type { ReadOnlyStatements } from './read-only.ts';
-import { endOfName, nameAt, neededOf, NOTHING, part, statementsIn } from './requests.ts';
-import { StateTracker } from './state-tracker.ts';
-import type { Wish } from './servers.ts';
-import type { Lsn } from '../system/lsn.ts';
-
-/** Where sessions get their server connections from. */
-export interface Backends {
-  /** `split` sends reads to replicas, and all else to the primary. */
-  readonly endpoint: 'write' | 'read' | 'split';
-  readonly consistency: Consistency;
-  readonly readOnly: ReadOnlyStatements;
-  /**
-   * Returns a connection without the state of another session. Waits while there is no server.
-   * @throws UpstreamError with the server's message, and PgorbitError
-   */
-  acquire(wish: Wish): Promise<Backend>;
-  /** The session that uses the connection is outside a transaction: others may take it. */
-  rests(backend: Backend): void;
-  /** The session has ended, or has moved to another connection. */
-  release(backend: Backend, usable: boolean): void;
-  /** Finds out whether a statement may run on a replica, for `readOnly`. It never fails. */
-  check(traits: Traits): Promise<void>;
-  /** Returns a WAL position that covers all commits so far. */
-  position(): Promise<Lsn>;
-  /** Whether the function is not built in, so that it may change the session's state. */
-  isUserDefined(functionName: string): boolean;
-  /**
-   * Executes a cluster statement, such as ALTER SYSTEM DMA, and returns the answer.
-   * @throws ClientError and PgorbitError
-   */
-  carryOut(statement: string): Promise<Buffer>;
-}
-
-/**
- * What a read on a replica is guaranteed to see: the session's own writes (`session`), all commits
- * made before the read began (`global`), or just some earlier state (`eventual`).
- */
-export type Consistency = 'session' | 'global' | 'eventual';
+import { Dispatch, type Observer } from './dispatch.ts';
+import { awaitsAnswers, nextGate, type Gate, type GateEvent } from './gate.ts';
+import { Intake, INVALID, type Decision, type Reader } from './intake.ts';
+import type { Meter } from './meter.ts';
+import { nameAt, part } from './requests.ts';
+import { Route } from './route.ts';
+import { stateLost, Tenancy, type Tenant } from './tenancy.ts';
+import type { Traits } from './traits.ts';
 
 const HEAD = 5;
-/** PostgreSQL's PQ_LARGE_MESSAGE_LIMIT, in bytes. */
-const MAX_MESSAGE = 0x3fff_ffff;
-/** How much input is buffered while a request waits, before the client's socket is paused. */
-const HELD_BYTES = 64 * 1024;
-const SYNC = 'S'.charCodeAt(0);
-const STATEMENT = 'S'.charCodeAt(0);
-const FLUSH = message('H');
-const CANCELED = new ClientError('57014', 'canceling statement due to user request');
-/** The SQLSTATEs by which a server refuses a login: the password, the role or the database is gone. */
-const LOGIN_REFUSED = new Set(['28000', '28P01', '3D000']);
+const [SYNC, FLUSH] = [message('S'), message('H')];
+/**
+ * The SQLSTATEs after which a session gets no connection any more: its login is refused, a setting
+ * can't be restored, or its state was lost.
+ */
+const CANNOT_GO_ON = /^(?:28|3D|22|42|57P01)/;
+const NEEDS_PRIMARY: ServerError = {
+  severity: 'ERROR',
+  code: '25006',
+  message: 'this statement needs the primary, but its read-only transaction runs on a replica',
+  hint: 'Make it the first statement of the transaction, or begin the transaction without READ ONLY.',
+};
 
-/** The steps of a portal whose statement the router does not know, such as a cursor. */
-const WORK = FUNCTION_CALL.steps;
+/**
+ * What the router does while a message waits. Its result is kept for that message. `placed` means
+ * that the session has got its connection.
+ */
+type Errand = () => Promise<Buffer | boolean | 'placed' | null>;
 
-/** What to do with a client's message. `wait` is for a server connection or a cluster statement. */
-type Decision = Verdict | 'wait';
-
-export class Session implements BackendUser {
+export class Session implements Tenant, Reader, Observer {
+  readonly conversation = new Conversation();
+  readonly meter: Meter;
   readonly #client: Socket;
   readonly #write: (bytes: Buffer) => boolean;
   readonly #backends: Backends;
-  #backend: Backend | null = null;
-  readonly conversation = new Conversation();
-  /** Input that is not processed yet, because it is incomplete or has to wait. */
-  #held: Buffer | null;
-  /** How many bytes of the current message are still to come, and whether they are dropped. */
-  #left = 0;
-  #drops = false;
-  #connecting = false;
-  #queued = false;
-  /** Whether the queued message is a simple query for which statements are being restored. */
-  #restores = false;
-  /** Ends the wait for a server connection. */
-  #giveUp: ((reason: Error) => void) | null = null;
-  /** Cancel requests on their way to the server. They must not reach another session's statement. */
-  #cancels = 0;
-  /** If set, the session is terminated with this error as soon as it is at rest. */
-  #farewell: Omit<ServerError, 'severity'> | null = null;
-  #ended = false;
-  readonly #prepared = new PreparedStatements(this.conversation);
-  /** The statements of the named portals, and that of the unnamed portal. */
-  readonly #portals = new Map<string, Prepared | undefined>();
-  #portal: Prepared | undefined;
-  readonly #tracker = new StateTracker();
-  /** Whether the session has written since it last asked for the end of the WAL. */
-  #unseen = false;
-  /** The WAL position that a replica must have replayed to serve this session's reads. */
-  #after: Lsn | null = null;
-  /** The replica that the session last used. */
-  #reader: string | null = null;
-  #need: Wish['need'] = 'write';
-  /** Whether the connection has been chosen for the next request. */
-  #placed = false;
+  readonly #intake: Intake;
+  readonly #tenancy: Tenancy;
+  readonly #route: Route;
+  readonly #dispatch = new Dispatch(this.conversation, this);
   readonly #clusterStatements = new ClusterStatements();
-  /** The cluster statement that has to be executed before the next message is processed. */
-  #order: string | null = null;
-  /** The answer to that statement. */
-  #carriedOut: Buffer | null = null;
-  /** The server parameters last reported to the client, in the form of Backend.reported. */
-  #reported: string;
+  #gate: Gate = 'open';
+  /** The errand for the next message until it begins, and then its result. */
+  #errand: Errand | Buffer | boolean | null = null;
+  #attempt: Attempt | null = null;
+  /** If set, the session is terminated with this error as soon as it is at rest. */
+  #farewell: Farewell | null = null;
 
   /** @param backend the connection with which the session begins; the client knows its parameters */
-  constructor(client: DetachedSocket, backends: Backends, backend: Backend) {
-    this.#client = client.socket;
-    this.#write = writerOf(client.socket);
+  constructor(
+    { socket, received }: DetachedSocket,
+    backends: Backends,
+    backend: Backend,
+    meter: Meter,
+  ) {
+    this.meter = meter;
+    this.#client = socket;
+    this.#write = writerOf(socket);
     this.#backends = backends;
-    this.#reported = backend.reported;
-    this.#held = client.received.length > 0 ? client.received : null;
-    if (!backend.closed) {
-      this.#tracker.clean(backend);
-      this.#take(backend);
-      backends.rests(backend);
-    }
-    client.socket.on('drain', () => {
-      this.#backend?.resume();
+    this.#intake = new Intake(socket, this);
+    this.#route = new Route(backends);
+    this.#tenancy = new Tenancy(this, backends, backend);
+    if (!backend.closed) backends.rests(backend);
+    socket.on('drain', () => {
+      this.backend?.resume();
       this.drained();
     });
-    client.socket.on('close', () => this.#leave());
-    readFrom(client.socket, (chunk) => this.#receive(chunk));
-    if (this.#held !== null) this.#receive(NOTHING);
+    socket.on('close', () => this.#leave());
+    readFrom(socket, (chunk) => this.#receive(chunk));
+    if (received.length > 0) this.#receive(received);
   }
 
   /** Ends the session with an error, as when a server is shut down. */
-  end(error: Omit<ServerError, 'severity'>): void {
-    if (this.#ended) return;
-    this.#client.end(errorResponse({ severity: 'FATAL', ...error }));
+  end(error: Farewell): void {
+    if (this.hasEnded) return;
+    this.#client.end(errorResponse({ ...error, severity: 'FATAL' }));
     this.#client.destroySoon();
     this.#leave();
   }
 
   /** Ends the session as soon as it is outside a transaction and waits for nothing. */
-  endWhenAtRest(error: Omit<ServerError, 'severity'>): void {
+  endWhenAtRest(error: Farewell): void {
     this.#farewell = error;
-    const hasBegun = this.#connecting || !this.conversation.rests || this.#held !== null;
-    if (this.#backend === null ? !hasBegun : this.#rests()) this.end(error);
+    const hasBegun = this.isWaiting || !this.conversation.rests || !this.#intake.isEmpty;
+    if (this.backend === null ? !hasBegun : this.#tenancy.rests && !this.isWaiting) this.end(error);
   }
 
-  /** Cancels the statement that runs, or waits for a server. */
-  async cancel(): Promise<void> {
-    this.#giveUp?.(CANCELED);
-    const backend = this.#backend;
-    if (backend === null || (!this.conversation.isBusy && !this.conversation.isUnsynced)) return;
-    this.#cancels += 1;
-    try {
-      await backend.connection.cancel();
-    } finally {
-      this.#cancels -= 1;
-      if (this.#backend?.isAnswered === true) this.answered();
-    }
+  /** Like pg_terminate_backend(). A server would not notice a closed connection during a statement. */
+  terminate(): void {
+    const { backend } = this;
+    const isBusy = this.conversation.isBusy;
+    this.end(TERMINATED);
+    if (isBusy) backend?.connection.cancel().catch(() => undefined);
   }
 
-  /** Whether a request waits for a server. */
+  cancel(): Promise<void> {
+    return this.#tenancy.cancel();
+  }
+
   get isWaiting(): boolean {
-    return this.#connecting;
+    return this.#gate === 'waiting';
+  }
+  get hasEnded(): boolean {
+    return this.#gate === 'ended';
+  }
+  get backend(): Backend | null {
+    return this.#tenancy.backend;
+  }
+  get isIdle(): boolean {
+    return this.#isAnswered && !this.#intake.isMidMessage;
+  }
+  get #isAnswered(): boolean {
+    return !this.conversation.isBusy && !this.conversation.isUnsynced;
   }
 
-  get backend(): Backend | null {
-    return this.#backend;
+  #go(event: GateEvent): void {
+    this.#gate = nextGate(this.#gate, event);
+  }
+
+  #leave(): void {
+    if (this.hasEnded) return;
+    this.#go('end');
+    // A paused socket would not notice that the client has closed it.
+    this.#client.resume();
+    this.#tenancy.leave();
   }
 
   // ------------------------------------------------------------------ the server connection
 
   reply(bytes: Buffer): boolean {
-    return this.#write(bytes);
+    if (this.#attempt !== null) return this.#attempt.hold(bytes) || this.#passAttemptOn();
+    this.meter.totals.sent += bytes.length;
+    return bytes.length === 0 || this.#write(bytes);
   }
 
   drained(): void {
     if (this.#client.isPaused()) this.#client.resume();
   }
 
+  moved(): void {
+    this.#dispatch.prepared.moved();
+  }
+
+  mayBeIdle(): void {
+    this.#tenancy.mayBeIdle();
+  }
+
+  yieldBackend(): Promise<boolean> {
+    return this.#tenancy.yield();
+  }
+
   progressed(): void {
-    if (this.#queued) this.#goOn();
+    if (awaitsAnswers(this.#gate)) this.#resume('resume');
   }
 
   answered(): void {
-    const backend = this.#backend;
+    const { backend } = this;
     if (backend === null) return;
-    if (this.#reported !== backend.reported) this.#tracker.doubt();
-    this.#reported = backend.reported;
-    if (this.#queued) return this.#goOn();
-    if (!this.#rests()) return;
-    this.#tracker.transactionEnded();
-    if (this.#farewell !== null) return this.end(this.#farewell);
-    this.#portal = undefined;
-    if (this.#portals.size > 0) this.#portals.clear();
-    if (this.#tracker.reading !== null || this.#cancels > 0) return;
-    if (this.#tracker.stale === 'yes') void this.#tracker.read(backend).then(() => this.answered());
-    else this.#backends.rests(backend);
-  }
-
-  /** Whether the session has a server connection and is idle outside a transaction. */
-  #rests(): boolean {
-    return this.#backend !== null && this.conversation.rests && this.#left === 0;
-  }
-
-  #restsOn(backend: Backend): boolean {
-    return this.#backend === backend && this.#rests();
-  }
-
-  async yieldBackend(): Promise<boolean> {
-    const backend = this.#backend;
-    if (backend === null) return false;
-    while (!this.#tracker.isCurrent && this.#restsOn(backend))
-      await this.#tracker.update(backend, () => this.#restsOn(backend));
-    if (!this.#restsOn(backend) || this.#tracker.state.tie !== null || this.#cancels > 0)
-      return false;
-    this.#backend = null;
-    backend.user = null;
-    backend.state = this.#tracker.state;
-    this.#backends.release(backend, true);
-    return true;
-  }
-
-  lost(loss: Loss): void {
-    this.#report(loss);
-    if (this.#queued) this.#goOn();
+    this.#tenancy.answered(backend);
+    if (this.#isAnswered) {
+      backend.showsRows = false;
+      this.meter.answered(this.conversation.status === 'I');
+      if (this.#attempt !== null && this.#repeats(this.#attempt)) return;
+    }
+    if (awaitsAnswers(this.#gate)) this.#resume('resume');
+    if (this.backend !== backend || !this.#tenancy.rests) return;
+    if (this.#farewell !== null && !this.isWaiting) return this.end(this.#farewell);
+    this.#dispatch.closePortals();
+    this.#tenancy.offer(backend);
   }
 
   /** Reports the outcome of the client's requests after the server connection was lost. */
-  #report({ error, partly }: Loss): void {
-    const backend = this.#backend;
-    this.#backend = null;
-    if (backend !== null) this.#backends.release(backend, false);
-    if (this.#ended) return;
+  lost({ error, partly }: Loss): void {
+    const tie = this.#tenancy.lost(error);
+    if (this.hasEnded) return;
     this.drained();
-    const tie = this.#tracker.unrestorable;
-    if (partly) {
+    if (partly && this.#attempt === null) {
       // The client has received part of a message, and would take an error for the rest of it.
       this.#client.destroy();
       return this.#leave();
     }
-    if (tie !== null || error?.code === '25P03')
-      return this.end({
-        code: error?.code ?? '57P01',
-        message: error?.message ?? 'the server has stopped',
-        ...(tie === null
-          ? {}
-          : { detail: `The session can't continue with another server, because it has ${tie}.` }),
-      });
-    this.#answer(this.conversation.lose(error));
+    if (tie !== null) return this.end(serverErrorOf(stateLost(tie, error)));
+    if (error?.code === '25P03' || error?.code === '25P04') return this.end(error);
+    this.reply(this.conversation.lose(error));
+    if (awaitsAnswers(this.#gate)) this.#resume('resume');
+    else this.#afterInput();
   }
 
-  #answer(bytes: Buffer): void {
-    if (bytes.length > 0) this.#write(bytes);
-  }
-
-  /** Acquires a connection or executes a cluster statement, and then resumes the held messages. */
-  async #prepareForNext(): Promise<void> {
-    this.#connecting = true;
-    const order = this.#order;
-    this.#order = null;
-    try {
-      if (order !== null) this.#carriedOut = await this.#backends.carryOut(order);
-      // A session that is tied to its connection keeps it until the server stops.
-      else if (this.#backend !== null) await this.yieldBackend();
-      while (order === null && this.#backend === null && !this.#ended)
-        await this.#moveTo(await this.#waitForBackend());
-    } catch (error) {
-      const { severity: _, ...refusal } = (this.conversation.refusal = serverErrorOf(error));
-      if (order === null && LOGIN_REFUSED.has(refusal.code)) this.end(refusal);
+  /** Ends an attempt whose request is answered. Returns whether the request is repeated. */
+  #repeats(attempt: Attempt): boolean {
+    const { conversation } = this;
+    if (!isWorthRepeating(conversation.errorCode) || !this.#route.leavesReplica(attempt.backend)) {
+      this.#passAttemptOn();
+      return false;
     }
-    this.#connecting = false;
-    if (this.#ended) return;
-    this.#placed = order === null && this.conversation.refusal === null;
-    this.#goOn();
+    this.#attempt = null;
+    this.#dispatch.prepared.unmark(true);
+    conversation.rewind(attempt.status);
+    this.#route.modes = attempt.modes;
+    if (awaitsAnswers(this.#gate)) this.#go('resume');
+    this.#intake.resume(attempt.request);
+    return true;
   }
 
-  /** Processes the messages that were held back. */
-  #goOn(): void {
-    this.#queued = false;
-    this.drained();
-    this.#receive(NOTHING);
-  }
-
-  /** Like #acquire(), but a cancel request ends the wait. */
-  #waitForBackend(): Promise<Backend> {
-    return new Promise((resolve, reject) => {
-      let isWanted = true;
-      this.#giveUp = (reason) => {
-        isWanted = false;
-        reject(reason);
-      };
-      const acquired =
-        this.#need === 'read' ? this.#catchUp().then(() => this.#acquire()) : this.#acquire();
-      acquired.then(
-        (backend) => (isWanted ? resolve(backend) : this.#backends.release(backend, true)),
-        reject,
-      );
-    });
-  }
-
-  /** Determines the WAL position that the next read must see. */
-  async #catchUp(): Promise<void> {
-    const { consistency } = this.#backends;
-    if (consistency === 'global' || (consistency === 'session' && this.#unseen)) {
-      const waiter = this.#giveUp;
-      const position = await this.#backends.position();
-      // If this wait was canceled, the session may have written since, so the position is stale.
-      if (this.#giveUp !== waiter) throw CANCELED;
-      this.#after = position;
-      this.#unseen = false;
-    }
-  }
-
-  #acquire(): Promise<Backend> {
-    return this.#backends.acquire({
-      need: this.#need,
-      state: this.#tracker.state,
-      after: this.#after,
-      member: this.#reader,
-    });
-  }
-
-  async #moveTo(backend: Backend): Promise<void> {
-    if (this.#ended) return this.#backends.release(backend, true);
-    try {
-      this.#tracker.clean(backend);
-      if (backend.state !== this.#tracker.state) await restoreState(backend, this.#tracker.state);
-      backend.state = this.#tracker.state;
-      // The client must still end its lost transaction, so put the server in an aborted one.
-      if (this.conversation.status !== 'I') {
-        await backend.run('begin; rollback to pgorbit').catch((error: unknown) => {
-          if (backend.status !== 'E') throw error;
-        });
-        this.conversation.standIn();
-      }
-    } catch (error) {
-      const hasStopped = backend.closed;
-      this.#backends.release(backend, false);
-      if (!hasStopped) throw error;
-    }
-    if (this.#ended || backend.closed || backend.retired)
-      return this.#backends.release(backend, false);
-    if (backend.reported !== this.#reported)
-      this.#write(Buffer.concat([...backend.parameters].map((one) => parameterStatus(...one))));
-    this.#take(backend);
-  }
-
-  #take(backend: Backend): void {
-    this.#backend = backend;
-    this.#prepared.moved();
-    this.#reported = backend.reported;
-    if (backend.isReplica) this.#reader = backend.member;
-    backend.user = this;
-  }
-
-  #leave(): void {
-    if (this.#ended) return;
-    this.#ended = true;
-    // A paused socket would not notice that the client has closed it.
-    this.#client.resume();
-    const backend = this.#backend;
-    const rests = this.#rests();
-    this.#backend = null;
-    if (backend === null) return;
-    backend.user = null;
-    const { state, stale, reading } = this.#tracker;
-    const isKnown = reading === null && stale !== 'yes' && this.#cancels === 0;
-    backend.state = stale === 'no' && backend.traces === null ? state : null;
-    // Close a tied session's connection: DISCARD ALL leaves traces, such as the temporary schema.
-    this.#backends.release(backend, rests && isKnown && state.tie === null);
+  #passAttemptOn(): boolean {
+    const { answers } = this.#attempt!;
+    this.#attempt = null;
+    this.#dispatch.prepared.unmark(false);
+    return this.reply(answers);
   }
 
   // ------------------------------------------------------------------ the client
 
   #receive(chunk: Buffer): void {
-    if (this.#ended) return;
-    const bytes =
-      this.#held === null
-        ? chunk
-        : chunk === NOTHING
-          ? this.#held
-          : Buffer.concat([this.#held, chunk]);
-    this.#held = null;
-    // Stop reading from a client that does not read its answers, or they would pile up.
-    if (this.#client.writableNeedDrain) this.#client.pause();
-    if (this.#connecting || this.#queued) {
-      if (bytes.length > HELD_BYTES) this.#client.pause();
-      this.#held = bytes;
-      return;
-    }
-    let at = Math.min(this.#left, bytes.length);
-    this.#left -= at;
-    /** Everything before this position has been sent, or is dropped. */
-    let from = this.#drops ? at : 0;
-    while (bytes.length - at >= HEAD) {
-      const type = String.fromCharCode(bytes[at]!);
-      const length = bytes.readInt32BE(at + 1);
-      if (length < 4 || length > MAX_MESSAGE)
-        return this.end({ code: '08P01', message: 'invalid message length' });
-      const end = at + 1 + length;
-      if (bytes.length < Math.min(end, at + HEAD + neededOf(type))) break;
-      // The server still carries out what the client has sent before Terminate.
-      if (type === 'X') this.#send(part(bytes, from, at));
-      const decision = this.#decide(type, bytes, at, end);
-      if (this.#ended) return;
-      const added = this.#prepared.takeAdded();
-      if (decision !== 'forward' || added !== null) {
-        this.#send(part(bytes, from, at));
-        if (added !== null) this.#send(added);
-        from = decision === 'drop' ? Math.min(end, bytes.length) : at;
-      }
-      if (decision === 'wait' || decision === 'queue') {
-        this.#held = part(bytes, at, bytes.length);
-        if (this.#held.length > HELD_BYTES) this.#client.pause();
-        if (decision === 'wait') return void this.#prepareForNext();
-        this.#queued = true;
-        // The server holds the awaited answers back until the end of their request.
-        if (this.conversation.isUnsynced) this.#send(FLUSH);
-        return;
-      }
-      this.#left = Math.max(0, end - bytes.length);
-      this.#drops = decision === 'drop';
-      at = Math.min(end, bytes.length);
-    }
-    this.#send(part(bytes, from, at));
-    if (at < bytes.length) this.#held = bytes.subarray(at);
+    if (this.hasEnded) return;
+    this.meter.totals.received += chunk.length;
+    this.#intake.receive(chunk);
   }
 
-  #send(bytes: Buffer): void {
-    if (bytes.length > 0 && this.#backend?.send(bytes) === false) this.#client.pause();
+  /** Processes the messages that were held back. */
+  #resume(event: 'resume' | 'place'): void {
+    this.#go(event);
+    if (this.hasEnded) return;
+    this.#intake.resume();
+    this.#afterInput();
   }
 
-  /** Decides on the message from `at` to `end` in `bytes`. Its end may not have arrived yet. */
+  /** An attempt that has lost its replica ends when the router has answered the rest of it. */
+  #afterInput(): void {
+    const attempt = this.#attempt;
+    if (attempt === null || this.backend !== null || !this.#isAnswered || this.hasEnded) return;
+    if (!this.#repeats(attempt) && awaitsAnswers(this.#gate)) this.#resume('resume');
+  }
+
+  send(bytes: Buffer): void {
+    if (bytes.length > 0 && this.backend?.send(bytes) === false) this.#client.pause();
+  }
+
+  takeAdded(): Buffer | null {
+    return this.#dispatch.prepared.takeAdded();
+  }
+
+  held(): void {
+    // The server holds its answers back until the end of their request.
+    if (this.conversation.isUnsynced) this.send(FLUSH);
+    if (this.isWaiting) void this.#run(this.#errand as Errand);
+  }
+
+  #wait(errand: Errand, kept: Buffer | boolean | null = null): 'hold' {
+    this.#errand = async () => {
+      this.#errand = kept;
+      return errand();
+    };
+    return this.#hold('wait');
+  }
+
+  #hold(event: 'queue' | 'restore' | 'wait'): 'hold' {
+    this.#go(event);
+    return 'hold';
+  }
+
+  async #run(errand: Errand): Promise<void> {
+    this.meter.waits(true);
+    let result: Awaited<ReturnType<Errand>> = null;
+    try {
+      result = await errand();
+    } catch (error) {
+      this.conversation.refusal = serverErrorOf(error);
+    }
+    this.meter.waits(false);
+    if (result !== 'placed') this.#errand = result;
+    this.#resume(result === 'placed' ? 'place' : 'resume');
+  }
+
+  async #move(): Promise<'placed' | null> {
+    try {
+      await this.#tenancy.move(this.#route);
+    } catch (error) {
+      const refusal = serverErrorOf(error);
+      if (CANNOT_GO_ON.test(refusal.code)) this.end(refusal);
+      throw error;
+    }
+    return this.conversation.refusal === null ? 'placed' : null;
+  }
+
+  decide(type: string, bytes: Buffer, at: number, end: number): Decision {
+    // What follows an attempt waits, since the attempt may have to be repeated before it.
+    if (this.#attempt !== null && this.conversation.request > this.#attempt.number)
+      return this.#hold('queue');
+    const decision = this.#decide(type, bytes, at, end);
+    if (this.hasEnded) return 'hold';
+    if (decision !== 'hold') {
+      this.#errand = null;
+      if (this.#gate !== 'open') this.#go('pass');
+    }
+    return decision;
+  }
+
   #decide(type: string, bytes: Buffer, at: number, end: number): Decision {
+    const { backend, conversation } = this;
     switch (type) {
-      case 'X':
-        this.#client.destroySoon();
-        this.#leave();
-        return 'drop';
-      case 'd':
-      case 'c':
-      case 'f':
-        // After an error, PostgreSQL ignores the data of a COPY that the client still sends.
-        if (this.#backend !== null && type !== 'd') this.conversation.add('copy-end');
-        return this.#backend === null ? 'drop' : 'forward';
-      case 'H':
-        if (this.#backend === null || this.conversation.skips) return 'drop';
-        if (end > at + HEAD) this.conversation.add('bad-flush');
-        return 'forward';
-      case 'S':
-        return this.#sync();
       case 'Q':
       case 'F':
       case 'P':
@@ -473,69 +322,112 @@ export class Session implements BackendUser {
       case 'E':
       case 'C':
         return this.#request(type, bytes, at, end);
-      default:
-        this.end({
-          code: '08P01',
-          message: `invalid frontend message type ${type.charCodeAt(0)}`,
-        });
+      case 'S':
+        return this.#sync();
+      case 'H':
+        if (backend === null || conversation.skips) return 'drop';
+        if (end > at + HEAD) conversation.add('bad-flush');
+        return 'forward';
+      case 'd':
+      case 'c':
+      case 'f':
+        // After an error, PostgreSQL ignores the data of a COPY that the client still sends.
+        if (backend !== null && type !== 'd') conversation.add('copy-end');
+        return backend === null ? 'drop' : 'forward';
+      case 'X':
+        this.#client.destroySoon();
+        this.#leave();
         return 'drop';
+      default:
+        return this.#violates(
+          type === INVALID
+            ? 'invalid message length'
+            : `invalid frontend message type ${bytes[at]}`,
+        );
     }
+  }
+
+  #violates(text: string): Decision {
+    this.end({ code: '08P01', message: text });
+    return 'drop';
   }
 
   #sync(): Decision {
     this.conversation.add('sync');
-    if (this.#backend !== null) return 'forward';
-    this.#answer(this.conversation.answerAlone());
-    return 'drop';
+    if (this.backend === null) {
+      this.reply(this.conversation.answerAlone());
+      return 'drop';
+    }
+    this.meter.asks(true);
+    return 'forward';
   }
 
   #request(type: string, bytes: Buffer, at: number, end: number): Decision {
-    const { conversation } = this;
-    const backend = this.#backend;
-    if (conversation.copiesIn) {
-      // PostgreSQL does the same. If the message were queued, both sides would wait for ever.
-      this.end({ code: '08P01', message: 'unexpected message during COPY from stdin' });
-      return 'drop';
-    }
-    const restores = this.#restores;
-    this.#restores = false;
-    if (restores && conversation.skips && conversation.hasFailedHidden) {
+    const { conversation, backend } = this;
+    // PostgreSQL does the same. If the message were queued, both sides would wait for ever.
+    if (conversation.copiesIn) return this.#violates('unexpected message during COPY from stdin');
+    if (this.#gate === 'restored' && conversation.skips && conversation.hasFailedHidden) {
       // The client has got the error as the answer to its query, and now expects ReadyForQuery.
-      if (this.#sync() === 'forward') this.#send(message('S'));
+      if (this.#sync() === 'forward') this.send(SYNC);
       return 'drop';
     }
     if (backend !== null && conversation.skips) return 'drop';
+    const traits = this.#dispatch.traitsAt(type, bytes, at, end);
     if (backend === null && conversation.status === 'T')
-      conversation.waiveRefusal(this.#traitsAt(type, bytes, at, end)?.steps ?? NO_STEPS);
+      conversation.waiveRefusal(traits?.steps ?? NO_STEPS);
     if (conversation.refusal !== null || (backend === null && conversation.staysAlone))
       return this.#answerAlone(type, bytes, at, end);
-    const answered = this.#forCluster(type, bytes, at, end);
-    if (answered !== null) return answered;
-    if (!this.#placed && (backend === null || this.#rests())) {
-      this.#need = this.#needOf(bytes, at);
-      if (!this.#fits(backend))
-        return type === 'P' && this.#defersBegin(bytes, at, end)
-          ? this.#answerAlone(type, bytes, at, end)
-          : 'wait';
-    }
-    if (backend === null) return 'wait';
-    // The next request may need another server, but only the pending answers show if it can move.
-    const mayMove = backend.retired || (backend.isReplica && this.#backends.endpoint === 'split');
-    if (mayMove && !conversation.isUnsynced && conversation.isBusy) return 'queue';
-    this.#placed = false;
-    return this.#track(type, bytes, at, end, backend);
+    const decision =
+      this.#forCluster(type, bytes, at, end) ??
+      (traits?.signals == null ? null : this.#signal(type, bytes, at, end, traits)) ??
+      this.#place(type, bytes, at, end) ??
+      (traits === undefined ? null : this.#guard(type, traits, backend!));
+    if (decision !== null) return decision;
+    const hasSignaled = this.#errand === true;
+    const verdict = this.#dispatch.enter(type, bytes, at, end, backend, hasSignaled);
+    if (verdict === 'queue' || verdict === 'restore') return this.#hold(verdict);
+    this.meter.asks(type === 'Q');
+    return verdict;
   }
 
   #answerAlone(type: string, bytes: Buffer, at: number, end: number): Decision {
-    this.#track(type, bytes, at, end, null);
-    this.#answer(this.conversation.answerAlone());
+    this.#dispatch.enter(type, bytes, at, end, null);
+    this.reply(this.conversation.answerAlone());
     return 'drop';
   }
 
-  /** The traits of the statement that a Query or Bind message refers to. */
-  #traitsAt(type: string, bytes: Buffer, at: number, end: number): Traits | undefined {
-    if (type === 'Q') return traitsAt(bytes, at + HEAD, end - 1);
-    return type === 'B' ? this.#prepared.traitsOf(boundAt(bytes, at, end)) : undefined;
+  /** Returns null if the message can go to the session's connection. */
+  #place(type: string, bytes: Buffer, at: number, end: number): Decision | null {
+    const { conversation, backend } = this;
+    const route = this.#route;
+    if (backend !== null && !this.#isAnswered) {
+      // The next request may need another server, but only the pending answers show if it can move.
+      const mayMove = backend.retired || route.isDisguised(backend);
+      return mayMove && !conversation.isUnsynced ? this.#hold('queue') : null;
+    }
+    const isPlaced = this.#gate === 'placed' && backend !== null;
+    if (!isPlaced && !this.#fits(bytes, at))
+      return type === 'P' && this.#defersBegin(bytes, at, end)
+        ? this.#answerAlone(type, bytes, at, end)
+        : this.#wait(() => this.#move(), this.#errand as boolean | null);
+    const { repeatable: request, modes } = route;
+    route.repeatable = null;
+    if (request === null || !backend!.isReplica) return null;
+    const { status, request: number } = conversation;
+    this.#attempt = new Attempt({ request, backend: backend!, status, modes, number });
+    conversation.errorCode = null;
+    this.#dispatch.prepared.mark();
+    return null;
+  }
+
+  #fits(bytes: Buffer, at: number): boolean {
+    const { backend } = this;
+    const { status } = this.conversation;
+    if (this.#backends.endpoint === 'write')
+      return backend !== null && (status !== 'I' || !backend.retired);
+    const { stale, state } = this.#tenancy.tracker;
+    const isFree = stale !== 'yes' && state.tie === null;
+    return this.#route.choose(status, backend, isFree, () => this.#dispatch.requestAt(bytes, at));
   }
 
   /**
@@ -543,14 +435,40 @@ export class Session implements BackendUser {
    * blocks its other sessions until this answer, and their transactions may hold all connections.
    */
   #defersBegin(bytes: Buffer, at: number, end: number): boolean {
-    if (bytes[end] !== SYNC || this.conversation.status !== 'I') return false;
-    const steps = this.#statementsAt(bytes, at)?.[0]?.steps;
+    if (bytes[end] !== SYNC[0] || this.conversation.status !== 'I') return false;
+    const steps = this.#dispatch.requestAt(bytes, at).statements[0]?.steps;
     if (steps?.length !== 1 || steps[0] !== 'begin') return false;
-    return this.#prepared.traitsOf(nameAt(bytes, at + HEAD, end)) === undefined;
+    return this.#dispatch.prepared.ownOf(nameAt(bytes, at + HEAD, end)) === undefined;
   }
 
-  #statementsAt(bytes: Buffer, at: number): Traits[] | null {
-    return statementsIn(part(bytes, at, bytes.length), (name) => this.#prepared.traitsOf(name));
+  /** Refuses a statement that a replica would run, with another effect than the primary. */
+  #guard(type: string, traits: Traits, backend: Backend): Decision | null {
+    if (!this.#route.isDisguised(backend)) return null;
+    // A failed transaction refuses the statement by itself.
+    if (this.conversation.status === 'E' && traits.steps.every((step) => step === 'work'))
+      return null;
+    const forbids = this.#errand ?? this.#route.forbids(traits);
+    if (forbids instanceof Promise) return this.#wait(() => forbids);
+    if (forbids === false) return null;
+    this.#dispatch.refuse(type, backend, NEEDS_PRIMARY);
+    return 'drop';
+  }
+
+  /** Signals a session of this router, before a connection is needed: they may all be busy. */
+  #signal(
+    type: string,
+    bytes: Buffer,
+    at: number,
+    end: number,
+    { signals }: Traits,
+  ): Decision | null {
+    const { conversation, backend } = this;
+    if (this.#errand !== null || conversation.status === 'E') return null;
+    if (conversation.status === 'T' && backend !== null && this.#route.isBound(backend))
+      return null;
+    const pid = this.#dispatch.pidAt(type, bytes, at, end);
+    if (pid === null) return null;
+    return this.#wait(() => this.#backends.signal(pid, signals === 'terminate').catch(() => false));
   }
 
   /**
@@ -558,139 +476,26 @@ export class Session implements BackendUser {
    * transaction, or while earlier messages are unanswered, the statement goes to the server.
    */
   #forCluster(type: string, bytes: Buffer, at: number, end: number): Decision | null {
-    if (!this.#clusterStatements.mayTake(type, bytes, at)) return null;
-    if (!this.conversation.rests) return null;
+    if (!this.#clusterStatements.mayTake(type, bytes, at) || !this.conversation.rests) return null;
     const answer = this.#clusterStatements.take(type, part(bytes, at, end));
     if (answer === null) return null;
     // If the statement fails, its Execute message must not be taken for that of an earlier one.
-    this.#portal = undefined;
-    if (typeof answer !== 'string') {
-      this.#write(answer);
-      return 'drop';
-    }
-    if (this.#carriedOut === null) {
-      this.#order = answer;
-      return 'wait';
-    }
-    this.#write(this.#carriedOut);
-    this.#carriedOut = null;
-    if (type === 'Q') this.#write(readyForQuery());
+    this.#dispatch.closePortals();
+    if (typeof answer !== 'string') this.reply(answer);
+    else if (this.#errand === null) return this.#wait(() => this.#backends.carryOut(answer));
+    else this.reply(this.#errand as Buffer);
+    if (type === 'Q') this.reply(readyForQuery());
     return 'drop';
   }
 
-  /** Whether the next request can use the session's connection. */
-  #fits(backend: Backend | null): boolean {
-    if (backend === null || backend.retired) return false;
-    if (this.#need === 'write') return !backend.isReplica;
-    const { consistency } = this.#backends;
-    return backend.isReplica && consistency !== 'global';
+  note(traits: Traits, backend: Backend): (() => void) | null {
+    const { tracker } = this.#tenancy;
+    tracker.note(traits, backend, this.#backends);
+    this.#route.note(traits, backend);
+    return traits.discards ? tracker.discarding() : null;
   }
 
-  /** Whether the requests up to the next ReadyForQuery need the primary or can use a replica. */
-  #needOf(bytes: Buffer, at: number): Wish['need'] {
-    const { endpoint, readOnly } = this.#backends;
-    if (endpoint !== 'split') return endpoint;
-    const isFree =
-      this.conversation.status === 'I' &&
-      this.#tracker.stale !== 'yes' &&
-      this.#tracker.state.tie === null;
-    const statements = isFree ? this.#statementsAt(bytes, at) : null;
-    if (statements === null) return 'write';
-    for (const traits of statements) if (readOnly.isDue(traits)) void this.#backends.check(traits);
-    if (statements.length === 0) return this.#backend?.isReplica === true ? 'read' : 'write';
-    if (statements[0]!.beginsReadOnly)
-      return statements.slice(0, -1).every(staysInBlock) ? 'read' : 'write';
-    return statements.every((traits) => readOnly.mayRunOnReplica(traits)) ? 'read' : 'write';
+  get doubtsBackslash(): boolean {
+    return this.#tenancy.misreadsBackslash;
   }
-
-  /**
-   * Adds a message to the conversation, unless it has to wait.
-   * @param backend null if no server gets the message
-   */
-  #track(type: string, bytes: Buffer, at: number, end: number, backend: Backend | null): Verdict {
-    const { conversation } = this;
-    const prepared = this.#prepared;
-    const body = at + HEAD;
-    if (type === 'Q' || type === 'F') {
-      const traits = type === 'Q' ? traitsAt(bytes, body, end - 1) : FUNCTION_CALL;
-      this.#restores = !prepared.showToSql(traits, backend);
-      if (this.#restores) return 'queue';
-      this.#note(traits, backend);
-      conversation.add('query', traits.steps, prepared.run(traits, type === 'Q', backend));
-    } else if (type === 'P') {
-      if (end > bytes.length && backend !== null)
-        this.#tracker.tieBy('a very long prepared statement');
-      return prepared.parse(bytes, at, end, backend);
-    } else if (type === 'B') {
-      const statement = prepared.use(boundAt(bytes, at, end), backend);
-      if (statement === 'queue') return statement;
-      if (statement !== undefined) this.#note(statement.traits, backend);
-      if (bytes[body] === 0) this.#portal = statement;
-      else this.#portals.set(nameAt(bytes, body, end), statement);
-      conversation.add('bind', statement?.traits.steps);
-    } else if (type === 'E') {
-      const traits = this.#portalAt(bytes, body, end)?.traits;
-      const watch = traits === undefined ? null : prepared.run(traits, false, backend);
-      conversation.add('execute', traits?.steps ?? WORK, watch);
-    } else if (type === 'C') {
-      const name = nameAt(bytes, body + 1, end);
-      if (bytes[body] === STATEMENT) prepared.close(name, backend);
-      else {
-        this.#portals.delete(name);
-        conversation.add('close');
-      }
-    } else if (bytes[body] === STATEMENT) {
-      const statement = prepared.describe(nameAt(bytes, body + 1, end), backend);
-      if (statement === 'queue') return statement;
-      conversation.add('describe-statement', statement?.traits.steps, learning(statement));
-    } else {
-      const statement = this.#portalAt(bytes, body + 1, end);
-      conversation.add('describe-portal', statement?.traits.steps, learning(statement));
-    }
-    return 'forward';
-  }
-
-  #portalAt(bytes: Buffer, from: number, end: number): Prepared | undefined {
-    return bytes[from] === 0 ? this.#portal : this.#portals.get(nameAt(bytes, from, end));
-  }
-
-  /** Records the possible effects of the next statement. */
-  #note(traits: Traits, backend: Backend | null): void {
-    if (backend === null) return;
-    this.#tracker.note(traits, backend, this.#backends);
-    if (!backend.isReplica && this.#backends.endpoint === 'split')
-      this.#unseen ||= !this.#backends.readOnly.mayRunOnReplica(traits);
-  }
-}
-
-/** The name of the statement in the Bind message from `at` to `end`. */
-const boundAt = (bytes: Buffer, at: number, end: number): string =>
-  nameAt(bytes, endOfName(bytes, at + HEAD, end) + 1, end);
-
-const staysInBlock = ({ steps }: Traits): boolean =>
-  steps.every((step) => step === 'work' || step === 'begin' || step === 'rollback-to');
-
-/** The SQLSTATEs of pgorbit's own errors. Others are reported as 57P03 (cannot_connect_now). */
-const STATES: Partial<Record<ErrorCode, string>> = {
-  usage: '22023',
-  'no-such-member': '42704',
-  'no-such-host': '42704',
-  permission: '42501',
-  'remove-primary': '55000',
-  'state-conflict': '55000',
-  'operation-failed': '55000',
-  unsafe: '55000',
-};
-
-/** Converts an exception to an error for the client. A server's error keeps its code and text. */
-export function serverErrorOf(error: unknown): ServerError {
-  if (error instanceof UpstreamError) return { ...error.error, severity: 'ERROR' };
-  if (error instanceof ClientError) return error.report('ERROR');
-  const { code, message: text, hint } = toReport(error);
-  return {
-    severity: 'ERROR',
-    code: STATES[code] ?? '57P03',
-    message: text,
-    ...(hint === undefined ? {} : { hint }),
-  };
 }

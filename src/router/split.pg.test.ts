@@ -1,39 +1,26 @@
 import type { Client } from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { suiteVersions, TestPostgres } from '../wal/testing/postgres.ts';
+import { suiteVersions, type TestPostgres } from '../wal/testing/postgres.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
 import type { Topology } from './servers.ts';
-import { loadParser } from './statement.ts';
 import { failure, TestRouter, value } from './testing/test-router.ts';
-import { Users } from './users.ts';
+import { serverForRouter } from './testing/test-server.ts';
 
 describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (version) => {
   let primary: TestPostgres;
   let replica: TestPostgres;
   let topology: Topology;
-  let users: Users;
   const routers: TestRouter[] = [];
 
   beforeAll(async () => {
-    await loadParser();
-    primary = await TestPostgres.create(version);
+    primary = await serverForRouter(version);
     const admin = await primary.connect();
-    await admin.query(`create role ann login password 'ann''s'; grant all on schema public to ann;
-      set role ann;
+    await admin.query(`set role ann;
       create table t (a int); insert into t values (0); create sequence numbers; create view plain as select * from t;
       create view draws as select nextval('numbers') as n; create unlogged table fast (a int);
       create function writes() returns int language sql as 'insert into t values (1) returning a'`);
-    await admin.query('reset role');
-    const { rows } = await admin.query<{ rolpassword: string }>(
-      `select rolpassword from pg_authid where rolname = 'ann'`,
-    );
-    users = new Users(async (user) => ({
-      verifier: user === 'ann' ? rows[0]!.rolpassword : null,
-      isSuperuser: false,
-    }));
     await admin.end();
-    await primary.requirePasswords();
     await primary.stop();
     replica = await primary.copyAsStandby({
       primary_conninfo: `host=127.0.0.1 port=${primary.port} user=postgres`,
@@ -54,7 +41,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
   const connect = async (
     options: Partial<Parameters<typeof TestRouter.start>[1]> = {},
   ): Promise<Client> => {
-    const router = await TestRouter.start(topology, { users, endpoint: 'split', ...options });
+    const router = await TestRouter.start(topology, { endpoint: 'split', ...options });
     routers.push(router);
     return router.connect();
   };

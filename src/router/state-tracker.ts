@@ -3,25 +3,46 @@
  * server takes a millisecond or more, so it is read only after statements that may have changed it.
  */
 import type { Backend } from './backend.ts';
+import { COMPUTED, SEEDED, type Findings } from './code-words.ts';
 import { NO_STATE, readState, removeTraces, type SessionState } from './session-state.ts';
-import type { Traits } from './statement.ts';
 import { forgetStoredCode, type Effects } from './stored-code.ts';
+import { ANYTHING, LOADED, type Traits } from './traits.ts';
 
 const UNREAD = 'settings that could not be read';
 /** The maximum size of #unchecked. Any further statement is assumed to change the state. */
 const MOST_UNCHECKED = 1_000;
+/** With more names, a session is tied to its connection. */
+const MOST_SETTINGS = 1_000;
+/** The ties that DISCARD ALL does not undo. */
+const LASTING: ReadonlySet<string | null> = new Set([SEEDED, LOADED, ANYTHING.tie]);
 const INTERRUPTED = new Error('the client has sent another request');
+
+/** The effects of stored code that could not be looked up, as when its table is locked. */
+const UNKNOWN: Effects = {
+  runsCode: true,
+  leavesState: true,
+  showsChange: true,
+  customSettings: [],
+  tie: null,
+  needsPrimary: true,
+};
 
 export class StateTracker {
   state: SessionState = NO_STATE;
-  /** Whether `state` is outdated. `perhaps`: a trigger or function may have changed it. */
-  stale: 'no' | 'perhaps' | 'yes' = 'no';
+  /**
+   * Whether `state` is outdated. `perhaps`: code has run of which nothing is known. `likely`: stored
+   * code has run that spells a change out. `yes`: a statement has changed it.
+   */
+  stale: 'no' | 'perhaps' | 'likely' | 'yes' = 'no';
   /** The read of the state or lookup of stored code that is in progress. It never rejects. */
   reading: Promise<void> | null = null;
-  /** Whether `stale` was `yes` when `reading` began. */
+  /** Whether `stale` was `likely` or `yes` when `reading` began. */
   #wasStale = false;
   /** Why the session needs its connection, if no query would reveal it: for example, setseed(). */
   #tie: string | null = null;
+  #ties = 0;
+  /** Whether the last server was lost before `#unchecked` had been looked up. */
+  #hasLostUnchecked = false;
   /** The session's latest value of Backend.traces. */
   #traces: symbol | null = null;
   /** The statements whose stored code must be looked up before the connection is released. */
@@ -39,8 +60,36 @@ export class StateTracker {
 
   /** Why the session has to end if its server stops now; null if it can continue. */
   get unrestorable(): string | null {
-    const isUnread = this.stale === 'yes' || (this.reading !== null && this.#wasStale);
+    const isUnread = this.#hasChanged || (this.reading !== null && this.#wasStale);
     return this.state.tie ?? (isUnread ? UNREAD : null);
+  }
+
+  /** Whether update() may find something that would otherwise be lost with the server. */
+  get isAtRisk(): boolean {
+    return this.reading === null && (this.#hasChanged || this.#unchecked.size > 0);
+  }
+
+  get #hasChanged(): boolean {
+    return this.stale === 'yes' || this.stale === 'likely';
+  }
+
+  get traces(): symbol | null {
+    return this.#traces;
+  }
+
+  lost(): void {
+    this.#hasLostUnchecked ||= this.#unchecked.size > 0;
+  }
+
+  /**
+   * On the next connection, finds out whether stored code had changed the state in the lost one.
+   * @returns like `unrestorable`
+   */
+  async reviewLoss(backend: Backend): Promise<string | null> {
+    if (!this.#hasLostUnchecked) return null;
+    await this.#checkCode(backend, () => true);
+    this.#hasLostUnchecked = backend.closed;
+    return backend.closed ? null : this.unrestorable;
   }
 
   /** Remembers what a statement that is about to run can change. */
@@ -49,20 +98,17 @@ export class StateTracker {
     backend: Backend,
     functions: { isUserDefined(name: string): boolean },
   ): void {
-    if (traits.needsSequence) this.tieBy('used currval() or lastval()');
-    if (traits.setsUnknown) this.tieBy('a setting whose name was computed');
-    for (const name of traits.customSettings) this.#customSettings.add(name);
+    this.#noteFindings(traits);
     if (traits.leavesState) this.stale = 'yes';
     this.#defines ||= traits.defines;
     if (traits.defines) this.doubt();
     const effects = backend.code.effectsOf(traits);
     if (effects !== undefined) this.#noteEffects(effects);
     else if (this.#unchecked.size < MOST_UNCHECKED) this.#unchecked.add(traits);
-    else this.doubt();
+    else this.stale = this.stale === 'yes' ? 'yes' : 'likely';
     let readsTables = traits.reads && effects?.runsCode === false;
     for (const name of traits.functions) {
       if (name === 'nextval' || name === 'setval') readsTables = false;
-      if (name === 'setseed') this.tieBy('used setseed()');
       if (!functions.isUserDefined(name)) continue;
       this.#functions.add(name);
       this.doubt();
@@ -79,9 +125,18 @@ export class StateTracker {
     if (this.stale === 'no') this.stale = 'perhaps';
   }
 
-  tieBy(reason: string): void {
-    this.#tie = reason;
-    this.state = { ...this.state, tie: reason };
+  #tieBy(reason: string): void {
+    this.#ties += 1;
+    if (!LASTING.has(this.#tie)) this.#tie = reason;
+    this.state = { ...this.state, tie: this.#tie };
+  }
+
+  /** For DISCARD ALL. Returns what has to be called if it succeeds. */
+  discarding(): () => void {
+    const ties = this.#ties;
+    return () => {
+      if (ties === this.#ties && !LASTING.has(this.#tie)) this.#tie = null;
+    };
   }
 
   transactionEnded(): void {
@@ -109,7 +164,7 @@ export class StateTracker {
    * query fails, say from a very short statement_timeout, the session is tied to its connection.
    */
   read(backend: Backend): Promise<void> {
-    this.#wasStale = this.stale === 'yes';
+    this.#wasStale = this.#hasChanged;
     this.stale = 'no';
     backend.resume();
     this.reading = readState(backend, this.#customSettings, this.#functions).then(
@@ -135,16 +190,24 @@ export class StateTracker {
       );
       for (const effects of found) this.#noteEffects(effects);
     } catch (error) {
-      if (error === INTERRUPTED) return;
-      this.doubt();
+      if (error === INTERRUPTED || backend.closed) return;
+      this.#noteEffects(UNKNOWN);
     } finally {
       this.reading = null;
     }
     for (const traits of statements) this.#unchecked.delete(traits);
   }
 
-  #noteEffects({ leavesState, customSettings }: Effects): void {
-    if (leavesState) this.doubt();
-    for (const name of customSettings) this.#customSettings.add(name);
+  #noteEffects(effects: Effects): void {
+    if (effects.showsChange && this.stale !== 'yes') this.stale = 'likely';
+    if (effects.leavesState) this.doubt();
+    this.#noteFindings(effects);
+  }
+
+  #noteFindings({ tie, customSettings }: Findings): void {
+    if (tie !== null) this.#tieBy(tie);
+    for (const name of customSettings)
+      if (this.#customSettings.size < MOST_SETTINGS) this.#customSettings.add(name);
+      else this.#tieBy(COMPUTED);
   }
 }

@@ -72,14 +72,72 @@ describe('the traits of a statement', () => {
   });
 
   it.each([
-    ['begin read only', true],
-    ['start transaction isolation level repeatable read, read only', true],
-    ['start transaction isolation level serializable, read only', false],
-    ['begin', false],
-    ['begin read write', false],
-    ['begin read only; commit', false],
-  ])('%s: begins a read-only transaction: %s', (text, readOnly) => {
-    expect(traitsOf(text).beginsReadOnly).toBe(readOnly);
+    ['begin read only', ['read only']],
+    [
+      'start transaction isolation level serializable, not deferrable',
+      ['isolation level serializable', 'not deferrable'],
+    ],
+    ['begin', []],
+    ['begin read write; set transaction read only', ['read write', 'read only']],
+    ['begin read only; commit', null],
+    ["set transaction snapshot '1'", null],
+  ])('%s: has the modes %j', (text, modes) => {
+    expect(traitsOf(text).modes).toEqual(modes);
+  });
+
+  const LONG = ` /* ${'x'.repeat(70_000)} */`;
+  const traitsIn = (text: string, doubtsBackslash = false) =>
+    traitsAt(Buffer.from(`${text}\0`), 0, Buffer.byteLength(text), doubtsBackslash);
+
+  it.each([
+    'set app.a = 1',
+    'SET SESSION "App" . "a" TO 1',
+    'set/**/app./* . */a=1',
+    `select "set_config"('app.a', '', false)`,
+    "select pg_catalog.set_config ( 'app.a'::text, '', false)",
+    "do 'begin set app.a = 1; end'",
+    "do language plpgsql 'begin perform set_config(''app.a'', '''', false); end'",
+    "do $$ begin execute 'set app.a = ' || 1; end $$",
+  ])('%s: names its setting, whether it is parsed or not', (text) => {
+    for (const one of [text, text + LONG])
+      expect(traitsIn(one)).toMatchObject({ customSettings: ['app.a'], tie: null });
+  });
+
+  it.each([
+    ['select set_config($1, $2, false)', true],
+    ["select set_config('app' || '.a', '', false)", true],
+    ["select set_config(lower($1), f('(', 1), true)", false],
+    ["do $$ begin execute format('set %s = 1', name); end $$", true],
+    ["do $$ begin execute 'set app.' || name; end $$", true],
+    ["do $$ begin execute 'update ' || t || ' set ' || c; end $$", false],
+    ['set seed = 0.5', true],
+    ['select setseed(0.5)', true],
+    ['set app.ü = 1', true],
+    ["load 'auto_explain'", true],
+    ['select lastval()', true],
+    ["insert into t values ('set, match') on conflict do update set a = 1", false],
+  ])('%s: ties its session, whether it is parsed or not: %s', (text, ties) => {
+    for (const one of [text, text + LONG]) expect(traitsIn(one).tie !== null).toBe(ties);
+  });
+
+  it('let the first statements of pg_dump move', () => {
+    const text = "SELECT set_config(name, 'view', false) FROM pg_settings WHERE name = 'a'";
+    expect(traitsOf(text)).toMatchObject({ leavesState: true, tie: null });
+  });
+
+  it('are not taken from the parser if the server reads backslashes otherwise', () => {
+    const text = String.raw`select '\', '; set app.a = 1; --'`;
+    expect(traitsIn(text)).toMatchObject({ reads: true, customSettings: [] });
+    expect(traitsIn(text, true)).toMatchObject({ reads: false, customSettings: ['app.a'] });
+  });
+
+  it.each([
+    ["select current_setting('app.a'), 1", true],
+    ["select current_setting('in_hot_standby')", false],
+    ['select current_setting($1)', false],
+    ["select table_to_xml('t', true, true, '')", false],
+  ])('%s: has the same result on a replica: %s', (text, reads) => {
+    expect(traitsOf(text).reads).toBe(reads);
   });
 
   it('are the same whether or not its literals are replaced before parsing', () => {

@@ -3,17 +3,18 @@
  * views, rules, policies, defaults, constraints, and the functions that these call. The code is not
  * parsed: it is searched for keywords, and each word is looked up as a possible name of more code.
  */
-import { SETS_CUSTOM, type Traits } from './statement.ts';
+import { findingsIn, type Findings } from './code-words.ts';
+import { RUNS_SQL, type Traits } from './traits.ts';
 
 /** Runs statements and returns their rows as text, like Backend.run(). */
 export type Run = (sql: string) => Promise<(string | null)[][]>;
 
-export interface Effects {
+export interface Effects extends Findings {
   /** Whether the relations and functions that the statement names run any stored code. */
   runsCode: boolean;
+  /** Whether the code may change the session's state, and whether it spells such a change out. */
   leavesState: boolean;
-  /** The settings of the form `app.tenant` that the code changes. */
-  customSettings: readonly string[];
+  showsChange: boolean;
 }
 
 interface Code extends Omit<Effects, 'runsCode'> {
@@ -27,8 +28,8 @@ interface Code extends Omit<Effects, 'runsCode'> {
 const KEPT_MS = 10_000;
 /** Stands for casts, operators and domains, which any statement may use without naming them. */
 const IMPLICIT = '';
-/** Appears in non-ASCII names if the client encoding is not UTF-8. These can't be looked up. */
-const GARBLED = '\ufffd';
+/** Stands for all code of the database that has Findings, for a statement whose names are unknown. */
+const ANY = '*';
 
 let definitionsChangedAt = 0;
 
@@ -80,22 +81,28 @@ export class StoredCode {
       const implicit = this.#reach([IMPLICIT], false, missing);
       for (const traits of statements) {
         if (this.#effects.has(traits)) continue;
-        const names = [...traits.relations, ...traits.functions];
+        const names = [...traits.relations, ...traits.functions, ...(traits.isOpaque ? [ANY] : [])];
         const named = this.#reach(names, !traits.reads, missing);
         if (missing.size > 0) continue;
         const all = [...named, ...implicit];
         this.#effects.set(traits, {
           runsCode: named.length > 0,
-          leavesState: all.some(({ leavesState }) => leavesState) || names.some(isOpaque),
+          leavesState: all.some(({ leavesState }) => leavesState) || traits.isOpaque,
+          showsChange: all.some(({ showsChange }) => showsChange),
           customSettings: all.flatMap(({ customSettings }) => customSettings),
+          tie: all.find(({ tie }) => tie !== null)?.tie ?? null,
+          needsPrimary: all.some(({ needsPrimary }) => needsPrimary),
         });
       }
       if (missing.size === 0) return;
       const names = [...missing];
       const rows = await run(codeQuery(names));
       for (const name of names) this.#byName.set(name, []);
-      for (const [number, onWrite, text] of rows)
-        this.#byName.get(names[Number(number) - 1]!)!.push(codeOf(text ?? '', onWrite === 't'));
+      for (const [number, onWrite, text] of rows) {
+        const name = names[Number(number) - 1]!;
+        const code = codeOf(Buffer.from(text ?? '', 'hex').toString(), onWrite === 't');
+        this.#byName.get(name)!.push(name === ANY ? { ...code, names: [] } : code);
+      }
     }
   }
 
@@ -116,12 +123,10 @@ export class StoredCode {
   }
 }
 
-/** Functions of PostgreSQL that run a query which they get as an argument. */
-const RUNS_SQL = /^(?:\w+_to_xml\w*|ts_stat|ts_rewrite)$/;
-const isOpaque = (name: string): boolean => RUNS_SQL.test(name) || name.includes(GARBLED);
-
 const LEAVES_STATE =
   /\b(?:set_config|pg_(?:try_)?advisory_lock\w*|temp|temporary|pg_temp|listen|prepare|hold|reset|execute)\b/i;
+const SHOWS_CHANGE =
+  /\bpg_(?:try_)?advisory_lock|\btemp(?:orary)?\s+(?:table|view|sequence)\b|\bwith\s+hold\b|\b(?:listen|reset)\s+\w|\bset_config\b[^;]{0,1000}?\bfalse\b/i;
 /** Matches SET only at the beginning of a statement, to exclude UPDATE ... SET. */
 const SETS =
   /(?:^|;|\*\/|--.{0,500}\n|\b(?:begin|then|else|loop))\s*set\s+(?!\s|local\s|constraints\s)/i;
@@ -136,8 +141,10 @@ function codeOf(text: string, onWrite: boolean): Code {
   return {
     onWrite,
     writes: /\b(?:insert|update|delete|merge|truncate|copy)\b/i.test(text),
-    leavesState: LEAVES_STATE.test(text) || SETS.test(text) || words.some(isOpaque),
-    customSettings: [...text.matchAll(new RegExp(SETS_CUSTOM, 'gi'))].map(([, name]) => name!),
+    leavesState:
+      LEAVES_STATE.test(text) || SETS.test(text) || words.some((word) => RUNS_SQL.test(word)),
+    showsChange: SHOWS_CHANGE.test(text) || SETS.test(text),
+    ...findingsIn(text),
     names: [
       ...new Set([...words, ...quoted.filter(({ length }) => length > 0 && length <= NAME_LENGTH)]),
     ],
@@ -146,15 +153,20 @@ function codeOf(text: string, onWrite: boolean): Code {
 
 /** FirstNormalObjectId of PostgreSQL: objects with lower OIDs come from initdb. */
 const USER_OID = 16384;
+/** Selects the texts in which findingsIn() may find something. */
+const MAY_FIND = `set_config|setseed|advisory_|set[[:space:]]+(session[[:space:]]+)?([^[:space:]=]*[.%'']|role)`;
+/** A condition that holds if a stored expression calls set_config() or setseed(). */
+const calls = (column: string): string => `${column}::text ~ ':funcid (2078|1599) '`;
 
 /**
  * A query whose rows have the position of a name in `names`, Code.onWrite, and the text of code for
- * that name. It runs with a client's settings, so names are sent in hex, which is safe in every
+ * that name. It runs with a client's settings, so names and texts are in hex, which is safe in every
  * encoding. Deparsing a definition locks its relation; lock_timeout keeps the client from waiting.
  */
 const codeQuery = (names: readonly string[]): string => `
-  set local search_path = pg_catalog, pg_temp; set local lock_timeout = 20; set local jit = off;
-  select distinct number, on_write, code
+  set transaction isolation level read committed; set local search_path = pg_catalog, pg_temp;
+  set local lock_timeout = 20; set local jit = off;
+  select distinct number, on_write, encode(convert_to(code, 'UTF8'), 'hex')
   from json_array_elements_text(convert_from(decode('${Buffer.from(JSON.stringify(names)).toString('hex')}', 'hex'), 'UTF8')::json)
     with ordinality as names(word, number),
   lateral (
@@ -186,4 +198,12 @@ const codeQuery = (names: readonly string[]): string => `
       union all select pg_get_expr(conbin, 0) from pg_constraint where contypid >= ${USER_OID}
       union all select typdefault from pg_type where oid >= ${USER_OID} and typtype = 'd'
     ) as implicit(code) where word = '${IMPLICIT}'
+    union all select false, code from (
+      select prosrc from pg_proc where oid >= ${USER_OID} and prosrc ~* '${MAY_FIND}'
+      union all select pg_get_function_sqlbody(oid) from pg_proc where oid >= ${USER_OID} and ${calls('prosqlbody')}
+      union all select pg_get_ruledef(oid) from pg_rewrite where oid >= ${USER_OID} and ${calls('ev_action')}
+      union all select pg_get_expr(polqual, polrelid) from pg_policy where ${calls('polqual')}
+      union all select pg_get_expr(adbin, adrelid) from pg_attrdef where ${calls('adbin')}
+      union all select pg_get_expr(conbin, conrelid) from pg_constraint where ${calls('conbin')}
+    ) as anywhere(code) where word = '${ANY}'
   ) as found where code is not null`;

@@ -4,17 +4,15 @@
  */
 import type { Socket } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
-import { admission, type AccessRules } from '../router/access.ts';
-import { serverErrorOf } from '../router/session.ts';
-import { loginOf } from '../router/login.ts';
+import { serverErrorOf } from '../router/client-errors.ts';
+import type { ClientLogin } from '../router/login.ts';
+import type { Logins } from '../router/logins.ts';
 import type { Login, Servers } from '../router/servers.ts';
 import { NO_STATE } from '../router/session-state.ts';
 import type { Backend } from '../router/backend.ts';
-import type { Users } from '../router/users.ts';
 import { sleep, type Lifecycle } from '../system/lifecycle.ts';
 import { errorResponse } from '../wire/backend.ts';
 import { CancelKeys } from '../wire/cancel.ts';
-import type { RemoteTls } from '../wire/remote-tls.ts';
 import { ClientError, ServerConnection } from '../wire/server.ts';
 import { Barrier } from './barrier.ts';
 import { Commits } from './commits.ts';
@@ -34,14 +32,10 @@ import { POSTGRES_ENGINE } from './postgres-executor.ts';
 export interface CoordinatorOptions {
   /** The servers of the gtm and of each datanode, by name. */
   nodes: ReadonlyMap<string, Servers>;
-  users: Users;
-  /** Who may connect from where. */
-  access: AccessRules;
+  /** Judges new clients by the gtm's catalogs. */
+  logins: Logins;
   /** Refuses new clients while the gtm can't be reached. */
   outage?: Outage;
-  tls?: SecureContextOptions | undefined;
-  requireTls?: boolean;
-  remoteTls?: RemoteTls | undefined;
   /** The maximum number of sessions. */
   sessions: number;
   /** Connects to the primary of a node with pgorbit's own account. */
@@ -111,7 +105,7 @@ export class Coordinator {
 
   /** Sets the certificate for new connections of clients. */
   useTls(tls: SecureContextOptions | undefined): void {
-    this.#options.tls = tls;
+    this.#options.logins.useTls(tls);
   }
 
   /** Terminates the sessions, giving transactions `drainMs` to finish. */
@@ -144,38 +138,27 @@ export class Coordinator {
     socket.once('close', () => this.#strangers.delete(socket));
     const client = new ServerConnection(socket);
     try {
-      const { users, access, outage, tls, requireTls = false } = this.#options;
-      const parameters = await client.handshake({
-        users,
-        tls,
-        requireTls,
-        admit: async (given, isEncrypted) => {
-          await outage?.admit('write');
-          await admission(access, socket)(given, isEncrypted);
-        },
+      const { logins, outage } = this.#options;
+      const login = await logins.accept(client, socket, {
+        admit: async () => outage?.admit('write'),
         cancelKeys: this.#cancelKeys,
       });
-      if (parameters === null) client.end();
-      else await this.#serve(client, parameters, socket);
+      if (login === null) client.end();
+      else await this.#serve(client, login, socket);
     } catch (error) {
       await client.write(errorResponse({ ...serverErrorOf(error), severity: 'FATAL' }));
       client.end();
     }
   }
 
-  async #serve(
-    client: ServerConnection,
-    parameters: Map<string, string>,
-    socket: Socket,
-  ): Promise<void> {
+  async #serve(client: ServerConnection, login: ClientLogin, socket: Socket): Promise<void> {
     if (this.#sessions.size >= this.#options.sessions)
       throw new ClientError('53300', 'sorry, too many clients already');
-    if (parameters.has('replication'))
+    if ('replication' in login.startup)
       throw new ClientError('0A000', 'a coordinator does not accept replication connections');
-    const login = loginOf(parameters, client.keys, this.#options.remoteTls);
-    const name = parameters.get('database') || login.user;
+    const name = login.database;
     const used = this.#use(name);
-    const nodes = this.#nodesFor(login, used);
+    const nodes = this.#nodesFor(login.plain, used);
     let session: Session | null = null;
     const key = this.#cancelKeys.issue(client.minor, async () => session?.cancel());
     try {

@@ -4,7 +4,7 @@
  */
 import type { Backend } from '../router/backend.ts';
 import { lossError } from '../router/lost-backend.ts';
-import { serverErrorOf } from '../router/session.ts';
+import { serverErrorOf } from '../router/client-errors.ts';
 import { errorResponse, parameterStatus, type ServerError } from '../wire/backend.ts';
 import { message } from '../wire/buffer.ts';
 import type { DetachedSocket } from '../wire/forward.ts';

@@ -2,11 +2,9 @@
  * The router of a sharded cluster: a coordinator with its connections to the gtm and all datanodes.
  */
 import type { Socket } from 'node:net';
-import { serversOf, openProbe, type RouterConfig } from '../router/router.ts';
-import { AccessRules } from '../router/access.ts';
+import { loginsOf, serversOf, openProbe, type RouterConfig } from '../router/router.ts';
 import { Servers } from '../router/servers.ts';
 import { NO_STATE } from '../router/session-state.ts';
-import { Users } from '../router/users.ts';
 import { Lifecycle } from '../system/lifecycle.ts';
 import { TopologyFollower } from '../topology/follow.ts';
 import { Coordinator } from './coordinator.ts';
@@ -25,17 +23,12 @@ export class ShardedRouter {
     this.#life = new Lifecycle((error, what) => log(`${what}: ${String(error)}`));
     this.#useNodes(config);
     const gtm = this.#servers.get(GTM)!;
-    const users = new Users((user) => gtm.user(user));
     const outage = new Outage(gtm);
     outage.start(this.#life);
     this.#coordinator = new Coordinator({
       outage,
       nodes: this.#servers,
-      users,
-      access: new AccessRules(config.hba, (user, role) => gtm.isMember(user, role)),
-      tls: config.tls ?? undefined,
-      requireTls: config.requireTls,
-      remoteTls: config.remoteTls ?? undefined,
+      logins: loginsOf(config, gtm),
       sessions: config.clients,
       connect: (node, database) =>
         this.#servers.get(node)!.acquire(

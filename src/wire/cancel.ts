@@ -12,29 +12,42 @@ const SECRET_BYTES = 32;
 const SECRET_BYTES_3_0 = 4;
 const PROCESS_ID_BYTES = 4;
 
+/** Issued process IDs are positive, and higher than that of any real process. */
+export const isIssuedPid = (pid: number): boolean => pid >= 2 ** 30 && pid < 2 ** 31;
+
+/** A call of pg_cancel_backend() or pg_terminate_backend() with an issued process ID. */
 export interface OwnProcess {
   pid: number;
+  /** The caller. */
   user: string;
+  terminates?: boolean;
+  /** Whose sessions the caller may signal besides its own. */
+  reach?: 'all' | 'no superusers';
+}
+
+/** A session that can be signaled by its process ID alone. */
+export interface Signaled {
+  user: string;
+  isSuperuser: boolean;
+  terminate(): void;
 }
 
 export class CancelKeys {
   /** The issued keys by process ID, which is the part of a key that is not secret. */
   readonly #issued = new Map<
     number,
-    { key: Buffer; onCancel: () => Promise<void>; user: string | null }
+    { key: Buffer; onCancel: () => Promise<void>; session: Signaled | null }
   >();
 
   /**
    * Creates the key of a client that speaks protocol 3.`minor`. `onCancel` is called for every
    * cancel request with this key until revoke().
-   * @param user the role that may cancel this client's queries by process ID alone (cancelOwn)
    */
-  issue(minor: number, onCancel: () => Promise<void>, user: string | null = null): Buffer {
+  issue(minor: number, onCancel: () => Promise<void>, session: Signaled | null = null): Buffer {
     const key = randomBytes(PROCESS_ID_BYTES + (minor >= 2 ? SECRET_BYTES : SECRET_BYTES_3_0));
-    // The process ID is positive, and higher than that of any real process.
     key[0] = (key[0]! & 0x3f) | 0x40;
-    if (this.#issued.has(key.readInt32BE())) return this.issue(minor, onCancel, user);
-    this.#issued.set(key.readInt32BE(), { key, onCancel, user });
+    if (this.#issued.has(key.readInt32BE())) return this.issue(minor, onCancel, session);
+    this.#issued.set(key.readInt32BE(), { key, onCancel, session });
     return key;
   }
 
@@ -42,11 +55,14 @@ export class CancelKeys {
     this.#issued.delete(key.readInt32BE());
   }
 
-  /** Works like pg_cancel_backend(). Returns false unless `pid` is a session of `user`. */
-  async cancelOwn({ pid, user }: OwnProcess): Promise<boolean> {
-    const issued = this.#issued.get(pid);
-    if (issued?.user !== user) return false;
-    await issued.onCancel();
+  /** Returns false if there is no such session, or the caller may not signal it. */
+  async cancelOwn({ pid, user, terminates, reach }: OwnProcess): Promise<boolean> {
+    const { session, onCancel } = this.#issued.get(pid) ?? {};
+    if (session == null) return false;
+    const reaches = reach === 'all' || (reach !== undefined && !session.isSuperuser);
+    if (session.user !== user && !reaches) return false;
+    if (terminates === true) session.terminate();
+    else await onCancel!();
     return true;
   }
 

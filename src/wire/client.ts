@@ -31,6 +31,10 @@ export interface ConnectOptions {
   tls?: ConnectionOptions | undefined;
   /** TLS options for a server on another machine, used when `tls` is missing. */
   remoteTls?: RemoteTls | undefined;
+  /** The address from which the connection is made. */
+  localAddress?: string;
+  /** Bytes to send before all others, for a program between this client and the server. */
+  preface?: Buffer;
   timeoutMs: number;
   /**
    * A read buffer for a connection without TLS. Every read reuses it, and received messages are
@@ -375,12 +379,12 @@ async function withSocket<T>(
   signal: AbortSignal | undefined,
   use: (socket: Socket) => Promise<T>,
 ): Promise<T> {
-  const { host, port, tls } = options;
+  const { host, port, tls, localAddress, preface } = options;
   const where = `${host}:${port}`;
   const socket = connectSocket({
     ...(host.startsWith('/')
       ? { path: `${host}/.s.PGSQL.${port}` }
-      : { host, port, lookup: lookupHost }),
+      : { host, port, lookup: lookupHost, ...(localAddress && { localAddress }) }),
     ...(onread === null ? {} : { onread }),
   });
   const cut = (): void => void socket.destroy();
@@ -390,6 +394,7 @@ async function withSocket<T>(
   try {
     await opened(socket, where);
     socket.setKeepAlive(true, KEEPALIVE_MS);
+    if (preface !== undefined) socket.write(preface);
     return await use(tls ? await encrypt(socket, tls, where) : socket);
   } catch (error) {
     socket.destroy();

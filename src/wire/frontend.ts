@@ -11,12 +11,15 @@ export const protocolVersion = (minor: number): number => (3 << 16) | minor;
 const SSL_REQUEST = 80_877_103;
 const GSSENC_REQUEST = 80_877_104;
 const CANCEL_REQUEST = 80_877_102;
+/** A request of one router to another (router/tunnel.ts). PostgreSQL has no such code. */
+const TUNNEL_REQUEST = 80_883_751;
 
 export type StartupPacket =
   | { kind: 'ssl' }
   | { kind: 'gssenc' }
   /** `key`: the payload of the BackendKeyData message that the client received. */
   | { kind: 'cancel'; key: Buffer }
+  | { kind: 'tunnel'; request: Buffer }
   /** A newer `minor` and unknown `_pq_.` options are answered with NegotiateProtocolVersion. */
   | { kind: 'startup'; minor: number; parameters: Map<string, string> };
 
@@ -27,6 +30,7 @@ export function parseStartup(payload: Buffer): StartupPacket {
   if (code === SSL_REQUEST) return { kind: 'ssl' };
   if (code === GSSENC_REQUEST) return { kind: 'gssenc' };
   if (code === CANCEL_REQUEST) return { kind: 'cancel', key: fields.rest() };
+  if (code === TUNNEL_REQUEST) return { kind: 'tunnel', request: fields.rest() };
   if (code >> 16 !== 3) throw malformed(`protocol version ${code >> 16}.${code & 0xffff}`);
   const parameters = new Map<string, string>();
   while (fields.left > 1) parameters.set(fields.cstring(), fields.cstring());
@@ -39,6 +43,9 @@ export function sslRequest(): Buffer {
 
 export const cancelRequest = (key: Buffer): Buffer =>
   Buffer.concat([int32(8 + key.length), int32(CANCEL_REQUEST), key]);
+
+export const tunnelRequest = (request: Buffer): Buffer =>
+  Buffer.concat([int32(8 + request.length), int32(TUNNEL_REQUEST), request]);
 
 export function startup(parameters: Record<string, string>): Buffer {
   const body = Buffer.concat([

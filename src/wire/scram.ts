@@ -4,6 +4,7 @@
  * (`SCRAM-SHA-256$iterations:salt$StoredKey:ServerKey`), not the password.
  */
 import { createHash, createHmac, pbkdf2Sync, randomBytes, timingSafeEqual } from 'node:crypto';
+import { saslprep } from '@mongodb-js/saslprep';
 import { malformed } from './buffer.ts';
 import { PgorbitError } from '../system/errors.ts';
 
@@ -21,11 +22,15 @@ const SALT_BYTES = 16;
 const hmac = (key: Buffer, text: string): Buffer => createHmac('sha256', key).update(text).digest();
 const sha256 = (bytes: Buffer): Buffer => createHash('sha256').update(bytes).digest();
 const xor = (a: Buffer, b: Buffer): Buffer => Buffer.from(a.map((byte, i) => byte ^ b[i]!));
-/**
- * Applies only the Unicode normalization of SASLprep. Unlike pg_saslprep(), this does not remove
- * invisible characters such as the soft hyphen, so passwords that contain them do not work.
- */
-const prepare = (password: string): string => password.normalize('NFKC');
+
+/** Like pg_saslprep(): a password that SASLprep refuses, or leaves empty, is used as it is. */
+function prepare(password: string): string {
+  try {
+    return saslprep(password) || password;
+  } catch {
+    return password;
+  }
+}
 
 export interface ScramVerifier {
   iterations: number;

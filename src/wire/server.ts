@@ -52,7 +52,14 @@ export interface ServerAuth {
   strangers?: number;
   /** Carries out cancel requests. If it is missing, they are ignored. */
   cancelKeys?: Pick<CancelKeys, 'cancel'>;
+  /** Takes the connection over after a tunnel request, and resolves when it has ended. */
+  tunnel?: ((request: Buffer, client: DetachedSocket) => Promise<void>) | undefined;
 }
+
+/** The first byte of a TLS handshake. A startup packet is too short to begin with it. */
+const TLS_HANDSHAKE = 0x16;
+/** The name of the protocol in TLS. A client that begins with TLS has to ask for it. */
+const ALPN = 'postgresql';
 
 const LOGIN_MS = 30_000;
 /** The maximum number of unprocessed bytes from a client that has not logged in. */
@@ -141,6 +148,11 @@ export class ServerConnection {
   }
 
   async #startup(auth: ServerAuth): Promise<Map<string, string> | null> {
+    if (auth.tls !== undefined && (await this.#firstByte()) === TLS_HANDSHAKE) {
+      this.#socket.pause().unshift(this.#splitter.drain());
+      if ((await this.#encrypt(auth.tls)).alpnProtocol !== ALPN)
+        throw new ClientError('08P01', `a direct TLS connection needs the ALPN protocol "${ALPN}"`);
+    }
     for (;;) {
       const packet = await this.next();
       if (packet === null) return null;
@@ -150,7 +162,17 @@ export class ServerConnection {
         await auth.cancelKeys?.cancel(parsed.key);
         return null;
       }
+      if (parsed.kind === 'tunnel') {
+        this.#leaveStrangers();
+        await auth.tunnel?.(parsed.request, this.detach());
+        this.close();
+        return null;
+      }
       if (parsed.kind === 'ssl' && auth.tls && !this.#encrypted) {
+        // Bytes before the TLS handshake were sent unencrypted, possibly by an attacker in the
+        // middle (CVE-2021-23214).
+        if (this.#splitter.drain().length > 0) throw malformed('data before TLS was agreed on');
+        this.#socket.write('S');
         await this.#encrypt(auth.tls);
       } else if (parsed.kind === 'ssl' || parsed.kind === 'gssenc') {
         this.#splitter.expectUntyped();
@@ -265,16 +287,20 @@ export class ServerConnection {
     return message.payload;
   }
 
-  async #encrypt(options: SecureContextOptions): Promise<void> {
-    // Bytes before the TLS handshake were sent unencrypted, possibly by an attacker in the middle
-    // (CVE-2021-23214).
-    if (this.#splitter.drain().length > 0) throw malformed('data before TLS was agreed on');
-    const plain = this.#socket;
-    plain.removeAllListeners('data');
-    plain.write('S');
-    const secure = new TLSSocket(plain, {
+  /** Waits for the first byte, and leaves it unread. */
+  async #firstByte(): Promise<number | undefined> {
+    if (this.#splitter.buffered === 0 && !this.#closed)
+      await new Promise<void>((resolve) => this.onArrival(resolve));
+    const bytes = this.#splitter.drain();
+    if (bytes.length > 0) this.#splitter.push(bytes);
+    return bytes[0];
+  }
+
+  async #encrypt(options: SecureContextOptions): Promise<TLSSocket> {
+    const secure = new TLSSocket(this.#socket.removeAllListeners('data'), {
       isServer: true,
       secureContext: contextOf(options),
+      ALPNProtocols: [ALPN],
     });
     this.#socket = secure;
     this.#encrypted = true;
@@ -285,6 +311,7 @@ export class ServerConnection {
       secure.once('error', reject);
       secure.once('close', () => reject(malformed('TLS was not completed')));
     });
+    return secure;
   }
 
   #listen(socket: Socket): void {

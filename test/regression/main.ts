@@ -25,7 +25,7 @@ import { parseArgs } from 'node:util';
 import type { ServersOptions } from '../../src/router/servers.ts';
 import { loadParser } from '../../src/router/statement.ts';
 import { TestRouter } from '../../src/router/testing/test-router.ts';
-import { Users } from '../../src/router/users.ts';
+import { FOR_ROUTERS } from '../../src/router/testing/test-server.ts';
 import { giveTree, postgresOsUser } from '../../src/system/os-user.ts';
 import { ClientConnection } from '../../src/wire/client.ts';
 import { formatVerifier, makeVerifier } from '../../src/wire/scram.ts';
@@ -89,13 +89,12 @@ async function run(name: 'direct' | 'routed'): Promise<void> {
   try {
     const verifier = formatVerifier(makeVerifier(PASSWORD));
     const admin = await server.connect();
-    await admin.query(`alter role postgres password '${verifier}'`);
+    await admin.query(`${FOR_ROUTERS}; alter role postgres password '${verifier}'`);
     await admin.end();
     writeFileSync(join(server.data, 'pg_hba.conf'), 'host all all 127.0.0.1/32 scram-sha-256\n');
     await command(join(server.bin, 'pg_ctl'), ['-D', server.data, 'reload']);
     if (name === 'routed') {
       const primary = { member: 'n1', host: '127.0.0.1', port: server.port };
-      const users = new Users(async () => ({ verifier, isSuperuser: true }));
       const probe: ServersOptions['probe'] = ({ host, port }) =>
         ClientConnection.connect({
           host,
@@ -105,7 +104,7 @@ async function run(name: 'direct' | 'routed'): Promise<void> {
           applicationName: 'router',
           timeoutMs: 10_000,
         });
-      router = await TestRouter.start({ primary, replicas: [] }, { users, connections: 40, probe });
+      router = await TestRouter.start({ primary, replicas: [] }, { connections: 40, probe });
     }
     const output = join(dir, name);
     mkdirSync(output);

@@ -10,7 +10,12 @@ import type { HostVolumes } from './volumes.ts';
 import { isIP } from 'node:net';
 import { dirname } from 'node:path';
 import { buildOf, findEngine, type Engine } from '../../engine/find.ts';
-import { needsCertificate, remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import {
+  needsCertificate,
+  remoteTlsOf,
+  serverTls,
+  trustsRouters,
+} from '../../engine/server-tls.ts';
 import { LoggerRunner } from '../../members/logger/runner.ts';
 import { MACHINE } from '../../members/machine.ts';
 import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/record.ts';
@@ -374,7 +379,10 @@ export class HostMembers {
     return {
       ca: trusted,
       remote: remoteTlsOf(kind, trusted),
-      server: group.usesCitus || needsCertificate(address, major) ? serverCertificate() : null,
+      server:
+        group.usesCitus || trustsRouters(group) || needsCertificate(address, major)
+          ? serverCertificate()
+          : null,
       required: group.requireTls && kind !== 'off' && !isLocal(address),
     };
   }

@@ -21,8 +21,8 @@ export interface ServerCertificateOptions {
   address: () => string | null;
   /** The major version of the cluster's PostgreSQL; null while it is unknown. */
   major: () => number | null;
-  /** Whether the cluster uses Citus, whose nodes use TLS on loopback addresses, too. */
-  usesCitus?: () => boolean;
+  /** Whether the cluster has routers or coordinators, which offer TLS on loopback addresses, too. */
+  hasRouters?: () => boolean;
   /**
    * The certificate authorities that the cluster trusts, as PEM. The first one signs new
    * certificates.
@@ -59,7 +59,7 @@ export class ServerCertificate {
   /**
    * Gets a new certificate if there is none, or if it expires soon or no longer matches the host's
    * address or the cluster's certificate authority; with `force`, in any case. A host on a loopback
-   * address gets none, unless it uses Citus or its libpq may lack `require_auth`.
+   * address gets none, unless it has routers or its libpq may lack `require_auth`.
    * @throws the errors of `certify`
    */
   renew(force = false): Promise<void> {
@@ -72,7 +72,7 @@ export class ServerCertificate {
     const { dir, host, certify, onChange, log, now = Date.now } = this.#options;
     const address = this.#options.address();
     if (address === null) return;
-    if (!needsCertificate(address, this.#options.major()) && !this.#options.usesCitus?.()) return;
+    if (!needsCertificate(address, this.#options.major()) && !this.#options.hasRouters?.()) return;
     const signer = certificatesIn(this.#options.ca())[0] ?? '';
     if (!force && this.#identity !== null && isGood(this.#identity.cert, address, signer, now()))
       return;

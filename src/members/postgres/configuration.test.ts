@@ -23,6 +23,7 @@ const input = (patch: Partial<ConfigurationInput> = {}): ConfigurationInput => (
   files: {
     nodeCertificate: '/home/node.crt',
     nodeKey: '/home/node.key',
+    routerAuthority: '/home/routers.crt',
     address: '/home/pgorbit-address.conf',
     passfile: '/home/replication.pass',
     authorities: '/home/root.crt',

@@ -21,6 +21,8 @@ export interface CredentialFiles {
   /** The certificate with which Citus nodes authenticate to each other. */
   nodeCertificate: string;
   nodeKey: string;
+  /** The authority of the routers' client certificates. */
+  routerAuthority: string;
   /** The server's port and addresses, which `pg_ctl start` has to use, too. */
   address: string;
 }
@@ -50,6 +52,8 @@ export interface ConfigurationInput {
   limits: ControlData['limits'] | null;
   /** Set for a node of Citus, which also connects to its own address. */
   citus?: { address: string } | undefined;
+  /** Whether routers may log in with a certificate. */
+  trustsRouters?: boolean;
 }
 
 /**
@@ -93,6 +97,7 @@ export function configurationOf(input: ConfigurationInput): string {
     own['ssl_cert_file'] = input.files.certificate;
     own['ssl_key_file'] = input.files.key;
   }
+  if (input.trustsRouters === true) own['ssl_ca_file'] = input.files.routerAuthority;
   if (input.citus !== undefined) {
     const { nodeCertificate: sslcert, nodeKey: sslkey } = input.files;
     own['ssl_ca_file'] = sslcert;
@@ -173,7 +178,7 @@ function conninfo(input: ConfigurationInput, upstream: Endpoint, name: string): 
     passfile: input.files.passfile,
     ...(input.tls !== null && needsCertificate(upstream.address, input.major)
       ? sslMode(input)
-      : {}),
+      : input.trustsRouters === true && { sslmode: 'disable' }),
     // Otherwise a process that takes the port of a stopped upstream could ask for the password.
     ...(hasRequireAuth(input.major) ? { require_auth: 'scram-sha-256' } : {}),
     application_name: name,

@@ -6,7 +6,8 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { renderConfig } from '../../engine/config.ts';
-import { nodeCertificate } from '../../engine/node-certificate.ts';
+import { nodeCertificate, routerAuthority } from '../../engine/node-certificate.ts';
+import { trustsRouters } from '../../engine/server-tls.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
 import type { OsUser } from '../../system/os-user.ts';
 import type { CredentialFiles } from './configuration.ts';
@@ -20,6 +21,7 @@ export const credentialFiles = (home: string): CredentialFiles => ({
   key: join(home, 'server.key'),
   nodeCertificate: join(home, 'node.crt'),
   nodeKey: join(home, 'node.key'),
+  routerAuthority: join(home, 'routers.crt'),
   address: join(home, 'pgorbit-address.conf'),
 });
 
@@ -30,6 +32,9 @@ export function ownCredentials({ environment, orders }: Member): Partial<Credent
   const node = orders.spec.usesCitus && nodeCertificate(environment.secrets);
   return {
     ...(node && { nodeKey: node.key, nodeCertificate: node.cert }),
+    ...(trustsRouters(orders.spec) && {
+      routerAuthority: routerAuthority(environment.secrets).cert,
+    }),
     // libpq's format ("The Password File"). The entry applies to every server.
     passfile: `*:*:*:${escape(user)}:${escape(password)}\n`,
     ...(orders.tls === undefined ? {} : { authorities: orders.tls.ca }),

@@ -3,6 +3,7 @@ import type { ControlData } from '../../engine/control.ts';
 import type { Configuration } from '../../engine/data-directory.ts';
 import { renderHba, renderIdent } from '../../engine/hba.ts';
 import { resetNotes } from '../../engine/resets.ts';
+import { trustsRouters } from '../../engine/server-tls.ts';
 import { slotName } from '../../decide/group/goals.ts';
 import type { Goal } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -40,6 +41,7 @@ export function ownSettings(
       .map(({ name }) => slotName(name)),
     limits,
     citus: orders.spec.usesCitus && { address: orders.record.address },
+    trustsRouters: trustsRouters(orders.spec) && orders.tls?.server != null,
   });
   return `${settings}${resetNotes(orders.record.resets ?? {})}`;
 }
@@ -62,6 +64,7 @@ export const ownAccess = ({
     clients: ['all'],
     // PostgreSQL reports a rule for TLS as an error until the server has its certificate.
     citus: orders.spec.usesCitus && orders.tls?.server != null,
+    trustsRouters: trustsRouters(orders.spec) && orders.tls?.server != null,
     tls: orders.tls?.required === true,
   }),
   ident: renderIdent(orders.spec.ident ?? []),

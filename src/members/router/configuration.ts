@@ -1,6 +1,6 @@
 /** The configuration of a group's router on one host, from the cluster's documents. Pure. */
-import { nodeCertificate } from '../../engine/node-certificate.ts';
-import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { nodeCertificate, routerAuthority } from '../../engine/node-certificate.ts';
+import { remoteTlsOf, serverTls, trustsRouters } from '../../engine/server-tls.ts';
 import { ROUTER } from '../../manifest/defaults.ts';
 import {
   coordinatorId,
@@ -59,9 +59,9 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
   const { connections, clients, waitMs, maxLagMs, consistency } = group.router;
   const known = knownIps(host.address, input.ips ?? {});
   const listens = known.length > 0 ? known : [host.address];
-  const isRemote = !isLocal(host.address);
-  const usesTls = isRemote && serverTls(group.settings) !== 'off';
-  if (usesTls && certificate === null) return null;
+  const offersTls = serverTls(group.settings) !== 'off';
+  const needsTls = offersTls && !isLocal(host.address);
+  if (needsTls && certificate === null) return null;
   const remoteTls = remoteTlsOf(serverTls(group.settings), ca) ?? null;
   return {
     group: name,
@@ -85,8 +85,8 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
     waitMs,
     maxLagMs,
     consistency,
-    tls: usesTls ? certificate : null,
-    requireTls: usesTls && group.requireTls,
+    tls: offersTls ? certificate : null,
+    requireTls: needsTls && group.requireTls,
     // To a server, the router's clients seem to come from a cluster host, which may replicate. The
     // router must therefore reject replication itself.
     hba: [
@@ -98,6 +98,7 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
     ],
     // A Citus node requires the node certificate on connections from any host of the cluster.
     remoteTls: remoteTls && { ...remoteTls, ...(group.usesCitus && nodeCertificate(secrets)) },
+    ...(trustsRouters(group) && { loginKey: routerAuthority(secrets).key }),
     version,
   };
 }

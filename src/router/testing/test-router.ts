@@ -5,14 +5,16 @@ import { Client, type ClientConfig } from 'pg';
 import { int32 } from '../../wire/buffer.ts';
 import { cancelRequest } from '../../wire/frontend.ts';
 import { CancelKeys } from '../../wire/cancel.ts';
-import { ClientConnection } from '../../wire/client.ts';
-import type { Table } from '../admin.ts';
+import { AccessRules } from '../access.ts';
+import type { Table } from '../admin-tables.ts';
 import { Listener, type ListenerOptions } from '../listener.ts';
+import { Logins, type LoginsOptions } from '../logins.ts';
 import { Servers, type ServersOptions, type Topology } from '../servers.ts';
+import { connectAsPostgres } from './test-server.ts';
 
-export type TestRouterOptions = Partial<ServersOptions> &
-  Partial<ListenerOptions> &
-  Pick<ListenerOptions, 'users'>;
+export type TestRouterOptions = Partial<
+  ServersOptions & ListenerOptions & Omit<LoginsOptions, 'servers'> & { hba: string[] }
+>;
 
 export class TestRouter {
   readonly servers: Servers;
@@ -26,18 +28,7 @@ export class TestRouter {
       connections: 10,
       waitMs: 20_000,
       maxLagMs: 10_000,
-      probe: ({ host, port }, signal) =>
-        ClientConnection.connect(
-          {
-            host,
-            port,
-            user: 'postgres',
-            applicationName: 'router',
-            parameters: { database: 'postgres' },
-            timeoutMs: 10_000,
-          },
-          signal,
-        ),
+      probe: connectAsPostgres,
       ...options,
     });
     this.servers.use(topology);
@@ -46,6 +37,11 @@ export class TestRouter {
       servers: this.servers,
       endpoint: 'write',
       consistency: 'session',
+      logins: new Logins({
+        ...options,
+        servers: this.servers,
+        access: new AccessRules(options.hba ?? [], this.servers),
+      }),
       cancelKeys,
       workers: {
         enter: async () => true,
@@ -66,7 +62,7 @@ export class TestRouter {
     });
   }
 
-  static async start(topology: Topology, options: TestRouterOptions): Promise<TestRouter> {
+  static async start(topology: Topology, options: TestRouterOptions = {}): Promise<TestRouter> {
     const router = new TestRouter(topology, options);
     await once(router.#server.listen(0, '127.0.0.1', 4096), 'listening');
     router.port = (router.#server.address() as AddressInfo).port;

@@ -1,19 +1,43 @@
+import { PASSWORD_SQL } from '../../members/postgres/views/objects.ts';
 import { TestPostgres } from '../../wal/testing/postgres.ts';
+import { ClientConnection } from '../../wire/client.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
+import type { ServerAddress } from '../servers.ts';
 import { loadParser } from '../statement.ts';
-import { Users } from '../users.ts';
 
-/** A server with the user of TestRouter and RawSession, whose password is quick to check. */
-export async function serverForRouter(
-  version: number,
-): Promise<{ server: TestPostgres; users: Users }> {
+/** Creates the function with which routers check passwords, as an agent does. */
+export const FOR_ROUTERS = `create schema if not exists pgorbit; ${PASSWORD_SQL}`;
+
+/** A password that is quick to check, as ALTER ROLE takes it. */
+export const quickPassword = (password: string): string =>
+  `password '${formatVerifier(makeVerifier(password, undefined, 1))}'`;
+
+export const connectAsPostgres = (
+  { host, port }: ServerAddress,
+  signal: AbortSignal,
+  database = 'postgres',
+): Promise<ClientConnection> =>
+  ClientConnection.connect(
+    {
+      host,
+      port,
+      user: 'postgres',
+      applicationName: 'router',
+      parameters: { database },
+      timeoutMs: 10_000,
+    },
+    signal,
+  );
+
+/** A server with the user of TestRouter and RawSession, and the superuser `root`. */
+export async function serverForRouter(version: number): Promise<TestPostgres> {
   await loadParser();
   const server = await TestPostgres.create(version, { settings: { log_min_messages: 'panic' } });
-  const verifier = formatVerifier(makeVerifier("ann's", undefined, 1));
   const admin = await server.connect();
-  await admin.query(`create role ann login password '${verifier}';
+  await admin.query(`${FOR_ROUTERS}; create role ann login ${quickPassword("ann's")};
+    create role root superuser replication login ${quickPassword('root')};
     grant all on schema public to ann; grant all on database postgres to ann`);
   await admin.end();
   await server.requirePasswords();
-  return { server, users: new Users(async () => ({ verifier, isSuperuser: false })) };
+  return server;
 }

@@ -4,7 +4,8 @@
  * This is only an optimization: any node of Citus can query any shard.
  */
 import type { SessionState } from '../../router/session-state.ts';
-import { PARSED_BYTES, traitsOf, type Traits } from '../../router/statement.ts';
+import { PARSED_BYTES, traitsOf } from '../../router/statement.ts';
+import type { Traits } from '../../router/traits.ts';
 import { noticeResponse } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';

@@ -7,10 +7,10 @@ import { Client, type ClientConfig } from 'pg';
 import { SqlSession, type Sql } from '../../engine/sql.ts';
 import { loadParser } from '../../router/statement.ts';
 import { AccessRules } from '../../router/access.ts';
-import { loginOf } from '../../router/login.ts';
+import { Logins } from '../../router/logins.ts';
 import { NO_STATE } from '../../router/session-state.ts';
 import { Servers } from '../../router/servers.ts';
-import { Users } from '../../router/users.ts';
+import { connectAsPostgres, FOR_ROUTERS } from '../../router/testing/test-server.ts';
 import { TestPostgres } from '../../wal/testing/postgres.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
 import { SET_UP_CATALOG, SET_UP_GTM } from '../catalog.sql.ts';
@@ -83,7 +83,9 @@ export class TestShards {
   async #begin(): Promise<void> {
     for (const server of this.servers.values()) {
       const admin = await server.connect();
-      await admin.query(`create role ann superuser login password '${this.#verifier}'`);
+      await admin.query(
+        `${FOR_ROUTERS}; create role ann superuser login password '${this.#verifier}'`,
+      );
       await admin.end();
       await server.requirePasswords();
       if (!this.#usesCitus) continue;
@@ -105,7 +107,7 @@ export class TestShards {
         connections: 50,
         waitMs: 20_000,
         maxLagMs: 10_000,
-        probe: async () => Promise.reject(new Error('not needed')),
+        probe: connectAsPostgres,
       });
       // As in a real cluster, servers on the coordinator's host are reached by their Unix sockets.
       pool.use({
@@ -119,21 +121,26 @@ export class TestShards {
       pools.set(name, pool);
       this.#pools.push(pool);
     }
+    const gtm = pools.get(GTM)!;
     const coordinator = new Coordinator({
       nodes: pools,
-      users: new Users(async () => ({ verifier: this.#verifier, isSuperuser: true })),
+      logins: new Logins({
+        servers: gtm,
+        access: new AccessRules(['host all stranger all reject'], gtm),
+      }),
       sessions: 100,
       isShared,
       isEventual,
       citus: this.#usesCitus ? { waitMs: 20_000 } : undefined,
-      access: new AccessRules(['host all stranger all reject'], async () => false),
       connect: (node, database) =>
-        pools
-          .get(node)!
-          .acquire(
-            loginOf(new Map(Object.entries({ user: 'postgres', database })), null, undefined),
-            { need: 'write', state: NO_STATE, after: null, member: null },
-          ),
+        pools.get(node)!.acquire(
+          {
+            key: `control ${database}`,
+            user: 'postgres',
+            connect: (server, signal) => connectAsPostgres(server, signal, database),
+          },
+          { need: 'write', state: NO_STATE, after: null, member: null },
+        ),
     });
     this.#coordinators.push(coordinator);
     const server = createServer((socket) => void coordinator.accept(socket)).unref();

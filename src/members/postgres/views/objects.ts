@@ -39,16 +39,13 @@ end`;
 export const PASSWORD_READER = 'password_verifier';
 const ROUTER = 'pgorbit_monitor';
 
-/**
- * The function returns a user's stored password verifier; null if the user may not log in, or has
- * no valid password.
- */
-const PASSWORD_SQL = `create or replace function ${SCHEMA}.${PASSWORD_READER}(name) returns text
+/** The function returns a user's stored password verifier; null if there is no valid password. */
+export const PASSWORD_SQL = `create or replace function ${SCHEMA}.${PASSWORD_READER}(name) returns text
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 begin atomic
   select rolpassword from pg_authid
-  where rolname = $1 and rolcanlogin and coalesce(rolvaliduntil > now(), true);
+  where rolname = $1 and coalesce(rolvaliduntil > now(), true);
 end`;
 
 export interface View {

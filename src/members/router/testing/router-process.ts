@@ -3,14 +3,14 @@ import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ROUTER } from '../../../manifest/defaults.ts';
-import type { Endpoint } from '../../../router/listener.ts';
+import type { Endpoint } from '../../../router/backends.ts';
 import type { RouterConfig } from '../../../router/router.ts';
 import { postgresAccount } from '../../../system/account.ts';
 import type { Companion } from '../../../system/companion.ts';
 import { TopologyFeed } from '../../../topology/feed.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import { freePort, type TestPostgres } from '../../../wal/testing/postgres.ts';
-import { formatVerifier, makeVerifier } from '../../../wire/scram.ts';
+import { FOR_ROUTERS, quickPassword } from '../../../router/testing/test-server.ts';
 import { reloadRouter, startRouter, stopRouter, type RouterPlace } from '../process.ts';
 
 export const ACCOUNT = { user: 'tester', password: 'tester' };
@@ -21,12 +21,9 @@ export const uriAt = (port: number, database = 'postgres'): string =>
 /** Creates the superuser ACCOUNT, and the function with which a router checks passwords. */
 export async function prepareForRouter(server: TestPostgres): Promise<void> {
   // With the usual 4,096 iterations, clients would spend much of a benchmark on their logins.
-  const verifier = formatVerifier(makeVerifier(ACCOUNT.password, undefined, 1));
   const admin = await server.connect();
-  await admin.query(`create role ${ACCOUNT.user} login superuser password '${verifier}';
-    create schema pgorbit;
-    create function pgorbit.password_verifier(name) returns text language sql
-      as 'select rolpassword from pg_authid where rolname = $1'`);
+  await admin.query(`create role ${ACCOUNT.user} login superuser ${quickPassword(ACCOUNT.password)};
+    ${FOR_ROUTERS}`);
   await admin.end();
   await server.requirePasswords();
 }

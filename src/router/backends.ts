@@ -1,0 +1,47 @@
+/** What a session needs from the rest of its router. */
+import type { Lsn } from '../system/lsn.ts';
+import type { Backend } from './backend.ts';
+import type { ReadOnlyStatements } from './read-only.ts';
+import type { Need, Wish } from './servers.ts';
+import type { Run } from './stored-code.ts';
+
+/** `split` sends reads to replicas, and all else to the primary. */
+export type Endpoint = Need | 'split';
+
+/**
+ * What a read on a replica is guaranteed to see: the session's own writes (`session`), all commits
+ * made before the read began (`global`), or just some earlier state (`eventual`).
+ */
+export type Consistency = 'session' | 'global' | 'eventual';
+
+export interface Backends {
+  readonly endpoint: Endpoint;
+  readonly consistency: Consistency;
+  readonly readOnly: ReadOnlyStatements;
+  /**
+   * Returns a connection without the state of another session. Waits while there is no server.
+   * @throws UpstreamError with the server's message, and PgorbitError
+   */
+  acquire(wish: Wish): Promise<Backend>;
+  /** The session that uses the connection is outside a transaction: others may take it. */
+  rests(backend: Backend): void;
+  /** The session has ended, or has moved to another connection. */
+  release(backend: Backend, usable: boolean): void;
+  /** Runs the router's own queries on some other connection of the session's user. */
+  borrow(need: Need): Run;
+  /** False on a standby site, and while the primary is stopped on purpose. */
+  expectsPrimary(): boolean;
+  /** Returns a WAL position that covers all commits so far. */
+  position(): Promise<Lsn>;
+  /** Whether the function is not built in, so that it may change the session's state. */
+  isUserDefined(functionName: string): boolean;
+  /** @throws ClientError if the password with which the client has logged in is no longer valid */
+  requirePassword(): Promise<void>;
+  /** Cancels or ends the session with a process ID of this router. Returns false if it can't. */
+  signal(pid: number, terminates: boolean): Promise<boolean>;
+  /**
+   * Executes a cluster statement, such as ALTER SYSTEM DMA, and returns the answer.
+   * @throws ClientError and PgorbitError
+   */
+  carryOut(statement: string): Promise<Buffer>;
+}

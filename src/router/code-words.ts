@@ -1,0 +1,70 @@
+/**
+ * Searches SQL that is not parsed for what it may do to its session: stored code, DO blocks, and
+ * statements that the parser can't take. Strings and comments are searched too, so the answers err
+ * towards too much. Pure.
+ */
+
+export interface Findings {
+  /** The settings that it changes and that `pg_settings` does not show: `role`, and `app.tenant`. */
+  customSettings: readonly string[];
+  /** Why the session needs its connection afterwards, although no query would reveal that. */
+  tie: string | null;
+  /** Whether it takes a lock that no other server would see, or leaves what can't be moved. */
+  needsPrimary: boolean;
+}
+
+export const COMPUTED = 'a setting whose name was computed';
+export const SEEDED = 'used setseed()';
+
+/** Blanks and comments. All repetitions are bounded, so that no text takes quadratic time. */
+const GAP = String.raw`(?:\s|/\*[^]{0,200}?\*/|--.{0,200}\n){0,200}`;
+const WORD = String.raw`(?:[\w$\u0080-\uffff]{1,200}|"[^"]{1,200}")`;
+const SET = new RegExp(
+  String.raw`\bset\b${GAP}(?:(session|local)\b${GAP})?(${WORD}(?:${GAP}\.${GAP}${WORD}){0,9})(&)?`,
+  'gi',
+);
+const SET_CONFIG = new RegExp(
+  String.raw`\bset_config"?${GAP}\(${GAP}(?:'+([^'\\]{1,200})'+(?:::\w+)?${GAP},)?`,
+  'gi',
+);
+/** A string for EXECUTE that begins with SET, and ends or has a placeholder within the name. */
+const SETS_DYNAMICALLY = /(?:execute|\(|=)\s{0,200}'set\s{1,200}(?:session\s+)?[\w.]{0,200}['%]/i;
+const NEEDS_PRIMARY =
+  /advisory_|pg_export_snapshot|\bwith\s+hold\b|(?:^|[;$']|\bbegin|\bthen)\s{0,200}(?:lock|prepare)\s/i;
+
+export function findingsIn(text: string): Findings {
+  const names = new Set<string>();
+  let tie = SETS_DYNAMICALLY.test(text) ? COMPUTED : /\bsetseed\b/i.test(text) ? SEEDED : null;
+  for (const [, scope, written, isEscaped] of text.matchAll(SET)) {
+    const name = written!.replaceAll(new RegExp(`"|(?!$)${GAP}`, 'g'), '').toLowerCase();
+    if (scope?.toLowerCase() === 'local') continue;
+    if (isEscaped !== undefined) tie = COMPUTED;
+    names.add(name);
+  }
+  for (const { 0: call, 1: name, index } of text.matchAll(SET_CONFIG)) {
+    if (name !== undefined) names.add(name.toLowerCase());
+    else if (!endsWithTrue(text, index + call.length)) tie = COMPUTED;
+  }
+  const found = settingsOf(names);
+  tie ??= found.tie;
+  return { ...found, tie, needsPrimary: tie !== null || NEEDS_PRIMARY.test(text) };
+}
+
+/** Sorts out the names of settings that are set. A name that is not ASCII may have been misread. */
+export function settingsOf(names: Iterable<string>): Omit<Findings, 'needsPrimary'> {
+  const customSettings = [...names].filter((name) => name.includes('.') || name === 'role');
+  const isSeeded = [...names].includes('seed');
+  const isMisread = customSettings.some((name) => /[^ -~]/.test(name));
+  return { customSettings, tie: isSeeded ? SEEDED : isMisread ? COMPUTED : null };
+}
+
+/** Whether the last of the arguments that begin at `from` is `true`. */
+function endsWithTrue(text: string, from: number): boolean {
+  const rest = text.slice(from, from + 1_000);
+  let depth = 1;
+  for (const { 0: sign, index } of rest.matchAll(/'[^']*'|[()]/g)) {
+    depth += sign === '(' ? 1 : sign === ')' ? -1 : 0;
+    if (depth === 0) return /,\s*(?:is_local\s*=>\s*)?true\s*$/i.test(rest.slice(0, index));
+  }
+  return false;
+}

@@ -1,0 +1,191 @@
+/**
+ * Chooses the kind of server for each request of a session. A transaction stays on its server once
+ * it has run something. Until then it consists only of its modes, and can begin anew elsewhere.
+ */
+import type { Lsn } from '../system/lsn.ts';
+import type { Backend, TransactionStatus } from './backend.ts';
+import type { Backends } from './backends.ts';
+import type { Request } from './requests.ts';
+import type { Need } from './servers.ts';
+import type { StateTracker } from './state-tracker.ts';
+import type { Traits } from './traits.ts';
+
+/** For how long a session reads on the primary after a replica has failed one of its reads. */
+const AVOID_MS = 1_000;
+const NO_MODES: readonly string[] = [];
+
+export class Route {
+  /** The statement that ends the transaction on the server that the session leaves. */
+  leaveBy: 'commit' | 'rollback' = 'rollback';
+  /** The next request, if it only reads and could be repeated on the primary. */
+  repeatable: Buffer | null = null;
+  /** The modes of the transaction if nothing else has run in it; otherwise null. */
+  modes: readonly string[] | null = NO_MODES;
+  readonly #backends: Backends;
+  #need: Need;
+  #isCommon = false;
+  /** Whether the session has written since it last asked for the end of the WAL. */
+  #unseen = false;
+  /** The WAL position that a replica must have replayed to serve this session's reads. */
+  #after: Lsn | null = null;
+  /** The replica that the session last used. */
+  #reader: string | null = null;
+  /** performance.now() until which replicas are avoided; `next` for the next request at least. */
+  #avoids: number | 'next' = 0;
+
+  constructor(backends: Backends) {
+    this.#backends = backends;
+    this.#need = backends.endpoint === 'read' ? 'read' : 'write';
+  }
+
+  /** The statement with which the transaction begins on another server. */
+  get beginning(): string {
+    return `begin ${this.modes?.join(', ') ?? 'read only'}`;
+  }
+
+  /** Whether the session is on a replica, and its client takes that for the primary. */
+  isDisguised(backend: Backend): boolean {
+    return backend.isReplica && this.#backends.endpoint === 'split';
+  }
+
+  /** Whether the session's transaction has to stay on such a replica. */
+  isBound(backend: Backend): boolean {
+    return this.isDisguised(backend) && this.modes === null;
+  }
+
+  /**
+   * Chooses the server for the next request, when all earlier ones are answered. The endpoint is
+   * not `write`.
+   * @param isFree whether the session's state lets it leave the primary
+   * @returns whether the session's connection will do
+   */
+  choose(
+    status: TransactionStatus,
+    backend: Backend | null,
+    isFree: boolean,
+    read: () => Request,
+  ): boolean {
+    const isSplit = this.#backends.endpoint === 'split';
+    if (status === 'I') this.modes = NO_MODES;
+    this.leaveBy = 'rollback';
+    this.repeatable = null;
+    this.#isCommon = false;
+    if (isSplit) this.#need = 'write';
+    if (status !== 'I' && (backend === null || (isSplit && !backend.isReplica)))
+      return backend !== null;
+    if (status === 'E' || this.modes === null) return !isSplit || !this.#outlives(status, read());
+    const request = read();
+    if (!isSplit) this.#isCommon = request.statements.some(({ sharesSnapshot }) => sharesSnapshot);
+    else if (isFree && this.#onlyReads(request, status, backend)) this.#need = 'read';
+    if (backend === null || this.#isCommon) return false;
+    if (!isSplit && status === 'T') return true;
+    if (backend.retired) return false;
+    if (this.#need === 'write') return !backend.isReplica;
+    return backend.isReplica && this.#backends.consistency !== 'global';
+  }
+
+  /** Whether the request ends the replica's transaction, and goes on with something else. */
+  #outlives(status: TransactionStatus, { statements }: Request): boolean {
+    const [first, second] = statements.flatMap(({ steps }) => steps);
+    if (second === undefined || (first !== 'commit' && first !== 'rollback')) return false;
+    this.leaveBy = status === 'T' ? first : 'rollback';
+    return true;
+  }
+
+  #onlyReads(
+    { statements, bytes }: Request,
+    status: TransactionStatus,
+    backend: Backend | null,
+  ): boolean {
+    const backends = this.#backends;
+    const { readOnly } = backends;
+    for (const traits of statements)
+      if (readOnly.isDue(traits)) void readOnly.check(traits, backends.borrow('read'));
+    if (this.#avoids !== 0 && this.#isAvoiding()) return false;
+    let modes = this.modes!;
+    let isBlock = status === 'T';
+    for (const [i, traits] of statements.entries()) {
+      const { steps } = traits;
+      if (traits.modes !== null) {
+        isBlock ||= steps[0] === 'begin';
+        modes = [...modes, ...traits.modes];
+        if (!isBlock || !suitsReplica(modes)) return false;
+      } else if (!readOnly.mayRunOnReplica(traits)) {
+        const ends = steps.length === 1 && (steps[0] === 'commit' || steps[0] === 'rollback');
+        const isLast = ends && i === statements.length - 1;
+        if (!isBlock || (!isLast && backends.expectsPrimary())) return false;
+      }
+    }
+    if (bytes === null) return isBlock && !backends.expectsPrimary();
+    if (statements.length === 0) return backend?.isReplica === true;
+    this.repeatable = bytes;
+    return true;
+  }
+
+  #isAvoiding(): boolean {
+    const now = performance.now();
+    if (this.#avoids === 'next') this.#avoids = now + AVOID_MS;
+    if (this.#avoids < now) this.#avoids = 0;
+    return this.#avoids !== 0;
+  }
+
+  /** Sends the request to the primary instead. Returns false if there is no such choice. */
+  leavesReplica(backend: Backend): boolean {
+    if (!this.isDisguised(backend) || !this.#backends.expectsPrimary()) return false;
+    this.#need = 'write';
+    this.#avoids = 'next';
+    // The primary may show the session what the replica lacks.
+    this.#unseen = true;
+    return true;
+  }
+
+  /** A statement is about to run. */
+  note(traits: Traits, backend: Backend): void {
+    const { endpoint, readOnly } = this.#backends;
+    if (endpoint === 'write') return;
+    this.modes = traits.modes && this.modes && [...this.modes, ...traits.modes];
+    if (backend.isReplica) this.#reader = backend.member;
+    else if (endpoint === 'split') this.#unseen ||= !readOnly.mayRunOnReplica(traits);
+  }
+
+  /**
+   * Whether a statement must not run on the replica that has its transaction. A promise means that
+   * its stored code is being looked up.
+   */
+  forbids(traits: Traits): boolean | Promise<boolean> {
+    const backends = this.#backends;
+    const { readOnly } = backends;
+    if (traits.needsPrimary) return true;
+    const names = traits.functions.length + traits.relations.length + traits.types.length;
+    if (readOnly.mayRunOnReplica(traits) || (names === 0 && !traits.isOpaque)) return false;
+    // The replica's connections may all belong to transactions that wait here.
+    const run = backends.borrow(backends.expectsPrimary() ? 'write' : 'read');
+    return (
+      readOnly.code.effectsOf(traits)?.needsPrimary ??
+      readOnly.code.lookUp([traits], run).then(
+        ([effects]) => effects!.needsPrimary,
+        () => true,
+      )
+    );
+  }
+
+  /** @param isWanted false once the wait was canceled. The session may have written since. */
+  acquire({ state, traces }: StateTracker, isWanted: () => boolean): Promise<Backend> {
+    const backends = this.#backends;
+    const { consistency } = backends;
+    const [need, member, isCommon] = [this.#need, this.#reader, this.#isCommon];
+    const acquire = (after: Lsn | null): Promise<Backend> =>
+      backends.acquire({ need, state, traces, after, member, isCommon });
+    const catchesUp = consistency === 'global' || (consistency === 'session' && this.#unseen);
+    if (need === 'write' || !catchesUp) return acquire(this.#after);
+    return backends.position().then((position) => {
+      if (isWanted()) [this.#after, this.#unseen] = [position, false];
+      return acquire(position);
+    });
+  }
+}
+
+/** A replica refuses the isolation level SERIALIZABLE. Of each kind of mode, the last one counts. */
+const suitsReplica = (modes: readonly string[]): boolean =>
+  modes.findLast((mode) => mode.startsWith('read ')) === 'read only' &&
+  modes.findLast((mode) => mode.startsWith('isolation ')) !== 'isolation level serializable';

@@ -1,0 +1,237 @@
+/**
+ * A session's hold on a server connection. The session gives the connection up when another one needs
+ * it, or when it needs another server. Its state goes with it, or else it keeps the connection.
+ */
+import { parameterStatus, type ServerError } from '../wire/backend.ts';
+import { UpstreamError } from '../wire/client.ts';
+import { ClientError } from '../wire/server.ts';
+import type { Backend, BackendUser } from './backend.ts';
+import type { Backends } from './backends.ts';
+import type { Conversation } from './conversation.ts';
+import type { Route } from './route.ts';
+import { restoreState } from './session-state.ts';
+import { StateTracker } from './state-tracker.ts';
+
+export interface Tenant extends BackendUser {
+  readonly conversation: Conversation;
+  /** Whether the client has sent only whole messages, and all are answered. */
+  readonly isIdle: boolean;
+  readonly hasEnded: boolean;
+  /** The session has got another connection. */
+  moved(): void;
+}
+
+const CANCELED = new ClientError('57014', 'canceling statement due to user request');
+
+/** Ends a session that has lost what it had in its server process. */
+export const stateLost = (what: string, cause: ServerError | null = null): ClientError =>
+  new ClientError(cause?.code ?? '57P01', cause?.message ?? 'the server has stopped', {
+    detail: `The session can't continue with another server, because it has ${what}.`,
+  });
+
+export class Tenancy {
+  backend: Backend | null = null;
+  readonly tracker = new StateTracker();
+  readonly #tenant: Tenant;
+  readonly #backends: Backends;
+  /** The server parameters last reported to the client, in the form of Backend.reported. */
+  #reported: string;
+  #misreads: boolean;
+  /** Ends the wait for a server connection. */
+  #wait: { giveUp: (reason: Error) => void } | null = null;
+  /** Cancel requests on their way to the server. They must not reach another session's statement. */
+  #cancels = 0;
+  /** Whether somebody has terminated the last server process. */
+  #wasTerminated = false;
+  /** The number of the next request at the last call of mayBeIdle(). */
+  #seenAt = 0;
+
+  /** @param backend the connection with which the session begins; the client knows its parameters */
+  constructor(tenant: Tenant, backends: Backends, backend: Backend) {
+    this.#tenant = tenant;
+    this.#backends = backends;
+    this.#reported = backend.reported;
+    this.#misreads = backend.misreadsBackslash;
+    if (backend.closed) return;
+    this.tracker.clean(backend);
+    this.backend = backend;
+    backend.user = tenant;
+  }
+
+  /** Whether the session has a server connection, and is idle outside a transaction. */
+  get rests(): boolean {
+    return this.#isFree(this.backend) && this.#tenant.conversation.status === 'I';
+  }
+
+  /** Like `rests`, even if the client believes that it is in a transaction. */
+  #isFree(backend: Backend | null): boolean {
+    return backend === this.backend && backend?.status === 'I' && this.#tenant.isIdle;
+  }
+
+  /** The server has answered everything. */
+  answered(backend: Backend): void {
+    if (this.#reported === backend.reported) return;
+    this.tracker.doubt();
+    this.#reported = backend.reported;
+    this.#misreads = backend.misreadsBackslash;
+  }
+
+  /** A change of the settings is reported only at the end of its request. */
+  get misreadsBackslash(): boolean {
+    return this.#misreads || (this.tracker.stale === 'yes' && !this.#tenant.isIdle);
+  }
+
+  /** The session rests: others may take its connection, as soon as its state is known. */
+  offer(backend: Backend): void {
+    const { tracker } = this;
+    tracker.transactionEnded();
+    if (tracker.reading !== null || this.#cancels > 0) return;
+    if (tracker.stale === 'yes') void tracker.read(backend).then(() => this.#tenant.answered());
+    else this.#backends.rests(backend);
+  }
+
+  /** Uses a pause of the client to read what a crash would lose. */
+  mayBeIdle(): void {
+    const { backend, tracker } = this;
+    const { request } = this.#tenant.conversation;
+    const isIdle = request === this.#seenAt && this.rests;
+    this.#seenAt = request;
+    if (isIdle && tracker.isAtRisk)
+      void tracker
+        .update(backend!, () => this.#isFree(backend) && this.rests)
+        .then(() => this.#tenant.answered());
+  }
+
+  /** Cancels the statement that runs, or waits for a server. */
+  async cancel(): Promise<void> {
+    this.#wait?.giveUp(CANCELED);
+    const { backend } = this;
+    const { conversation } = this.#tenant;
+    if (backend === null || (!conversation.isBusy && !conversation.isUnsynced)) return;
+    this.#cancels += 1;
+    try {
+      await backend.connection.cancel();
+    } finally {
+      this.#cancels -= 1;
+      if (this.backend?.isAnswered === true) this.#tenant.answered();
+    }
+  }
+
+  /**
+   * Gives the connection up, and returns false if the session still needs it.
+   * @param inBlock whether the client may be in a transaction that the router has ended there
+   */
+  async yield(inBlock = false): Promise<boolean> {
+    const { backend, tracker } = this;
+    if (backend === null) return false;
+    const isFree = (): boolean => this.#isFree(backend) && (inBlock || this.rests);
+    while (!tracker.isCurrent && isFree()) await tracker.update(backend, isFree);
+    if (!isFree() || tracker.state.tie !== null || this.#cancels > 0) return false;
+    this.backend = backend.user = null;
+    backend.state = tracker.state;
+    this.#backends.release(backend, true);
+    return true;
+  }
+
+  /** @returns why the session has to end; null if it can go on */
+  lost(cause: ServerError | null): string | null {
+    const { backend, tracker } = this;
+    this.backend = null;
+    if (backend !== null) this.#backends.release(backend, false);
+    this.#wasTerminated ||= cause?.code === '57P01';
+    tracker.lost();
+    return tracker.unrestorable;
+  }
+
+  /** The session has ended. */
+  leave(): void {
+    const { backend, rests } = this;
+    this.backend = null;
+    if (backend === null) return;
+    backend.user = null;
+    const { state, stale, reading } = this.tracker;
+    const isKnown = reading === null && stale !== 'yes' && this.#cancels === 0;
+    backend.state = stale === 'no' && backend.traces === null ? state : null;
+    // Close a tied session's connection: DISCARD ALL leaves traces, such as the temporary schema.
+    this.#backends.release(backend, rests && isKnown && state.tie === null);
+  }
+
+  /**
+   * Gets the connection that the route wants. A session that is tied to its own keeps that. If the
+   * client is in a transaction, the new server is, too.
+   * @throws the errors of Backends.acquire(), and ClientError
+   */
+  async move(route: Route): Promise<void> {
+    const { conversation } = this.#tenant;
+    const old = this.backend;
+    if (old !== null && old.status !== 'I') await old.run(route.leaveBy).catch(() => old.cut());
+    await this.yield(true);
+    if (this.backend !== null) await this.#begin(this.backend, route).catch(() => old?.cut());
+    while (this.backend === null && conversation.refusal === null && !this.#tenant.hasEnded)
+      await this.#moveTo(await this.#waitFor(route), route);
+  }
+
+  /** A cancel request ends the wait. */
+  #waitFor(route: Route): Promise<Backend> {
+    return new Promise((resolve, reject) => {
+      const wait = {
+        giveUp: (reason: Error): void => {
+          this.#wait = null;
+          reject(reason);
+        },
+      };
+      this.#wait = wait;
+      const isWanted = (): boolean => this.#wait === wait;
+      route
+        .acquire(this.tracker, isWanted)
+        .then(
+          (backend) => (isWanted() ? resolve(backend) : this.#backends.release(backend, true)),
+          reject,
+        );
+    });
+  }
+
+  async #moveTo(backend: Backend, route: Route): Promise<void> {
+    const { tracker } = this;
+    if (this.#tenant.hasEnded) return this.#backends.release(backend, true);
+    try {
+      if (this.#wasTerminated) await this.#backends.requirePassword();
+      this.#wasTerminated = false;
+      tracker.clean(backend);
+      const missing = await tracker.reviewLoss(backend);
+      if (missing !== null) throw stateLost(missing);
+      if (backend.state !== tracker.state) await restoreState(backend, tracker.state);
+      backend.state = tracker.state;
+      await this.#begin(backend, route);
+    } catch (error) {
+      const hasStopped = backend.closed;
+      this.#backends.release(backend, false);
+      // A replica may not know the session's role yet.
+      if (!hasStopped && !(error instanceof UpstreamError && route.leavesReplica(backend)))
+        throw error;
+    }
+    if (this.#tenant.hasEnded || backend.closed || backend.retired)
+      return this.#backends.release(backend, false);
+    if (backend.reported !== this.#reported) {
+      const known = new Map(JSON.parse(this.#reported) as [string, string][]);
+      for (const [name, value] of backend.parameters)
+        if (known.get(name) !== value) this.#tenant.reply(parameterStatus(name, value));
+    }
+    this.#reported = backend.reported;
+    this.#misreads = backend.misreadsBackslash;
+    this.backend = backend;
+    backend.user = this.#tenant;
+    this.#tenant.moved();
+  }
+
+  /** Puts the server into the client's transaction, which has run nothing yet or has failed. */
+  async #begin(backend: Backend, route: Route): Promise<void> {
+    const { conversation } = this.#tenant;
+    if (conversation.status === 'T') await backend.run(route.beginning);
+    if (conversation.status !== 'E') return;
+    await backend.run('begin; rollback to pgorbit').catch((error: unknown) => {
+      if (backend.status !== 'E') throw error;
+    });
+    conversation.standIn();
+  }
+}
