@@ -19,9 +19,12 @@ describe('simulated groups', () => {
     120_000,
   );
 
-  it('stop a primary without a lease while its agent waits for that server', async () => {
-    expect((await runSeed({ seed: 8139 })).violation).toBeNull();
-  });
+  it.each([8139, 16426])(
+    'stop a primary without a lease whose postmaster hangs: %i',
+    async (seed) => {
+      expect((await runSeed({ seed })).violation).toBeNull();
+    },
+  );
 
   it('give the same result for the same seed, with or without a trace', async () => {
     const story = async (seed: number): Promise<string[]> => {

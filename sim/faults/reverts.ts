@@ -133,6 +133,7 @@ function voterFolders(world: World): { host: string; has: boolean }[][] {
           ({ marker, data }) =>
             marker.member === name &&
             marker.incarnation === incarnation &&
+            ![...world.invariants.strays].some((stray) => data?.wal.includes(stray)) &&
             (last === undefined || (data?.wal[last.at] === last.record && data.flushed > last.at)),
         );
       return { host, has: has && joined && unheard === undefined };

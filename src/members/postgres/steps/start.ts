@@ -11,7 +11,7 @@ import { formerSettings } from '../former-settings.ts';
 import { refuseOutdated, refuseUnleased } from '../may-write.ts';
 import type { Member } from '../member.ts';
 import { ownTablespaces, placeTablespaces } from '../tablespaces.ts';
-import { FAST_STOP_MS } from './stop.ts';
+import { stopServer } from './stop.ts';
 import type { RefusedSettings } from '../../../contract/member-files.ts';
 
 /** @throws `fenced`, `locked`, `unsafe`, and the errors of startPostgres() */
@@ -129,7 +129,7 @@ export async function startServer(
     if (as === 'primary') await refuseFenced(place.dir, orders.term, machine.readFenced);
     refuseUnleased(member, as, orders.goal);
   } catch (error) {
-    await machine.stopPostgres(postmaster, 'immediate', FAST_STOP_MS);
+    await stopServer(member, 'immediate');
     throw error;
   }
   configurator.noteLoaded(configured, orders.record.reloads);

@@ -8,7 +8,7 @@ const CONSUMERS_MS = 3_000;
  * If a fast shutdown takes longer than this, an immediate shutdown follows. The next start then
  * needs crash recovery.
  */
-export const FAST_STOP_MS = 60_000;
+const FAST_STOP_MS = 60_000;
 /** A postmaster that hangs does not pass an immediate shutdown on, so its processes are killed. */
 const KILL_AFTER_MS = 1_000;
 
