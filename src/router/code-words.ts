@@ -32,6 +32,9 @@ const SETS_DYNAMICALLY = /(?:execute|\(|=)\s{0,200}'set\s{1,200}(?:session\s+)?[
 const NEEDS_PRIMARY =
   /advisory_|pg_export_snapshot|\bwith\s+hold\b|(?:^|[;$']|\bbegin|\bthen)\s{0,200}(?:lock|prepare)\s/i;
 
+const CALL = /(\b[a-z_][\w$]{0,62}|"[^"]{1,63}")\s{0,20}\(/gi;
+const MOST_CALLS = 200;
+
 export function findingsIn(text: string): Findings {
   const names = new Set<string>();
   let tie = SETS_DYNAMICALLY.test(text) ? COMPUTED : /\bsetseed\b/i.test(text) ? SEEDED : null;
@@ -48,6 +51,16 @@ export function findingsIn(text: string): Findings {
   const found = settingsOf(names);
   tie ??= found.tie;
   return { ...found, tie, needsPrimary: tie !== null || NEEDS_PRIMARY.test(text) };
+}
+
+/** The words before an opening parenthesis; null if there are too many to look them up. */
+export function callsIn(text: string): string[] | null {
+  const names = new Set<string>();
+  for (const [, word] of text.matchAll(CALL)) {
+    names.add(word!.startsWith('"') ? word!.slice(1, -1) : word!.toLowerCase());
+    if (names.size > MOST_CALLS) return null;
+  }
+  return [...names];
 }
 
 /** Sorts out the names of settings that are set. A name that is not ASCII may have been misread. */

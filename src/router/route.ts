@@ -87,6 +87,8 @@ export class Route {
   /** Whether the request ends the replica's transaction, and goes on with something else. */
   #outlives(status: TransactionStatus, { statements }: Request): boolean {
     const [first, second] = statements.flatMap(({ steps }) => steps);
+    // The modes of a failed transaction are not passed on, so the next one may write.
+    if (status === 'E' && first?.endsWith('-chain') === true) return true;
     if (second === undefined || (first !== 'commit' && first !== 'rollback')) return false;
     this.leaveBy = status === 'T' ? first : 'rollback';
     return true;

@@ -170,7 +170,7 @@ export class Session implements Tenant, Reader, Observer {
 
   answered(): void {
     const { backend } = this;
-    if (backend === null) return;
+    if (backend === null || backend.closed) return;
     this.#tenancy.answered(backend);
     if (this.#isAnswered) {
       backend.showsRows = false;
@@ -185,7 +185,10 @@ export class Session implements Tenant, Reader, Observer {
   }
 
   /** Reports the outcome of the client's requests after the server connection was lost. */
-  lost({ error, partly }: Loss): void {
+  lost({ error, partly }: Pick<Loss, 'error' | 'partly'>): void {
+    // The answer with the session's state may have arrived together with the server's end.
+    const read = this.#tenancy.tracker.decisiveRead;
+    if (read !== null) return void read.then(() => this.lost({ error, partly }));
     const tie = this.#tenancy.lost(error);
     if (this.hasEnded) return;
     this.drained();
@@ -444,9 +447,8 @@ export class Session implements Tenant, Reader, Observer {
   /** Refuses a statement that a replica would run, with another effect than the primary. */
   #guard(type: string, traits: Traits, backend: Backend): Decision | null {
     if (!this.#route.isDisguised(backend)) return null;
-    // A failed transaction refuses the statement by itself.
-    if (this.conversation.status === 'E' && traits.steps.every((step) => step === 'work'))
-      return null;
+    // A failed transaction refuses the statement by itself. One that is not parsed may end it.
+    if (this.conversation.status === 'E' && traits.steps[0] === 'work') return null;
     const forbids = this.#errand ?? this.#route.forbids(traits);
     if (forbids instanceof Promise) return this.#wait(() => forbids);
     if (forbids === false) return null;

@@ -60,8 +60,12 @@ export class StateTracker {
 
   /** Why the session has to end if its server stops now; null if it can continue. */
   get unrestorable(): string | null {
-    const isUnread = this.#hasChanged || (this.reading !== null && this.#wasStale);
-    return this.state.tie ?? (isUnread ? UNREAD : null);
+    return this.state.tie ?? (this.#hasChanged ? UNREAD : null);
+  }
+
+  /** The read in progress, if `unrestorable` depends on it. */
+  get decisiveRead(): Promise<void> | null {
+    return this.#wasStale ? this.reading : null;
   }
 
   /** Whether update() may find something that would otherwise be lost with the server. */
@@ -174,7 +178,7 @@ export class StateTracker {
       },
       () => {
         this.reading = null;
-        if (!backend.closed) this.state = { ...this.state, tie: UNREAD };
+        if (!backend.closed || this.#wasStale) this.state = { ...this.state, tie: UNREAD };
       },
     );
     return this.reading;
@@ -199,7 +203,8 @@ export class StateTracker {
   }
 
   #noteEffects(effects: Effects): void {
-    if (effects.showsChange && this.stale !== 'yes') this.stale = 'likely';
+    const isNew = effects.customSettings.some((name) => !this.#customSettings.has(name));
+    if ((effects.showsChange || isNew) && this.stale !== 'yes') this.stale = 'likely';
     if (effects.leavesState) this.doubt();
     this.#noteFindings(effects);
   }

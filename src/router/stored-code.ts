@@ -28,7 +28,7 @@ interface Code extends Omit<Effects, 'runsCode'> {
 const KEPT_MS = 10_000;
 /** Stands for casts, operators and domains, which any statement may use without naming them. */
 const IMPLICIT = '';
-/** Stands for all code of the database that has Findings, for a statement whose names are unknown. */
+/** Stands for all code of the database that sets something, for a statement whose names are unknown. */
 const ANY = '*';
 
 let definitionsChangedAt = 0;
@@ -45,10 +45,13 @@ export class StoredCode {
   #since = 0;
   #lookingUp: Promise<void> | null = null;
 
-  /** Undefined if the statement has not been looked up recently. */
+  /** Undefined if the statement's names have not been looked up recently. */
   effectsOf(traits: Traits): Effects | undefined {
-    const effects = this.#effects.get(traits);
-    return effects === undefined || this.#isOutdated() ? undefined : effects;
+    if (this.#isOutdated()) return undefined;
+    // Most opaque statements occur only once.
+    return (
+      this.#effects.get(traits) ?? (traits.isOpaque ? this.#derive(traits, new Set()) : undefined)
+    );
   }
 
   /**
@@ -78,22 +81,8 @@ export class StoredCode {
     }
     for (;;) {
       const missing = new Set<string>();
-      const implicit = this.#reach([IMPLICIT], false, missing);
-      for (const traits of statements) {
-        if (this.#effects.has(traits)) continue;
-        const names = [...traits.relations, ...traits.functions, ...(traits.isOpaque ? [ANY] : [])];
-        const named = this.#reach(names, !traits.reads, missing);
-        if (missing.size > 0) continue;
-        const all = [...named, ...implicit];
-        this.#effects.set(traits, {
-          runsCode: named.length > 0,
-          leavesState: all.some(({ leavesState }) => leavesState) || traits.isOpaque,
-          showsChange: all.some(({ showsChange }) => showsChange),
-          customSettings: all.flatMap(({ customSettings }) => customSettings),
-          tie: all.find(({ tie }) => tie !== null)?.tie ?? null,
-          needsPrimary: all.some(({ needsPrimary }) => needsPrimary),
-        });
-      }
+      for (const traits of statements)
+        if (!this.#effects.has(traits)) this.#derive(traits, missing);
       if (missing.size === 0) return;
       const names = [...missing];
       const rows = await run(codeQuery(names));
@@ -101,9 +90,31 @@ export class StoredCode {
       for (const [number, onWrite, text] of rows) {
         const name = names[Number(number) - 1]!;
         const code = codeOf(Buffer.from(text ?? '', 'hex').toString(), onWrite === 't');
-        this.#byName.get(name)!.push(name === ANY ? { ...code, names: [] } : code);
+        this.#byName
+          .get(name)!
+          .push(
+            name === ANY ? { ...code, names: [], showsChange: false, needsPrimary: false } : code,
+          );
       }
     }
+  }
+
+  /** Returns undefined if there are `missing` names, which it adds. */
+  #derive(traits: Traits, missing: Set<string>): Effects | undefined {
+    const names = [...traits.relations, ...traits.functions, ...(traits.isOpaque ? [ANY] : [])];
+    const named = this.#reach(names, !traits.reads, missing);
+    const all = [...named, ...this.#reach([IMPLICIT], false, missing)];
+    if (missing.size > 0) return undefined;
+    const effects = {
+      runsCode: named.length > 0,
+      leavesState: all.some(({ leavesState }) => leavesState) || traits.isOpaque,
+      showsChange: all.some(({ showsChange }) => showsChange),
+      customSettings: all.flatMap(({ customSettings }) => customSettings),
+      tie: all.find(({ tie }) => tie !== null)?.tie ?? null,
+      needsPrimary: all.some(({ needsPrimary }) => needsPrimary),
+    };
+    this.#effects.set(traits, effects);
+    return effects;
   }
 
   /** Returns the code reachable from the names `first`. Adds uncached names to `missing`. */
@@ -153,8 +164,8 @@ function codeOf(text: string, onWrite: boolean): Code {
 
 /** FirstNormalObjectId of PostgreSQL: objects with lower OIDs come from initdb. */
 const USER_OID = 16384;
-/** Selects the texts in which findingsIn() may find something. */
-const MAY_FIND = `set_config|setseed|advisory_|set[[:space:]]+(session[[:space:]]+)?([^[:space:]=]*[.%'']|role)`;
+/** Selects the texts in which findingsIn() may find a setting. */
+const MAY_FIND = `set_config|setseed|set[[:space:]]+(session[[:space:]]+)?([^[:space:]=]*[.%'']|role)`;
 /** A condition that holds if a stored expression calls set_config() or setseed(). */
 const calls = (column: string): string => `${column}::text ~ ':funcid (2078|1599) '`;
 

@@ -31,12 +31,13 @@ export const stateLost = (what: string, cause: ServerError | null = null): Clien
 
 export class Tenancy {
   backend: Backend | null = null;
+  /** Backend.misreadsBackslash under the session's settings. */
+  misreadsBackslash: boolean;
   readonly tracker = new StateTracker();
   readonly #tenant: Tenant;
   readonly #backends: Backends;
   /** The server parameters last reported to the client, in the form of Backend.reported. */
   #reported: string;
-  #misreads: boolean;
   /** Ends the wait for a server connection. */
   #wait: { giveUp: (reason: Error) => void } | null = null;
   /** Cancel requests on their way to the server. They must not reach another session's statement. */
@@ -51,7 +52,7 @@ export class Tenancy {
     this.#tenant = tenant;
     this.#backends = backends;
     this.#reported = backend.reported;
-    this.#misreads = backend.misreadsBackslash;
+    this.misreadsBackslash = backend.misreadsBackslash;
     if (backend.closed) return;
     this.tracker.clean(backend);
     this.backend = backend;
@@ -65,7 +66,9 @@ export class Tenancy {
 
   /** Like `rests`, even if the client believes that it is in a transaction. */
   #isFree(backend: Backend | null): boolean {
-    return backend === this.backend && backend?.status === 'I' && this.#tenant.isIdle;
+    return (
+      backend === this.backend && backend?.status === 'I' && !backend.closed && this.#tenant.isIdle
+    );
   }
 
   /** The server has answered everything. */
@@ -73,12 +76,7 @@ export class Tenancy {
     if (this.#reported === backend.reported) return;
     this.tracker.doubt();
     this.#reported = backend.reported;
-    this.#misreads = backend.misreadsBackslash;
-  }
-
-  /** A change of the settings is reported only at the end of its request. */
-  get misreadsBackslash(): boolean {
-    return this.#misreads || (this.tracker.stale === 'yes' && !this.#tenant.isIdle);
+    this.misreadsBackslash = backend.misreadsBackslash;
   }
 
   /** The session rests: others may take its connection, as soon as its state is known. */
@@ -218,7 +216,7 @@ export class Tenancy {
         if (known.get(name) !== value) this.#tenant.reply(parameterStatus(name, value));
     }
     this.#reported = backend.reported;
-    this.#misreads = backend.misreadsBackslash;
+    this.misreadsBackslash = backend.misreadsBackslash;
     this.backend = backend;
     backend.user = this.#tenant;
     this.#tenant.moved();

@@ -2,7 +2,7 @@
  * Derives a statement's traits from PostgreSQL's own parse tree. Traits are the properties that the
  * router must know before it forwards the statement. Pure.
  */
-import { COMPUTED, findingsIn, SEEDED, settingsOf, type Findings } from './code-words.ts';
+import { callsIn, COMPUTED, findingsIn, SEEDED, settingsOf, type Findings } from './code-words.ts';
 import type { Step } from './transaction.ts';
 
 export interface Traits extends Findings {
@@ -90,6 +90,7 @@ const GARBLED = '\ufffd';
 /** The traits of a statement that can't be parsed. */
 export function traitsByWords(text: string): Traits {
   const found = findingsIn(text);
+  const functions = callsIn(text);
   const tie = /\b(?:currval|lastval)"?\s*\(/i.test(text)
     ? SEQUENCE
     : /(?:^|;)\s*load\s/i.test(text)
@@ -99,7 +100,8 @@ export function traitsByWords(text: string): Traits {
     ...ANYTHING,
     ...found,
     tie: found.tie ?? tie,
-    needsPrimary: found.needsPrimary || tie !== null,
+    functions: functions ?? [],
+    needsPrimary: found.needsPrimary || tie !== null || functions === null,
   };
 }
 
@@ -133,6 +135,7 @@ export function traitsIn(statements: [string, Node][]): Traits {
     if (kind === 'DoStmt') {
       const found = traitsByWords(bodyOf(fields));
       for (const name of found.customSettings) customSettings.add(name);
+      for (const name of found.functions) functions.add(name);
       // A block can't rely on nextval() of an earlier transaction without failing the first time.
       tie ??= found.tie === SEQUENCE ? null : found.tie;
       needsPrimary ||= found.needsPrimary;

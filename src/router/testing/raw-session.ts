@@ -1,8 +1,8 @@
 /** A client that sends any sequence of protocol messages, and tells the answers in few words. */
 import type { Socket } from 'node:net';
-import { parseDataRow, parseError } from '../../wire/backend.ts';
+import { parseDataRow, parseError, parseParameterStatus } from '../../wire/backend.ts';
 import { cstring, Fields, int16, int32, message } from '../../wire/buffer.ts';
-import { ClientConnection } from '../../wire/client.ts';
+import { ClientConnection, type ConnectOptions } from '../../wire/client.ts';
 
 export const SYNC = message('S');
 export const FLUSH = message('H');
@@ -37,6 +37,8 @@ function wordFor(type: string, payload: Buffer): string | null {
   switch (type) {
     case 'E':
       return parseError(payload).code;
+    case 'N':
+      return `notice:${parseError(payload).code}`;
     case 'C':
       return fields.cstring().replaceAll(' ', '_');
     case 'Z':
@@ -48,16 +50,20 @@ function wordFor(type: string, payload: Buffer): string | null {
     case 'T':
       return `T:${each(() => `${fields.cstring()}=${fields.bytes(18).readInt32BE(6)}`)}`;
     default:
-      return type === 'S' || type === 'N' ? null : type;
+      return type === 'S' ? null : type;
   }
 }
 
 export class RawSession {
+  /** The values that the server has reported. */
+  readonly parameters: Map<string, string>;
   readonly #socket: Socket;
   readonly #words: string[] = [];
   #wake = (): void => undefined;
 
-  private constructor(socket: Socket) {
+  private constructor(connection: ClientConnection, showsNotices: boolean) {
+    const { socket } = connection.detach();
+    this.parameters = connection.parameters;
     this.#socket = socket;
     let bytes = Buffer.alloc(0);
     socket.on('error', () => undefined).on('close', () => this.#wake());
@@ -65,8 +71,13 @@ export class RawSession {
       bytes = Buffer.concat([bytes, chunk]);
       while (bytes.length >= 5 && bytes.length > bytes.readInt32BE(1)) {
         const end = 1 + bytes.readInt32BE(1);
-        const word = wordFor(bytes.toString('latin1', 0, 1), bytes.subarray(5, end));
-        if (word !== null) this.#words.push(word);
+        const [type, payload] = [bytes.toString('latin1', 0, 1), bytes.subarray(5, end)];
+        const word = wordFor(type, payload);
+        if (type === 'S') {
+          const { name, value } = parseParameterStatus(payload);
+          this.parameters.set(name, value);
+        }
+        if (word !== null && (type !== 'N' || showsNotices)) this.#words.push(word);
         bytes = bytes.subarray(end);
       }
       this.#wake();
@@ -74,7 +85,11 @@ export class RawSession {
     socket.resume();
   }
 
-  static async open(port: number): Promise<RawSession> {
+  static async open(
+    port: number,
+    options: Partial<ConnectOptions> = {},
+    showsNotices = false,
+  ): Promise<RawSession> {
     const connection = await ClientConnection.connect({
       host: '127.0.0.1',
       port,
@@ -83,8 +98,9 @@ export class RawSession {
       applicationName: 'raw',
       parameters: { database: 'postgres' },
       timeoutMs: 20_000,
+      ...options,
     });
-    return new RawSession(connection.detach().socket);
+    return new RawSession(connection, showsNotices);
   }
 
   send(...messages: Buffer[]): void {
@@ -109,6 +125,10 @@ export class RawSession {
   ask(...messages: Buffer[]): Promise<string> {
     this.send(...messages);
     return this.read(requestsIn(messages));
+  }
+
+  get isClosed(): boolean {
+    return this.#socket.destroyed;
   }
 
   end(): void {

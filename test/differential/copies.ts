@@ -1,0 +1,232 @@
+/**
+ * One generated session, which runs three times in step: directly, through `rw` and through `split`.
+ * Answers, reported parameters and written rows must be equal, except for what the router's guide
+ * lists under "Differences from a direct connection". Each such exception is marked here.
+ */
+import { SYNC, type RawSession } from '../../src/router/testing/raw-session.ts';
+import { sleep } from '../../src/system/lifecycle.ts';
+import { UpstreamError } from '../../src/wire/client.ts';
+import {
+  extended,
+  pick,
+  SHOW_STATE,
+  simple,
+  WRITE,
+  type Random,
+  type Rule,
+  type Turn,
+} from './requests.ts';
+import { ENDPOINTS, type Stage } from './stage.ts';
+
+export class Difference extends Error {
+  readonly rule: Rule;
+
+  constructor(rule: Rule, story: readonly string[]) {
+    super(`${rule}\n${story.join('\n')}`);
+    this.rule = rule;
+  }
+}
+
+const ANSWER_MS = 30_000;
+const NEEDS_PRIMARY = '25006';
+
+export class Copies {
+  /** The transaction status of the direct session. */
+  status = 'I';
+  /** Whether the session has ended, or has had a difference that is allowed. */
+  isOver = false;
+  /** Whether a lost server may end the session, whatever it does next. */
+  mayEnd = false;
+  readonly mayTie: boolean;
+  readonly #stage: Stage;
+  readonly #number: number;
+  readonly #encoding: 'UTF8' | 'LATIN1';
+  readonly #story: string[] = [];
+  #sessions: RawSession[] = [];
+  #setsInTransaction = false;
+  #isReadOnly = false;
+  #hasSameRows = true;
+
+  constructor(stage: Stage, number: number, random: Random, calm: number) {
+    this.#stage = stage;
+    this.#number = number;
+    this.#encoding = random(30 * calm) === 0 ? 'LATIN1' : 'UTF8';
+    this.mayTie = random(7 * Math.ceil(calm / 4)) === 0;
+  }
+
+  note(text: string): void {
+    this.#story.push(`  ${text}`);
+  }
+
+  async logIn(password?: string): Promise<void> {
+    const results = await Promise.allSettled(
+      ENDPOINTS.map((endpoint) => this.#stage.logIn(endpoint, this.#encoding, password)),
+    );
+    this.#sessions = results.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
+    this.isOver = this.#sessions.length < ENDPOINTS.length;
+    this.note(`session ${this.#number} logs in with ${this.#encoding}`);
+    this.#compare(
+      'login',
+      results.map((one) => {
+        if (one.status === 'fulfilled') return 'admitted';
+        return one.reason instanceof UpstreamError ? one.reason.state : String(one.reason);
+      }),
+    );
+    if (!this.isOver) this.#compareParameters('login');
+  }
+
+  /** @param rule overrides that of the statements */
+  async take(turn: Turn, random: Random, rule?: Rule): Promise<void> {
+    const { statements } = turn;
+    const before = this.status;
+    this.mayEnd ||= statements.some(({ effect }) => effect === 'ties');
+    this.#setsInTransaction ||= statements.some(({ effect }) => effect === 'sets');
+    this.#isReadOnly ||= statements.some(({ text }) => text.endsWith('read only'));
+    const answers = await this.#ask(turn);
+    const [direct = '', rw, split = ''] = answers;
+    this.status = direct.at(-2)!;
+    if (direct.includes('LOST0')) return this.#afterLoss(answers, random);
+    // Exception: a read-only transaction on a replica refuses what needs the primary, also behind
+    // its end within the same request.
+    const leavesBlock =
+      statements.length > 1 && statements.some(({ text }) => /^(?:commit|rollback)/.test(text));
+    const mayRefuse = leavesBlock || statements.some(({ needsPrimary }) => needsPrimary);
+    const isInBlock = before !== 'I' || statements.length > 1;
+    if (
+      this.#isReadOnly &&
+      isInBlock &&
+      mayRefuse &&
+      rw === direct &&
+      split !== direct &&
+      split.includes(NEEDS_PRIMARY)
+    ) {
+      [this.isOver, this.#hasSameRows] = [true, false];
+      return;
+    }
+    const named = rule ?? statements.find((one) => one.rule !== undefined)?.rule;
+    this.#compare(named ?? (rw === direct ? 'split' : 'state'), answers);
+    this.#compareParameters('state');
+    if (this.status === 'I') this.#setsInTransaction = this.#isReadOnly = false;
+  }
+
+  /** Waits until the router has read the session's state, which it does behind the last answer. */
+  async settle(): Promise<void> {
+    await Promise.all(this.#sessions.map((session) => session.ask(SYNC)));
+  }
+
+  /** The router's servers were lost while the session sent nothing. */
+  async lost(random: Random): Promise<void> {
+    this.note('the servers are lost');
+    if (this.status !== 'I') return this.#staysFailed(random);
+    const answers = await this.#ask(simple(SHOW_STATE));
+    if (!this.#hasEnded(answers)) this.#compare('state', answers);
+  }
+
+  /** Exception: a statement whose server is lost fails with 40001 or 08007. */
+  async #afterLoss(answers: string[], random: Random): Promise<void> {
+    if (this.#hasEnded(answers)) return;
+    this.#compare(
+      'lost transaction',
+      answers.map((one) => one.replace(/40001|08007/, 'LOST0')),
+    );
+    await (this.status === 'I' ? this.lost(random) : this.#staysFailed(random));
+  }
+
+  /** Exception: a lost transaction has no savepoints, and its first error is 40001. */
+  async #staysFailed(random: Random): Promise<void> {
+    const statements = [
+      WRITE,
+      { text: 'select 1' },
+      { text: 'call add(WHO)' },
+      { text: 'rollback to a' },
+    ];
+    const form = (): typeof simple => pick(random, [simple, extended]);
+    const turns = Array.from({ length: random(3) }, () => form()(pick(random, statements)));
+    const end = form()({ text: pick(random, ['commit', 'rollback']) });
+    await this.#ask(simple({ text: 'rollback' }), [0]);
+    this.status = 'I';
+    for (const turn of [...turns, end]) {
+      const answers = await this.#ask(turn, [1, 2]);
+      if (this.#hasEnded(answers)) return;
+      const expected = turn === end ? /(?:ROLLBACK|40001) \[I]$/ : /(?:40001|25P02) \[E]$/;
+      if (!answers.every((answer) => expected.test(answer)))
+        this.#differs('lost transaction', answers);
+    }
+    await this.lost(random);
+    this.#setsInTransaction = this.#isReadOnly = false;
+  }
+
+  /** Exception: a session ends with its server if its state can't be restored. */
+  #hasEnded(answers: string[]): boolean {
+    this.isOver = answers.some((answer) => answer.endsWith('closed'));
+    if (this.isOver && !this.mayEnd && !this.#setsInTransaction) this.#differs('state', answers);
+    return this.isOver;
+  }
+
+  async #ask(turn: Turn, copies = [0, 1, 2]): Promise<string[]> {
+    const fill =
+      (copy: number) =>
+      (text: string): Buffer =>
+        Buffer.from(
+          text.replaceAll('WHO', String(this.#who(copy))).replaceAll('KEY', String(copy)),
+          this.#encoding === 'UTF8' ? 'utf8' : 'latin1',
+        );
+    const shown = turn
+      .messages(fill(0))
+      .map((one) => `${one.toString('latin1', 0, 1)} ${one.toString('latin1', 5, 75)}`);
+    this.note(`> ${shown.join(' | ').replaceAll(/[^ -~]+/g, ' ')}`);
+    const done = new AbortController();
+    const late = sleep(ANSWER_MS, done.signal).then(() => 'no answer');
+    const answers = await Promise.all(
+      copies.map((copy) =>
+        Promise.race([this.#sessions[copy]!.ask(...turn.messages(fill(copy))), late]),
+      ),
+    ).finally(() => done.abort());
+    this.note(`< ${answers[0]}`);
+    // PostgreSQL describes the parameters even if the rest of the description fails.
+    return answers.map((answer) => answer.replaceAll(/t:\S* (?=\d\w{4})/g, ''));
+  }
+
+  #who(copy: number): number {
+    return 3 * this.#number + copy;
+  }
+
+  #compareParameters(rule: Rule): void {
+    const lists = this.#sessions.map(({ parameters }) =>
+      [...parameters]
+        .filter(([name]) => name !== 'application_name')
+        .map((one) => one.join('='))
+        .sort(),
+    );
+    const own = lists.map((list) =>
+      list.filter((one) => !lists.every((other) => other.includes(one))),
+    );
+    this.#compare(own.join().includes('in_hot_standby') ? 'split' : rule, own.map(String));
+  }
+
+  #compare(rule: Rule, answers: string[]): void {
+    if (answers.some((answer) => answer !== answers[0])) this.#differs(rule, answers);
+  }
+
+  #differs(rule: Rule, answers: string[]): never {
+    this.#hasSameRows = false;
+    const names = ENDPOINTS.slice(-answers.length);
+    throw new Difference(rule, [...this.#story, ...answers.map((one, i) => `${names[i]}: ${one}`)]);
+  }
+
+  /** Ends the session, and compares what its copies have committed. */
+  async logOut(): Promise<void> {
+    const sessions = this.#sessions.splice(0);
+    await Promise.all(sessions.map((session) => this.#stage.logOut(session, this.mayTie)));
+    const rowsOf = (table: string, column: string): string =>
+      `array(select ${column} from ${table} where who = copy order by 1)::text`;
+    const copies = `${this.#who(0)}, ${this.#who(2)}`;
+    const rows = await this.#stage
+      .rows(`with gone as (delete from shape where who between ${copies.replace(',', ' and')})
+      select ${rowsOf('log', 'n')}, ${rowsOf('shape', 'a')} from generate_series(${copies}) copy`);
+    this.note('the committed rows');
+    if (!this.#hasSameRows) return;
+    const hasSameLog = rows.every(([log]) => log === rows[0]![0]);
+    this.#compare(hasSameLog ? 'prepared statement' : 'lost transaction', rows.map(String));
+  }
+}
