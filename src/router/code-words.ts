@@ -16,8 +16,10 @@ export interface Findings {
 export const COMPUTED = 'a setting whose name was computed';
 export const SEEDED = 'used setseed()';
 
-/** Blanks and comments. All repetitions are bounded, so that no text takes quadratic time. */
-const GAP = String.raw`(?:\s|/\*[^]{0,200}?\*/|--.{0,200}\n){0,200}`;
+/** Blanks and comments. They are bounded and match in only one way, so that no text takes long. */
+const BLANK = String.raw`(?:\s|/\*(?:[^*/]|\*(?!/)|/(?!\*)){0,500}\*/|--[^\n]{0,500}\n)`;
+const GAP = `${BLANK}{0,200}`;
+const NOISE = new RegExp(`"|${BLANK}`, 'g');
 const WORD = String.raw`(?:[\w$\u0080-\uffff]{1,200}|"[^"]{1,200}")`;
 const SET = new RegExp(
   String.raw`\bset\b${GAP}(?:(session|local)\b${GAP})?(${WORD}(?:${GAP}\.${GAP}${WORD}){0,9})(&)?`,
@@ -39,14 +41,14 @@ export function findingsIn(text: string): Findings {
   const names = new Set<string>();
   let tie = SETS_DYNAMICALLY.test(text) ? COMPUTED : /\bsetseed\b/i.test(text) ? SEEDED : null;
   for (const [, scope, written, isEscaped] of text.matchAll(SET)) {
-    const name = written!.replaceAll(new RegExp(`"|(?!$)${GAP}`, 'g'), '').toLowerCase();
+    const name = written!.replaceAll(NOISE, '').toLowerCase();
     if (scope?.toLowerCase() === 'local') continue;
     if (isEscaped !== undefined) tie = COMPUTED;
     names.add(name);
   }
   for (const { 0: call, 1: name, index } of text.matchAll(SET_CONFIG)) {
     if (name !== undefined) names.add(name.toLowerCase());
-    else if (!endsWithTrue(text, index + call.length)) tie = COMPUTED;
+    else if (tie === null && !endsWithTrue(text, index + call.length)) tie = COMPUTED;
   }
   const found = settingsOf(names);
   tie ??= found.tie;

@@ -120,6 +120,15 @@ describe('the traits of a statement', () => {
     for (const one of [text, text + LONG]) expect(traitsIn(one).tie !== null).toBe(ties);
   });
 
+  it.each(['/**/', 'set/*', 'set --', 'set_config(', 'a.'])(
+    'are found if %s is repeated',
+    (part) => {
+      expect(traitsIn(`set ${part.repeat(40_000)}!; set app.a = 1`).customSettings).toContain(
+        'app.a',
+      );
+    },
+  );
+
   it('let the first statements of pg_dump move', () => {
     const text = "SELECT set_config(name, 'view', false) FROM pg_settings WHERE name = 'a'";
     expect(traitsOf(text)).toMatchObject({ leavesState: true, tie: null });

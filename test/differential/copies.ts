@@ -41,6 +41,7 @@ export class Copies {
   readonly #stage: Stage;
   readonly #number: number;
   readonly #encoding: 'UTF8' | 'LATIN1';
+  readonly #leaves: Parameters<Stage['logOut']>[1];
   readonly #story: string[] = [];
   #sessions: RawSession[] = [];
   #setsInTransaction = false;
@@ -52,6 +53,7 @@ export class Copies {
     this.#number = number;
     this.#encoding = random(30 * calm) === 0 ? 'LATIN1' : 'UTF8';
     this.mayTie = random(7 * Math.ceil(calm / 4)) === 0;
+    this.#leaves = this.mayTie ? 'nothing' : random(2 * calm) === 0 ? 'transaction' : 'settings';
   }
 
   note(text: string): void {
@@ -217,7 +219,7 @@ export class Copies {
   /** Ends the session, and compares what its copies have committed. */
   async logOut(): Promise<void> {
     const sessions = this.#sessions.splice(0);
-    await Promise.all(sessions.map((session) => this.#stage.logOut(session, this.mayTie)));
+    await Promise.all(sessions.map((session) => this.#stage.logOut(session, this.#leaves)));
     const rowsOf = (table: string, column: string): string =>
       `array(select ${column} from ${table} where who = copy order by 1)::text`;
     const copies = `${this.#who(0)}, ${this.#who(2)}`;

@@ -1,6 +1,6 @@
 /** The cluster of the differential test, and what its administrator does. */
 import type { Client } from 'pg';
-import { RawSession } from '../../src/router/testing/raw-session.ts';
+import { RawSession, SYNC } from '../../src/router/testing/raw-session.ts';
 import { quickPassword } from '../../src/router/testing/test-server.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
 import { query } from '../../src/wire/frontend.ts';
@@ -91,10 +91,15 @@ groups:
     return session;
   }
 
-  /** Locks are released before the session ends, so that the next one can't find them. */
-  async logOut(session: RawSession, isTidy: boolean): Promise<void> {
+  /**
+   * @param leaves `nothing` if it may have locks, which the next session must not find. After a
+   * `transaction` the router closes the server connection.
+   */
+  async logOut(session: RawSession, leaves: 'nothing' | 'settings' | 'transaction'): Promise<void> {
     const isKept = this.#current.get(session) === this.#changes;
-    if (isKept || isTidy) await session.ask(query('rollback'), query('discard all'));
+    if (isKept || leaves === 'nothing') await session.ask(query('rollback'), query('discard all'));
+    if (!isKept && leaves !== 'transaction')
+      await session.ask(query('rollback')).then(() => session.ask(SYNC));
     if (isKept && !session.isClosed) this.#spare.push(session);
     else session.end();
   }
