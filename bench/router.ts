@@ -3,6 +3,8 @@
  * All proxies connect to the same servers. They are measured in turn for short periods, so that
  * other load on the machine affects all of them equally.
  */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { ACCOUNT, prepareForRouter, uriAt } from '../src/members/router/testing/router-process.ts';
 import { PgorbitError } from '../src/system/errors.ts';
 import { TestPostgres } from '../src/wal/testing/postgres.ts';
@@ -14,14 +16,16 @@ import { loggedRun } from './lib/pgbench-log.ts';
 import { initialise, VERSION } from './lib/pgbench.ts';
 import { cpuSeconds, familyOf, residentBytes } from './lib/proc.ts';
 import { forwarder, pgbouncer, pgpool, router, type Contender } from './lib/proxies.ts';
+import { certify } from './lib/receivers.ts';
 import { median, ratio, significant } from './lib/stats.ts';
 
 const SLICE_S = 1;
-/** The warm-up time in seconds, during which Node compiles the router's code. */
+/** The warm-up time in seconds, during which Node compiles code and pgpool2 connects. */
 const WARM_S = 3;
 /** Arguments of pgbench. */
 const SIMPLE = ['-S', '-c', '16'];
 const PREPARED = [...SIMPLE, '-M', 'prepared'];
+const CONNECTING = ['-S', '-c', '4', '--connect'];
 
 export const bench: Bench = {
   summary: 'the router beside pgbouncer and pgpool2',
@@ -33,6 +37,15 @@ export const bench: Bench = {
     const session = await pgbouncer(primary, 'session', 50);
     const ours = await router('router', [primary]);
     const bare = await forwarder(primary);
+    await certify(primary);
+    const [key, cert] = ['key', 'crt'].map((kind) =>
+      readFileSync(join(primary.data, `server.${kind}`), 'utf8'),
+    );
+    const tls = { key: key!, cert: cert! };
+    const secure = [
+      await pgbouncer(primary, 'session', 50, true),
+      await router('router', [primary], { tls }),
+    ];
     /** The router is always the second contender. */
     const loads: [string, string[], Contender[]][] = [
       ['prepared, 16 clients', PREPARED, [session, ours, bare, direct]],
@@ -48,6 +61,11 @@ export const bench: Bench = {
           await router('router', [primary], { connections: 8 }),
         ],
       ],
+      ['new connections', CONNECTING, [session, ours, direct]],
+      ['TLS, prepared, 16 clients', PREPARED, secure],
+      ['TLS, simple, 16 clients', SIMPLE, secure],
+      ['TLS, prepared, 1 client', ['-S', '-M', 'prepared'], secure],
+      ['TLS, new connections', CONNECTING, secure],
       [
         'split, simple, 16 clients',
         SIMPLE,
@@ -103,7 +121,7 @@ async function takeTurns(contenders: Contender[], args: string[], rounds: number
         await slice(
           contender,
           args,
-          round === 0 && /router|Node/.test(contender.name) ? WARM_S : SLICE_S,
+          round === 0 && /router|Node|pgpool/.test(contender.name) ? WARM_S : SLICE_S,
         ),
       );
   return slices.map(([first, ...counted], i) => ({
@@ -118,7 +136,7 @@ const sumOf = (pids: number[], measure: (pid: number) => number): number =>
   pids.reduce((sum, pid) => sum + measure(pid), 0);
 
 async function slice(
-  { name, port, pid }: Contender,
+  { name, port, pid, hasTls }: Contender,
   args: string[],
   time: number,
 ): Promise<Record<string, number>> {
@@ -127,11 +145,14 @@ async function slice(
   const { transactions, stdout, stderr } = await loggedRun([
     `--time=${time}`,
     ...args,
-    uriAt(port),
+    `${uriAt(port)}?sslmode=${hasTls === true ? 'require' : 'disable'}`,
   ]);
   const tps = Number(/^tps = ([\d.]+)/m.exec(stdout)?.[1]);
   if (!(tps > 0) || stderr.includes('error'))
-    throw new PgorbitError('operation-failed', `pgbench failed through ${name}: ${stderr}`);
+    throw new PgorbitError(
+      'operation-failed',
+      `pgbench failed through ${name}: ${stderr || stdout}`,
+    );
   const latencies = transactions.map(({ micros }) => micros).toSorted((a, b) => a - b);
   return {
     tps,

@@ -15,6 +15,8 @@ export interface Contender {
   name: string;
   port: number;
   pid: number | null;
+  /** Whether its clients use TLS. */
+  hasTls?: boolean;
 }
 
 /** Starts a proxy with setsid(2), so that it is not in pgbench's scheduling group (sched(7)). */
@@ -61,18 +63,23 @@ export async function pgbouncer(
   server: TestPostgres,
   mode: 'session' | 'transaction',
   connections: number,
+  hasTls = false,
 ): Promise<Contender> {
   const port = await freePort();
   const { port: to, dir } = server;
   const verifier = await server.value(`select pgorbit.password_verifier('${ACCOUNT.user}')`);
   const users = join(dir, 'userlist.txt');
   const file = join(dir, `pgbouncer-${port}.ini`);
+  const tls = `client_tls_sslmode = require\nclient_tls_key_file = ${server.data}/server.key\nclient_tls_cert_file = ${server.data}/server.crt\n`;
   writeFileSync(users, `"${ACCOUNT.user}" "${verifier}"\n`);
   writeFileSync(
     file,
-    `[databases]\npostgres = host=${dir} port=${to}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = ${port}\nauth_type = scram-sha-256\nauth_file = ${users}\npool_mode = ${mode}\ndefault_pool_size = ${connections}\nmax_client_conn = 500\nlog_connections = 0\nlog_disconnections = 0\nunix_socket_dir =\n`,
+    `[databases]\npostgres = host=${dir} port=${to}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = ${port}\nauth_type = scram-sha-256\nauth_file = ${users}\npool_mode = ${mode}\ndefault_pool_size = ${connections}\nmax_client_conn = 500\nlog_connections = 0\nlog_disconnections = 0\nunix_socket_dir =\n${hasTls ? tls : ''}`,
   );
-  return launch(`pgbouncer ${mode}`, '/usr/sbin/pgbouncer', ['-q', file], port);
+  return {
+    ...(await launch(`pgbouncer ${mode}`, '/usr/sbin/pgbouncer', ['-q', file], port)),
+    hasTls,
+  };
 }
 
 export async function pgpool(servers: TestPostgres[]): Promise<Contender> {
@@ -106,5 +113,5 @@ export async function router(
 ): Promise<Contender> {
   const started = await RouterProcess.start(...args);
   cleanUpWith(() => started.stop());
-  return { name, port: started.port, pid: started.pid };
+  return { name, port: started.port, pid: started.pid, hasTls: args[1]?.tls != null };
 }

@@ -1,5 +1,5 @@
 /**
- * Reads and writes unencrypted sockets directly, bypassing Node's streams. For a short message, the
+ * Reads sockets, and writes unencrypted ones, without Node's streams. For a short message, the
  * streams take more time than all other work of the router. This relies on two undocumented
  * features of Node: a socket's file descriptor, and setting `onread` on an existing socket. If they
  * are unavailable, the stream is used (decision "The router").
@@ -14,11 +14,11 @@ interface Handle {
 }
 
 const handleOf = (socket: Socket): Handle | null | undefined =>
-  socket instanceof TLSSocket ? null : (Reflect.get(socket, '_handle') as Handle | null);
+  Reflect.get(socket, '_handle') as Handle | null;
 
 /** Returns a function that does the same as `socket.write`. The socket has to be connected. */
 export function writerOf(socket: Socket): (bytes: Buffer) => boolean {
-  const fd = handleOf(socket)?.fd ?? -1;
+  const fd = socket instanceof TLSSocket ? -1 : (handleOf(socket)?.fd ?? -1);
   return (bytes) => {
     // If the socket is no longer writable, its descriptor may have been closed and reused.
     if (fd < 0 || !socket.writable || socket.writableLength > 0) return socket.write(bytes);
