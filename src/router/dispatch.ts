@@ -36,6 +36,9 @@ export class Dispatch {
   /** What the last Bind has left for the Execute of its statement. */
   #bound: { statement: Prepared; watch: Watch } | null = null;
 
+  /** The last Query message and its traits. It may be decided on several times. */
+  #query: { bytes: Buffer; at: number; traits: Traits } | null = null;
+
   constructor(conversation: Conversation, observer: Observer) {
     this.#conversation = conversation;
     this.#observer = observer;
@@ -45,14 +48,19 @@ export class Dispatch {
   /** The transaction has ended. */
   closePortals(): void {
     this.#portal = undefined;
-    this.#bound = null;
+    this.#bound = this.#query = null;
     if (this.#portals.size > 0) this.#portals.clear();
   }
 
   /** The traits of the statement that a Query or Bind message is going to run. */
   traitsAt(type: string, bytes: Buffer, at: number, end: number): Traits | undefined {
-    if (type === 'Q') return traitsAt(bytes, at + HEAD, end - 1, this.#observer.doubtsBackslash);
-    return type === 'B' ? this.prepared.traitsOf(boundAt(bytes, at, end)) : undefined;
+    if (type !== 'Q')
+      return type === 'B' ? this.prepared.traitsOf(boundAt(bytes, at, end)) : undefined;
+    if (this.#query?.bytes !== bytes || this.#query.at !== at) {
+      const traits = traitsAt(bytes, at + HEAD, end - 1, this.#observer.doubtsBackslash);
+      this.#query = { bytes, at, traits };
+    }
+    return this.#query.traits;
   }
 
   requestAt(bytes: Buffer, at: number): Request {

@@ -14,6 +14,7 @@ import { serverErrorOf, TERMINATED } from './client-errors.ts';
 import type { ClientLogin } from './login.ts';
 import type { Logins } from './logins.ts';
 import { Meter, newTotals, type Totals } from './meter.ts';
+import type { Seats } from './seats.ts';
 import type { Servers } from './servers.ts';
 import { ReadOnlyStatements } from './read-only.ts';
 import { NO_STATE } from './session-state.ts';
@@ -28,10 +29,9 @@ export interface ListenerOptions {
   outage?: Outage;
   /** The cancel keys issued to this worker's clients. */
   cancelKeys: CancelKeys;
+  seats: Pick<Seats, 'enter' | 'leave'>;
   /** Calls that go through the supervisor, because they involve all workers. */
   workers: {
-    enter(): Promise<boolean>;
-    leave(): void;
     cancel(key: Buffer): Promise<void>;
     cancelOwn(own: OwnProcess): Promise<boolean>;
   };
@@ -140,7 +140,7 @@ export class Listener {
   }
 
   async #begin(client: ServerConnection, login: ClientLogin, socket: Socket): Promise<void> {
-    const { workers, cancelKeys, administered, endpoint, servers } = this.#options;
+    const { seats, cancelKeys, administered, endpoint, servers } = this.#options;
     const { user, database, facts } = login;
     const { isSuperuser } = facts;
     // For a member of pg_monitor, a real database of that name comes first.
@@ -148,9 +148,9 @@ export class Listener {
       await client.welcome(ADMIN_PARAMETERS);
       return administer(client, administered, isSuperuser);
     }
-    if (!(await workers.enter())) throw new ClientError('53300', 'sorry, too many clients already');
-    if (socket.destroyed) return workers.leave();
-    socket.on('close', workers.leave);
+    if (!(await seats.enter())) throw new ClientError('53300', 'sorry, too many clients already');
+    if (socket.destroyed) return seats.leave();
+    socket.on('close', () => seats.leave());
     if ('replication' in login.startup) return this.#replicate(client, login);
     login.hidesReplicas = endpoint === 'split';
     const backends = this.#backendsFor(login);

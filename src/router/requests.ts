@@ -88,11 +88,19 @@ export function endOfName(bytes: Buffer, from: number, end: number): number {
 
 /** PostgreSQL compares only this many bytes of the name of a statement or a portal. */
 const NAME_BYTES = 63;
+/** Names by their hashes. Comparing is much faster than making a string. */
+const RECENT_NAMES = Array<string>(1024).fill('');
 
 /** The name that begins at `from`, in a message that ends at `end`, with a character for each byte. */
 export function nameAt(bytes: Buffer, from: number, end: number): string {
   if (bytes[from] === 0) return '';
-  return bytes.toString('latin1', from, endOfName(bytes, from, Math.min(end, from + NAME_BYTES)));
+  const stop = endOfName(bytes, from, Math.min(end, from + NAME_BYTES));
+  let hash = 0;
+  for (let i = from; i < stop; i += 1) hash = (hash * 31 + bytes[i]!) & (RECENT_NAMES.length - 1);
+  const recent = RECENT_NAMES[hash]!;
+  let isSame = recent.length === stop - from;
+  for (let i = from; isSame && i < stop; i += 1) isSame = recent.charCodeAt(i - from) === bytes[i];
+  return isSame ? recent : (RECENT_NAMES[hash] = bytes.toString('latin1', from, stop));
 }
 
 /** A name from an SQL statement, in the form of nameAt(). */

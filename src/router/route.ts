@@ -175,14 +175,20 @@ export class Route {
   acquire({ state, traces }: StateTracker, isWanted: () => boolean): Promise<Backend> {
     const backends = this.#backends;
     const { consistency } = backends;
-    const [need, member, isCommon] = [this.#need, this.#reader, this.#isCommon];
-    const acquire = (after: Lsn | null): Promise<Backend> =>
-      backends.acquire({ need, state, traces, after, member, isCommon });
+    const need = this.#need;
+    const wish = {
+      need,
+      state,
+      traces,
+      after: this.#after,
+      member: this.#reader,
+      isCommon: this.#isCommon,
+    };
     const catchesUp = consistency === 'global' || (consistency === 'session' && this.#unseen);
-    if (need === 'write' || !catchesUp) return acquire(this.#after);
+    if (need === 'write' || !catchesUp) return backends.acquire(wish);
     return backends.position().then((position) => {
       if (isWanted()) [this.#after, this.#unseen] = [position, false];
-      return acquire(position);
+      return backends.acquire({ ...wish, after: position });
     });
   }
 }

@@ -17,6 +17,7 @@ import { operationOf } from './cluster-statement.ts';
 import { Listener } from './listener.ts';
 import { Logins } from './logins.ts';
 import { Servers, type ServerAddress, type ServersOptions, type Topology } from './servers.ts';
+import { Seats } from './seats.ts';
 import { Tunnels } from './tunnel.ts';
 import { Outage } from './outage.ts';
 
@@ -97,10 +98,11 @@ export class Router {
           logins: this.#logins,
           outage,
           cancelKeys: this.cancelKeys,
+          seats: new Seats(
+            () => supervisor.call('enter', endpoint),
+            () => this.#life.run('counting clients', () => supervisor.call('leave', endpoint)),
+          ),
           workers: {
-            enter: () => supervisor.call('enter', endpoint),
-            leave: () =>
-              this.#life.run('counting clients', () => supervisor.call('leave', endpoint)),
             cancelOwn: (own) => supervisor.call('cancelOwn', own),
             cancel: async (key) => {
               if (key.length <= KEY_BYTES) await supervisor.call('cancel', key.toString('base64'));

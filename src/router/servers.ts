@@ -360,7 +360,7 @@ export class Servers {
 
   async #ask<T>(question: (probe: Probe) => Promise<T>): Promise<T> {
     const until = performance.now() + Math.min(this.#options.waitMs, LOGIN_MS);
-    let last: unknown = new ClientError('57P03', 'no server is available');
+    let last: unknown = null;
     do {
       const all = [this.#primary ?? [], this.#replicas].flat();
       const isLost = ({ probe }: Server): number => Number(probe.isLost);
@@ -374,7 +374,7 @@ export class Servers {
         }
       await this.#change(RETRY_MS);
     } while (this.#mayWait(until));
-    throw last;
+    throw last ?? new ClientError('57P03', 'no server is available');
   }
 
   async close(): Promise<void> {

@@ -37,11 +37,8 @@ const NEEDS_PRIMARY: ServerError = {
   hint: 'Make it the first statement of the transaction, or begin the transaction without READ ONLY.',
 };
 
-/**
- * What the router does while a message waits. Its result is kept for that message. `placed` means
- * that the session has got its connection.
- */
-type Errand = () => Promise<Buffer | boolean | 'placed' | null>;
+/** What the router does while a message waits: `move`, or work whose result the message needs. */
+type Errand = 'move' | (() => Promise<Buffer | boolean>);
 
 export class Session implements Tenant, Reader, Observer {
   readonly conversation = new Conversation();
@@ -55,8 +52,9 @@ export class Session implements Tenant, Reader, Observer {
   readonly #dispatch = new Dispatch(this.conversation, this);
   readonly #clusterStatements = new ClusterStatements();
   #gate: Gate = 'open';
-  /** The errand for the next message until it begins, and then its result. */
-  #errand: Errand | Buffer | boolean | null = null;
+  /** The last errand, and the result that one has had for the next message. */
+  #errand: Errand = 'move';
+  #result: Buffer | boolean | null = null;
   #attempt: Attempt | null = null;
   /** If set, the session is terminated with this error as soon as it is at rest. */
   #farewell: Farewell | null = null;
@@ -261,14 +259,11 @@ export class Session implements Tenant, Reader, Observer {
   held(): void {
     // The server holds its answers back until the end of their request.
     if (this.conversation.isUnsynced) this.send(FLUSH);
-    if (this.isWaiting) void this.#run(this.#errand as Errand);
+    if (this.isWaiting) void this.#run(this.#errand);
   }
 
-  #wait(errand: Errand, kept: Buffer | boolean | null = null): 'hold' {
-    this.#errand = async () => {
-      this.#errand = kept;
-      return errand();
-    };
+  #wait(errand: Errand): 'hold' {
+    this.#errand = errand;
     return this.#hold('wait');
   }
 
@@ -278,27 +273,17 @@ export class Session implements Tenant, Reader, Observer {
   }
 
   async #run(errand: Errand): Promise<void> {
+    const { conversation } = this;
     this.meter.waits(true);
-    let result: Awaited<ReturnType<Errand>> = null;
     try {
-      result = await errand();
+      if (errand === 'move') await this.#tenancy.move(this.#route);
+      else this.#result = await errand();
     } catch (error) {
-      this.conversation.refusal = serverErrorOf(error);
+      const refusal = (conversation.refusal = serverErrorOf(error));
+      if (errand === 'move' && CANNOT_GO_ON.test(refusal.code)) this.end(refusal);
     }
     this.meter.waits(false);
-    if (result !== 'placed') this.#errand = result;
-    this.#resume(result === 'placed' ? 'place' : 'resume');
-  }
-
-  async #move(): Promise<'placed' | null> {
-    try {
-      await this.#tenancy.move(this.#route);
-    } catch (error) {
-      const refusal = serverErrorOf(error);
-      if (CANNOT_GO_ON.test(refusal.code)) this.end(refusal);
-      throw error;
-    }
-    return this.conversation.refusal === null ? 'placed' : null;
+    this.#resume(errand === 'move' && conversation.refusal === null ? 'place' : 'resume');
   }
 
   decide(type: string, bytes: Buffer, at: number, end: number): Decision {
@@ -308,7 +293,7 @@ export class Session implements Tenant, Reader, Observer {
     const decision = this.#decide(type, bytes, at, end);
     if (this.hasEnded) return 'hold';
     if (decision !== 'hold') {
-      this.#errand = null;
+      this.#result = null;
       if (this.#gate !== 'open') this.#go('pass');
     }
     return decision;
@@ -386,7 +371,7 @@ export class Session implements Tenant, Reader, Observer {
       this.#place(type, bytes, at, end) ??
       (traits === undefined ? null : this.#guard(type, traits, backend!));
     if (decision !== null) return decision;
-    const hasSignaled = this.#errand === true;
+    const hasSignaled = this.#result === true;
     const verdict = this.#dispatch.enter(type, bytes, at, end, backend, hasSignaled);
     if (verdict === 'queue' || verdict === 'restore') return this.#hold(verdict);
     this.meter.asks(type === 'Q');
@@ -412,7 +397,7 @@ export class Session implements Tenant, Reader, Observer {
     if (!isPlaced && !this.#fits(bytes, at))
       return type === 'P' && this.#defersBegin(bytes, at, end)
         ? this.#answerAlone(type, bytes, at, end)
-        : this.#wait(() => this.#move(), this.#errand as boolean | null);
+        : this.#wait('move');
     const { repeatable: request, modes } = route;
     route.repeatable = null;
     if (request === null || !backend!.isReplica) return null;
@@ -449,7 +434,7 @@ export class Session implements Tenant, Reader, Observer {
     if (!this.#route.isDisguised(backend)) return null;
     // A failed transaction refuses the statement by itself. One that is not parsed may end it.
     if (this.conversation.status === 'E' && traits.steps[0] === 'work') return null;
-    const forbids = this.#errand ?? this.#route.forbids(traits);
+    const forbids = this.#result ?? this.#route.forbids(traits);
     if (forbids instanceof Promise) return this.#wait(() => forbids);
     if (forbids === false) return null;
     this.#dispatch.refuse(type, backend, NEEDS_PRIMARY);
@@ -465,7 +450,7 @@ export class Session implements Tenant, Reader, Observer {
     { signals }: Traits,
   ): Decision | null {
     const { conversation, backend } = this;
-    if (this.#errand !== null || conversation.status === 'E') return null;
+    if (this.#result !== null || conversation.status === 'E') return null;
     if (conversation.status === 'T' && backend !== null && this.#route.isBound(backend))
       return null;
     const pid = this.#dispatch.pidAt(type, bytes, at, end);
@@ -484,8 +469,8 @@ export class Session implements Tenant, Reader, Observer {
     // If the statement fails, its Execute message must not be taken for that of an earlier one.
     this.#dispatch.closePortals();
     if (typeof answer !== 'string') this.reply(answer);
-    else if (this.#errand === null) return this.#wait(() => this.#backends.carryOut(answer));
-    else this.reply(this.#errand as Buffer);
+    else if (this.#result === null) return this.#wait(() => this.#backends.carryOut(answer));
+    else this.reply(this.#result as Buffer);
     if (type === 'Q') this.reply(readyForQuery());
     return 'drop';
   }

@@ -36,13 +36,13 @@ export class StateTracker {
   stale: 'no' | 'perhaps' | 'likely' | 'yes' = 'no';
   /** The read of the state or lookup of stored code that is in progress. It never rejects. */
   reading: Promise<void> | null = null;
+  /** Whether the last server was lost before its stored code had been looked up. */
+  hasLostUnchecked = false;
   /** Whether `stale` was `likely` or `yes` when `reading` began. */
   #wasStale = false;
   /** Why the session needs its connection, if no query would reveal it: for example, setseed(). */
   #tie: string | null = null;
   #ties = 0;
-  /** Whether the last server was lost before `#unchecked` had been looked up. */
-  #hasLostUnchecked = false;
   /** The session's latest value of Backend.traces. */
   #traces: symbol | null = null;
   /** The statements whose stored code must be looked up before the connection is released. */
@@ -82,7 +82,7 @@ export class StateTracker {
   }
 
   lost(): void {
-    this.#hasLostUnchecked ||= this.#unchecked.size > 0;
+    this.hasLostUnchecked ||= this.#unchecked.size > 0;
   }
 
   /**
@@ -90,9 +90,8 @@ export class StateTracker {
    * @returns like `unrestorable`
    */
   async reviewLoss(backend: Backend): Promise<string | null> {
-    if (!this.#hasLostUnchecked) return null;
     await this.#checkCode(backend, () => true);
-    this.#hasLostUnchecked = backend.closed;
+    this.hasLostUnchecked = backend.closed;
     return backend.closed ? null : this.unrestorable;
   }
 

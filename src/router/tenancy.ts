@@ -163,10 +163,22 @@ export class Tenancy {
     const { conversation } = this.#tenant;
     const old = this.backend;
     if (old !== null && old.status !== 'I') await old.run(route.leaveBy).catch(() => old.cut());
-    await this.yield(true);
+    if (old !== null) await this.yield(true);
     if (this.backend !== null) await this.#begin(this.backend, route).catch(() => old?.cut());
-    while (this.backend === null && conversation.refusal === null && !this.#tenant.hasEnded)
-      await this.#moveTo(await this.#waitFor(route), route);
+    while (this.backend === null && conversation.refusal === null && !this.#tenant.hasEnded) {
+      const backend = await this.#waitFor(route);
+      if (!this.#tenant.hasEnded) this.tracker.clean(backend);
+      if (!this.#tenant.hasEnded && !this.#isReady(backend)) await this.#prepare(backend, route);
+      if (this.#tenant.hasEnded || backend.closed || backend.retired)
+        this.#backends.release(backend, backend.status === 'I' && !backend.closed);
+      else this.#take(backend);
+    }
+  }
+
+  #isReady({ state }: Backend): boolean {
+    const { tracker } = this;
+    const isUsual = !this.#wasTerminated && !tracker.hasLostUnchecked;
+    return isUsual && state === tracker.state && this.#tenant.conversation.status === 'I';
   }
 
   /** A cancel request ends the wait. */
@@ -189,14 +201,13 @@ export class Tenancy {
     });
   }
 
-  async #moveTo(backend: Backend, route: Route): Promise<void> {
+  /** Gives the connection the session's state and transaction, or closes it. */
+  async #prepare(backend: Backend, route: Route): Promise<void> {
     const { tracker } = this;
-    if (this.#tenant.hasEnded) return this.#backends.release(backend, true);
     try {
       if (this.#wasTerminated) await this.#backends.requirePassword();
       this.#wasTerminated = false;
-      tracker.clean(backend);
-      const missing = await tracker.reviewLoss(backend);
+      const missing = tracker.hasLostUnchecked ? await tracker.reviewLoss(backend) : null;
       if (missing !== null) throw stateLost(missing);
       if (backend.state !== tracker.state) await restoreState(backend, tracker.state);
       backend.state = tracker.state;
@@ -208,8 +219,9 @@ export class Tenancy {
       if (!hasStopped && !(error instanceof UpstreamError && route.leavesReplica(backend)))
         throw error;
     }
-    if (this.#tenant.hasEnded || backend.closed || backend.retired)
-      return this.#backends.release(backend, false);
+  }
+
+  #take(backend: Backend): void {
     if (backend.reported !== this.#reported) {
       const known = new Map(JSON.parse(this.#reported) as [string, string][]);
       for (const [name, value] of backend.parameters)

@@ -115,6 +115,8 @@ export class ServerConnection {
   /** The keys of a client that has logged in with a password. */
   keys: ScramKeys | null = null;
   #onArrival: () => void = () => {};
+  /** The end of the authentication, which goes out with the next message. */
+  #unsent: Buffer[] = [];
 
   constructor(socket: Socket) {
     this.#socket = socket;
@@ -233,7 +235,9 @@ export class ServerConnection {
    * memory.
    */
   async write(bytes: Buffer): Promise<void> {
-    if (this.#closed || this.#socket.write(bytes)) return;
+    const all =
+      this.#unsent.length === 0 ? bytes : Buffer.concat([...this.#unsent.splice(0), bytes]);
+    if (this.#closed || this.#socket.write(all)) return;
     await new Promise<void>((resolve) => {
       const done = (): void => {
         this.#socket.off('drain', done);
@@ -276,9 +280,9 @@ export class ServerConnection {
       if (final === null)
         throw new ClientError('28P01', `password authentication failed for user "${user}"`);
       this.keys = scram.keys;
-      await this.write(authenticationSaslFinal(final));
+      this.#unsent.push(authenticationSaslFinal(final));
     }
-    await this.write(authenticationOk());
+    this.#unsent.push(authenticationOk());
   }
 
   async #password(): Promise<Buffer> {

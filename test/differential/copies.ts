@@ -38,6 +38,8 @@ export class Copies {
   /** Whether a lost server may end the session, whatever it does next. */
   mayEnd = false;
   readonly mayTie: boolean;
+  /** How many more turns the session takes. Most sessions are short. */
+  turns: number;
   readonly #stage: Stage;
   readonly #number: number;
   readonly #encoding: 'UTF8' | 'LATIN1';
@@ -51,6 +53,7 @@ export class Copies {
   constructor(stage: Stage, number: number, random: Random, calm: number) {
     this.#stage = stage;
     this.#number = number;
+    this.turns = random(Math.min(1 + calm, 6)) === 0 ? 4 + random(10) : 1 + random(2);
     this.#encoding = random(30 * calm) === 0 ? 'LATIN1' : 'UTF8';
     this.mayTie = random(7 * Math.ceil(calm / 4)) === 0;
     this.#leaves = this.mayTie ? 'nothing' : random(2 * calm) === 0 ? 'transaction' : 'settings';
@@ -80,6 +83,7 @@ export class Copies {
   /** @param rule overrides that of the statements */
   async take(turn: Turn, random: Random, rule?: Rule): Promise<void> {
     const { statements } = turn;
+    this.turns -= 1;
     const before = this.status;
     this.mayEnd ||= statements.some(({ effect }) => effect === 'ties');
     this.#setsInTransaction ||= statements.some(({ effect }) => effect === 'sets');

@@ -55,18 +55,18 @@ export async function runSessions(stage: Stage, options: RunOptions): Promise<vo
     }
     const copies = pick(random, open);
     const chance = random(1_000);
-    if (chance < 180) return end(copies);
-    if (chance < 260) return stage.crowd(1 + random(5));
+    if (copies.turns <= 0) return end(copies);
+    if (chance < 100) return stage.crowd(1 + random(5));
     const turn = (): Promise<void> =>
       copies.take(drawTurn(random, copies.mayTie, copies.status !== 'I', calm), random);
     if (random(calm) !== 0) return turn();
-    if (chance < 275) return loseServers(stage, open, random);
-    if (chance < 295 && open.every(({ status }) => status === 'I')) {
+    if (chance < 120) return loseServers(stage, open, random);
+    if (chance < 150 && open.every(({ status }) => status === 'I')) {
       const sql = `alter table shape alter a type ${pick(random, ['bigint', 'float8', 'int'])} using 1`;
       for (const one of open) one.note(sql);
       return stage.change(sql);
     }
-    if (chance >= 995 && open.length === 2) {
+    if (chance >= 990 && open.length === 2) {
       await end(copies);
       open.push(next());
       return changeLogins(stage, open, random);

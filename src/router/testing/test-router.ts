@@ -43,9 +43,8 @@ export class TestRouter {
         access: new AccessRules(options.hba ?? [], this.servers),
       }),
       cancelKeys,
+      seats: { enter: async () => true, leave: () => undefined },
       workers: {
-        enter: async () => true,
-        leave: () => undefined,
         cancelOwn: (own) => cancelKeys.cancelOwn(own),
         cancel: (key) => cancelKeys.cancel(key),
       },
