@@ -62,7 +62,16 @@ describe.skipIf(reason !== null)(
         `psql "$(pgorbit uri)" -Atc "select distinct address from pg_hba_file_rules where address is not null"`,
       );
       expect(rules.split('\n').sort()).toEqual(
-        [h1.address, h2.address, h3.address, '127.0.0.1', '127.0.1.1', '::1', 'all'].sort(),
+        [
+          h1.address,
+          h2.address,
+          h3.address,
+          '127.0.0.1',
+          '127.0.1.1',
+          '127.80.71.1',
+          '::1',
+          'all',
+        ].sort(),
       );
       const uri = await must(h3, 'pgorbit uri --member n2');
       expect(uri).toMatch(/@db2\.lab:5433\/postgres\?sslmode=verify-full/);
@@ -80,6 +89,19 @@ describe.skipIf(reason !== null)(
       expect(await must(h2, 'pgorbit uri --all-hosts')).toMatch(
         /@db2\.lab:6432,db1\.lab:6432,db3\.lab:6432\/postgres\?connect_timeout=5&/,
       );
+    });
+
+    test('keep a session whose password has changed, through the router beside the primary', async () => {
+      const uri = await must(h2, 'pgorbit uri');
+      await must(h2, `psql '${uri}' -c "create role eve login password 'first'"`);
+      const admin = await must(h2, 'pgorbit uri --db pgorbit');
+      const steps = [
+        "alter role eve password 'second'",
+        `\\! psql -q '${admin}' -c pause -c resume`,
+        'select client_dn from pg_stat_ssl where pid = pg_backend_pid()',
+      ].map((step) => `-c "${step}"`);
+      const asEve = uri.replace(/\/\/[^@]*@/, '//eve:first@');
+      expect(await must(h2, `psql -qAt '${asEve}' ${steps.join(' ')}`)).toBe('/CN=eve');
     });
 
     test('fail over and come back from a power cut while the name server is silent', async () => {

@@ -123,6 +123,44 @@ test('a superuser can change the primary by SQL, and other users cannot', async 
   await cluster.waitHealthy({ members: 3 });
 });
 
+test('a session with TLS outlives its password, and statistics count it', async () => {
+  const root = await connect('rw');
+  await root.query("create role eve login password 'first' in role pg_monitor");
+  const { hostname: host, port } = new URL(await uriOf('rw'));
+  const logIn = async (database: string, password: string): Promise<Client> => {
+    const ssl = { rejectUnauthorized: false };
+    const client = new Client({ host, port: Number(port), user: 'eve', password, database, ssl });
+    clients.push(client.on('error', () => undefined));
+    return client.connect().then(() => client);
+  };
+  const eve = await logIn('postgres', 'first');
+  await root.query("alter role eve password 'second'");
+  const admin = new Client({ connectionString: await cluster.uri('--db', 'pgorbit') });
+  clients.push(admin.on('error', () => undefined));
+  await admin.connect();
+  await admin.query('pause');
+  await admin.query('resume');
+  const { rows } = await eve.query(`select client_dn, repeat('x', 20000000) as long
+    from pg_stat_ssl where pid = pg_backend_pid()`);
+  expect([rows[0].client_dn, rows[0].long.length]).toEqual(['/CN=eve', 20_000_000]);
+  const exporter = await logIn('pgorbit', 'second');
+  const shown = async (what: string) => (await exporter.query(`SHOW ${what};`)).rows;
+  expect(await shown('pools')).toContainEqual(
+    expect.objectContaining({
+      user: 'eve',
+      cl_active: '1',
+      sv_active: '1',
+      sv_idle: '0',
+      maxwait: '0',
+    }),
+  );
+  expect(Number((await shown('stats'))[0].total_sent)).toBeGreaterThan(20_000_000);
+  expect(Number((await shown('stats_totals'))[0].query_count)).toBeGreaterThan(100);
+  expect(await shown('lists')).toContainEqual({ list: 'databases', items: '1' });
+  expect(await shown('databases')).toMatchObject([{ name: 'postgres', paused: '0' }]);
+  expect(await failure(exporter.query('pause'))).toBe('42501');
+});
+
 test('new settings replace the worker: idle sessions are closed, and an open transaction can commit', async () => {
   const [before] = (await cluster.group()).routers;
   const [open, idle] = [await connect('rw'), await connect('rw')];
@@ -166,7 +204,9 @@ for (const consistency of ['session', 'global'])
         await client.connect();
         return (await client.query('show config').finally(() => client.end())).rows;
       };
-      await expect.poll(settings).toContainEqual({ name: 'consistency', value: consistency });
+      await expect
+        .poll(settings)
+        .toContainEqual(expect.objectContaining({ name: 'consistency', value: consistency }));
       const table = `${consistency}_counters`;
       await (
         await connect('rw')
@@ -180,7 +220,7 @@ for (const consistency of ['session', 'global'])
           try {
             await writer.query(`update ${table} set n = $1 where id = $2`, [n, id]);
             const { rows } = await reader.query(
-              `select n, current_setting('in_hot_standby') as standby from ${table} where id = $1`,
+              `select n, (select 'on' where current_setting('primary_conninfo') <> '') as standby from ${table} where id = $1`,
               [id],
             );
             reads.all += 1;

@@ -112,7 +112,7 @@ export class BackendPool {
       if (until + OPEN_MS <= now) opening.abort(TIMED_OUT);
     for (const free of this.#free) free.since ??= now;
     for (const { backend } of this.#free.filter(({ since }) => now - since! >= unusedMs))
-      backend.close();
+      backend.terminate();
     for (const { user } of this.#resting) user?.mayBeIdle?.();
     this.#serve();
   }

@@ -77,6 +77,7 @@ interface OwnRequest {
 type Due = 'query' | 'sync' | 'close' | { name: string; hidden: boolean } | OwnRequest;
 
 const HEAD = 5;
+const TERMINATE = Buffer.from('X\0\0\0\x04');
 /** Marks a prepared statement whose definition is unknown. It equals no real Parse message. */
 const UNKNOWN = Buffer.from('?');
 /** The encodings in which the byte of a backslash can be part of another character. */
@@ -270,6 +271,11 @@ export class Backend {
   close(): void {
     this.user = null;
     this.#close(null);
+  }
+  /** Closes a connection that nobody uses, so that the server logs no error. */
+  terminate(): void {
+    this.send(TERMINATE);
+    this.close();
   }
   /** Closes the connection as if the server had done so. */
   cut(): void {

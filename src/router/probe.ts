@@ -5,6 +5,7 @@
 import { PgorbitError } from '../system/errors.ts';
 import { parseLsn, type Lsn } from '../system/lsn.ts';
 import { UpstreamError } from '../wire/client.ts';
+import { ClientError } from '../wire/server.ts';
 import type { Backend } from './backend.ts';
 import { quoteLiteral } from '../engine/quote.ts';
 import { FACTS_SQL, factsOf, type FactsQuery, type LoginFacts } from './login-facts.ts';
@@ -22,6 +23,7 @@ const ANSWER_MS = 5_000;
  */
 const POSITION = `select case when pg_catalog.pg_is_in_recovery() then pg_catalog.pg_last_wal_replay_lsn()
   else pg_catalog.pg_current_wal_insert_lsn() end`;
+const EXECUTE = 'execute facts';
 const SETTINGS = `set search_path = pg_catalog, pg_temp; set plan_cache_mode = force_generic_plan;
   set jit = off; set default_transaction_isolation = 'read committed'`;
 
@@ -42,6 +44,7 @@ export class Probe {
   #backend: Promise<Backend> | null = null;
   /** For each query in progress, its answer and that of the next one with the same text. */
   readonly #asked = new Map<string, { now: Promise<Rows>; next: Promise<Rows> | null }>();
+  readonly #prepared = new WeakMap<Backend, Promise<unknown>>();
   #closed = false;
 
   constructor(connect: (signal: AbortSignal) => Promise<Backend>) {
@@ -59,11 +62,8 @@ export class Probe {
 
   /** Returns facts that were read after this call. */
   async facts({ user, database, choosesRole }: FactsQuery): Promise<LoginFacts> {
-    const sql = `execute facts(${quoteLiteral(user)}, ${quoteLiteral(database)}, ${choosesRole})`;
-    const [row = []] = await this.#ask(sql).catch((error: unknown) => {
-      if (!(error instanceof UpstreamError) || error.state !== '26000') throw error;
-      return this.#run(`deallocate all; prepare facts as ${FACTS_SQL}; ${sql}`);
-    });
+    const sql = `${EXECUTE}(${quoteLiteral(user)}, ${quoteLiteral(database)}, ${choosesRole})`;
+    const [row = []] = await this.#ask(sql);
     return factsOf(row);
   }
 
@@ -125,12 +125,17 @@ export class Probe {
     const opened = (this.#backend ??= this.#open());
     let backend: Backend | undefined;
     try {
-      const answer = opened.then((one) => (backend = one).run(sql));
+      const answer = opened.then(async (one) => {
+        backend = one;
+        if (sql.startsWith(EXECUTE)) await this.#prepare(one);
+        return one.run(sql);
+      });
       const rows = await within(ANSWER_MS, answer);
       this.isLost = false;
       return rows;
     } catch (error) {
-      const hasAnswered = backend !== undefined && error instanceof UpstreamError;
+      const isRefusal = error instanceof UpstreamError || error instanceof ClientError;
+      const hasAnswered = backend !== undefined && isRefusal;
       if (!hasAnswered && this.#backend === opened) {
         this.isLost = true;
         this.#end();
@@ -139,11 +144,23 @@ export class Probe {
     }
   }
 
+  #prepare(backend: Backend): Promise<unknown> {
+    const prepare = async (): Promise<unknown> => {
+      const [[found] = []] = await backend.run("select to_regproc('pgorbit.password_verifier')");
+      if (found != null) return backend.run(`prepare facts as ${FACTS_SQL}`);
+      throw new ClientError('57P03', 'the agent has not set up the database "postgres" yet');
+    };
+    if (!this.#prepared.has(backend)) {
+      const prepared = prepare();
+      this.#prepared.set(backend, prepared);
+      prepared.catch(() => this.#prepared.delete(backend));
+    }
+    return this.#prepared.get(backend)!;
+  }
+
   async #open(): Promise<Backend> {
     const backend = await this.#connect(AbortSignal.timeout(ANSWER_MS));
     backend.run(SETTINGS).catch(() => backend.close());
-    // The function is missing until an agent has installed it. facts() then tries again.
-    backend.run(`prepare facts as ${FACTS_SQL}`).catch(() => undefined);
     return backend;
   }
 }

@@ -343,6 +343,43 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     expect(await value(one, use)).toBe(found);
   });
 
+  it.each([
+    ['a list of UUIDs', `select set_config('app.e', 'é${'-0'.repeat(3_000)}', false)`],
+    ['a very long text', `set app.e = 'é${'x'.repeat(70_000)}'`],
+    ['a DO block in quotes', "do 'begin set app.e = ''é''; end'"],
+  ])('restores a setting from %s, in any client encoding', async (_, text) => {
+    await restart({ connections: 1 });
+    const [one, two] = [await connect(), await connect()];
+    const shown = "select md5(current_setting('app.e'))";
+    await one.query(text);
+    await one.query("set client_encoding = 'LATIN1'");
+    const before = await value(one, shown);
+    await two.query('select 1');
+    expect(await value(one, shown)).toBe(before);
+  });
+
+  it('shares the connection of a tied session again after DISCARD ALL', async () => {
+    await restart({ connections: 1 });
+    const one = await connect();
+    await one.query("select set_config('app' || '.f', '', false)");
+    await one.query('discard all');
+    expect(await value(await connect(), 'select 1')).toBe(1);
+  });
+
+  it('never goes on with an older value of what a function has set', async () => {
+    const [one, two] = await twoSessions(2);
+    await two.query(
+      "create function become(text) returns text return set_config('app.d', $1, false)",
+    );
+    await one.query("set app.d = 'former'");
+    await one.query("select become('x')");
+    router.servers.use({
+      primary: { member: 'n2', host: '127.0.0.1', port: server.port },
+      replicas: [],
+    });
+    expect(await value(one, SHOWN).catch(() => 'ended')).toMatch(/^(?:x|ended)$/);
+  });
+
   it('forwards a cancel request to the server that runs the statement', async () => {
     const client = await connect();
     const asleep = failure(client.query('select pg_sleep(60)'));

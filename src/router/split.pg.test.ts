@@ -19,7 +19,9 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await admin.query(`set role ann;
       create table t (a int); insert into t values (0); create sequence numbers; create view plain as select * from t;
       create view draws as select nextval('numbers') as n; create unlogged table fast (a int);
-      create function writes() returns int language sql as 'insert into t values (1) returning a'`);
+      create function writes() returns int language sql as 'insert into t values (1) returning a';
+      create function locks() returns bool language sql as 'select pg_try_advisory_xact_lock(1)';
+      create function computes() returns int language plpgsql as 'begin return 1; end'`);
     await admin.end();
     await primary.stop();
     replica = await primary.copyAsStandby({
@@ -66,6 +68,9 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
       `select ${where} from fast right join (select 1) one on true`,
       `select ${where} from t for update`,
       `select ${where} from pg_stat_activity`,
+      `select ${where}, txid_current()`,
+      `select ${where}, pg_backend_pid()`,
+      `select ${where}, current_setting('in_hot_standby')`,
     ])
       for (let i = 0; i < 10; i += 1) expect(await value(client, text), text).toBe(onPrimary());
   });
@@ -104,6 +109,98 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await client.query("set work_mem = '777kB'");
     await settled(client, `select ${where}`);
     expect(await value(client, "select current_setting('work_mem')")).toBe('777kB');
+  });
+
+  it('looks like a writable server, on which a new database and table exist at once', async () => {
+    const client = await connect();
+    const reported: unknown[] = [];
+    Reflect.get(client, 'connection').on('parameterStatus', (one: unknown) => reported.push(one));
+    await settled(client, `select ${where}`);
+    await settled(client, `select ${where} from plain right join (select 1) one on true`);
+    expect(reported).toEqual([]);
+    const admin = await primary.connect();
+    await replica.value('select pg_wal_replay_pause()');
+    try {
+      await admin.query('create database fresh');
+      await admin.query('alter table t add b int; create or replace view plain as select * from t');
+      const fresh = await routers[0]!.connect({ database: 'fresh' });
+      for (let i = 0; i < 5; i += 1)
+        expect(await value(fresh, `select ${where}`)).toBe(onPrimary());
+      // Each is checked before its first use, which goes to the primary.
+      const read = {
+        name: 'again',
+        text: `select ${where}, max(b), $1::int from plain`,
+        values: [1],
+      };
+      for (let i = 0; i < 5; i += 1) {
+        const other = await routers[0]!.connect();
+        if (i % 2 === 0) await other.query('begin read only');
+        expect((await other.query(read)).rows).toMatchObject([{ current_setting: onPrimary() }]);
+        await other.end();
+      }
+    } finally {
+      await replica.value('select pg_wal_replay_resume()');
+      await admin.end();
+    }
+  });
+
+  it('repeats on the primary what a replica refuses', async () => {
+    const client = await connect();
+    await settled(client, `select ${where}`);
+    await client.query('set session characteristics as transaction isolation level serializable');
+    expect(await value(client, `select ${where}`)).toBe(onPrimary());
+  });
+
+  it('runs a read-only transaction on the primary unless its first statement only reads', async () => {
+    const [one, two] = [await connect(), await connect()];
+    await settled(one, `select ${where}`);
+    await one.query('begin isolation level repeatable read, read only');
+    expect(await value(one, 'select pg_try_advisory_xact_lock(1)')).toBe(true);
+    expect(await value(two, 'select locks()')).toBe(false);
+    expect(await value(one, 'show transaction_isolation')).toBe('repeatable read');
+    expect(await failure(one.query('insert into t values (1)'))).toBe('25006');
+  });
+
+  it.each([
+    ['select pg_try_advisory_lock(1)', '25006'],
+    ['select locks()', '25006'],
+    ['select locks() where 1 = $1', '25006'],
+    ['declare c cursor with hold for select 1', '25006'],
+    ['lock t in access share mode', '25006'],
+    ['select computes()', undefined],
+    ["set work_mem = '5MB'; declare c cursor for select 1", undefined],
+  ])('answers %s in a transaction on a replica with %s, and then writes', async (text, code) => {
+    const client = await connect();
+    await settled(client, `select ${where}`);
+    await client.query('begin read only');
+    expect(await value(client, `select ${where}`)).toBe(onReplica());
+    expect(await failure(client.query(text, text.includes('$1') ? [1] : undefined))).toBe(code);
+    expect(await failure(client.query('select 1'))).toBe(code && '25P02');
+    await client.query('commit; insert into t values (1)');
+  });
+
+  it('gives all sessions that share a snapshot the same replica', async () => {
+    const replicas = ['n2', 'n3', 'n4'].map((member) => ({ ...topology.replicas[0]!, member }));
+    const router = await TestRouter.start({ ...topology, replicas }, { endpoint: 'read' });
+    routers.push(router);
+    const [first, second, leader] = [
+      await router.connect(),
+      await router.connect(),
+      await router.connect(),
+    ];
+    const members = () => new Set(router.clients.map(({ member }) => member)).size;
+    expect(members()).toBe(3);
+    for (const client of [first, second, leader]) {
+      await client.query(
+        "select set_config(name, '5MB', false) from pg_settings where name = 'work_mem'",
+      );
+      await client.query('begin');
+      await client.query('set transaction isolation level repeatable read, read only');
+    }
+    const snapshot = await value(leader, 'select pg_export_snapshot()');
+    for (const client of [first, second])
+      await client.query(`set transaction snapshot '${snapshot}'`);
+    expect(members()).toBe(1);
   });
 
   it.each(['read', 'split'] as const)(

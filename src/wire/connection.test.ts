@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 import { generate } from 'selfsigned';
 import { afterEach, describe, expect, it } from 'vitest';
 import { commandComplete, dataRow, readyForQuery, rowDescription } from './backend.ts';
@@ -93,6 +94,22 @@ describe('a connection', () => {
     await expectAnn(await open(port, { password: 's3cret', tls: { ca: pems.cert } }));
     await expect(open(port, { password: 's3cret', tls: {} })).rejects.toThrow(/self.signed/);
     await expect(open(port, { password: 's3cret' })).rejects.toThrow(/without TLS are refused/);
+  });
+
+  it.each([
+    [['postgresql'], 'server_version'],
+    [undefined, 'needs the ALPN protocol'],
+  ])('may begin with TLS, if it names the protocol: %j', async (ALPNProtocols, answered) => {
+    const port = await serve({ users: null, tls, requireTls: true });
+    const socket = connectTls({
+      host: '127.0.0.1',
+      port,
+      ca: pems.cert,
+      ...(ALPNProtocols && { ALPNProtocols }),
+    });
+    socket.write(startup({ user: 'ann' }));
+    expect(String(await once(socket, 'data'))).toContain(answered);
+    socket.destroy();
   });
 
   it('does not fall back to clear text', async () => {

@@ -18,6 +18,16 @@ function exchange(client: ScramClient, server: ScramServer): boolean {
 }
 
 describe('SCRAM-SHA-256', () => {
+  it.each([
+    ['I\u00adX', 'IX', true],
+    ['\u2168', 'IX', true],
+    ['a\u00a0b', 'a b', true],
+    // SASLprep refuses the control character, so the password is used as it is.
+    ['\u2168\u0007', 'IX\u0007', false],
+  ])('takes %j for %j: %s', (typed, stored, isSame) => {
+    expect(exchange(new ScramClient(typed), new ScramServer(makeVerifier(stored)))).toBe(isSame);
+  });
+
   it('computes the proof and signature of RFC 7677, section 3', () => {
     // Only the server can be checked against the example, since our client sends no user name.
     const salt = Buffer.from('W22ZaJ0SNY7soEsUEjb6gQ==', 'base64');
