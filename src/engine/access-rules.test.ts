@@ -25,3 +25,14 @@ it('requires three fields in a mapping for pg_ident.conf', () => {
   expect(checkIdentMapping('staff /^(.*)@example\\.org$ \\1')).toBeNull();
   expect(checkIdentMapping('staff alice')?.message).toBe('a mapping has three fields');
 });
+
+it.each([
+  ['/^[[:alpha:]]+_(ro|rw)$', true],
+  [String.raw`/^a\([)]\_`, true],
+  ['/(?i)^admin', true],
+  ['/***=(', true],
+  ['/^[a-z', false],
+  ['/(a))', false],
+])('the pattern %s is accepted: %s', (pattern, isAccepted) => {
+  expect(checkHbaRule(`host all "${pattern}" all reject`) === null).toBe(isAccepted);
+});

@@ -41,6 +41,9 @@ export function checkHbaRule(rule: string): RuleError | null {
   if (type.length !== 1 || !TYPES.includes(kind))
     return wrong(`\`${type.join(',')}\` is not a connection type`, `one of ${TYPES.join(', ')}`);
   if (databases === undefined || users === undefined) return wrong('the rule is incomplete');
+  const pattern = [...databases, ...users].find(isUnclosedPattern);
+  if (pattern !== undefined)
+    return wrong(`\`${pattern}\` is not a regular expression`, 'brackets and parentheses in pairs');
   if (kind !== 'local') {
     const address = rest.shift();
     if (address === undefined) return wrong('the rule has no address');
@@ -64,6 +67,14 @@ export function checkHbaRule(rule: string): RuleError | null {
   if (kind !== 'hostssl' && how === 'cert')
     return wrong('`cert` works only with `hostssl`', 'the type `hostssl`');
   return optionsProblem(kind, how, options.flat());
+}
+
+/** Finds the usual mistakes. A pattern that begins with options may have another syntax. */
+function isUnclosedPattern(word: string): boolean {
+  if (!word.startsWith('/') || /^\/(?:\*\*\*|\(\?[a-z]*[bqx])/.test(word)) return false;
+  let rest = word.replaceAll(/\\.|\[\^?]?(?:\[([:.=]).*?\1]|\\.|[^\]\\])*]/g, '');
+  while (/\([^()]*\)/.test(rest)) rest = rest.replace(/\([^()]*\)/, '');
+  return /[[()\\]/.test(rest);
 }
 
 export function checkIdentMapping(mapping: string): RuleError | null {
