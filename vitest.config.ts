@@ -27,10 +27,31 @@ const servers = {
  * idle at the end.
  */
 const SLOW =
-  /\/(sim\/(bites|run)|rewind\/\w+\.pg|test\/(chaos|majority-lost|mishaps|sharding)\.pg)\.test\.ts$/;
+  /\/(sim\/(bites|run)|rewind\/\w+\.pg|test\/(chaos|lost-hosts|majority-lost|mishaps|sharding)\.pg)\.test\.ts$/;
 
 /** These check that a short interruption costs no lease, which holds only if the cores are free. */
 const UPGRADES = 'test/{earlier-releases,replace-agents}.pg.test.ts';
+
+/**
+ * Files that only vary the faults of other tests, and take long. They run with PGORBIT_TESTS=all, or
+ * if they are named.
+ */
+const LONG = [
+  'src/backup/s3/incremental',
+  'src/engine/rewind/cases',
+  'src/engine/rewind/refuse',
+  'test/bad-input',
+  'test/changed-servers',
+  'test/detach-killed',
+  'test/hosts',
+  'test/interrupted',
+  'test/majority-lost',
+  'test/mishaps',
+  'test/tablespace',
+]
+  .map((name) => `${name}.pg.test.ts`)
+  .filter((file) => !process.argv.some((arg) => arg.includes('/') && file.includes(arg)))
+  .filter(() => env['PGORBIT_TESTS'] !== 'all');
 
 /** Starts the slow files first, then the other whole clusters, so that short files fill the end. */
 class SlowFirst extends BaseSequencer {
@@ -41,13 +62,14 @@ class SlowFirst extends BaseSequencer {
   }
 }
 
-/** Neither Debian nor npm has Citus, so the summary says how many tests have not run without it. */
-const CITUS_SUMMARY: Reporter = {
+/** Says what has not run: the long files, and the tests of Citus, which neither Debian nor npm has. */
+const SUMMARY: Reporter = {
   onTestRunEnd(modules) {
     const { length } = modules
       .flatMap(({ children }) => [...children.allTests()])
       .filter(({ fullName }) => fullName.includes(NO_CITUS));
     if (length > 0) console.log(`${length} tests were ${NO_CITUS} (see docs/guide/citus.md).`);
+    if (LONG.length > 0) console.log(`Only PGORBIT_TESTS=all runs ${LONG.join(', ')}.`);
   },
 };
 
@@ -58,7 +80,7 @@ const CITUS_SUMMARY: Reporter = {
  */
 export default defineConfig({
   test: {
-    reporters: ['default', CITUS_SUMMARY],
+    reporters: ['default', SUMMARY],
     globalSetup: 'test/support/global-setup.ts',
     sequence: { sequencer: SlowFirst },
     projects: [
@@ -85,6 +107,7 @@ export default defineConfig({
         test: {
           name: 'pg',
           include: ['{src,sim,chaos,bench}/**/*.pg.test.ts'],
+          exclude: LONG,
           ...servers,
         },
       },
@@ -92,7 +115,7 @@ export default defineConfig({
         test: {
           name: 'system',
           include: ['test/**/*.pg.test.ts'],
-          exclude: [UPGRADES],
+          exclude: [UPGRADES, ...LONG],
           ...servers,
         },
       },

@@ -1,6 +1,6 @@
 /**
- * Short rounds on one cluster with routers, a logger and host names, which between them have every
- * fault of a machine. `npm run chaos` runs longer ones, with faults that overlap.
+ * Short rounds on one cluster with routers, a logger and host names, which between them have each
+ * kind of fault of a machine. `npm run chaos` runs longer ones, with faults that overlap.
  */
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -21,7 +21,7 @@ const ROUNDS = [
   ['freeze-disk', 'power-cut-two', 'wipe'],
   ['block-port', 'isolate', 'power-cut'],
   ['revert-disk', 'power-cut-all'],
-];
+].slice(0, EVERYTHING ? 4 : 3);
 
 const reason = (await whyNoLab()) ?? whyNoEngine(EMBEDDED_18);
 

@@ -6,7 +6,7 @@ import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { RELEASE } from '../src/contract/release.ts';
 import type { Unit } from '../src/control/machine/service.ts';
 import { childrenOf, commandOf, parentOf } from '../src/system/proc.ts';
-import { EVERYTHING, ONLY_WITH_ALL } from '../src/system/testing/long-tests.ts';
+import { EVERYTHING, longTest, ONLY_WITH_ALL } from '../src/system/testing/long-tests.ts';
 import { BIN, ROOT } from './support/built.ts';
 import type { TestCluster } from './support/cluster.ts';
 import { targetsOf } from './support/connect.ts';
@@ -127,41 +127,46 @@ for (const { commit, isLatest, hasRouter } of RELEASES) {
         expect(describeLeftovers(await cluster.leftovers())).toBe('');
       });
 
-      test('an interrupted upgrade on shared storage continues, and can be taken back', async () => {
-        const cluster = await machineWith(old);
-        const { firstPort, volume, folder } = cluster;
-        await cluster.up(sharedManifest({ version, firstPort, volume, replicas: 1 }));
-        const uri = await cluster.uri('--member', 'n1');
-        await createVisits(uri);
-        await runAt(uri, 'insert into visits values (1)');
-        await cluster.must('backup', '--to', join(folder, 'backups'));
-        await install(cluster, ROOT);
-        await undisturbed(cluster, [uri], async () => {
-          const first = cluster.start(['up']);
-          await expect.poll(async () => (await agentOn(cluster, 'h1'))?.release).toBe(RELEASE);
-          await first.stop('SIGKILL');
-          await cluster.must('up');
-        });
-        expect(await releasesOf(cluster)).toEqual([RELEASE, RELEASE]);
+      longTest(
+        'an interrupted upgrade on shared storage continues, and can be taken back',
+        async () => {
+          const cluster = await machineWith(old);
+          const { firstPort, volume, folder } = cluster;
+          await cluster.up(sharedManifest({ version, firstPort, volume, replicas: 1 }));
+          const uri = await cluster.uri('--member', 'n1');
+          await createVisits(uri);
+          await runAt(uri, 'insert into visits values (1)');
+          await cluster.must('backup', '--to', join(folder, 'backups'));
+          await install(cluster, ROOT);
+          await undisturbed(cluster, [uri], async () => {
+            const first = cluster.start(['up']);
+            await expect.poll(async () => (await agentOn(cluster, 'h1'))?.release).toBe(RELEASE);
+            await first.stop('SIGKILL');
+            await cluster.must('up');
+          });
+          expect(await releasesOf(cluster)).toEqual([RELEASE, RELEASE]);
 
-        const visits = await visitsAt(uri);
-        // The last round upgrades a stopped cluster.
-        for (const release of isLatest ? [old, ROOT] : [ROOT]) {
+          const visits = await visitsAt(uri);
+          // The last round upgrades a stopped cluster.
+          for (const release of isLatest ? [old, ROOT] : [ROOT]) {
+            await cluster.must('down');
+            await install(cluster, release);
+            await cluster.must('up');
+            expect(await visitsAt(uri)).toEqual(visits);
+          }
           await cluster.must('down');
-          await install(cluster, release);
-          await cluster.must('up');
-          expect(await visitsAt(uri)).toEqual(visits);
-        }
-        await cluster.must('down');
-        expect(await visitsAt(await restore(cluster, '--from', join(folder, 'backups')))).toEqual([
-          1,
-        ]);
-      });
+          expect(await visitsAt(await restore(cluster, '--from', join(folder, 'backups')))).toEqual(
+            [1],
+          );
+        },
+      );
 
-      test('a machine that has joined upgrades its agent, which stays in its unit', async () => {
-        const [here, there] = [await machineWith(old), await machineWith(old)];
-        const { firstPort } = here;
-        await here.up(`cluster: test
+      longTest(
+        'a machine that has joined upgrades its agent, which stays in its unit',
+        async () => {
+          const [here, there] = [await machineWith(old), await machineWith(old)];
+          const { firstPort } = here;
+          await here.up(`cluster: test
 engine: { kind: postgres, version: ${version} }
 hosts: { h1: { address: 127.0.0.1, port: ${firstPort} } }
 groups:
@@ -169,32 +174,33 @@ groups:
     storage: local
     members: { n1: { host: h1, role: primary, port: ${firstPort + 20} } }
 `);
-        const uri = await here.uri();
-        await createVisits(uri);
-        const host = ['host', 'add', 'h2', '127.0.0.2', '--port', String(firstPort + 1)];
-        await there.must('agent', '--join', (await here.must<{ token: string }>(...host)).token);
-        const unit = await runUnit(there);
-        await expect
-          .poll(async () => (await here.status()).agents.filter(({ voter }) => voter))
-          .toHaveLength(2);
-        await expect.poll(async () => parentOf((await agentOn(there, 'h2'))!.pid)).toBe(unit);
-        await here.must('up');
-
-        there.bin = BIN;
-        const elsewhere = await there.cli('up');
-        expect(elsewhere.stderr).toContain('the systemd unit of h2 would start');
-        expect(elsewhere.code).toBe(3);
-        for (const machine of [here, there]) await install(machine, ROOT);
-        await undisturbed(here, [uri], async () => {
+          const uri = await here.uri();
+          await createVisits(uri);
+          const host = ['host', 'add', 'h2', '127.0.0.2', '--port', String(firstPort + 1)];
+          await there.must('agent', '--join', (await here.must<{ token: string }>(...host)).token);
+          const unit = await runUnit(there);
+          await expect
+            .poll(async () => (await here.status()).agents.filter(({ voter }) => voter))
+            .toHaveLength(2);
+          await expect.poll(async () => parentOf((await agentOn(there, 'h2'))!.pid)).toBe(unit);
           await here.must('up');
-          expect(await there.must('up')).toMatchObject({
-            agents: [{ cluster: 'test', host: 'h2' }],
+
+          there.bin = BIN;
+          const elsewhere = await there.cli('up');
+          expect(elsewhere.stderr).toContain('the systemd unit of h2 would start');
+          expect(elsewhere.code).toBe(3);
+          for (const machine of [here, there]) await install(machine, ROOT);
+          await undisturbed(here, [uri], async () => {
+            await here.must('up');
+            expect(await there.must('up')).toMatchObject({
+              agents: [{ cluster: 'test', host: 'h2' }],
+            });
           });
-        });
-        expect(await releasesOf(here)).toEqual([RELEASE, RELEASE]);
-        expect(parentOf((await agentOn(there, 'h2'))!.pid)).toBe(unit);
-        expect(await readdir(there.home)).not.toContain('demo');
-      });
+          expect(await releasesOf(here)).toEqual([RELEASE, RELEASE]);
+          expect(parentOf((await agentOn(there, 'h2'))!.pid)).toBe(unit);
+          expect(await readdir(there.home)).not.toContain('demo');
+        },
+      );
 
       if (hasRouter)
         test('a sharded cluster on two hosts keeps running, and its backup restores', async () => {

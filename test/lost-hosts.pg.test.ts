@@ -181,7 +181,7 @@ describe('a cluster on three machines', () => {
     await expectCommits();
   });
 
-  test('removes the first host, which had the primary, from another one', async () => {
+  longTest('removes the first host, which had the primary, from another one', async () => {
     const { h1, h2 } = machines;
     const uri = await h1.uri('--member', 'n2');
     await powerOff(h1, 'h1');

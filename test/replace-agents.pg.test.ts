@@ -27,7 +27,7 @@ async function installNext(cluster: TestCluster, release = RELEASE): Promise<voi
 const programsOn = ({ home }: TestCluster, host: string): string =>
   join(agentDir(home, 'test', host), 'programs');
 
-test('agents start their programs although the installation has been removed', async () => {
+longTest('agents start their programs although the installation has been removed', async () => {
   const cluster = await machineWith(ROOT);
   const { firstPort: port, folder } = cluster;
   const archive = `{ to: ${folder}/backups }\n    router: { rw: ${port + 35}, ro: ${port + 36}, split: ${port + 37} }`;

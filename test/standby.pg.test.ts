@@ -261,17 +261,20 @@ describe('a standby of a shared group', () => {
     await cluster.must('remove', 's5');
   });
 
-  test('an incomplete copy is never used, and is completed after the agent was killed', async () => {
-    const command = await begin('s6', '--host', 'h3');
-    expect((await cluster.member('s6')).port).toBeGreaterThan(cluster.firstPort);
-    await cluster.killAgent('h3');
-    expect(await incarnationOf(far('s6'))).toBe(0);
-    await command.stop('SIGINT');
-    await cluster.must('up');
-    await follows('s6');
-    expect(await incarnationOf(far('s6'))).toBeGreaterThan(0);
-    await cluster.must('remove', 's6');
-  });
+  longTest(
+    'an incomplete copy is never used, and is completed after the agent was killed',
+    async () => {
+      const command = await begin('s6', '--host', 'h3');
+      expect((await cluster.member('s6')).port).toBeGreaterThan(cluster.firstPort);
+      await cluster.killAgent('h3');
+      expect(await incarnationOf(far('s6'))).toBe(0);
+      await command.stop('SIGINT');
+      await cluster.must('up');
+      await follows('s6');
+      expect(await incarnationOf(far('s6'))).toBeGreaterThan(0);
+      await cluster.must('remove', 's6');
+    },
+  );
 
   test.skipIf(!asRoot)(
     'reports a full disk, and is completed when there is space again (needs root)',
@@ -302,7 +305,7 @@ describe('a standby of a shared group', () => {
     },
   );
 
-  test('is reinitialized automatically if the WAL that it needs has been removed', async () => {
+  longTest('is reinitialized automatically if the WAL that it needs has been removed', async () => {
     await cluster.must('add', 'standby', '--name', 's8', '--host', 'h3', '--path', far('s8'));
     const made = (await stat(join(far('s8'), 'data'))).ino;
     const slot = (): Promise<string | null> =>
@@ -325,7 +328,7 @@ describe('a standby of a shared group', () => {
     expect((await stat(join(far('s8'), 'data'))).ino).not.toBe(made);
   });
 
-  test('is copied again on request', async () => {
+  longTest('is copied again on request', async () => {
     const before = await incarnationOf(far('s8'));
     await cluster.must('standby', 'reinit', 's8');
     await follows('s8');
