@@ -5,7 +5,7 @@
  */
 import { PgorbitError } from '../src/system/errors.ts';
 import { sleep } from '../src/system/lifecycle.ts';
-import { Backend } from '../src/router/backend.ts';
+import { Backend } from '../src/router/servers/backend.ts';
 import { ClientConnection } from '../src/wire/client.ts';
 import { TestCluster } from '../test/support/cluster.ts';
 import { quorumManifest } from '../test/support/manifest.ts';

@@ -2,7 +2,7 @@
  * Computes the SHOW commands of the database `pgorbit` from the rows of all workers. Columns that
  * pgbouncer has, too, have its names and units, so that its exporters can read them. Pure.
  */
-import { newTotals } from './meter.ts';
+import { newTotals } from './session/meter.ts';
 
 type Row = Record<string, string | number | boolean | null>;
 /** The rows of a SHOW command: all have the same columns. */

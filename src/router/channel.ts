@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 import { PgorbitError, toReport, type ErrorReport } from '../system/errors.ts';
 import type { OwnProcess } from '../wire/cancel.ts';
 import type { Table } from './admin-tables.ts';
-import type { Endpoint } from './backends.ts';
+import type { Endpoint } from './session/backends.ts';
 import type { RouterConfig } from './router.ts';
 
 /** The environment variable with the process from which a new supervisor takes its ports, as JSON. */

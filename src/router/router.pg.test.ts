@@ -8,8 +8,8 @@ import { PgorbitError } from '../system/errors.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
 import { command, suiteVersions, type TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
-import { traitsOf } from './statement.ts';
-import { StoredCode, type Run } from './stored-code.ts';
+import { traitsOf } from './sql/statement.ts';
+import { StoredCode, type Run } from './sql/stored-code.ts';
 import {
   cancel,
   failure,

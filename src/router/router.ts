@@ -8,18 +8,23 @@ import type { GroupTopology, MemberTopology } from '../topology/topology.ts';
 import { CancelKeys } from '../wire/cancel.ts';
 import { ClientConnection } from '../wire/client.ts';
 import type { RemoteTls } from '../wire/remote-tls.ts';
-import { AccessRules } from './access.ts';
+import { AccessRules } from './login/access.ts';
 import type { Administered } from './admin.ts';
 import { tablesOf, type Table } from './admin-tables.ts';
-import type { Consistency, Endpoint } from './backends.ts';
+import type { Consistency, Endpoint } from './session/backends.ts';
 import type { Channel, SupervisorCalls, WorkerStart } from './channel.ts';
-import { operationOf } from './cluster-statement.ts';
+import { operationOf } from './session/cluster-statement.ts';
 import { Listener } from './listener.ts';
-import { Logins } from './logins.ts';
-import { Servers, type ServerAddress, type ServersOptions, type Topology } from './servers.ts';
-import { Seats } from './seats.ts';
-import { Tunnels } from './tunnel.ts';
-import { Outage } from './outage.ts';
+import { Logins } from './login/logins.ts';
+import {
+  Servers,
+  type ServerAddress,
+  type ServersOptions,
+  type Topology,
+} from './servers/servers.ts';
+import { Seats } from './login/seats.ts';
+import { Tunnels } from './login/tunnel.ts';
+import { Outage } from './login/outage.ts';
 
 export interface RouterConfig {
   group: string;

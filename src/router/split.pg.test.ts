@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { suiteVersions, type TestPostgres } from '../wal/testing/postgres.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
-import type { Topology } from './servers.ts';
+import type { Topology } from './servers/servers.ts';
 import { failure, TestRouter, value } from './testing/test-router.ts';
 import { serverForRouter } from './testing/test-server.ts';
 

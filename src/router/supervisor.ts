@@ -15,7 +15,7 @@ import { errnoOf, PgorbitError } from '../system/errors.ts';
 import { Bell, Lifecycle, sleep } from '../system/lifecycle.ts';
 import { isAlive, type ProcessId } from '../system/proc.ts';
 import { Channel, type SupervisorCalls, type WorkerCalls } from './channel.ts';
-import type { Endpoint } from './backends.ts';
+import type { Endpoint } from './session/backends.ts';
 import type { RouterConfig } from './router.ts';
 
 export interface SupervisorConfig extends RouterConfig {

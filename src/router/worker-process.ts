@@ -2,7 +2,7 @@
 import { endWith, log } from '../system/companion-log.ts';
 import { giveUpRoot } from '../system/give-up-root.ts';
 import { Channel, type Peer, type SupervisorCalls, type WorkerCalls } from './channel.ts';
-import { loadParser } from './statement.ts';
+import { loadParser } from './sql/statement.ts';
 
 /** Makes this process a worker that answers these calls of its supervisor. */
 export async function serveSupervisor(

@@ -7,7 +7,7 @@ import {
   type Node,
   type TransactionStmt,
 } from 'libpg-query';
-import { literalsIn, shapeOf, traitsOf } from '../router/statement.ts';
+import { literalsIn, shapeOf, traitsOf } from '../router/sql/statement.ts';
 import { ClientError } from '../wire/server.ts';
 import { citusCallIn } from './citus-functions.ts';
 import { keyText, nodeOf } from './distribution.ts';

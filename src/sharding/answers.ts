@@ -1,6 +1,6 @@
 /** Executes statements on nodes, and combines their answers into one for the client. */
 import { quoteLiteral } from '../engine/quote.ts';
-import type { Backend, Hear } from '../router/backend.ts';
+import type { Backend, Hear } from '../router/servers/backend.ts';
 import { commandComplete } from '../wire/backend.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Context } from './context.ts';

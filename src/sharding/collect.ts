@@ -3,7 +3,7 @@
  * part of that statement's text. Many rows go into a temporary table on the gtm.
  */
 import { quoteIdent, quoteLiteral } from '../engine/quote.ts';
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { parseDataRow } from '../wire/backend.ts';
 import { copyData, copyDone, copyFail, query as simpleQuery } from '../wire/frontend.ts';
 import { ClientError } from '../wire/server.ts';

@@ -7,7 +7,7 @@
  * A coordinator knows its own commits. For those of other coordinators, living or not, it has to
  * ask the datanode, unless the barrier has excluded them since the last answer.
  */
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Barrier } from './barrier.ts';
 

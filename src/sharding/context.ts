@@ -1,5 +1,5 @@
 /** What the modules that execute the statements of a session share. */
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import type { Analyst } from './analysis.ts';
 import type { Barrier } from './barrier.ts';
 import type { Message } from './client-stream.ts';

@@ -5,11 +5,11 @@
 import type { Socket } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
 import { serverErrorOf } from '../router/client-errors.ts';
-import type { ClientLogin } from '../router/login.ts';
-import type { Logins } from '../router/logins.ts';
-import type { Login, Servers } from '../router/servers.ts';
-import { NO_STATE } from '../router/session-state.ts';
-import type { Backend } from '../router/backend.ts';
+import type { ClientLogin } from '../router/login/login.ts';
+import type { Logins } from '../router/login/logins.ts';
+import type { Login, Servers } from '../router/servers/servers.ts';
+import { NO_STATE } from '../router/session/session-state.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { sleep, type Lifecycle } from '../system/lifecycle.ts';
 import { errorResponse } from '../wire/backend.ts';
 import { CancelKeys } from '../wire/cancel.ts';
@@ -25,7 +25,7 @@ import { DatanodeLock } from './datanode-lock.ts';
 import { MAP_SETTING } from './datanode.sql.ts';
 import { oldMap } from './old-map.ts';
 import { citusEngine } from './citus/executor.ts';
-import type { Outage } from '../router/outage.ts';
+import type { Outage } from '../router/login/outage.ts';
 import type { Engine } from './executor.ts';
 import { POSTGRES_ENGINE } from './postgres-executor.ts';
 

@@ -3,7 +3,7 @@
  * After DDL, a coordinator notifies the others and waits until they have reread the definitions.
  */
 import { quoteLiteral } from '../engine/quote.ts';
-import type { Backend, BackendUser } from '../router/backend.ts';
+import type { Backend, BackendUser } from '../router/servers/backend.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { UpstreamError } from '../wire/client.ts';
 import { ClientError } from '../wire/server.ts';

@@ -2,7 +2,7 @@
  * Keeps datanodes from being added or removed (membership.ts) while a session of this coordinator
  * executes DDL. All sessions share one lock on the gtm's table pgxc_datanode.
  */
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { ClientError } from '../wire/server.ts';
 import { areListed } from './servers.ts';

@@ -2,7 +2,7 @@
  * Detects deadlocks between transactions that wait for each other on different datanodes.
  * PostgreSQL detects only those within one server.
  */
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { Lifecycle } from '../system/lifecycle.ts';
 import { MAP_SETTING } from './datanode.sql.ts';
 

@@ -5,7 +5,7 @@
  */
 import type { AlterTableCmd, AlterTableStmt, CreateTableAsStmt, Node } from 'libpg-query';
 import { quoteIdent, quoteLiteral } from '../engine/quote.ts';
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { commandComplete, noticeResponse } from '../wire/backend.ts';
 import { query } from '../wire/frontend.ts';
 import { formatVerifier, makeVerifier } from '../wire/scram.ts';

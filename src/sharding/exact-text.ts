@@ -4,7 +4,7 @@
  * are overridden meanwhile, as postgres_fdw does (set_transmission_modes() in postgres_fdw.c).
  */
 import { quoteLiteral } from '../engine/quote.ts';
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import type { Transaction } from './transaction.ts';
 
 export interface OutputStyle {

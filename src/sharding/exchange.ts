@@ -1,5 +1,5 @@
 /** Executes the coordinator's own queries with the extended query protocol. */
-import type { Backend, Hear } from '../router/backend.ts';
+import type { Backend, Hear } from '../router/servers/backend.ts';
 import { cstring, Fields, int16, int32, message } from '../wire/buffer.ts';
 
 const HEAD = 5;

@@ -1,5 +1,5 @@
 /** Executes the statements of one session. This is the part that both sharding engines share. */
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { commandComplete, emptyQueryResponse, noticeResponse } from '../wire/backend.ts';
 import { UpstreamError } from '../wire/client.ts';
 import type { Analysis } from './analysis.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { commandComplete } from '../wire/backend.ts';
 import { message } from '../wire/buffer.ts';
 import { Line } from './line.ts';

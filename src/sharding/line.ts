@@ -1,5 +1,5 @@
 /** A session's connection to one node: the gtm or a datanode. */
-import type { Backend, BackendUser, Loss } from '../router/backend.ts';
+import type { Backend, BackendUser, Loss } from '../router/servers/backend.ts';
 import { parseError } from '../wire/backend.ts';
 import { UpstreamError } from '../wire/client.ts';
 

@@ -1,6 +1,6 @@
 /** Reads the values of a statement's parameters. */
 import { quoteLiteral } from '../engine/quote.ts';
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { parseDataRow } from '../wire/backend.ts';
 import { ClientError } from '../wire/server.ts';
 import type { KeyFamily } from './distribution.ts';

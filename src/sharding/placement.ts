@@ -1,6 +1,6 @@
 /** Chooses and records the distribution of tables, and checks that their definitions allow it. */
 import { quoteIdent, quoteLiteral } from '../engine/quote.ts';
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { ClientError } from '../wire/server.ts';
 import { FIRST_USER_OID } from './definitions.sql.ts';
 import { familyOf, type Distribution } from './distribution.ts';

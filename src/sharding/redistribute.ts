@@ -3,7 +3,7 @@
  * transaction. The tables that move are locked until it ends.
  */
 import { quoteLiteral } from '../engine/quote.ts';
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { copyDone, copyFail, query } from '../wire/frontend.ts';
 import { ClientError } from '../wire/server.ts';
 import type { Context } from './context.ts';

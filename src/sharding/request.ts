@@ -1,5 +1,5 @@
 /** A client's statement, sent as a simple query or with the extended query protocol. */
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { bindComplete, noData, parseComplete } from '../wire/backend.ts';
 import { Fields } from '../wire/buffer.ts';
 import { query } from '../wire/frontend.ts';

@@ -2,8 +2,8 @@
  * A client's session with a coordinator: reads the client's messages, has the executor run their
  * statements, and reports errors.
  */
-import type { Backend } from '../router/backend.ts';
-import { lossError } from '../router/lost-backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
+import { lossError } from '../router/session/lost-backend.ts';
 import { serverErrorOf } from '../router/client-errors.ts';
 import { errorResponse, parameterStatus, type ServerError } from '../wire/backend.ts';
 import { message } from '../wire/buffer.ts';

@@ -3,14 +3,14 @@
  */
 import type { Socket } from 'node:net';
 import { loginsOf, serversOf, openProbe, type RouterConfig } from '../router/router.ts';
-import { Servers } from '../router/servers.ts';
-import { NO_STATE } from '../router/session-state.ts';
+import { Servers } from '../router/servers/servers.ts';
+import { NO_STATE } from '../router/session/session-state.ts';
 import { Lifecycle } from '../system/lifecycle.ts';
 import { TopologyFollower } from '../topology/follow.ts';
 import { Coordinator } from './coordinator.ts';
 import { GTM } from './transaction.ts';
 import type { GroupTopology } from '../topology/topology.ts';
-import { Outage } from '../router/outage.ts';
+import { Outage } from '../router/login/outage.ts';
 
 export class ShardedRouter {
   readonly #coordinator: Coordinator;

@@ -6,7 +6,7 @@
  * While no other coordinator commits, a busy one keeps the mode for snapshots between its phases.
  * This is its lease: it then knows of all commits without asking (commits.ts).
  */
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { UpstreamError } from '../wire/client.ts';
 
 export type Phase = 'commit' | 'snapshot';

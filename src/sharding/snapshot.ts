@@ -1,5 +1,5 @@
 /** Takes snapshots on several nodes that contain the same transactions. */
-import type { Backend, Hear } from '../router/backend.ts';
+import type { Backend, Hear } from '../router/servers/backend.ts';
 import { ClientError } from '../wire/server.ts';
 import { Late, type Hold } from './barrier.ts';
 import { preparedGids, UNFINISHED_MS, unfinishedCommit } from './commits.ts';

@@ -3,7 +3,7 @@
  * the columns and defaults of the real table, so that PostgreSQL computes the values to store.
  */
 import { quoteIdent } from '../engine/quote.ts';
-import type { Backend } from '../router/backend.ts';
+import type { Backend } from '../router/servers/backend.ts';
 import { copyData, copyDone, copyFail, query } from '../wire/frontend.ts';
 import { parseTag } from './answers.ts';
 import type { Context } from './context.ts';

@@ -5,8 +5,8 @@
  */
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { Backend, TransactionStatus } from '../router/backend.ts';
-import { restoreState, NO_STATE, type SessionState } from '../router/session-state.ts';
+import type { Backend, TransactionStatus } from '../router/servers/backend.ts';
+import { restoreState, NO_STATE, type SessionState } from '../router/session/session-state.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { parseError, type ServerError } from '../wire/backend.ts';

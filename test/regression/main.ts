@@ -22,8 +22,8 @@ import {
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import type { ServersOptions } from '../../src/router/servers.ts';
-import { loadParser } from '../../src/router/statement.ts';
+import type { ServersOptions } from '../../src/router/servers/servers.ts';
+import { loadParser } from '../../src/router/sql/statement.ts';
 import { TestRouter } from '../../src/router/testing/test-router.ts';
 import { FOR_ROUTERS } from '../../src/router/testing/test-server.ts';
 import { giveTree, postgresOsUser } from '../../src/system/os-user.ts';

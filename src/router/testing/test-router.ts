@@ -5,11 +5,11 @@ import { Client, type ClientConfig } from 'pg';
 import { int32 } from '../../wire/buffer.ts';
 import { cancelRequest } from '../../wire/frontend.ts';
 import { CancelKeys } from '../../wire/cancel.ts';
-import { AccessRules } from '../access.ts';
+import { AccessRules } from '../login/access.ts';
 import type { Table } from '../admin-tables.ts';
 import { Listener, type ListenerOptions } from '../listener.ts';
-import { Logins, type LoginsOptions } from '../logins.ts';
-import { Servers, type ServersOptions, type Topology } from '../servers.ts';
+import { Logins, type LoginsOptions } from '../login/logins.ts';
+import { Servers, type ServersOptions, type Topology } from '../servers/servers.ts';
 import { connectAsPostgres } from './test-server.ts';
 
 export type TestRouterOptions = Partial<

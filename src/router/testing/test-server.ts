@@ -2,8 +2,8 @@ import { PASSWORD_SQL } from '../../members/postgres/views/objects.ts';
 import { TestPostgres } from '../../wal/testing/postgres.ts';
 import { ClientConnection } from '../../wire/client.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
-import type { ServerAddress } from '../servers.ts';
-import { loadParser } from '../statement.ts';
+import type { ServerAddress } from '../servers/servers.ts';
+import { loadParser } from '../sql/statement.ts';
 
 /** Creates the function with which routers check passwords, as an agent does. */
 export const FOR_ROUTERS = `create schema if not exists pgorbit; ${PASSWORD_SQL}`;

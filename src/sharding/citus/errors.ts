@@ -1,5 +1,5 @@
 /** Translates the errors of Citus into those that clients get from the default engine. */
-import { lossError } from '../../router/lost-backend.ts';
+import { lossError } from '../../router/session/lost-backend.ts';
 import type { ServerError } from '../../wire/backend.ts';
 import { rolledBack } from '../transaction.ts';
 

@@ -3,9 +3,9 @@
  * statement for one key outside a transaction block goes directly to the datanode that has the key.
  * This is only an optimization: any node of Citus can query any shard.
  */
-import type { SessionState } from '../../router/session-state.ts';
-import { PARSED_BYTES, traitsOf } from '../../router/statement.ts';
-import type { Traits } from '../../router/traits.ts';
+import type { SessionState } from '../../router/session/session-state.ts';
+import { PARSED_BYTES, traitsOf } from '../../router/sql/statement.ts';
+import type { Traits } from '../../router/sql/traits.ts';
 import { noticeResponse } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';

@@ -4,7 +4,7 @@
  * and the transactions that were in doubt there have ended (upkeep.ts).
  */
 import { quoteLiteral } from '../../engine/quote.ts';
-import type { Backend } from '../../router/backend.ts';
+import type { Backend } from '../../router/servers/backend.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { ClientError } from '../../wire/server.ts';
 import { GTM, isConnectionLost, onAll, unavailable } from '../transaction.ts';

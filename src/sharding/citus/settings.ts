@@ -4,7 +4,7 @@
  * the time zone and custom settings such as `app.tenant`. That works only within a transaction block.
  */
 import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
-import type { SessionState } from '../../router/session-state.ts';
+import type { SessionState } from '../../router/session/session-state.ts';
 import { GTM, onAll, type Transaction } from '../transaction.ts';
 
 const PASSED_ON = /^TimeZone$|^(?!citus\.|pgorbit\.).*\./;

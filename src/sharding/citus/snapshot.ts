@@ -2,7 +2,7 @@
  * Takes a snapshot on each datanode, so that a distributed transaction is visible in all or in
  * none. Citus does not offer this, so the coordinator blocks two-phase commits meanwhile.
  */
-import type { Backend } from '../../router/backend.ts';
+import type { Backend } from '../../router/servers/backend.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';

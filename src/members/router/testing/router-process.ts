@@ -3,7 +3,7 @@ import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ROUTER } from '../../../manifest/defaults.ts';
-import type { Endpoint } from '../../../router/backends.ts';
+import type { Endpoint } from '../../../router/session/backends.ts';
 import type { RouterConfig } from '../../../router/router.ts';
 import { postgresAccount } from '../../../system/account.ts';
 import type { Companion } from '../../../system/companion.ts';

@@ -2,7 +2,7 @@
  * What a client is told when the connection to its server is lost. Nothing is sent to a server
  * twice: the client decides whether to try again.
  */
-import type { ServerError } from '../wire/backend.ts';
+import type { ServerError } from '../../wire/backend.ts';
 
 /**
  * "PostgreSQL Error Codes": 40001 serialization_failure, 08007 transaction_resolution_unknown.

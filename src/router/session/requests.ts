@@ -1,6 +1,6 @@
 /** Finds the statements in the messages that a client sends together. */
-import { traitsAt } from './statement.ts';
-import type { Traits } from './traits.ts';
+import { traitsAt } from '../sql/statement.ts';
+import type { Traits } from '../sql/traits.ts';
 
 const HEAD = 5;
 const STATEMENT = 'S'.charCodeAt(0);

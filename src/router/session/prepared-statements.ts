@@ -3,14 +3,14 @@
  * lack them, or have another session's under the same names. This class adds the messages that
  * correct this. What it knows about either side changes only when the server has confirmed it.
  */
-import type { ServerError } from '../wire/backend.ts';
-import { cstring, int16, message } from '../wire/buffer.ts';
-import type { Backend } from './backend.ts';
+import type { ServerError } from '../../wire/backend.ts';
+import { cstring, int16, message } from '../../wire/buffer.ts';
+import type { Backend } from '../servers/backend.ts';
 import { NO_STEPS, type Conversation, type Watch } from './conversation.ts';
 import { keep, Prepared } from './prepared.ts';
 import { describesItself, endOfName, nameAt, nameOf } from './requests.ts';
-import { traitsAt } from './statement.ts';
-import type { Traits } from './traits.ts';
+import { traitsAt } from '../sql/statement.ts';
+import type { Traits } from '../sql/traits.ts';
 import { isControl } from './transaction.ts';
 
 const HEAD = 5;

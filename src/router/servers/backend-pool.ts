@@ -2,10 +2,10 @@
  * The pool of connections to one server. A session keeps its connection until the pool runs out;
  * then the session that has rested (been idle outside a transaction) longest releases its own.
  */
-import { PgorbitError } from '../system/errors.ts';
-import { UpstreamError } from '../wire/client.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { UpstreamError } from '../../wire/client.ts';
 import type { Backend } from './backend.ts';
-import { NO_STATE, type SessionState } from './session-state.ts';
+import { NO_STATE, type SessionState } from '../session/session-state.ts';
 
 /** A class of interchangeable connections. Sessions share only connections of the same kind. */
 export interface Kind {

@@ -3,17 +3,17 @@
  * replayed the WAL that the session must see. When the topology changes, sessions switch servers
  * before their next request.
  */
-import { PgorbitError } from '../system/errors.ts';
-import { Lifecycle, sleep } from '../system/lifecycle.ts';
-import type { Lsn } from '../system/lsn.ts';
-import { ClientError } from '../wire/server.ts';
-import { UpstreamError, type ClientConnection } from '../wire/client.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { Lifecycle, sleep } from '../../system/lifecycle.ts';
+import type { Lsn } from '../../system/lsn.ts';
+import { ClientError } from '../../wire/server.ts';
+import { UpstreamError, type ClientConnection } from '../../wire/client.ts';
 import { Backend } from './backend.ts';
 import { BackendPool, TIMED_OUT, type Kind } from './backend-pool.ts';
-import type { FactsQuery, LoginFacts } from './login-facts.ts';
+import type { FactsQuery, LoginFacts } from '../login/login-facts.ts';
 import { Probe } from './probe.ts';
-import type { SessionState } from './session-state.ts';
-import type { Table } from './admin-tables.ts';
+import type { SessionState } from '../session/session-state.ts';
+import type { Table } from '../admin-tables.ts';
 
 export interface ServerAddress {
   member: string;

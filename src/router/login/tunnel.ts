@@ -5,13 +5,13 @@
  */
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { connect } from 'node:net';
-import { ROUTER_SOURCE, userCertificate } from '../engine/node-certificate.ts';
-import { lookupHost } from '../system/addresses.ts';
-import type { ConnectOptions } from '../wire/client.ts';
-import { forwardMessages, type DetachedSocket } from '../wire/forward.ts';
-import { tunnelRequest } from '../wire/frontend.ts';
-import { isLocal, type RemoteTls } from '../wire/remote-tls.ts';
-import type { ServerAddress } from './servers.ts';
+import { ROUTER_SOURCE, userCertificate } from '../../engine/node-certificate.ts';
+import { lookupHost } from '../../system/addresses.ts';
+import type { ConnectOptions } from '../../wire/client.ts';
+import { forwardMessages, type DetachedSocket } from '../../wire/forward.ts';
+import { tunnelRequest } from '../../wire/frontend.ts';
+import { isLocal, type RemoteTls } from '../../wire/remote-tls.ts';
+import type { ServerAddress } from '../servers/servers.ts';
 
 export class Tunnels {
   readonly #key: string;

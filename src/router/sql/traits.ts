@@ -3,7 +3,7 @@
  * router must know before it forwards the statement. Pure.
  */
 import { callsIn, COMPUTED, findingsIn, SEEDED, settingsOf, type Findings } from './code-words.ts';
-import type { Step } from './transaction.ts';
+import type { Step } from '../session/transaction.ts';
 
 export interface Traits extends Findings {
   /** What each of the text's statements does to the transaction. */

@@ -2,7 +2,7 @@
  * Decides whether a statement may run on a replica: everything that it names has to be known not to
  * write. The answer comes from the catalogs of the database, and is kept for some seconds.
  */
-import { quoteLiteral } from '../engine/quote.ts';
+import { quoteLiteral } from '../../engine/quote.ts';
 import { traitsOf } from './statement.ts';
 import { StoredCode, type Run } from './stored-code.ts';
 import type { Traits } from './traits.ts';

@@ -2,8 +2,8 @@
  * pg_cancel_backend() and pg_terminate_backend() with a process ID that the router has issued. The
  * router sends the signal, lets the server run the statement, and corrects its answer.
  */
-import { isIssuedPid } from '../wire/cancel.ts';
-import { Fields } from '../wire/buffer.ts';
+import { isIssuedPid } from '../../wire/cancel.ts';
+import { Fields } from '../../wire/buffer.ts';
 import type { Watch } from './conversation.ts';
 
 const HEAD = 5;

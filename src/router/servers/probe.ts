@@ -2,13 +2,13 @@
  * The router's own connection to a server, used to read the server's WAL position and what decides
  * on a login. Concurrent requests for the same thing share one query.
  */
-import { PgorbitError } from '../system/errors.ts';
-import { parseLsn, type Lsn } from '../system/lsn.ts';
-import { UpstreamError } from '../wire/client.ts';
-import { ClientError } from '../wire/server.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { parseLsn, type Lsn } from '../../system/lsn.ts';
+import { UpstreamError } from '../../wire/client.ts';
+import { ClientError } from '../../wire/server.ts';
 import type { Backend } from './backend.ts';
-import { quoteLiteral } from '../engine/quote.ts';
-import { FACTS_SQL, factsOf, type FactsQuery, type LoginFacts } from './login-facts.ts';
+import { quoteLiteral } from '../../engine/quote.ts';
+import { FACTS_SQL, factsOf, type FactsQuery, type LoginFacts } from '../login/login-facts.ts';
 
 type Rows = (string | null)[][];
 

@@ -11,9 +11,9 @@ import {
   parseComplete,
   parseError,
   type ServerError,
-} from '../wire/backend.ts';
-import { int16, message } from '../wire/buffer.ts';
-import type { TransactionStatus } from './backend.ts';
+} from '../../wire/backend.ts';
+import { int16, message } from '../../wire/buffer.ts';
+import type { TransactionStatus } from '../servers/backend.ts';
 import { lossError } from './lost-backend.ts';
 import { NOTHING } from './requests.ts';
 import {

@@ -1,9 +1,9 @@
 /** What a session needs from the rest of its router. */
-import type { Lsn } from '../system/lsn.ts';
-import type { Backend } from './backend.ts';
-import type { ReadOnlyStatements } from './read-only.ts';
-import type { Need, Wish } from './servers.ts';
-import type { Run } from './stored-code.ts';
+import type { Lsn } from '../../system/lsn.ts';
+import type { Backend } from '../servers/backend.ts';
+import type { ReadOnlyStatements } from '../sql/read-only.ts';
+import type { Need, Wish } from '../servers/servers.ts';
+import type { Run } from '../sql/stored-code.ts';
 
 /** `split` sends reads to replicas, and all else to the primary. */
 export type Endpoint = Need | 'split';

@@ -2,9 +2,9 @@
  * One preparation of a statement by a Parse message. The text alone does not say what a statement
  * means: the server also fixes the types of its parameters and of its result.
  */
-import { message } from '../wire/buffer.ts';
+import { message } from '../../wire/buffer.ts';
 import { NOTHING, typesAt } from './requests.ts';
-import type { Traits } from './traits.ts';
+import type { Traits } from '../sql/traits.ts';
 
 const HEAD = 5;
 let preparations = 0;

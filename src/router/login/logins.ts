@@ -6,9 +6,9 @@
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
-import type { CancelKeys } from '../wire/cancel.ts';
-import { mockVerifier, parseVerifier, type ScramVerifier } from '../wire/scram.ts';
-import { ClientError, type ServerConnection } from '../wire/server.ts';
+import type { CancelKeys } from '../../wire/cancel.ts';
+import { mockVerifier, parseVerifier, type ScramVerifier } from '../../wire/scram.ts';
+import { ClientError, type ServerConnection } from '../../wire/server.ts';
 import { admission, type AccessRules } from './access.ts';
 import { ClientLogin, queryOf, type Generation, type LoginOptions } from './login.ts';
 import type { FactsQuery, LoginFacts } from './login-facts.ts';

@@ -3,10 +3,10 @@
  * once directly and once through a router with a single connection, which thus changes hands.
  */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { EVERYTHING } from '../system/testing/long-tests.ts';
-import { SEED, seeded } from '../system/testing/random.ts';
-import { suiteVersions, type TestPostgres } from '../wal/testing/postgres.ts';
-import { query as q } from '../wire/frontend.ts';
+import { EVERYTHING } from '../../system/testing/long-tests.ts';
+import { SEED, seeded } from '../../system/testing/random.ts';
+import { suiteVersions, type TestPostgres } from '../../wal/testing/postgres.ts';
+import { query as q } from '../../wire/frontend.ts';
 import {
   bind,
   call,
@@ -18,9 +18,9 @@ import {
   parse,
   RawSession,
   SYNC,
-} from './testing/raw-session.ts';
-import { failure, TestRouter } from './testing/test-router.ts';
-import { serverForRouter } from './testing/test-server.ts';
+} from '../testing/raw-session.ts';
+import { failure, TestRouter } from '../testing/test-router.ts';
+import { serverForRouter } from '../testing/test-server.ts';
 
 /** Which session sends these messages together. It is outside a transaction afterwards. */
 type Turn = [session: 0 | 1, ...messages: Buffer[]];

@@ -2,13 +2,13 @@
  * Chooses the kind of server for each request of a session. A transaction stays on its server once
  * it has run something. Until then it consists only of its modes, and can begin anew elsewhere.
  */
-import type { Lsn } from '../system/lsn.ts';
-import type { Backend, TransactionStatus } from './backend.ts';
+import type { Lsn } from '../../system/lsn.ts';
+import type { Backend, TransactionStatus } from '../servers/backend.ts';
 import type { Backends } from './backends.ts';
 import type { Request } from './requests.ts';
-import type { Need } from './servers.ts';
+import type { Need } from '../servers/servers.ts';
 import type { StateTracker } from './state-tracker.ts';
-import type { Traits } from './traits.ts';
+import type { Traits } from '../sql/traits.ts';
 
 /** For how long a session reads on the primary after a replica has failed one of its reads. */
 const AVOID_MS = 1_000;

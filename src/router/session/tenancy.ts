@@ -2,10 +2,10 @@
  * A session's hold on a server connection. The session gives the connection up when another one needs
  * it, or when it needs another server. Its state goes with it, or else it keeps the connection.
  */
-import { parameterStatus, type ServerError } from '../wire/backend.ts';
-import { UpstreamError } from '../wire/client.ts';
-import { ClientError } from '../wire/server.ts';
-import type { Backend, BackendUser } from './backend.ts';
+import { parameterStatus, type ServerError } from '../../wire/backend.ts';
+import { UpstreamError } from '../../wire/client.ts';
+import { ClientError } from '../../wire/server.ts';
+import type { Backend, BackendUser } from '../servers/backend.ts';
 import type { Backends } from './backends.ts';
 import type { Conversation } from './conversation.ts';
 import type { Route } from './route.ts';

@@ -2,9 +2,9 @@
  * Cluster statements, which the router answers itself. `ALTER SYSTEM DMA` changes the members, as
  * in PolarDB's three-node edition; the router passes it to its host's agent.
  */
-import { int16, message } from '../wire/buffer.ts';
-import { ClientError } from '../wire/server.ts';
-import type { MemberOperation } from '../topology/member-operation.ts';
+import { int16, message } from '../../wire/buffer.ts';
+import { ClientError } from '../../wire/server.ts';
+import type { MemberOperation } from '../../topology/member-operation.ts';
 
 const MEMBER = `'([^']+)'`;
 const KNOWN: [string, (member: string) => MemberOperation][] = [

@@ -2,8 +2,8 @@
  * Reads and restores a session's state, so that the session can move to another server process.
  * Settings can move. Other state, such as a temporary table, ties the session to its process.
  */
-import { quoteLiteral } from '../engine/quote.ts';
-import type { Backend } from './backend.ts';
+import { quoteLiteral } from '../../engine/quote.ts';
+import type { Backend } from '../servers/backend.ts';
 
 export interface SessionState {
   /** Settings that differ from those that the session began with, by name. */

@@ -4,9 +4,9 @@
  * for "accepting connections"), and it makes libpq try the next host of its URI. Until then, new
  * clients wait like the existing ones, so that they do not notice a failover or a switchover.
  */
-import type { Lifecycle } from '../system/lifecycle.ts';
-import { ClientError } from '../wire/server.ts';
-import type { Need, Servers } from './servers.ts';
+import type { Lifecycle } from '../../system/lifecycle.ts';
+import { ClientError } from '../../wire/server.ts';
+import type { Need, Servers } from '../servers/servers.ts';
 
 const LOOK_MS = 1_000;
 /** Longer than a failover takes, even one after commits have hung. */

@@ -4,14 +4,14 @@
  * be answered, and transaction.ts what the client believes about its transaction.
  */
 import type { Socket } from 'node:net';
-import { errorResponse, readyForQuery, type ServerError } from '../wire/backend.ts';
-import { message } from '../wire/buffer.ts';
-import { readFrom, writerOf } from '../wire/direct-io.ts';
-import type { DetachedSocket } from '../wire/forward.ts';
+import { errorResponse, readyForQuery, type ServerError } from '../../wire/backend.ts';
+import { message } from '../../wire/buffer.ts';
+import { readFrom, writerOf } from '../../wire/direct-io.ts';
+import type { DetachedSocket } from '../../wire/forward.ts';
 import { Attempt, isWorthRepeating } from './attempt.ts';
-import type { Backend, Loss } from './backend.ts';
+import type { Backend, Loss } from '../servers/backend.ts';
 import type { Backends } from './backends.ts';
-import { serverErrorOf, TERMINATED, type Farewell } from './client-errors.ts';
+import { serverErrorOf, TERMINATED, type Farewell } from '../client-errors.ts';
 import { ClusterStatements } from './cluster-statement.ts';
 import { Conversation, NO_STEPS } from './conversation.ts';
 import { Dispatch, type Observer } from './dispatch.ts';
@@ -21,7 +21,7 @@ import type { Meter } from './meter.ts';
 import { nameAt, part } from './requests.ts';
 import { Route } from './route.ts';
 import { stateLost, Tenancy, type Tenant } from './tenancy.ts';
-import type { Traits } from './traits.ts';
+import type { Traits } from '../sql/traits.ts';
 
 const HEAD = 5;
 const [SYNC, FLUSH] = [message('S'), message('H')];

@@ -2,12 +2,12 @@
  * Opens the server connections of a client that has logged in. Each begins as the first one did,
  * even if the password or the settings of the role and the database have changed since.
  */
-import { parseDataRow } from '../wire/backend.ts';
-import { ClientConnection, UpstreamError, type ConnectOptions } from '../wire/client.ts';
-import { query as queryMessage } from '../wire/frontend.ts';
-import type { RemoteTls } from '../wire/remote-tls.ts';
-import { parseVerifier, type ScramKeys } from '../wire/scram.ts';
-import { ClientError } from '../wire/server.ts';
+import { parseDataRow } from '../../wire/backend.ts';
+import { ClientConnection, UpstreamError, type ConnectOptions } from '../../wire/client.ts';
+import { query as queryMessage } from '../../wire/frontend.ts';
+import type { RemoteTls } from '../../wire/remote-tls.ts';
+import { parseVerifier, type ScramKeys } from '../../wire/scram.ts';
+import { ClientError } from '../../wire/server.ts';
 import {
   formerDefaults,
   INITIAL_SQL,
@@ -15,7 +15,13 @@ import {
   type InitialSettings,
   type LoginFacts,
 } from './login-facts.ts';
-import { isUnreachable, REPLICA_BEHIND, type Login, type Servers, type Target } from './servers.ts';
+import {
+  isUnreachable,
+  REPLICA_BEHIND,
+  type Login,
+  type Servers,
+  type Target,
+} from '../servers/servers.ts';
 import type { Tunnels } from './tunnel.ts';
 
 export interface LoginOptions {

@@ -3,20 +3,20 @@
  * are forwarded as they arrive; only those needed to track the protocol state are parsed.
  */
 import type { Socket } from 'node:net';
-import { PgorbitError } from '../system/errors.ts';
+import { PgorbitError } from '../../system/errors.ts';
 import {
   parseDataRow,
   parseError,
   parseParameterStatus,
   type ServerError,
-} from '../wire/backend.ts';
-import { UpstreamError, type ClientConnection } from '../wire/client.ts';
-import { readFrom, writerOf } from '../wire/direct-io.ts';
-import { query } from '../wire/frontend.ts';
-import type { Conversation } from './conversation.ts';
-import type { Prepared } from './prepared.ts';
-import { NO_STATE, type SessionState } from './session-state.ts';
-import { StoredCode } from './stored-code.ts';
+} from '../../wire/backend.ts';
+import { UpstreamError, type ClientConnection } from '../../wire/client.ts';
+import { readFrom, writerOf } from '../../wire/direct-io.ts';
+import { query } from '../../wire/frontend.ts';
+import type { Conversation } from '../session/conversation.ts';
+import type { Prepared } from '../session/prepared.ts';
+import { NO_STATE, type SessionState } from '../session/session-state.ts';
+import { StoredCode } from '../sql/stored-code.ts';
 
 /** As in ReadyForQuery: outside a transaction, in one, or in one that has failed. */
 export type TransactionStatus = 'I' | 'T' | 'E';

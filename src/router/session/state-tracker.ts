@@ -2,11 +2,11 @@
  * Tracks a session's state, such as its settings and temporary tables. Reading the state from the
  * server takes a millisecond or more, so it is read only after statements that may have changed it.
  */
-import type { Backend } from './backend.ts';
-import { COMPUTED, SEEDED, type Findings } from './code-words.ts';
+import type { Backend } from '../servers/backend.ts';
+import { COMPUTED, SEEDED, type Findings } from '../sql/code-words.ts';
 import { NO_STATE, readState, removeTraces, type SessionState } from './session-state.ts';
-import { forgetStoredCode, type Effects } from './stored-code.ts';
-import { ANYTHING, LOADED, type Traits } from './traits.ts';
+import { forgetStoredCode, type Effects } from '../sql/stored-code.ts';
+import { ANYTHING, LOADED, type Traits } from '../sql/traits.ts';
 
 const UNREAD = 'settings that could not be read';
 /** The maximum size of #unchecked. Any further statement is assumed to change the state. */

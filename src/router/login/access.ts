@@ -6,8 +6,8 @@
 import { lookup, lookupService } from 'node:dns/promises';
 import { isIP, isIPv4, type Socket } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { tokensOfRule, type Token } from '../engine/access-rules.ts';
-import { ClientError } from '../wire/server.ts';
+import { tokensOfRule, type Token } from '../../engine/access-rules.ts';
+import { ClientError } from '../../wire/server.ts';
 
 export interface Stranger {
   user: string;

@@ -2,7 +2,7 @@
  * A read that is tried on a replica. Its answers are held back, so that the client does not notice if
  * the read fails there and is repeated on the primary.
  */
-import type { Backend, TransactionStatus } from './backend.ts';
+import type { Backend, TransactionStatus } from '../servers/backend.ts';
 
 /** A longer answer is passed on, and the read can then no longer be repeated. */
 const HELD_BYTES = 16 * 1024;

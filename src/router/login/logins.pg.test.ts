@@ -1,9 +1,9 @@
 /** A new login is judged as PostgreSQL would judge it now, and open sessions notice nothing. */
 import type { Client, ClientConfig } from 'pg';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { suiteVersions, type TestPostgres } from '../wal/testing/postgres.ts';
-import { failure, TestRouter, value, type TestRouterOptions } from './testing/test-router.ts';
-import { quickPassword, serverForRouter } from './testing/test-server.ts';
+import { suiteVersions, type TestPostgres } from '../../wal/testing/postgres.ts';
+import { failure, TestRouter, value, type TestRouterOptions } from '../testing/test-router.ts';
+import { quickPassword, serverForRouter } from '../testing/test-server.ts';
 
 const BOB = { user: 'bob', password: 'bob' };
 

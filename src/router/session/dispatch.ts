@@ -1,15 +1,15 @@
 /** Enters a client's messages into its conversation, with the statements and portals that they name. */
-import type { ServerError } from '../wire/backend.ts';
-import { cstring, message } from '../wire/buffer.ts';
-import { query } from '../wire/frontend.ts';
-import type { Backend } from './backend.ts';
+import type { ServerError } from '../../wire/backend.ts';
+import { cstring, message } from '../../wire/buffer.ts';
+import { query } from '../../wire/frontend.ts';
+import type { Backend } from '../servers/backend.ts';
 import type { Conversation, Watch } from './conversation.ts';
 import type { Prepared } from './prepared.ts';
 import { learning, PreparedStatements, type Verdict } from './prepared-statements.ts';
 import { boundAt, nameAt, part, requestAt, type Request } from './requests.ts';
 import { pidInBind, pidInText, signaled } from './signals.ts';
-import { traitsAt } from './statement.ts';
-import { ANYTHING, FUNCTION_CALL, type Traits } from './traits.ts';
+import { traitsAt } from '../sql/statement.ts';
+import { ANYTHING, FUNCTION_CALL, type Traits } from '../sql/traits.ts';
 
 const HEAD = 5;
 const STATEMENT = 'S'.charCodeAt(0);
