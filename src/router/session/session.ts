@@ -190,7 +190,7 @@ export class Session implements Tenant, Reader, Observer {
     const tie = this.#tenancy.lost(error);
     if (this.hasEnded) return;
     this.drained();
-    if (partly && this.#attempt === null) {
+    if (partly) {
       // The client has received part of a message, and would take an error for the rest of it.
       this.#client.destroy();
       return this.#leave();
