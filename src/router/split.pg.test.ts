@@ -167,6 +167,10 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     ['select locks() where 1 = $1', '25006'],
     ['declare c cursor with hold for select 1', '25006'],
     ['lock t in access share mode', '25006'],
+    ['select last_value from numbers', '25006'],
+    ['select count(*) from pg_stat_user_tables', '25006'],
+    ["select pg_relation_size('fast')", '25006'],
+    ['select count(*) from pg_type', undefined],
     ['select computes()', undefined],
     ["set work_mem = '5MB'; declare c cursor for select 1", undefined],
   ])('answers %s in a transaction on a replica with %s, and then writes', async (text, code) => {

@@ -313,6 +313,36 @@ describe.each(suiteVersions(18))('prepared statements on PostgreSQL %i', (versio
     expect(await compare(turns)).toContain(last);
   });
 
+  it.each([
+    ["set datestyle = 'ISO, DMY'", "select '01/02/2020'::date"],
+    ["set time zone 'Asia/Tokyo'", "select extract(epoch from timestamptz '2020-01-01')"],
+    ["set client_encoding = 'LATIN1'", "select length('é')"],
+  ])('keeps the constants of a statement after %s', async (set, text) => {
+    const shown = q(
+      "select current_setting(name) from unnest('{datestyle,timezone,client_encoding}'::text[]) name",
+    );
+    const again: Turn = [
+      0,
+      q('begin'),
+      call('s'),
+      SYNC,
+      shown,
+      q('commit'),
+      call('s'),
+      SYNC,
+      shown,
+    ];
+    const last = await compare([
+      [0, parse('s', text), SYNC],
+      [0, q(set)],
+      EVICT,
+      again,
+      EVICT,
+      [0, call('s'), SYNC, shown],
+    ]);
+    expect(last).toMatch(/^2 \((?:2020-01-02|1577836800.000000|1)\) /);
+  });
+
   it('asks for the answers that it waits for, within a request', async () => {
     const write = parse('w', 'insert into t values (1)');
     const turns: Turn[] = [[0, write, SYNC], EVICT, [0, call('w'), q('execute w'), SYNC]];

@@ -3,10 +3,11 @@
  * lack them, or have another session's under the same names. This class adds the messages that
  * correct this. What it knows about either side changes only when the server has confirmed it.
  */
+import { quoteLiteral } from '../../engine/quote.ts';
 import type { ServerError } from '../../wire/backend.ts';
 import { cstring, int16, message } from '../../wire/buffer.ts';
 import type { Backend } from '../servers/backend.ts';
-import { NO_STEPS, type Conversation, type Watch } from './conversation.ts';
+import { NO_STEPS, type Conversation, type Kind, type Watch } from './conversation.ts';
 import { keep, Prepared } from './prepared.ts';
 import { describesItself, endOfName, nameAt, nameOf } from './requests.ts';
 import { traitsAt } from '../sql/statement.ts';
@@ -15,6 +16,8 @@ import { isControl } from './transaction.ts';
 
 const HEAD = 5;
 const STATEMENT = Buffer.from('S');
+/** The name of the router's own statement and portal. */
+const OWN = cstring('pgorbit router');
 /** The reported settings that determine the value of a constant in a statement. */
 const SETTINGS = [
   'TimeZone',
@@ -260,7 +263,12 @@ export class PreparedStatements {
     if (own?.isRestorable !== true) return true;
     const again = new Prepared(own.parse, own.traits);
     again.restores = own;
-    this.#prepare(name, again, own.parseAgain(), backend);
+    // A statement may have changed the settings, which the server has not reported yet.
+    const now = settingsFor(own.traits, backend, !this.#conversation.isAnswered(this.#setsIn));
+    const then = now !== null && own.isReadOtherwise(now) ? own.settings : null;
+    if (then !== null) this.#setLocally(then);
+    this.#prepare(name, again, own.parseAgain(), backend, then);
+    if (then !== null) this.#setLocally(now!);
     const learn = learning(again)!;
     this.#added.push(message('D', STATEMENT, own.name));
     this.#conversation.addHidden('describe-statement', (type, bytes, from, end) => {
@@ -272,6 +280,27 @@ export class PreparedStatements {
     return !own.needsCheck && !forSql;
   }
 
+  /** Adds messages that set the SETTINGS until the end of the transaction, and return no row. */
+  #setLocally(settings: string): void {
+    const calls = settings
+      .split('\0')
+      .map(
+        (value, i) =>
+          `pg_catalog.set_config('${SETTINGS[i]}', ${quoteLiteral(value)}, true) is null`,
+      );
+    const added: [Kind, Buffer][] = [
+      ['parse', message('P', OWN, cstring(`select where ${calls.join(' or ')}`), int16(0))],
+      ['bind', message('B', OWN, OWN, Buffer.alloc(6))],
+      ['close', message('C', STATEMENT, OWN)],
+      ['execute', message('E', OWN, Buffer.alloc(4))],
+      ['close', message('C', Buffer.from('P'), OWN)],
+    ];
+    for (const [kind, bytes] of added) {
+      this.#added.push(bytes);
+      this.#conversation.addHidden(kind, null);
+    }
+  }
+
   /** If the session has a statement of this name, ensures that the server has any. It can't fail. */
   #occupy(name: string, backend: Backend): void {
     const { own, copy } = this.#named(name, backend);
@@ -280,13 +309,19 @@ export class PreparedStatements {
     this.#prepare(name, new Prepared(empty, own.traits), empty, backend);
   }
 
-  #prepare(name: string, copy: Prepared, parse: Buffer, backend: Backend): void {
+  #prepare(
+    name: string,
+    copy: Prepared,
+    parse: Buffer,
+    backend: Backend,
+    settings: string | null = null,
+  ): void {
     this.#expect(name, this.#named(name, backend).own, copy);
     this.#added.push(parse);
     const hasSet = this.#setsIn === this.#conversation.request;
     this.#conversation.addHidden('parse', (type) => {
       if (type !== '1') return;
-      copy.settings = settingsFor(copy.traits, backend, hasSet);
+      copy.settings = settings ?? settingsFor(copy.traits, backend, hasSet);
       backend.prepared.set(name, copy);
     });
   }

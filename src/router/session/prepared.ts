@@ -18,6 +18,8 @@ export class Prepared {
   readonly traits: Traits;
   /** The values of the settings by which the server has read the constants in the text, if known. */
   settings: string | null = null;
+  /** False once other settings may give the text another meaning, such as search_path. */
+  isShareable = true;
   /** The payload of ParameterDescription; null if unknown. */
   types: Buffer | null = null;
   /** The payload of RowDescription, which is empty for NoData; null if unknown. */
@@ -50,6 +52,13 @@ export class Prepared {
     return this.rows.length > 0 || this.traits.steps[0] === 'other';
   }
 
+  /** Whether constants in the text may have other values under these settings than they had. */
+  isReadOtherwise(settings: string): boolean {
+    if (this.settings === null || this.settings === settings) return false;
+    const hasConstants = this.parse.includes("'") || this.parse.includes('$$');
+    return hasConstants && this.traits.steps[0] === 'work';
+  }
+
   /** A Parse message that leaves no parameter type to be inferred anew. */
   parseAgain(): Buffer {
     if (this.types === null) return this.parse;
@@ -80,6 +89,7 @@ export class Prepared {
   }
 
   #described(): string | null {
+    if (!this.isShareable) return null;
     if (this.settings === null || this.types === null || this.rows === null) return null;
     if (!this.isRestorable) return null;
     return (this.#meaning ??= [this.settings, this.types.toString('hex'), this.rowType].join('\0'));

@@ -103,7 +103,7 @@ export async function restoreState(backend: Backend, { settings }: SessionState)
   const changed = Object.entries(settings);
   if (changed.length === 0) return;
   // Under these settings, the text of a statement that is already there may mean something else.
-  for (const statement of backend.prepared.values()) statement.settings = null;
+  for (const statement of backend.prepared.values()) statement.isShareable = false;
   // One statement, so that a restored time limit does not apply to the rest.
   const calls = changed.map(
     ([name, value]) => `pg_catalog.set_config(${textOf(name)}, ${textOf(value)}, false) is null`,

@@ -3,7 +3,7 @@
  * server takes a millisecond or more, so it is read only after statements that may have changed it.
  */
 import type { Backend } from '../servers/backend.ts';
-import { COMPUTED, SEEDED, type Findings } from '../sql/code-words.ts';
+import { COMPUTED, IN_PROCESS, SEEDED, type Findings } from '../sql/code-words.ts';
 import { NO_STATE, readState, removeTraces, type SessionState } from './session-state.ts';
 import { forgetStoredCode, type Effects } from '../sql/stored-code.ts';
 import { ANYTHING, LOADED, type Traits } from '../sql/traits.ts';
@@ -14,7 +14,7 @@ const MOST_UNCHECKED = 1_000;
 /** With more names, a session is tied to its connection. */
 const MOST_SETTINGS = 1_000;
 /** The ties that DISCARD ALL does not undo. */
-const LASTING: ReadonlySet<string | null> = new Set([SEEDED, LOADED, ANYTHING.tie]);
+const LASTING: ReadonlySet<string | null> = new Set([SEEDED, LOADED, IN_PROCESS, ANYTHING.tie]);
 const INTERRUPTED = new Error('the client has sent another request');
 
 /** The effects of stored code that could not be looked up, as when its table is locked. */

@@ -9,12 +9,22 @@ export interface Findings {
   customSettings: readonly string[];
   /** Why the session needs its connection afterwards, although no query would reveal that. */
   tie: string | null;
-  /** Whether it takes a lock that no other server would see, or leaves what can't be moved. */
+  /**
+   * Whether it takes a lock that no other server would see, leaves what can't be moved, or reads what
+   * differs on a replica.
+   */
   needsPrimary: boolean;
 }
 
 export const COMPUTED = 'a setting whose name was computed';
 export const SEEDED = 'used setseed()';
+export const IN_PROCESS = 'used a function that keeps something in its server process';
+/** The functions for IN_PROCESS. A slot may be temporary. */
+export const KEEP_IN_PROCESS =
+  /\b(?:pg_replication_origin_session_setup|pg_(?:create|copy)_\w{1,9}_replication_slot|pg_backup_start|dblink_connect(?:_u)?)\b/i;
+/** Views and functions with which a replica would describe itself instead of the database. */
+export const DIFFER_ON_REPLICA =
+  /\bpg_(?:stat_|statio_|locks\b|sequence(?:s\b|_last_value)|replication_|(?!column)\w{1,20}_size\b)/i;
 
 /** Blanks and comments. They are bounded and match in only one way, so that no text takes long. */
 const BLANK = String.raw`(?:\s|/\*(?:[^*/]|\*(?!/)|/(?!\*)){0,500}\*/|--[^\n]{0,500}\n)`;
@@ -40,6 +50,7 @@ const MOST_CALLS = 200;
 export function findingsIn(text: string): Findings {
   const names = new Set<string>();
   let tie = SETS_DYNAMICALLY.test(text) ? COMPUTED : /\bsetseed\b/i.test(text) ? SEEDED : null;
+  if (KEEP_IN_PROCESS.test(text)) tie = IN_PROCESS;
   for (const [, scope, written, isEscaped] of text.matchAll(SET)) {
     const name = written!.replaceAll(NOISE, '').toLowerCase();
     if (scope?.toLowerCase() === 'local') continue;
@@ -52,7 +63,11 @@ export function findingsIn(text: string): Findings {
   }
   const found = settingsOf(names);
   tie ??= found.tie;
-  return { ...found, tie, needsPrimary: tie !== null || NEEDS_PRIMARY.test(text) };
+  return {
+    ...found,
+    tie,
+    needsPrimary: tie !== null || NEEDS_PRIMARY.test(text) || DIFFER_ON_REPLICA.test(text),
+  };
 }
 
 /** The words before an opening parenthesis; null if there are too many to look them up. */

@@ -54,6 +54,7 @@ const HARMLESS = ['random', 'clock_timestamp', 'timeofday', 'gen_random_uuid', '
 const harmless = (proc: string): string => `(
   case when ${proc}.pronamespace ${EQ} 'pg_catalog'::pg_catalog.regnamespace
     then ${proc}.provolatile operator(pg_catalog.<>) 'v' and ${proc}.proparallel ${EQ} 's'
+        and ${proc}.proname operator(pg_catalog.<>) 'pg_postmaster_start_time'
       or ${proc}.proname ${EQ} any (${names(HARMLESS)})
     else ${proc}.provolatile operator(pg_catalog.<>) 'v' and ${proc}.prokind ${EQ} 'f' and exists (
       select from pg_catalog.pg_language l where l.oid ${EQ} ${proc}.prolang and l.lanname ${EQ} any (${names(['c', 'internal'])}))

@@ -115,6 +115,8 @@ describe('the traits of a statement', () => {
     ['set app.ü = 1', true],
     ["load 'auto_explain'", true],
     ['select lastval()', true],
+    ["select pg_backup_start('a')", true],
+    ["select pg_create_physical_replication_slot('a', false, true)", true],
     ["insert into t values ('set, match') on conflict do update set a = 1", false],
   ])('%s: ties its session, whether it is parsed or not: %s', (text, ties) => {
     for (const one of [text, text + LONG]) expect(traitsIn(one).tie !== null).toBe(ties);

@@ -31,6 +31,9 @@ const IMPLICIT = '';
 /** Stands for all code of the database that sets something, for a statement whose names are unknown. */
 const ANY = '*';
 
+/** The code of a sequence or an unlogged table, whose contents differ on a replica. */
+const NOT_REPLICATED = '?';
+
 let definitionsChangedAt = 0;
 
 /** To be called after a transaction that may have created or changed code. */
@@ -156,6 +159,7 @@ function codeOf(text: string, onWrite: boolean): Code {
       LEAVES_STATE.test(text) || SETS.test(text) || words.some((word) => RUNS_SQL.test(word)),
     showsChange: SHOWS_CHANGE.test(text) || SETS.test(text),
     ...findingsIn(text),
+    ...(text === NOT_REPLICATED && { needsPrimary: true }),
     names: [
       ...new Set([...words, ...quoted.filter(({ length }) => length > 0 && length <= NAME_LENGTH)]),
     ],
@@ -195,6 +199,7 @@ const codeQuery = (names: readonly string[]): string => `
         from pg_trigger where tgrelid = c.oid
       union all select true, pg_get_expr(adbin, c.oid) from pg_attrdef where adrelid = c.oid
       union all select true, pg_get_expr(conbin, c.oid) from pg_constraint where conrelid = c.oid
+      union all select false, '${NOT_REPLICATED}' where c.relkind = 'S' or c.relpersistence = 'u'
       union all select true, inhrelid::regclass::text from pg_inherits where inhparent = c.oid
     ) as attached(on_write, code) where relname = word::name
     union all select false, concat_ws(' ',

@@ -2,7 +2,17 @@
  * Derives a statement's traits from PostgreSQL's own parse tree. Traits are the properties that the
  * router must know before it forwards the statement. Pure.
  */
-import { callsIn, COMPUTED, findingsIn, SEEDED, settingsOf, type Findings } from './code-words.ts';
+import {
+  callsIn,
+  COMPUTED,
+  DIFFER_ON_REPLICA,
+  findingsIn,
+  IN_PROCESS,
+  KEEP_IN_PROCESS,
+  SEEDED,
+  settingsOf,
+  type Findings,
+} from './code-words.ts';
 import type { Step } from '../session/transaction.ts';
 
 export interface Traits extends Findings {
@@ -151,13 +161,14 @@ export function traitsIn(statements: [string, Node][]): Traits {
       const name = lastName(fields['funcname']);
       functions.add(name);
       const setting = firstString(fields['args']).toLowerCase();
-      tellsServer ||= name === 'current_setting' && DIFFERS_ON_REPLICA.has(setting);
+      tellsServer ||= name === 'current_setting' && TELL_THE_SERVER.has(setting);
       if (name === 'set_config') customSettings.add(setting);
       if (name === 'set_config' && !isLocal(fields['args'])) {
         if (setting === '' && !listsSettings(statements)) tie = COMPUTED;
         leavesState = true;
       }
       if (name === 'setseed') tie = SEEDED;
+      if (KEEP_IN_PROCESS.test(name)) tie = IN_PROCESS;
       if (name === 'currval' || name === 'lastval') tie ??= SEQUENCE;
     }
     if ('relname' in fields) {
@@ -174,6 +185,7 @@ export function traitsIn(statements: [string, Node][]): Traits {
   tie ??= settings.tie;
   const names = [...functions, ...relations, ...operators, ...types];
   isOpaque ||= names.some((name) => name.includes(GARBLED) || RUNS_SQL.test(name));
+  needsPrimary ||= names.some((name) => DIFFER_ON_REPLICA.test(name));
   const [[firstKind = '', first = {}] = []] = statements;
   const modes = statements.map(([kind, node]) => modesOf(kind, node));
   const isPlain = !writes && !isOpaque && !tellsServer;
@@ -214,7 +226,7 @@ const ON_PRIMARY = /^pg_(?:(?:try_)?advisory_\w+|export_snapshot|(?:cancel|termi
 /** Built-in functions that read what their argument names, or run it as a query. */
 export const RUNS_SQL = /^(?:\w+_to_xml\w*|ts_stat|ts_rewrite)$/;
 /** The empty name stands for one that is computed. */
-const DIFFERS_ON_REPLICA = new Set(['', 'in_hot_standby', 'transaction_read_only']);
+const TELL_THE_SERVER = new Set(['', 'in_hot_standby', 'transaction_read_only']);
 const SETS = new Set(['VariableSetStmt', 'DiscardStmt', 'DoStmt', 'CallStmt']);
 const VERBS: Record<string, Traits['prepared'][number]['verb'] | undefined> = {
   PrepareStmt: 'prepare',
