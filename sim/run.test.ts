@@ -19,7 +19,7 @@ describe('simulated groups', () => {
     120_000,
   );
 
-  it.each([8139, 16426])(
+  it.each([8139, 16426, 26632])(
     'stop a primary without a lease whose postmaster hangs: %i',
     async (seed) => {
       expect((await runSeed({ seed })).violation).toBeNull();

@@ -25,6 +25,14 @@ export async function stopServer(
   const { settings } = member.observer;
   const { postmaster } = server;
   if (postmaster === null) return true;
+  // A former primary whose postmaster is suspended would go on writing.
+  const isFormer = member.orders.goal.kind === 'follow' && member.observation?.inRecovery !== true;
+  if (
+    mode === 'fast' &&
+    isFormer &&
+    environment.machine.activityOf(postmaster.id.pid)?.state === 'stopped'
+  )
+    return stopServer(member, 'immediate', signal);
   // Somebody may just have changed settings, and the next start may need the former ones.
   if (mode === 'fast' && settings.value !== null) {
     await settings.read(member.sql(), environment.secrets.superuser);
