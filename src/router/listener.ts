@@ -204,14 +204,13 @@ export class Listener {
 
   #backendsFor(login: ClientLogin): Backends {
     const { servers, endpoint, consistency, carryOut, workers } = this.#options;
-    const { user, keys, facts } = login;
+    const { user, keys } = login;
     let readOnly = this.#readOnly.get(login.key);
     if (readOnly === undefined) {
       if (this.#readOnly.size >= KEPT_LOGINS) this.#readOnly.clear();
       readOnly = new ReadOnlyStatements();
       this.#readOnly.set(login.key, readOnly);
     }
-    const reach = facts.isSuperuser ? 'all' : facts.signals && 'no superusers';
     return {
       endpoint,
       consistency,
@@ -227,8 +226,14 @@ export class Listener {
       position: () => servers.position(),
       isUserDefined: (name) => !servers.builtIn.has(name),
       requirePassword: () => login.requirePassword(),
-      signal: (pid, terminates) =>
-        workers.cancelOwn({ pid, user, terminates, ...(reach !== false && { reach }) }),
+      aim: async (pid, signal, hasOtherRole) => {
+        const rights = hasOtherRole ? null : await login.reach();
+        // A user may always cancel its own statements.
+        const own = { pid, user, ...rights };
+        if (rights === null && signal === 'terminate') return null;
+        if (!(await workers.cancelOwn({ ...own, signal: 'none' }))) return null;
+        return () => void workers.cancelOwn({ ...own, signal }).catch(() => undefined);
+      },
       carryOut: async (statement) => {
         if (carryOut === undefined)
           throw new ClientError('0A000', "this session can't change the cluster");

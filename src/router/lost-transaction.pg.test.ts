@@ -121,7 +121,7 @@ describe.each(suiteVersions(18))('a session that loses PostgreSQL %i', (version)
       [x('rollback'), x('delete from ledger'), SYNC],
       '1 2 ROLLBACK 1 2 DELETE_0 [I]',
     ],
-    ['ROLLBACK AND CHAIN', [x('rollback and chain'), SYNC, COMMIT], '1 2 ROLLBACK [T] COMMIT [I]'],
+    ['ROLLBACK AND CHAIN', [x('rollback and chain'), SYNC, COMMIT], '1 2 40001 [E] ROLLBACK [I]'],
     [
       'COMMIT AND CHAIN',
       [q('commit and chain'), WRITE, COMMIT],

@@ -20,7 +20,8 @@ export interface OwnProcess {
   pid: number;
   /** The caller. */
   user: string;
-  terminates?: boolean;
+  /** `none` only asks whether the signal would arrive. The default is `cancel`. */
+  signal?: 'cancel' | 'terminate' | 'none';
   /** Whose sessions the caller may signal besides its own. */
   reach?: 'all' | 'no superusers';
 }
@@ -56,13 +57,13 @@ export class CancelKeys {
   }
 
   /** Returns false if there is no such session, or the caller may not signal it. */
-  async cancelOwn({ pid, user, terminates, reach }: OwnProcess): Promise<boolean> {
+  async cancelOwn({ pid, user, signal = 'cancel', reach }: OwnProcess): Promise<boolean> {
     const { session, onCancel } = this.#issued.get(pid) ?? {};
     if (session == null) return false;
     const reaches = reach === 'all' || (reach !== undefined && !session.isSuperuser);
     if (session.user !== user && !reaches) return false;
-    if (terminates === true) session.terminate();
-    else await onCancel!();
+    if (signal === 'terminate') session.terminate();
+    if (signal === 'cancel') await onCancel!();
     return true;
   }
 

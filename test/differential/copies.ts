@@ -49,6 +49,8 @@ export class Copies {
   #setsInTransaction = false;
   #isReadOnly = false;
   #hasSameRows = true;
+  /** This is reported last, because it would hide all other differences. */
+  #sawStandby = false;
 
   constructor(stage: Stage, number: number, random: Random, calm: number) {
     this.#stage = stage;
@@ -200,14 +202,17 @@ export class Copies {
   #compareParameters(rule: Rule): void {
     const lists = this.#sessions.map(({ parameters }) =>
       [...parameters]
-        .filter(([name]) => name !== 'application_name')
+        .filter(([name]) => name !== 'application_name' && name !== 'in_hot_standby')
         .map((one) => one.join('='))
         .sort(),
     );
     const own = lists.map((list) =>
       list.filter((one) => !lists.every((other) => other.includes(one))),
     );
-    this.#compare(own.join().includes('in_hot_standby') ? 'split' : rule, own.map(String));
+    this.#compare(rule, own.map(String));
+    this.#sawStandby ||= this.#sessions.some(
+      (one) => one.parameters.get('in_hot_standby') === 'on',
+    );
   }
 
   #compare(rule: Rule, answers: string[]): void {
@@ -234,5 +239,6 @@ export class Copies {
     if (!this.#hasSameRows) return;
     const hasSameLog = rows.every(([log]) => log === rows[0]![0]);
     this.#compare(hasSameLog ? 'prepared statement' : 'lost transaction', rows.map(String));
+    if (this.#sawStandby) this.#differs('split', ['in_hot_standby=on']);
   }
 }

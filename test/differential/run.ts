@@ -43,7 +43,10 @@ export async function runSessions(stage: Stage, options: RunOptions): Promise<vo
   const next = (): Copies => new Copies(stage, (begun += 1), random, calm);
   const end = async (copies: Copies): Promise<void> => {
     open.splice(open.indexOf(copies), 1);
-    await copies.logOut();
+    await copies.logOut().catch((error: unknown) => {
+      if (!(error instanceof Difference)) throw error;
+      options.onDifference(error);
+    });
     options.onSession?.(begun);
   };
   const step = async (): Promise<void> => {

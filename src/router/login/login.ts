@@ -91,26 +91,51 @@ export class ClientLogin implements Login {
     return { key, user, connect: (server, signal) => this.#open(server, [], signal) };
   }
 
+  /** The facts are read before and after, so that they are those which the server has looked up. */
   async connect(server: Target, signal: AbortSignal): Promise<ClientConnection> {
     const generation = this.#generation;
-    const now = await this.#factsOn(server);
-    if (now === null) return this.#open(server, [], signal);
-    const { facts, initial } = generation;
-    const isSame = now.print === facts.print;
-    const options =
-      isSame || !this.hasBegun ? [] : formerDefaults(facts.defaults, now.defaults, initial ?? {});
-    const connection = await this.#open(
-      server,
-      options,
-      signal,
-      this.hasBegun && !this.#opens(now),
-    ).catch((error: unknown) => {
-      const hasJustChanged = error instanceof UpstreamError && error.state === '28P01';
-      if (!hasJustChanged || !this.hasBegun) throw error;
-      return this.#open(server, options, signal, true);
-    });
-    if (isSame && initial === null) generation.initial = await readInitial(connection, signal);
-    return connection;
+    for (let before = await this.#factsOn(server); before !== null;) {
+      const connection = await this.#openUnder(before, server, signal);
+      try {
+        const after = await this.#factsOn(server);
+        if (after?.print === before.print) {
+          if (after.print === generation.facts.print)
+            generation.initial ??= await readInitial(connection, signal);
+          return connection;
+        }
+        before = after;
+        connection.destroy();
+      } catch (error) {
+        connection.destroy();
+        throw error;
+      }
+    }
+    return this.#open(server, [], signal);
+  }
+
+  async #openUnder(
+    now: LoginFacts,
+    server: Target,
+    signal: AbortSignal,
+  ): Promise<ClientConnection> {
+    if (!this.hasBegun) return this.#open(server, [], signal);
+    const { facts, initial } = this.#generation;
+    const options = formerDefaults(facts.defaults, now.defaults, initial ?? {});
+    try {
+      if (this.#opens(now)) return await this.#open(server, options, signal);
+    } catch (error) {
+      // The password has just changed.
+      if (!(error instanceof UpstreamError) || error.state !== '28P01') throw error;
+    }
+    return this.#open(server, options, signal, true);
+  }
+
+  /** Whose sessions the client may signal now, besides its own. Null if it may have another role. */
+  async reach(): Promise<{ reach?: 'all' | 'no superusers' } | null> {
+    if (this.#query.choosesRole || this.facts.defaults.has('role')) return null;
+    const { identity, isSuperuser, signals } = await this.#options.servers.facts(this.#query);
+    if (identity !== this.facts.identity) return null;
+    return isSuperuser ? { reach: 'all' } : signals ? { reach: 'no superusers' } : {};
   }
 
   /**
@@ -186,7 +211,7 @@ export class ClientLogin implements Login {
         signal,
       );
     if (tunnels === undefined) throw this.#changed();
-    const connection = await ClientConnection.connect(
+    return ClientConnection.connect(
       { ...common, ...tunnels.optionsFor(server, user) },
       signal,
     ).catch((error: unknown) => {
@@ -195,14 +220,6 @@ export class ClientLogin implements Login {
         ? error
         : this.#changed();
     });
-    // A certificate names a role, which may have been replaced in the meantime.
-    try {
-      this.#requireIdentity(await server.probe.facts(this.#query));
-    } catch (error) {
-      connection.destroy();
-      throw error;
-    }
-    return connection;
   }
 }
 

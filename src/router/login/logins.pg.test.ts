@@ -1,7 +1,18 @@
 /** A new login is judged as PostgreSQL would judge it now, and open sessions notice nothing. */
 import type { Client, ClientConfig } from 'pg';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  beforeEach,
+  describe,
+  expect,
+  it,
+  onTestFinished,
+  vi,
+} from 'vitest';
 import { suiteVersions, type TestPostgres } from '../../wal/testing/postgres.ts';
+import { Probe } from '../servers/probe.ts';
 import { failure, TestRouter, value, type TestRouterOptions } from '../testing/test-router.ts';
 import { quickPassword, serverForRouter } from '../testing/test-server.ts';
 
@@ -115,6 +126,35 @@ describe.each(suiteVersions(18))('logins through a router to PostgreSQL %i', (ve
     await expect.poll(() => router.clients[0]).toMatchObject({ member: null });
     await (await bob({ password: 'new' })).end();
     expect(await failure(older.query('select 1'))).toBe('28P01');
+  });
+
+  it('keeps the defaults of a session if they change while its connection is opened', async () => {
+    const older = await bob();
+    await move();
+    const { facts } = Probe.prototype;
+    const spy = vi.spyOn(Probe.prototype, 'facts').mockImplementationOnce(async function (
+      this: Probe,
+      query,
+    ) {
+      const found = await facts.call(this, query);
+      await admin.query("alter role bob set work_mem = '7MB'");
+      return found;
+    });
+    onTestFinished(() => spy.mockRestore());
+    expect(await value(older, 'show work_mem')).toBe('4MB');
+  });
+
+  it.each([
+    ['after the right was taken away', 'revoke pg_signal_backend from bob', '', ''],
+    ['under another role', 'grant pg_monitor to bob', 'set role pg_monitor', ''],
+    ['if the function is not run', '', '', ' limit 0'],
+  ])('terminates no session %s', async (_, change, before, rest) => {
+    await admin.query('grant pg_signal_backend to bob');
+    const [caller, victim] = [await bob(), await router.connect()];
+    await admin.query(change);
+    await caller.query(before);
+    await caller.query(`select pg_terminate_backend(${Reflect.get(victim, 'processID')})${rest}`);
+    expect(await value(victim, 'select 1')).toBe(1);
   });
 
   it('names the cause for an MD5 password', async () => {

@@ -37,8 +37,16 @@ export interface Backends {
   isUserDefined(functionName: string): boolean;
   /** @throws ClientError if the password with which the client has logged in is no longer valid */
   requirePassword(): Promise<void>;
-  /** Cancels or ends the session with a process ID of this router. Returns false if it can't. */
-  signal(pid: number, terminates: boolean): Promise<boolean>;
+  /**
+   * Prepares to cancel or end the session with a process ID of this router.
+   * @param hasOtherRole whether the caller may have given up the rights with which it has logged in
+   * @returns what sends the signal; null if there is no such session, or it is out of reach
+   */
+  aim(
+    pid: number,
+    signal: 'cancel' | 'terminate',
+    hasOtherRole: boolean,
+  ): Promise<(() => void) | null>;
   /**
    * Executes a cluster statement, such as ALTER SYSTEM DMA, and returns the answer.
    * @throws ClientError and PgorbitError

@@ -327,10 +327,11 @@ export class Conversation {
 
   /**
    * If these statements begin with ROLLBACK, the client needs no error saying that its transaction
-   * was rolled back. Unless that is all they do, a server has to run them.
+   * was rolled back. Unless that is all they do, a server has to run them. ROLLBACK AND CHAIN
+   * gets the error, because the modes of the transaction are lost.
    */
   waiveRefusal(steps: readonly Step[]): void {
-    const goesOn = steps[0] === 'rollback-chain' || (steps[0] === 'rollback' && steps.length > 1);
+    const goesOn = steps[0] === 'rollback' && steps.length > 1;
     if (!goesOn || this.#phase !== 'block' || this.#failure !== null) return;
     this.#phase = 'failed';
     this.refusal = null;

@@ -7,7 +7,7 @@ import type { Conversation, Watch } from './conversation.ts';
 import type { Prepared } from './prepared.ts';
 import { learning, PreparedStatements, type Verdict } from './prepared-statements.ts';
 import { boundAt, nameAt, part, requestAt, type Request } from './requests.ts';
-import { pidInBind, pidInText, signaled } from './signals.ts';
+import { pidInBind, pidInText, signaling } from './signals.ts';
 import { traitsAt } from '../sql/statement.ts';
 import { ANYTHING, FUNCTION_CALL, type Traits } from '../sql/traits.ts';
 
@@ -85,7 +85,7 @@ export class Dispatch {
   /**
    * Adds a message to the conversation, unless it has to wait.
    * @param backend null if no server gets the message
-   * @param hasSignaled whether the router has sent the signal that the statement asks for
+   * @param signal sends the signal that the statement asks for
    * @returns `restore` like `queue`, for a simple query
    */
   enter(
@@ -94,7 +94,7 @@ export class Dispatch {
     at: number,
     end: number,
     backend: Backend | null,
-    hasSignaled = false,
+    signal: (() => void) | null = null,
   ): Verdict | 'restore' {
     const conversation = this.#conversation;
     const { prepared } = this;
@@ -102,7 +102,7 @@ export class Dispatch {
     if (type === 'Q' || type === 'F') {
       const traits = this.traitsAt(type, bytes, at, end) ?? FUNCTION_CALL;
       if (!prepared.showToSql(traits, backend)) return 'restore';
-      const noted = this.#note(traits, backend, hasSignaled);
+      const noted = this.#note(traits, backend, signal);
       conversation.add(
         'query',
         traits.steps,
@@ -111,12 +111,12 @@ export class Dispatch {
     } else if (type === 'P') {
       const verdict = prepared.parse(bytes, at, end, backend, this.#observer.doubtsBackslash);
       // A statement that is not kept can't be prepared again, which ties the session.
-      if (end > bytes.length && verdict !== 'queue') this.#note(ANYTHING, backend, false);
+      if (end > bytes.length && verdict !== 'queue') this.#note(ANYTHING, backend, null);
       return verdict;
     } else if (type === 'B') {
       const statement = prepared.use(boundAt(bytes, at, end), backend);
       if (statement === 'queue') return statement;
-      const watch = statement && this.#note(statement.traits, backend, hasSignaled);
+      const watch = statement && this.#note(statement.traits, backend, signal);
       this.#bound = watch == null ? null : { statement: statement!, watch };
       if (bytes[body] === 0) this.#portal = statement;
       else this.#portals.set(nameAt(bytes, body, end), statement);
@@ -152,11 +152,11 @@ export class Dispatch {
     return bytes[from] === 0 ? this.#portal : this.#portals.get(nameAt(bytes, from, end));
   }
 
-  #note(traits: Traits, backend: Backend | null, hasSignaled: boolean): Watch | null {
+  #note(traits: Traits, backend: Backend | null, signal: (() => void) | null): Watch | null {
     if (backend === null) return null;
     const onSuccess = this.#observer.note(traits, backend);
-    backend.showsRows ||= hasSignaled;
-    if (hasSignaled) return signaled;
+    backend.showsRows ||= signal !== null;
+    if (signal !== null) return signaling(signal);
     return onSuccess && ((type) => (type === 'C' ? onSuccess() : undefined));
   }
 }

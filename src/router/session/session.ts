@@ -38,7 +38,9 @@ const NEEDS_PRIMARY: ServerError = {
 };
 
 /** What the router does while a message waits: `move`, or work whose result the message needs. */
-type Errand = 'move' | (() => Promise<Buffer | boolean>);
+type Errand = 'move' | (() => Promise<Result>);
+/** The answer to a cluster statement, whether a statement is refused, or what sends its signal. */
+type Result = Buffer | boolean | (() => void);
 
 export class Session implements Tenant, Reader, Observer {
   readonly conversation = new Conversation();
@@ -54,7 +56,7 @@ export class Session implements Tenant, Reader, Observer {
   #gate: Gate = 'open';
   /** The last errand, and the result that one has had for the next message. */
   #errand: Errand = 'move';
-  #result: Buffer | boolean | null = null;
+  #result: Result | null = null;
   #attempt: Attempt | null = null;
   /** If set, the session is terminated with this error as soon as it is at rest. */
   #farewell: Farewell | null = null;
@@ -371,8 +373,8 @@ export class Session implements Tenant, Reader, Observer {
       this.#place(type, bytes, at, end) ??
       (traits === undefined ? null : this.#guard(type, traits, backend!));
     if (decision !== null) return decision;
-    const hasSignaled = this.#result === true;
-    const verdict = this.#dispatch.enter(type, bytes, at, end, backend, hasSignaled);
+    const signal = typeof this.#result === 'function' ? this.#result : null;
+    const verdict = this.#dispatch.enter(type, bytes, at, end, backend, signal);
     if (verdict === 'queue' || verdict === 'restore') return this.#hold(verdict);
     this.meter.asks(type === 'Q');
     return verdict;
@@ -441,7 +443,7 @@ export class Session implements Tenant, Reader, Observer {
     return 'drop';
   }
 
-  /** Signals a session of this router, before a connection is needed: they may all be busy. */
+  /** Finds out whether the statement signals a session of this router. */
   #signal(
     type: string,
     bytes: Buffer,
@@ -455,7 +457,14 @@ export class Session implements Tenant, Reader, Observer {
       return null;
     const pid = this.#dispatch.pidAt(type, bytes, at, end);
     if (pid === null) return null;
-    return this.#wait(() => this.#backends.signal(pid, signals === 'terminate').catch(() => false));
+    const { mayHaveRole } = this.#tenancy.tracker;
+    return this.#wait(async () => {
+      const send = await this.#backends.aim(pid, signals!, mayHaveRole).catch(() => null);
+      if (send === null || signals === 'terminate' || this.backend !== null) return send ?? false;
+      // All connections may be busy, perhaps with the statement that is to be canceled.
+      send();
+      return () => undefined;
+    });
   }
 
   /**

@@ -1,6 +1,7 @@
 /**
  * pg_cancel_backend() and pg_terminate_backend() with a process ID that the router has issued. The
- * router sends the signal, lets the server run the statement, and corrects its answer.
+ * server runs the statement, so that it fails or is skipped as usual. With its result, the router
+ * sends the signal.
  */
 import { isIssuedPid } from '../../wire/cancel.ts';
 import { Fields } from '../../wire/buffer.ts';
@@ -33,7 +34,11 @@ const issued = (pid: number): number | null => (isIssuedPid(pid) ? pid : null);
 const [FALSE, TRUE] = ['f'.charCodeAt(0), 't'.charCodeAt(0)];
 
 /** Hides the warning that there is no such process, and turns the result into true. */
-export const signaled: Watch = (type, bytes, _, end) => {
-  if (type === 'D') bytes[end - 1] = bytes[end - 1] === FALSE ? TRUE : 1;
-  return type !== 'N';
-};
+export const signaling =
+  (send: () => void): Watch =>
+  (type, bytes, _, end) => {
+    if (type !== 'D') return type !== 'N';
+    bytes[end - 1] = bytes[end - 1] === FALSE ? TRUE : 1;
+    send();
+    return true;
+  };

@@ -77,6 +77,13 @@ export class StateTracker {
     return this.stale === 'yes' || this.stale === 'likely';
   }
 
+  /** Whether the session may have another role than that of its login. */
+  get mayHaveRole(): boolean {
+    const { settings, tie } = this.state;
+    const hasRole = this.#customSettings.has('role') || 'role' in settings;
+    return hasRole || this.#hasChanged || tie === 'SET SESSION AUTHORIZATION';
+  }
+
   get traces(): symbol | null {
     return this.#traces;
   }

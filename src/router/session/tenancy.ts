@@ -136,7 +136,8 @@ export class Tenancy {
     const { backend, tracker } = this;
     this.backend = null;
     if (backend !== null) this.#backends.release(backend, false);
-    this.#wasTerminated ||= cause?.code === '57P01';
+    // After a crash of the postmaster, the code is the same, but the routine is another one.
+    this.#wasTerminated ||= cause?.code === '57P01' && cause.others?.['R'] === 'ProcessInterrupts';
     tracker.lost();
     return tracker.unrestorable;
   }
