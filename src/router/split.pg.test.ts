@@ -183,6 +183,18 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await client.query('commit; insert into t values (1)');
   });
 
+  it('does not show the replica to a statement behind the end of its transaction', async () => {
+    const client = await connect();
+    await settled(client, `select ${where}`);
+    await client.query('begin read only');
+    expect(await value(client, `select ${where}`)).toBe(onReplica());
+    expect(await failure(client.query('select 1; commit; show transaction_read_only'))).toBe(
+      '25006',
+    );
+    await client.query('rollback');
+    expect(await value(client, 'show transaction_read_only')).toBe('off');
+  });
+
   it('gives all sessions that share a snapshot the same replica', async () => {
     const replicas = ['n2', 'n3', 'n4'].map((member) => ({ ...topology.replicas[0]!, member }));
     const router = await TestRouter.start({ ...topology, replicas }, { endpoint: 'read' });

@@ -9,6 +9,7 @@ import type { Request } from './requests.ts';
 import type { Need } from '../servers/servers.ts';
 import type { StateTracker } from './state-tracker.ts';
 import type { Traits } from '../sql/traits.ts';
+import type { Step } from './transaction.ts';
 
 /** For how long a session reads on the primary after a replica has failed one of its reads. */
 const AVOID_MS = 1_000;
@@ -24,6 +25,8 @@ export class Route {
   readonly #backends: Backends;
   #need: Need;
   #isCommon = false;
+  /** Whether the present request has ended a transaction on a replica. */
+  #hasEnded = false;
   /** Whether the session has written since it last asked for the end of the WAL. */
   #unseen = false;
   /** The WAL position that a replica must have replayed to serve this session's reads. */
@@ -69,7 +72,7 @@ export class Route {
     if (status === 'I') this.modes = NO_MODES;
     this.leaveBy = 'rollback';
     this.repeatable = null;
-    this.#isCommon = false;
+    this.#isCommon = this.#hasEnded = false;
     if (isSplit) this.#need = 'write';
     if (status !== 'I' && (backend === null || (isSplit && !backend.isReplica)))
       return backend !== null;
@@ -89,7 +92,7 @@ export class Route {
     const [first, second] = statements.flatMap(({ steps }) => steps);
     // The modes of a failed transaction are not passed on, so the next one may write.
     if (status === 'E' && first?.endsWith('-chain') === true) return true;
-    if (second === undefined || (first !== 'commit' && first !== 'rollback')) return false;
+    if (second === undefined || !isEnd(first)) return false;
     this.leaveBy = status === 'T' ? first : 'rollback';
     return true;
   }
@@ -113,7 +116,7 @@ export class Route {
         modes = [...modes, ...traits.modes];
         if (!isBlock || !suitsReplica(modes)) return false;
       } else if (!readOnly.mayRunOnReplica(traits)) {
-        const ends = steps.length === 1 && (steps[0] === 'commit' || steps[0] === 'rollback');
+        const ends = steps.length === 1 && isEnd(steps[0]);
         const isLast = ends && i === statements.length - 1;
         if (!isBlock || (!isLast && backends.expectsPrimary())) return false;
       }
@@ -146,6 +149,7 @@ export class Route {
     const { endpoint, readOnly } = this.#backends;
     if (endpoint === 'write') return;
     this.modes = traits.modes && this.modes && [...this.modes, ...traits.modes];
+    this.#hasEnded ||= backend.isReplica && traits.steps.some(isEnd);
     if (backend.isReplica) this.#reader = backend.member;
     else if (endpoint === 'split') this.#unseen ||= !readOnly.mayRunOnReplica(traits);
   }
@@ -158,6 +162,9 @@ export class Route {
     const backends = this.#backends;
     const { readOnly } = backends;
     if (traits.needsPrimary) return true;
+    // Outside the transaction, only what provably reads may run on the replica.
+    const isOutside = this.#hasEnded || traits.steps.slice(0, -1).some(isEnd);
+    if (isOutside) return !readOnly.mayRunOnReplica(traits);
     const names = traits.functions.length + traits.relations.length + traits.types.length;
     if (readOnly.mayRunOnReplica(traits) || (names === 0 && !traits.isOpaque)) return false;
     // The replica's connections may all belong to transactions that wait here.
@@ -192,6 +199,9 @@ export class Route {
     });
   }
 }
+
+const isEnd = (step: Step | undefined): step is 'commit' | 'rollback' =>
+  step === 'commit' || step === 'rollback';
 
 /** A replica refuses the isolation level SERIALIZABLE. Of each kind of mode, the last one counts. */
 const suitsReplica = (modes: readonly string[]): boolean =>
