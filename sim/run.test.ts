@@ -26,6 +26,10 @@ describe('simulated groups', () => {
     },
   );
 
+  it('drop the WAL of an absent new member when a reverted primary resumes', async () => {
+    expect((await runSeed({ seed: 31714 })).violation).toBeNull();
+  });
+
   it('give the same result for the same seed, with or without a trace', async () => {
     const story = async (seed: number): Promise<string[]> => {
       const lines: string[] = [];

@@ -346,6 +346,15 @@ export class RaftNode {
   #onAsk(message: Extract<Message, { type: 'ask' }>): void {
     const disk = this.#disk;
     const promised = this.role === 'leader' || this.#world.clock.now - this.#heardAt < ELECTION_MS;
+    // The refusal tells the term. Only a doubted disk leaves a candidate no other way to learn it.
+    if (message.pre && message.term <= disk.term && this.#doubtsAnybody())
+      this.#send(message.from, {
+        type: 'held',
+        from: this.#host,
+        term: disk.term,
+        at: 0,
+        index: 0,
+      });
     if (promised || message.term < disk.term || !atLeast(message.last, disk.last)) return;
     if (disk.doubted && (this.#floor === null || !atLeast(message.last, this.#floor))) return;
     if (message.pre) {
@@ -364,6 +373,10 @@ export class RaftNode {
       term: message.term,
       pre: message.pre,
     });
+  }
+
+  #doubtsAnybody(): boolean {
+    return [...this.#world.agents.values()].some(({ raft }) => raft.#disk.doubted);
   }
 
   #onAppend(message: Extract<Message, { type: 'append' }>): void {

@@ -3,7 +3,7 @@
  * started in place, so it keeps its timeline and the contents of its unlogged tables.
  */
 import { comparePositions, positionOf, type Context } from './context.ts';
-import { proveByPromise } from './proof.ts';
+import { proveByPromise, startNewIncarnation } from './proof.ts';
 import { ABSENT_MS, askedMembers, hasAnswered, hasSeveralDisks } from './witnesses.ts';
 import type { MemberRecord, Promotion, WalPosition } from '../../model/record.ts';
 
@@ -37,6 +37,10 @@ export function resume(
   )
     return false;
   proveByPromise(context, promised, old.position);
+  // Nobody waits for a member that has not joined, although it may have received WAL already.
+  for (const { name: other, role, joined, goal } of Object.values(record.members))
+    if (!joined && role !== 'standby' && goal.kind !== 'remove' && !hasAnswered(context, other))
+      startNewIncarnation(context, other, { reinitMethod: 'copy' });
   context.change({ primary: name, promotion: null });
   context.changeMember(name, { restarts: restarts + 1 });
   context.tell({
