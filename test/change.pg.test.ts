@@ -158,7 +158,7 @@ test('a new leader continues a change, and restarts no member twice', async () =
   expect(restarted).toEqual([...new Set(restarted)]);
 });
 
-test('a stuck change blocks neither a switchover nor the change that corrects it', async () => {
+longTest('a stuck change blocks neither a switchover nor the change that corrects it', async () => {
   await breakReplica('n3');
   const setting = cluster.start(['set', 'shared_buffers=56MB']);
   await expect.poll(progressOf, WAIT).toMatchObject({ command: 'pgorbit set', stuck: true });

@@ -110,8 +110,11 @@ describe.each(onVersion(18))('a disk that goes back in time, PostgreSQL %i', (ve
   const agentOf = (host: string): string => agentDir(cluster.home, cluster.name, host);
   const stateOf = (host: string): string => raftDir(agentOf(host));
   const startAgent = (host: string) => cluster.must('agent', '--background', '--host', host);
-  const toldBy = (host: string, kind: string): number =>
-    readFileSync(join(agentOf(host), 'events.jsonl'), 'utf8').split(`"${kind}"`).length - 1;
+  const toldBy = (host: string, kind: string): number => {
+    // An agent that has never led may have had nothing to tell.
+    const file = join(agentOf(host), 'events.jsonl');
+    return existsSync(file) ? readFileSync(file, 'utf8').split(`"${kind}"`).length - 1 : 0;
+  };
 
   /** Each prepares a fault of an agent's state, and returns the function that causes it. */
   const FAULTS = {

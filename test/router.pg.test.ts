@@ -81,10 +81,9 @@ test('a switchover and a crash lose no session or acknowledged commit, and repea
   await Promise.all([dawdle(), cluster.must('switchover').finally(() => switched.abort())]);
   await cluster.waitHealthy({ members: 3 });
   expect(failures).toEqual([]);
-  const { pid } = await cluster.primary();
-  const before = acknowledged.length;
-  signal([pid!], 'SIGKILL');
+  await cluster.kill((await cluster.primary()).name);
   await cluster.waitHealthy({ members: 3 });
+  const before = acknowledged.length;
   await expect.poll(() => acknowledged.length).toBeGreaterThan(before + 100);
   going = false;
   await writing;

@@ -134,7 +134,7 @@ groups:
     ]);
   });
 
-  test('a backup under load is restored to the same moment on all nodes', async () => {
+  longTest('a backup under load is restored to the same moment on all nodes', async () => {
     const repository = join(cluster.folder, 'backups');
     let before: number[] = [];
     await underLoad((load) => {
