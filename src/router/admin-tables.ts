@@ -25,7 +25,7 @@ const namesOf = (prefix: string): string[] =>
 
 /** The columns of the commands that may have no rows. */
 export const COLUMNS: Record<string, string[] | undefined> = {
-  CLIENTS: 'user database address endpoint member state pid application_name wait_us worker'.split(
+  CLIENTS: 'user database address endpoint member state worker pid application_name wait_us'.split(
     ' ',
   ),
   POOLS:
