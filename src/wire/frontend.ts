@@ -11,7 +11,10 @@ export const protocolVersion = (minor: number): number => (3 << 16) | minor;
 const SSL_REQUEST = 80_877_103;
 const GSSENC_REQUEST = 80_877_104;
 const CANCEL_REQUEST = 80_877_102;
-/** A request of one router to another (router/login/tunnel.ts). PostgreSQL has no such code. */
+/**
+ * A request of one router to another (router/login/tunnel.ts). PostgreSQL has no such code. It is
+ * also the request's version: another format needs another code, which earlier routers refuse.
+ */
 const TUNNEL_REQUEST = 80_883_751;
 
 export type StartupPacket =
