@@ -9,7 +9,7 @@ describe('simulated groups', () => {
     'obey all rules and recover: %s',
     async (topology) => {
       const failed = [];
-      for (let seed = 1; seed <= (EVERYTHING ? 25 : 3); seed += 1) {
+      for (let seed = 1; seed <= (EVERYTHING ? 25 : 5); seed += 1) {
         const { violation } = await runSeed({ seed, topology });
         if (violation !== null)
           failed.push(`seed ${seed}: ${violation.rule}: ${violation.message}`);

@@ -324,13 +324,7 @@ export class RaftNode {
     }
     if (message.type === 'append') {
       if (message.term < disk.term) {
-        this.#send(message.from, {
-          type: 'held',
-          from: this.#host,
-          term: disk.term,
-          at: 0,
-          index: 0,
-        });
+        this.#tellTerm(message.from);
         return;
       }
       this.#onAppend(message);
@@ -348,13 +342,7 @@ export class RaftNode {
     const promised = this.role === 'leader' || this.#world.clock.now - this.#heardAt < ELECTION_MS;
     // The refusal tells the term. Only a doubted disk leaves a candidate no other way to learn it.
     if (message.pre && message.term <= disk.term && this.#doubtsAnybody())
-      this.#send(message.from, {
-        type: 'held',
-        from: this.#host,
-        term: disk.term,
-        at: 0,
-        index: 0,
-      });
+      this.#tellTerm(message.from);
     if (promised || message.term < disk.term || !atLeast(message.last, disk.last)) return;
     if (disk.doubted && (this.#floor === null || !atLeast(message.last, this.#floor))) return;
     if (message.pre) {
@@ -373,6 +361,11 @@ export class RaftNode {
       term: message.term,
       pre: message.pre,
     });
+  }
+
+  /** Answers a host whose term is outdated. */
+  #tellTerm(to: string): void {
+    this.#send(to, { type: 'held', from: this.#host, term: this.#disk.term, at: 0, index: 0 });
   }
 
   #doubtsAnybody(): boolean {
