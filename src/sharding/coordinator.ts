@@ -14,20 +14,21 @@ import { sleep, type Lifecycle } from '../system/lifecycle.ts';
 import { errorResponse } from '../wire/backend.ts';
 import { CancelKeys } from '../wire/cancel.ts';
 import { ClientError, ServerConnection } from '../wire/server.ts';
-import { Barrier } from './barrier.ts';
-import { Commits } from './commits.ts';
-import { waitsForLock, watchDeadlocks } from './deadlocks.ts';
-import { Database } from './database.ts';
-import { Session } from './session.ts';
-import { SharedLock } from './shared-lock.ts';
-import { GTM, unavailable, type Nodes } from './transaction.ts';
-import { DatanodeLock } from './datanode-lock.ts';
-import { MAP_SETTING } from './datanode.sql.ts';
-import { oldMap } from './old-map.ts';
+import { Barrier } from './commit/barrier.ts';
+import { Commits } from './commit/commits.ts';
+import { waitsForLock, watchDeadlocks } from './commit/deadlocks.ts';
+import { Database } from './catalog/database.ts';
+import { Session } from './session/session.ts';
+import { SharedLock } from './commit/shared-lock.ts';
+import type { Nodes } from './commit/transaction.ts';
+import { GTM, unavailable } from './nodes.ts';
+import { DatanodeLock } from './catalog/datanode-lock.ts';
+import { MAP_SETTING } from './catalog/datanode.sql.ts';
+import { oldMap } from './execute/old-map.ts';
 import { citusEngine } from './citus/executor.ts';
 import type { Outage } from '../router/login/outage.ts';
-import type { Engine } from './executor.ts';
-import { POSTGRES_ENGINE } from './postgres-executor.ts';
+import type { Engine } from './execute/executor.ts';
+import { POSTGRES_ENGINE } from './execute/postgres-executor.ts';
 
 export interface CoordinatorOptions {
   /** The servers of the gtm and of each datanode, by name. */

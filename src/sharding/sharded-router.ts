@@ -8,7 +8,7 @@ import { NO_STATE } from '../router/session/session-state.ts';
 import { Lifecycle } from '../system/lifecycle.ts';
 import { TopologyFollower } from '../topology/follow.ts';
 import { Coordinator } from './coordinator.ts';
-import { GTM } from './transaction.ts';
+import { GTM } from './nodes.ts';
 import type { GroupTopology } from '../topology/topology.ts';
 import { Outage } from '../router/login/outage.ts';
 

@@ -7,10 +7,11 @@ import { command, suiteVersions, TestPostgres, VERSIONS } from '../wal/testing/p
 import { asOwner } from './citus/membership.ts';
 import { CitusUpkeep } from './citus/upkeep.ts';
 import { describeEngines } from './testing/engines.ts';
-import { finishTransactions } from './recovery.ts';
+import { finishTransactions } from './commit/recovery.ts';
 import { TestShards } from './testing/test-shards.ts';
-import { gidOf, GTM } from './transaction.ts';
-import type { Connect } from './servers.ts';
+import { gidOf } from './commit/transaction.ts';
+import { GTM } from './nodes.ts';
+import type { Connect } from './catalog/servers.ts';
 
 const NODES = ['dn1', 'dn2', 'dn3'];
 const ACCOUNTS = 60;

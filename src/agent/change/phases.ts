@@ -11,7 +11,7 @@ import type { ChangeDocument, ChangePhase, ChangeTask, RunningChange } from '../
 import type { OperateRequest, OperationResult } from '../../model/record.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { citusDatabases, registeredIn } from '../../sharding/citus/membership.ts';
-import { within } from '../../sharding/servers.ts';
+import { within } from '../../sharding/catalog/servers.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { Agent } from '../agent.ts';

@@ -2,8 +2,8 @@
 import { datanodeChanges } from '../../decide/cluster/shards.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { hasCitus } from '../../sharding/citus/membership.ts';
-import { tablesOf, type PlacedTable } from '../../sharding/membership.ts';
-import { databasesOf, within } from '../../sharding/servers.ts';
+import { tablesOf, type PlacedTable } from '../../sharding/catalog/membership.ts';
+import { databasesOf, within } from '../../sharding/catalog/servers.ts';
 import { moveShards, planShards } from './move-shards.ts';
 import { movesOf, moveTables } from './move-tables.ts';
 import type { Move, Mover, ShardServers } from './servers.ts';

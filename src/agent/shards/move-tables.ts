@@ -1,9 +1,9 @@
 /**
  * Moves the rows of tables to other datanodes. A coordinator moves each table in a transaction of its
- * own (sharding/redistribute.ts), so a repeated attempt continues with the tables that are left.
+ * own (sharding/execute/redistribute.ts), so a repeated attempt continues with the tables that are left.
  */
 import { quoteIdent } from '../../engine/quote.ts';
-import { tablesOf, type PlacedTable } from '../../sharding/membership.ts';
+import { tablesOf, type PlacedTable } from '../../sharding/catalog/membership.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import type { Move, Mover, ShardServers } from './servers.ts';

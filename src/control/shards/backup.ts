@@ -9,8 +9,13 @@ import type { BackupEnd } from '../../backup/take.ts';
 import type { Gtm } from '../../decide/cluster/shards.ts';
 import type { Sql } from '../../engine/sql.ts';
 import { citusDatabases, hasCitus } from '../../sharding/citus/membership.ts';
-import { holdDefinitions } from '../../sharding/membership.ts';
-import { areListed, confirmLocks, databasesOf, type Connect } from '../../sharding/servers.ts';
+import { holdDefinitions } from '../../sharding/catalog/membership.ts';
+import {
+  areListed,
+  confirmLocks,
+  databasesOf,
+  type Connect,
+} from '../../sharding/catalog/servers.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { parseLsn, segmentName, segmentStart } from '../../system/lsn.ts';
 import type { StoredBackup } from '../backup/stored.ts';

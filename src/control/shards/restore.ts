@@ -1,6 +1,6 @@
 /** Completes the restore of a sharded cluster. */
 import { CITUS_GID } from '../../sharding/citus/upkeep.ts';
-import { preparedOn } from '../../sharding/recovery.ts';
+import { preparedOn } from '../../sharding/commit/recovery.ts';
 import { withNamedCluster } from '../cluster.ts';
 import { Deadline, type Control } from '../control.ts';
 import { reachShards } from './servers.ts';

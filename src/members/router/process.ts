@@ -34,7 +34,7 @@ const POLL_MS = 20;
  */
 const WORKER_FLAGS = ['--max-old-space-size=2048', '--max-semi-space-size=2', '--liftoff-only'];
 
-/** A coordinator holds the rows that statements copy between nodes (sharding/collect.ts). */
+/** A coordinator holds the rows that statements copy between nodes (sharding/execute/collect.ts). */
 const COORDINATOR_FLAGS = ['--max-old-space-size=4096'];
 
 /** The folder of a coordinator of pgorbit 0.1.0. Root does not open anything in it. */

@@ -1,6 +1,6 @@
 /** Postgres-XC's catalogs as views of Citus's, and the functions that coordinators call on the gtm. */
-import { markAsBuiltIn } from '../catalog.sql.ts';
-import { READING_FUNCTIONS } from '../definitions.sql.ts';
+import { markAsBuiltIn } from '../catalog/catalog.sql.ts';
+import { READING_FUNCTIONS } from '../catalog/definitions.sql.ts';
 
 /**
  * Creates these objects in a database that has Citus installed. Requires a superuser. Citus does

@@ -2,17 +2,16 @@
 import type { IntoClause, RangeVar } from 'libpg-query';
 import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
 import { commandComplete, noticeResponse } from '../../wire/backend.ts';
-import { runOn } from '../answers.ts';
-import { runClusterCommand } from '../cluster.ts';
-import type { Context } from '../context.ts';
-import { ALL_AS_TEXT } from '../exchange.ts';
-import { notSupported } from '../inspect.ts';
-import { literal } from '../parameter.ts';
-import type { Request } from '../request.ts';
-import { readClusterCommand, type DistributionClause } from '../syntax.ts';
-import { LOCATORS } from '../tables.ts';
-import { GTM } from '../transaction.ts';
-import { parseStatement } from '../tree.ts';
+import { runOn } from '../execute/answers.ts';
+import { runClusterCommand } from '../execute/cluster.ts';
+import type { Context } from '../session/context.ts';
+import { ALL_AS_TEXT } from '../session/exchange.ts';
+import { GTM, notSupported } from '../nodes.ts';
+import { literal } from '../execute/parameter.ts';
+import type { Request } from '../session/request.ts';
+import { readClusterCommand, type DistributionClause } from '../plan/syntax.ts';
+import { LOCATORS } from '../catalog/tables.ts';
+import { parseStatement } from '../plan/tree.ts';
 
 const NOTICES: Record<string, string | undefined> = {
   modulo: 'Citus does not distribute by MODULO, so the table is distributed by HASH',

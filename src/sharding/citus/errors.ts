@@ -1,7 +1,7 @@
 /** Translates the errors of Citus into those that clients get from the default engine. */
 import { lossError } from '../../router/session/lost-backend.ts';
 import type { ServerError } from '../../wire/backend.ts';
-import { rolledBack } from '../transaction.ts';
+import { rolledBack } from '../nodes.ts';
 
 /** Citus reports many errors without an SQLSTATE of their own. */
 const INTERNAL = 'XX000';

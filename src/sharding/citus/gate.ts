@@ -7,7 +7,7 @@ import { quoteLiteral } from '../../engine/quote.ts';
 import type { Backend } from '../../router/servers/backend.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { ClientError } from '../../wire/server.ts';
-import { GTM, isConnectionLost, onAll, unavailable } from '../transaction.ts';
+import { GTM, isConnectionLost, onAll, unavailable } from '../nodes.ts';
 import { CITUS_GID } from './upkeep.ts';
 
 export interface GateOptions {

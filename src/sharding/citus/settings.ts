@@ -5,7 +5,8 @@
  */
 import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
 import type { SessionState } from '../../router/session/session-state.ts';
-import { GTM, onAll, type Transaction } from '../transaction.ts';
+import type { Transaction } from '../commit/transaction.ts';
+import { GTM, onAll } from '../nodes.ts';
 
 const PASSED_ON = /^TimeZone$|^(?!citus\.|pgorbit\.).*\./;
 const PROPAGATE = 'set local citus.propagate_set_commands';

@@ -6,7 +6,8 @@ import type { Backend } from '../../router/servers/backend.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
-import { GTM, onAll, type Transaction } from '../transaction.ts';
+import type { Transaction } from '../commit/transaction.ts';
+import { GTM, onAll } from '../nodes.ts';
 import { hasLostNode } from './errors.ts';
 import type { Gate, GateOptions } from './gate.ts';
 

@@ -1,8 +1,8 @@
 /** Registers nodes with Citus and tracks their failovers, in the agent of the gtm's primary. */
 import type { Sql } from '../../engine/sql.ts';
 import { allEnded } from '../../system/all-ended.ts';
-import { preparedOn } from '../recovery.ts';
-import { within, type Primary, type Shards } from '../servers.ts';
+import { preparedOn } from '../commit/recovery.ts';
+import { within, type Primary, type Shards } from '../catalog/servers.ts';
 import { asOwner, citusDatabases, hasCitus, register, registeredIn } from './membership.ts';
 
 /** The prefix of Citus's prepared transactions. The number of the originating node follows. */

@@ -1,10 +1,11 @@
 /** Refuses statements to which Citus 13 and 14 are known to give wrong answers without an error. */
 import type { Node, ResTarget, SelectStmt } from 'libpg-query';
-import { inspect, notSupported, type Scope } from '../inspect.ts';
-import { isKey, levelOf, sourceOf } from '../pins.ts';
-import { SqlText } from '../sql-text.ts';
-import { refuseSeenChanges } from '../statement.ts';
-import { lastName, parseStatement, walk, type Uses } from '../tree.ts';
+import { inspect, type Scope } from '../plan/inspect.ts';
+import { notSupported } from '../nodes.ts';
+import { isKey, levelOf, sourceOf } from '../plan/pins.ts';
+import { SqlText } from '../plan/sql-text.ts';
+import { refuseSeenChanges } from '../execute/statement.ts';
+import { lastName, parseStatement, walk, type Uses } from '../plan/tree.ts';
 
 /** A statement without these keywords is not affected, and need not be parsed. */
 const SUSPECT = /\b(?:with|left|right|full)\b/i;

@@ -13,14 +13,14 @@ import { Servers } from '../../router/servers/servers.ts';
 import { connectAsPostgres, FOR_ROUTERS } from '../../router/testing/test-server.ts';
 import { TestPostgres } from '../../wal/testing/postgres.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
-import { SET_UP_CATALOG, SET_UP_GTM } from '../catalog.sql.ts';
+import { SET_UP_CATALOG, SET_UP_GTM } from '../catalog/catalog.sql.ts';
 import { Coordinator, type CoordinatorOptions } from '../coordinator.ts';
-import { GTM } from '../transaction.ts';
-import { SET_UP_DATANODE } from '../datanode.sql.ts';
+import { GTM } from '../nodes.ts';
+import { SET_UP_DATANODE } from '../catalog/datanode.sql.ts';
 import { citusSettingsFor, withCitus } from '../../engine/settings.ts';
 import type { ShardingSettings } from '../../model/spec.ts';
 import { register } from '../citus/membership.ts';
-import { within, type Primary, type Shards } from '../servers.ts';
+import { within, type Primary, type Shards } from '../catalog/servers.ts';
 import { requireCitus } from './find-citus.ts';
 
 const PASSWORD = 'secret';

@@ -38,7 +38,7 @@ export async function createSystem(
 /**
  * Creates a new datanode as a base backup of the gtm, which has all roles, databases and
  * definitions, but no rows. Definitions do not change until the datanode runs
- * (sharding/membership.ts).
+ * (sharding/catalog/membership.ts).
  */
 async function copyGtm(member: Member, signal: AbortSignal): Promise<void> {
   const { origin, tls } = member.orders;

@@ -1,7 +1,7 @@
 /** Installs pgorbit's status views in every database of a group. The primary's agent runs this. */
 import type { Sql } from '../../../engine/sql.ts';
 import { PgorbitError } from '../../../system/errors.ts';
-import { SET_UP_CATALOG, SET_UP_GTM, SET_UP_NODES } from '../../../sharding/catalog.sql.ts';
+import { SET_UP_CATALOG, SET_UP_GTM, SET_UP_NODES } from '../../../sharding/catalog/catalog.sql.ts';
 import {
   identityOf,
   installSql,
@@ -15,8 +15,8 @@ import {
   type Present,
 } from './objects.ts';
 import type { GroupSpec } from '../../../model/spec.ts';
-import { SET_UP_DATANODE } from '../../../sharding/datanode.sql.ts';
-import { within } from '../../../sharding/servers.ts';
+import { SET_UP_DATANODE } from '../../../sharding/catalog/datanode.sql.ts';
+import { within } from '../../../sharding/catalog/servers.ts';
 
 /** A database in which the views could not be installed. */
 export interface InstallFailure {

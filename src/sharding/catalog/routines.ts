@@ -1,0 +1,148 @@
+/**
+ * Determines which functions and procedures are safe to call. A function runs on one node, where it
+ * would see none or only some of a distributed table's rows. Its source code can be in any
+ * language, so only its words are examined; when in doubt, it is assumed to use tables.
+ */
+import { ClientError } from '../../wire/server.ts';
+import { USES_NO_TABLES } from './definitions.sql.ts';
+
+export interface Routine {
+  name: string;
+  immutable: boolean;
+  /** Whether its owner has marked it with the comment USES_NO_TABLES. */
+  usesNoTables: boolean;
+  /** The source code. It is empty for functions in C, which are assumed not to use tables. */
+  body: string;
+}
+
+/** The names of PostgreSQL's own relations and functions. */
+export interface BuiltIn {
+  relations: ReadonlySet<string>;
+  immutable: ReadonlySet<string>;
+  volatile: ReadonlySet<string>;
+}
+
+/** @param document the result of READ_BUILT_IN */
+export function readBuiltIn(document: string): BuiltIn {
+  const { relations, immutable, volatile } = JSON.parse(document) as Record<string, string[]>;
+  return {
+    relations: new Set(relations),
+    immutable: new Set(immutable),
+    volatile: new Set(volatile),
+  };
+}
+
+/** Built-in functions whose results depend on sequences, on the session or on the server. */
+const NEEDS_GTM =
+  /^(?:nextval|currval|lastval|setval|set_config|txid_.*|lo_.*|loread|lowrite|has_.*|to_reg.*|format_type|\w+_description|version|inet_(?:client|server)_.*|pgxc_.*|pg_(?!typeof|size_pretty|column_|collation_for|sleep|input_|lsn).*)$/;
+/** Built-in functions that execute a query which they get as a string. */
+const RUNS_QUERIES = /^(?:(?:query|table|schema|database)_to_xml.*|ts_stat|crosstab\d?|connectby)$/;
+/** Built-in functions that are not immutable only because they depend on the session's settings. */
+const DEPENDS_ON_SETTINGS =
+  /^(?:current_setting|extract|date|date_(?:part|trunc)|timezone|to_(?:char|date|number|timestamp|jsonb?|tsvector)|\w*to_tsquery|length|concat(?:_ws)?|format|array_to_string|row_to_json|jsonb?_build_\w+)$/;
+/** Table names are searched for only after the first of these keywords in the source code. */
+const BEFORE_TABLE = /\b(?:from|into|update|table|truncate|copy|lock)\b/i;
+export const DEFINES = /\b(?:create|alter|drop|grant|revoke)\s/i;
+const DYNAMIC_SQL = /\b(?:execute\b(?!\s+(?:function|procedure|on)\b)|spi_exec)/i;
+const WORD = /"([^"\n]+)"|[\p{L}_][\p{L}\p{N}_$]*/gu;
+const CALL = new RegExp(String.raw`(?:${WORD.source})(?=\s*\()`, 'gu');
+
+/** Text in double quotes is an identifier in SQL, and a string in most other languages. */
+const wordsIn = (text: string, pattern = WORD): string[] =>
+  [...text.matchAll(pattern)].flatMap(([word, quoted]) =>
+    quoted === undefined ? [word.toLowerCase()] : [quoted, ...wordsIn(quoted)],
+  );
+
+/** Returns the names of the functions that source code may call. */
+export const callsIn = (code: string): string[] => wordsIn(code, CALL);
+
+export class Routines {
+  readonly #builtIn: BuiltIn;
+  readonly #byName = new Map<string, Routine[]>();
+  readonly #isDistributed: (name: string) => boolean;
+
+  /** @param isDistributed whether a table or view of this name has rows on datanodes */
+  constructor(all: Iterable<Routine>, builtIn: BuiltIn, isDistributed: (name: string) => boolean) {
+    this.#builtIn = builtIn;
+    this.#isDistributed = isDistributed;
+    for (const one of all) this.#byName.set(one.name, [...this.named(one.name), one]);
+  }
+
+  /** Returns the routines of this name that are not built in. */
+  named(name: string): readonly Routine[] {
+    return this.#byName.get(name) ?? [];
+  }
+
+  /** Returns the given names, and those of all functions that they call, directly or not. */
+  reachedFrom(names: Iterable<string>): string[] {
+    const reached = new Set(names);
+    for (const name of reached)
+      for (const { body } of this.named(name)) for (const one of callsIn(body)) reached.add(one);
+    return [...reached];
+  }
+
+  /** Returns the source code of these functions, and of all that they call. */
+  codeOf(names: Iterable<string>): string {
+    return this.reachedFrom(names)
+      .flatMap((name) => this.named(name).map(({ body }) => body))
+      .join(' ');
+  }
+
+  /** Whether a function is no aggregate, and has the same result on every node. */
+  isPortable(name: string): boolean {
+    const own = this.named(name);
+    if (own.length > 0) return own.every(({ immutable }) => immutable);
+    return this.#builtIn.immutable.has(name) || DEPENDS_ON_SETTINGS.test(name);
+  }
+
+  /** Whether two calls with the same arguments may have different results. */
+  isVolatile(name: string): boolean {
+    return this.#builtIn.volatile.has(name) || this.named(name).some(({ immutable }) => !immutable);
+  }
+
+  /** Whether one of the functions has to run on the gtm. */
+  needGtm(names: Iterable<string>): boolean {
+    return this.reachedFrom(names).some((name) => NEEDS_GTM.test(name));
+  }
+
+  /** Whether one of the functions may write on the gtm, if it runs there. */
+  writeOnGtm(names: Iterable<string>): boolean {
+    return this.reachedFrom(names).some((name) =>
+      /^(?:(?:pgxc_)?nextval|setval|lo_.*|lowrite)$/.test(name),
+    );
+  }
+
+  /** Whether one of the functions may take an advisory lock. */
+  takeAdvisoryLocks(names: Iterable<string>): boolean {
+    return this.reachedFrom(names).some((name) => /^pg_(?:try_)?advisory_(?!unlock)/.test(name));
+  }
+
+  /** Whether source code itself may use distributed tables, apart from the functions it calls. */
+  mentionsTables(code: string): boolean {
+    const from = code.search(BEFORE_TABLE);
+    return (
+      DYNAMIC_SQL.test(code) || (from >= 0 && wordsIn(code.slice(from)).some(this.#isDistributed))
+    );
+  }
+
+  /** @throws ClientError if one of the functions may use distributed tables or execute DDL */
+  check(names: Iterable<string>): void {
+    const name = this.reachedFrom(names).find(
+      (one) =>
+        RUNS_QUERIES.test(one) ||
+        this.named(one).some(
+          ({ body, usesNoTables }) =>
+            !usesNoTables && (DEFINES.test(body) || this.mentionsTables(body)),
+        ),
+    );
+    if (name === undefined) return;
+    throw new ClientError(
+      '0A000',
+      `function ${name} is not supported because it may use distributed tables`,
+      {
+        detail: 'A function runs on one node and sees only the rows there.',
+        hint: `Send its statements to the coordinator one by one. If it uses no distributed table, declare this with COMMENT ON FUNCTION ${name} IS '${USES_NO_TABLES}'.`,
+      },
+    );
+  }
+}

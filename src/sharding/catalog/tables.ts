@@ -1,0 +1,217 @@
+/**
+ * The relations and functions of one database of a sharded cluster, as a coordinator knows them.
+ */
+import { quoteIdent } from '../../engine/quote.ts';
+import { familyOf, type Distribution, type Method } from './distribution.ts';
+import { Routines, type BuiltIn, type Routine } from './routines.ts';
+
+export interface Column {
+  name: string;
+  /** The type as it is written in SQL, such as `character varying(20)`. */
+  type: string;
+  /** The type without its length, or the base type of a domain. A cast to it truncates nothing. */
+  baseType: string;
+  /** Whether the type is not built in. Such a type has a different OID on each node. */
+  hasUserType: boolean;
+  /** Null for the default collation. */
+  collation: string | null;
+  /** An SQL expression with qualified names, or null. */
+  default: string | null;
+  /** Whether it is a generated column, which cannot be written. */
+  generated: boolean;
+}
+
+export interface Relation {
+  /** Its OID on the gtm. */
+  oid: string;
+  schema: string;
+  name: string;
+  /** The rows of `local` relations are on the gtm: catalogs, sequences and temporary tables. */
+  kind: 'table' | 'view' | 'local';
+  /** Null if the relation is not on the datanodes. */
+  distribution: Distribution | null;
+  columns: readonly Column[];
+  primaryKey: readonly string[];
+  /** The query of a view. All names in it are qualified, except those of temporary relations. */
+  definition: string | null;
+  hasRowSecurity: boolean;
+  hasRules: boolean;
+  /** The expressions of its row security policies, and of its CHECK constraints. */
+  policies: readonly string[];
+  checks: readonly string[];
+  /** The names of the functions of its triggers for changed rows, and for TRUNCATE. */
+  triggers: readonly string[];
+  truncateTriggers: readonly string[];
+  /** The OIDs of its parents, and of the tables whose changes cascade to it. */
+  changedBy: readonly string[];
+}
+
+/** The schemas and temporary relations in which the session finds a name without a schema. */
+export interface SearchPath {
+  /** As current_schemas(false) returns them. */
+  schemas: readonly string[];
+  /** The session's temporary relations by name, with the query of each view. */
+  temporary: ReadonlyMap<string, string | null>;
+}
+
+/** The values of `pclocatortype` in pgxc_class. */
+export const LOCATORS: Record<Method, string> = {
+  hash: 'H',
+  modulo: 'M',
+  roundrobin: 'N',
+  replication: 'R',
+};
+export const METHODS = new Map(
+  Object.entries(LOCATORS).map(([method, locator]) => [locator, method as Method]),
+);
+
+/** Returns the qualified name of a relation, quoted for SQL. */
+export const fullName = ({ schema, name }: Relation): string =>
+  `${quoteIdent(schema)}.${quoteIdent(name)}`;
+
+export const writableColumns = ({ columns }: Relation): string[] =>
+  columns.filter(({ generated }) => !generated).map(({ name }) => name);
+
+/** Returns the writable columns as an SQL list. */
+export const columnList = (relation: Relation): string =>
+  writableColumns(relation).map(quoteIdent).join(', ');
+
+/** Returns the column's COLLATE clause, if it needs one. */
+export const collateClause = ({ collation }: Pick<Column, 'collation'>): string =>
+  collation === null ? '' : ` collate ${collation}`;
+
+interface RelationRow extends Omit<Relation, 'kind' | 'distribution'> {
+  kind: string;
+  method: string | null;
+  key: string | null;
+  nodes: string[] | null;
+  shards: Distribution['shards'] | null;
+}
+
+/** The result of pgxc_definitions(). */
+interface Definitions {
+  map: number;
+  versions: number[];
+  relations: (RelationRow & { version: number })[];
+  routines: (Routine & { version: number })[];
+  operators: [name: string, implementation: string][];
+}
+
+const local = (schema: string, name: string, definition: string | null = null): Relation => ({
+  oid: '',
+  schema,
+  name,
+  kind: definition === null ? 'local' : 'view',
+  distribution: null,
+  columns: [],
+  primaryKey: [],
+  definition,
+  hasRowSecurity: false,
+  hasRules: false,
+  policies: [],
+  checks: [],
+  triggers: [],
+  truncateTriggers: [],
+  changedBy: [],
+});
+
+export class Tables {
+  /** The version of the map of row locations. It increases when rows move between datanodes. */
+  readonly map: number;
+  readonly routines: Routines;
+  /** The datanodes on which at least one table is stored. */
+  readonly datanodes: readonly string[];
+  readonly #builtIn: BuiltIn;
+  readonly #byVersion = new Map<number, Relation | Routine>();
+  readonly #byName = new Map<string, Relation[]>();
+  readonly #operators: Definitions['operators'];
+
+  /**
+   * @param document the result of pgxc_definitions()
+   * @param before the definitions whose versions were passed to that function
+   */
+  constructor(document: string, builtIn: BuiltIn, before: Tables | null) {
+    const { map, versions, relations, routines, operators } = JSON.parse(document) as Definitions;
+    this.#builtIn = builtIn;
+    this.map = map;
+    this.#operators = operators;
+    for (const row of relations) this.#byVersion.set(row.version, relationOf(row));
+    for (const row of routines) this.#byVersion.set(row.version, row);
+    const all: Routine[] = [];
+    for (const version of versions) {
+      const one = this.#byVersion.get(version) ?? before!.#byVersion.get(version)!;
+      this.#byVersion.set(version, one);
+      if ('body' in one) all.push(one);
+      else this.#byName.set(one.name, [...this.#named(one.name), one]);
+    }
+    this.datanodes = [...new Set(this.relations.flatMap((one) => one.distribution?.nodes ?? []))];
+    this.routines = new Routines(all, builtIn, (name) =>
+      this.#named(name).some(({ kind, schema }) => kind !== 'local' && schema !== 'pgorbit'),
+    );
+  }
+
+  get versions(): number[] {
+    return [...this.#byVersion.keys()];
+  }
+
+  get relations(): Relation[] {
+    return [...this.#byName.values()].flat();
+  }
+
+  #named(name: string): readonly Relation[] {
+    return this.#byName.get(name) ?? [];
+  }
+
+  /**
+   * Returns undefined if the relation does not exist, or did not when the definitions were read.
+   */
+  find(schema: string | undefined, name: string, path: SearchPath): Relation | undefined {
+    if ((schema ?? 'pg_temp').startsWith('pg_temp') && path.temporary.has(name))
+      return local('pg_temp', name, path.temporary.get(name));
+    if (schema === undefined && this.#builtIn.relations.has(name)) return local('pg_catalog', name);
+    if (schema !== undefined && /^(?:pg_|information_schema$|pgorbit$)/.test(schema))
+      return local(schema, name);
+    for (const one of schema === undefined ? path.schemas : [schema]) {
+      const found = this.#named(name).find((relation) => relation.schema === one);
+      if (found !== undefined) return found;
+    }
+    return schema === undefined && path.schemas.includes('information_schema')
+      ? local('information_schema', name)
+      : undefined;
+  }
+
+  /** Returns the names of the functions that implement the users' operators of this name. */
+  functionsOfOperator(name: string): string[] {
+    return this.#operators.filter(([one]) => one === name).map(([, routine]) => routine);
+  }
+
+  /** Returns a table, and all tables whose rows a statement on it may change. */
+  changedWith(table: Relation): Relation[] {
+    const dependent = this.relations.filter(({ changedBy }) => changedBy.length > 0);
+    const found = new Set([table]);
+    for (const { oid } of found)
+      for (const one of dependent) if (one.changedBy.includes(oid)) found.add(one);
+    return [...found];
+  }
+}
+
+function relationOf({ kind, method: locator, key, nodes, shards, ...row }: RelationRow): Relation {
+  const method = METHODS.get(locator ?? '');
+  const type = row.columns.find(({ name }) => name === key)?.type ?? '';
+  const length = Number(/\d+/.exec(type)?.[0] ?? Infinity);
+  return {
+    ...row,
+    kind: kind === 'v' ? 'view' : method === undefined ? 'local' : 'table',
+    distribution:
+      method === undefined
+        ? null
+        : {
+            method,
+            column: key,
+            family: familyOf(type),
+            length,
+            nodes: nodes ?? [],
+            ...(shards && { shards }),
+          },
+  };
+}

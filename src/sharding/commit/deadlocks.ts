@@ -1,0 +1,137 @@
+/**
+ * Detects deadlocks between transactions that wait for each other on different datanodes.
+ * PostgreSQL detects only those within one server.
+ */
+import type { Backend } from '../../router/servers/backend.ts';
+import { Lifecycle } from '../../system/lifecycle.ts';
+import { MAP_SETTING } from '../catalog/datanode.sql.ts';
+
+/** The same error as in PostgreSQL's DeadLockReport(). */
+export const DEADLOCK = {
+  severity: 'ERROR',
+  code: '40P01',
+  message: 'deadlock detected',
+  detail: 'Transactions wait for each other on several nodes.',
+};
+
+/**
+ * The application_name of a session's connections to datanodes. The ID of the session's process on
+ * the gtm follows.
+ */
+export const SESSION_NAME = 'pgorbit session ';
+
+const LOOK_MS = 500;
+/** How long a statement must have been running before the coordinator checks for a deadlock. */
+const DEADLOCK_TIMEOUT_MS = 1_000;
+
+/** Returns the sessions that wait for a lock, each with a session that holds it. */
+const WAITING = `
+select waiter.pid, waiter.application_name, waiter.usename,
+  holder.pid, holder.application_name, holder.usename,
+  pg_catalog.starts_with(waiter.query, 'set local ${MAP_SETTING} ')
+from pg_catalog.pg_stat_activity as waiter,
+  pg_catalog.unnest(pg_catalog.pg_blocking_pids(waiter.pid)) as blocking(pid)
+  join pg_catalog.pg_stat_activity as holder on holder.pid operator(pg_catalog.=) blocking.pid
+where waiter.wait_event_type operator(pg_catalog.=) 'Lock'`;
+
+/** A session of this coordinator. */
+export interface Waiting {
+  /** Its process ID on the gtm and its login role, which other roles cannot forge. */
+  readonly id: string;
+  /** performance.now() when its current request began; null if the session is idle. */
+  readonly waitsSince: number | null;
+  /** Cancels the statement. The client gets PostgreSQL's error for deadlocks. */
+  breakDeadlock(): Promise<void>;
+}
+
+/**
+ * Returns the session to cancel in each cycle of waiting sessions. All coordinators choose the
+ * same.
+ * @param waits pairs of a session that waits for a lock and the session that holds it
+ * @param spared sessions that are chosen only if the cycle has no other
+ */
+export function victimsOf(
+  waits: readonly (readonly [waiter: string, holder: string])[],
+  spared: ReadonlySet<string> = new Set(),
+): string[] {
+  const holders = new Map<string, string[]>();
+  for (const [waiter, holder] of waits)
+    holders.set(waiter, [...(holders.get(waiter) ?? []), holder]);
+  const victims = new Set<string>();
+  const visited = new Set<string>();
+  const visit = (session: string, path: readonly string[]): void => {
+    const at = path.indexOf(session);
+    if (at >= 0) {
+      const cycle = path.slice(at).sort();
+      if (!cycle.some((one) => victims.has(one)))
+        victims.add(
+          cycle.findLast((one) => !spared.has(one) && !one.startsWith(' ')) ?? cycle.at(-1)!,
+        );
+      return;
+    }
+    if (visited.has(session)) return;
+    visited.add(session);
+    for (const holder of holders.get(session) ?? []) visit(holder, [...path, session]);
+  };
+  for (const session of holders.keys()) visit(session, []);
+  return [...victims];
+}
+
+type Row = (string | null)[];
+/** Runs a query on each node that answers, with an account that sees all sessions. */
+type OnNodes = <T>(ask: (backend: Backend, isGtm: boolean) => Promise<T>) => Promise<T[]>;
+
+/** Returns the ID of the session to which a server process belongs. */
+function sessionOf([pid, name, user]: Row, backend: Backend, isGtm: boolean): string {
+  if (isGtm) return `${pid} ${user}`;
+  // The leading space marks a process that is no coordinator's session, and so cannot be a victim.
+  return name?.startsWith(SESSION_NAME)
+    ? `${name.slice(SESSION_NAME.length)} ${user}`
+    : ` ${backend.connection.where} ${pid}`;
+}
+
+/** Whether a session waits for a lock. Unlike in WAITING, the holder may be prepared. */
+export async function waitsForLock(id: string, onNodes: OnNodes): Promise<boolean> {
+  const answers = await onNodes(async (backend, isGtm) => {
+    const rows = await backend.run(
+      `select pid, application_name, usename from pg_catalog.pg_stat_activity
+      where wait_event_type operator(pg_catalog.=) 'Lock'`,
+    );
+    return rows.some((row) => sessionOf(row, backend, isGtm) === id);
+  });
+  return answers.includes(true);
+}
+
+/** @param movers receives the sessions that wait in order to move rows (redistribute.ts) */
+async function waitsOn(
+  backend: Backend,
+  isGtm: boolean,
+  movers: Set<string>,
+): Promise<[string, string][]> {
+  const idOf = (row: Row): string => sessionOf(row, backend, isGtm);
+  const rows = await backend.run(WAITING);
+  for (const row of rows) if (row.at(-1) === 't') movers.add(idOf(row));
+  return rows.map((row) => [idOf(row), idOf(row.slice(3))]);
+}
+
+/** Looks for deadlocks while a session of this coordinator waits for longer than the timeout. */
+export function watchDeadlocks(sessions: () => Iterable<Waiting>, onNodes: OnNodes): Lifecycle {
+  const life = new Lifecycle(() => undefined);
+  life.every(LOOK_MS, 'looking for deadlocks', async () => {
+    const limit = performance.now() - DEADLOCK_TIMEOUT_MS;
+    const isLate = ({ waitsSince }: Waiting): boolean => waitsSince !== null && waitsSince < limit;
+    if (![...sessions()].some(isLate)) return;
+    // Spare sessions that move rows: under load, they would otherwise never lock all datanodes.
+    const movers = new Set<string>();
+    const waits = await onNodes((backend, isGtm) => waitsOn(backend, isGtm, movers));
+    // PostgreSQL itself ends a deadlock within one server, and may choose another victim.
+    const local = new Set(waits.flatMap((one) => victimsOf(one)));
+    const victims = victimsOf(
+      waits.flat().filter(([waiter]) => !local.has(waiter)),
+      movers,
+    );
+    for (const session of sessions())
+      if (victims.includes(session.id)) await session.breakDeadlock();
+  });
+  return life;
+}

@@ -1,0 +1,662 @@
+/**
+ * The transaction of a session, on all nodes that it uses. A transaction that has written on more
+ * than one node is committed in two phases: each datanode prepares it, the gtm records the
+ * decision, and the datanodes commit.
+ */
+import { hash, randomUUID } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
+import type { Backend, TransactionStatus } from '../../router/servers/backend.ts';
+import { restoreState, NO_STATE, type SessionState } from '../../router/session/session-state.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { parseError, type ServerError } from '../../wire/backend.ts';
+import { UpstreamError } from '../../wire/client.ts';
+import { query } from '../../wire/frontend.ts';
+import { ClientError } from '../../wire/server.ts';
+import { GTM, isConnectionLost, rolledBack, unknownIfLost } from '../nodes.ts';
+import type { Barrier } from './barrier.ts';
+import { GID_PREFIX, type Commits, type Progress, type Reader } from './commits.ts';
+import { quoteIdent } from '../../engine/quote.ts';
+import { SESSION_NAME } from './deadlocks.ts';
+import type { OutputStyle } from '../execute/exact-text.ts';
+import type { Line } from '../session/line.ts';
+
+/** Returns the identifier of the transaction whose outcome pgxc_commit(secret) records. */
+export const gidOf = (secret: string): string => GID_PREFIX + hash('sha256', secret);
+
+/** The source of a session's server connections. */
+export interface Nodes {
+  /** Returns a connection that has the given session state, or that of a new connection. */
+  acquire(node: string, state: SessionState): Promise<Backend>;
+  release(node: string, backend: Backend, usable: boolean): void;
+  /** Whether the node has a primary. */
+  isUp(node: string): boolean;
+}
+
+/** What a transaction uses of its coordinator. */
+export interface Surroundings extends Pick<Reader, 'hasCommitted'> {
+  nodes: Nodes;
+  barrier: Barrier;
+  /** Null with Citus, which commits distributed transactions itself. */
+  commits: Commits | null;
+}
+
+const ANY_KEYS: Reader['keys'] = () => null;
+/** A transaction that has written more keys than this counts as having written any. */
+const KEPT_KEYS = 100;
+const ISOLATED = /(?:repeatable|serializable)(?!.*committed)/;
+const READ_ONLY = /read only(?!.*read write)/;
+const ADVISORY_LOCK = `
+select from pg_catalog.pg_lock_status() where locktype operator(pg_catalog.=) 'advisory'
+  and pid operator(pg_catalog.=) pg_catalog.pg_backend_pid() limit 1`;
+const RETRY_MS = 50;
+/** SQLSTATE undefined_object: recovery.ts has already finished the prepared transaction. */
+const UNDEFINED_OBJECT = '42704';
+const UNIQUE_VIOLATION = '23505';
+
+export class Transaction {
+  status: TransactionStatus = 'I';
+  /** The session's settings on the gtm. Its connections to datanodes get the same settings. */
+  state: SessionState = NO_STATE;
+  /** Default settings for the connections to datanodes. The session's settings override them. */
+  datanodeDefaults: Record<string, string> = {};
+  /** The ID of the session's process on the gtm, which identifies it among all coordinators. */
+  sessionId = '';
+  /** Whether the connection to the gtm has been replaced since the last call of useSession(). */
+  hasNewGtm = false;
+  /** The session's output settings if they lose information (exact-text.ts); otherwise null. */
+  inexactStyle: OutputStyle | null = null;
+  /** Whether the client has begun the transaction. Otherwise the coordinator has. */
+  isExplicit = false;
+  /** The modes of the transaction in lower case, such as `read only`. Later ones take precedence. */
+  modes = '';
+  /** The client's portals that are open on a node, with the names that they have there. */
+  readonly portals = new Map<string, { node: string; portal: string }>();
+  /** SQL to run just before a single-node COMMIT. It must end with a semicolon. */
+  beforeCommit = '';
+  /** The notices of a failed single-node commit. Citus's executor reads and resets this. */
+  failedCommit: ServerError[] | null = null;
+  /** The version of the map when the transaction took its snapshots; null if it has none. */
+  snapshotMap: number | null = null;
+  /** Whether the session has taken advisory locks since it was last found to hold none. */
+  mayHoldAdvisoryLocks = false;
+  readonly #nodes: Nodes;
+  readonly #barrier: Barrier;
+  readonly #commits: Commits | null;
+  readonly #reader: Reader;
+  /** The datanodes that have finished the commits that the current statement has to see. */
+  #caughtUp: string[] = [];
+  #isCanceled = false;
+  #isLocking = false;
+  /** The values of the distribution columns in the rows that it has changed; null if unknown. */
+  #writtenKeys: Set<string> | null = new Set();
+  readonly #newLine: (node: string, backend: Backend) => Line;
+  readonly #lines = new Map<string, Line>();
+  readonly #joined = new Set<Line>();
+  readonly #writers = new Set<Line>();
+  /** The nodes on which the client has locked rows or tables explicitly. */
+  readonly #lockers = new Set<Line>();
+  /** Each savepoint stores the transaction modes that RELEASE or ROLLBACK TO restores. */
+  #savepoints: { name: string; modes: string }[] = [];
+  #defaultModes = '';
+  /** The session's settings before the transaction; null if it has not changed them. */
+  #stateBefore: SessionState | null = null;
+  #isCommitting = false;
+
+  constructor(
+    { nodes, barrier, commits, hasCommitted }: Surroundings,
+    newLine: (node: string, backend: Backend) => Line,
+  ) {
+    this.#commits = commits;
+    this.#reader = { keys: ANY_KEYS, hasCommitted, pause: (ms) => this.pause(ms) };
+    this.#nodes = nodes;
+    this.#barrier = barrier;
+    this.#newLine = newLine;
+  }
+
+  get lines(): Iterable<Line> {
+    return this.#lines.values();
+  }
+
+  get isImplicit(): boolean {
+    return this.status !== 'I' && !this.isExplicit;
+  }
+
+  /** Whether all statements of the transaction use the same snapshot. */
+  get isolated(): boolean {
+    return this.status === 'T' && ISOLATED.test(`${this.#defaultModes} ${this.modes}`);
+  }
+
+  /** Whether it is isolated, and has not taken its snapshots yet. */
+  get awaitsSnapshot(): boolean {
+    return this.snapshotMap === null && this.isolated;
+  }
+
+  get isIsolatedByDefault(): boolean {
+    return ISOLATED.test(this.#defaultModes);
+  }
+
+  get isReadOnly(): boolean {
+    return READ_ONLY.test(`${this.#defaultModes} ${this.modes}`);
+  }
+
+  /** Chooses one of several nodes that have the same rows: one that is in use, or one that is up. */
+  anyOf(nodes: readonly string[]): string {
+    const up = nodes.filter((node) => this.#nodes.isUp(node));
+    return (
+      nodes.find((node) => this.has(node)) ?? up[Math.floor(Math.random() * up.length)] ?? nodes[0]!
+    );
+  }
+
+  /** Whether the transaction has used the node. */
+  has(node: string): boolean {
+    const line = this.#lines.get(node);
+    return line !== undefined && this.#joined.has(line);
+  }
+
+  /** Sets what the gtm has reported about the session. */
+  useSession(id: string, settings: Record<string, string>, defaultModes: string): void {
+    if (this.status === 'I') this.#defaultModes = defaultModes;
+    this.hasNewGtm = false;
+    if (id === this.sessionId && isDeepStrictEqual(settings, this.state.settings)) return;
+    if (this.status !== 'I') this.#stateBefore ??= this.state;
+    this.sessionId = id;
+    this.state = { settings, tie: null };
+  }
+
+  // ------------------------------------------------------------------ statements
+
+  /** To be called before each statement. It will see all commits that have been shown so far. */
+  beginStatement(): void {
+    this.#caughtUp = [];
+    this.#isCanceled = this.#isLocking = false;
+    this.#reader.keys = ANY_KEYS;
+  }
+
+  /** Declares that the statement uses only rows with these keys, and replicated tables. */
+  limitStatement(keys: Reader['keys']): void {
+    this.#reader.keys = keys;
+  }
+
+  /** Declares that the statement locks rows or tables on the nodes that it uses. */
+  noteLocking(): void {
+    this.#isLocking = true;
+  }
+
+  /** Waits for the datanode as commits.ts describes, once in each statement. */
+  catchUp(node: string, backend: Backend): Promise<void> | undefined {
+    if (this.#caughtUp.includes(node)) return undefined;
+    this.#caughtUp.push(node);
+    return this.#commits?.catchUp(node, backend, this.#reader);
+  }
+
+  /** @throws ClientError 57014 if the statement has been canceled */
+  async pause(ms: number): Promise<void> {
+    await sleep(ms);
+    if (this.#isCanceled) throw new ClientError('57014', 'canceling statement due to user request');
+  }
+
+  /**
+   * Runs a statement that may have to begin again.
+   * @param isNew whether the transaction consists of this statement, and so needs no savepoint
+   * @param work gets a function that undoes all that it has done
+   */
+  async undoable<T>(isNew: boolean, work: (undo: () => Promise<void>) => Promise<T>): Promise<T> {
+    const name = 'pgorbit_statement';
+    const undo = (): Promise<void> => {
+      if (isNew) return this.restart();
+      this.#caughtUp = [];
+      return this.rollBackTo(name);
+    };
+    if (isNew) return work(undo);
+    const { length } = this.#savepoints;
+    await this.savepoint(name);
+    try {
+      const result = await work(undo);
+      await this.release(name);
+      return result;
+    } finally {
+      // After an error, fail() has to return to the client's own savepoint.
+      this.#savepoints.length = length;
+    }
+  }
+
+  /** Raises a transaction that has done nothing yet to REPEATABLE READ, unless `work` fails. */
+  async isolate<T>(work: () => Promise<T>): Promise<T> {
+    const { modes } = this;
+    this.modes += ' isolation level repeatable read';
+    try {
+      return await work();
+    } catch (error) {
+      this.modes = modes;
+      throw error;
+    }
+  }
+
+  // ------------------------------------------------------------------ connections
+
+  /** Returns a connection to a node, but does not make the node a part of the transaction. */
+  async reach(node: string): Promise<Line> {
+    let line = this.#lines.get(node);
+    if (line !== undefined && this.#joined.has(line)) {
+      if (line.backend.closed) throw rolledBack();
+    } else if (line === undefined || line.backend.closed || line.backend.retired) {
+      if (line !== undefined) this.#giveUp(line, false);
+      line = this.#newLine(node, await this.#nodes.acquire(node, this.state));
+      this.#lines.set(node, line);
+      if (node === GTM) {
+        const { backend } = line;
+        this.hasNewGtm = true;
+        await restoreState(backend, this.state).catch((error: unknown) => {
+          backend.close();
+          throw error;
+        });
+      }
+    }
+    if (node === GTM || line.backend.state === this.state) return line;
+    // The query that applies the settings would take the snapshot on this datanode alone.
+    if (this.#commits !== null && this.#joined.has(line) && this.awaitsSnapshot)
+      throw new ClientError(
+        '0A000',
+        'settings cannot change between the LOCK statements that begin a REPEATABLE READ or SERIALIZABLE transaction',
+        { hint: 'Run SET before the first LOCK or SET CONSTRAINTS.' },
+      );
+    await this.#applyState(line.backend);
+    return line;
+  }
+
+  /** Runs `work` with a further connection to each of the nodes, outside the transaction. */
+  async withSpares(
+    nodes: readonly string[],
+    work: (spares: readonly Pick<Line, 'node' | 'backend'>[]) => Promise<void>,
+  ): Promise<void> {
+    const spares: Pick<Line, 'node' | 'backend'>[] = [];
+    try {
+      // In one order, so that sessions cannot deadlock over the last connections.
+      for (const node of nodes.toSorted())
+        spares.push({ node, backend: await this.#nodes.acquire(node, this.state) });
+      await work(spares);
+    } finally {
+      for (const { node, backend } of spares) this.#nodes.release(node, backend, true);
+    }
+  }
+
+  async #applyState(backend: Backend): Promise<void> {
+    const { state } = this;
+    const settings = {
+      ...this.datanodeDefaults,
+      ...state.settings,
+      application_name: SESSION_NAME + this.sessionId,
+    };
+    backend.state = null;
+    await Promise.all([
+      backend.run('reset session authorization; reset role; reset all'),
+      restoreState(backend, { ...state, settings }),
+    ]);
+    backend.state = state;
+  }
+
+  /**
+   * Returns a connection to a node, on which the statement sees every commit that has been shown
+   * before it began. If a transaction is open, the node becomes a part of it.
+   * @param writes whether the caller may write there
+   */
+  async on(node: string, writes = false): Promise<Line> {
+    const line = await this.reach(node);
+    if (node !== GTM && !(this.#joined.has(line) && this.isolated))
+      await this.catchUp(node, line.backend);
+    if (this.status === 'I') return line;
+    if (!this.#joined.has(line)) {
+      this.#joined.add(line);
+      const { backend } = line;
+      backend.cork();
+      // The server executes this before the caller's statements. If it fails, they must not run.
+      backend.run(this.#opening()).catch(() => backend.close());
+    }
+    if (this.#isLocking) this.#lockers.add(line);
+    if (writes && !this.isReadOnly) {
+      this.#writers.add(line);
+      if (node !== GTM) this.#noteKeys();
+    }
+    return line;
+  }
+
+  #noteKeys(): void {
+    const written = this.#writtenKeys;
+    if (written === null) return;
+    const keys = this.#reader.keys();
+    if (keys === null || written.size >= KEPT_KEYS) this.#writtenKeys = null;
+    else for (const key of keys) written.add(key);
+  }
+
+  /** Returns the statements with which a node joins the transaction. */
+  #opening(): string {
+    const savepoints = this.#savepoints;
+    const modes = [...savepoints.map((one) => one.modes), this.modes];
+    return savepoints.reduce(
+      (sql, { name }, i) =>
+        `${sql}; savepoint ${quoteIdent(name)}` +
+        (modes[i + 1] === modes[i] ? '' : `; set transaction ${modes[i + 1]}`),
+      `begin ${modes[0]}`,
+    );
+  }
+
+  #giveUp(line: Line, usable: boolean): void {
+    this.#lines.delete(line.node);
+    line.backend.user = null;
+    this.#nodes.release(line.node, line.backend, usable);
+  }
+
+  /** Cancels the running statements, unless the transaction is committing. */
+  async cancel(): Promise<void> {
+    if (this.#isCommitting) return;
+    this.#isCanceled = true;
+    const busy = [...this.lines].filter(({ backend }) => !backend.isAnswered);
+    await Promise.all(busy.map(({ backend }) => backend.connection.cancel()));
+  }
+
+  /** Makes the running statement fail, because the client has disconnected. */
+  abandon(): void {
+    this.#isCanceled = true;
+    for (const line of this.lines) {
+      line.backend.resume();
+      if (!this.#isCommitting && !line.backend.isAnswered) line.backend.cut();
+    }
+  }
+
+  /** Releases all connections, because the session has ended. */
+  leave(): void {
+    for (const line of this.lines)
+      this.#giveUp(line, this.status === 'I' && line.node !== GTM && line.backend.isAnswered);
+  }
+
+  // ------------------------------------------------------------------ beginning and end
+
+  /** @param statement `begin` with the transaction's modes, in lower case */
+  begin(statement: string, isExplicit = false): void {
+    this.isExplicit = isExplicit;
+    this.status = 'T';
+    this.modes = statement.slice('begin '.length);
+  }
+
+  /** Runs `work` in the open transaction, or in a new one if there is none. */
+  async within<T>(work: (isNew: boolean) => Promise<T>, statement = 'begin'): Promise<T> {
+    if (this.status !== 'I') return work(false);
+    this.begin(statement);
+    const result = await work(true);
+    await this.commit();
+    return result;
+  }
+
+  /** SET TRANSACTION. */
+  async setModes(modes: string): Promise<void> {
+    await this.runOnJoined(`set transaction ${modes}`);
+    this.modes += ` ${modes}`;
+  }
+
+  /** @throws ClientError if the transaction has failed */
+  refuseIfFailed(): void {
+    if (this.status === 'E')
+      throw new ClientError(
+        '25P02',
+        'current transaction is aborted, commands ignored until end of transaction block',
+      );
+  }
+
+  /**
+   * Rolls the transaction back on all nodes, but does not end it: each of them begins it again when
+   * it is used, with a new snapshot.
+   */
+  async restart(): Promise<void> {
+    this.#forgetStates();
+    await Promise.all(
+      [...this.#joined].map(({ backend }) => backend.run('rollback').catch(() => backend.close())),
+    );
+    this.#joined.clear();
+    this.#writers.clear();
+    this.#lockers.clear();
+    this.#caughtUp = [];
+    this.snapshotMap = null;
+  }
+
+  /** Marks the connections' settings as unknown if a rollback is about to undo changes to them. */
+  #forgetStates(): void {
+    if (this.#stateBefore !== null) for (const { backend } of this.#joined) backend.state = null;
+  }
+
+  /**
+   * To be called when a statement of the client's transaction has failed. Releases the locks that
+   * the transaction has taken since its last savepoint, as PostgreSQL does.
+   */
+  async fail(): Promise<void> {
+    this.status = 'E';
+    const savepoint = this.#savepoints.at(-1);
+    if (savepoint === undefined) return this.restart();
+    await Promise.all(
+      [...this.#joined].map(({ backend }) =>
+        backend.run(`rollback to ${quoteIdent(savepoint.name)}`).catch(() => backend.close()),
+      ),
+    );
+  }
+
+  /** Makes the error of the current statement end the whole transaction. */
+  dropSavepoints(): void {
+    this.#savepoints = [];
+  }
+
+  async runOnJoined(statement: string): Promise<void> {
+    await Promise.all([...this.#joined].map(({ backend }) => backend.run(statement)));
+  }
+
+  async savepoint(name: string): Promise<void> {
+    await this.runOnJoined(`savepoint ${quoteIdent(name)}`);
+    this.#savepoints.push({ name, modes: this.modes });
+  }
+
+  async release(name: string): Promise<void> {
+    await this.#leaveSavepoint('release savepoint', name);
+    this.#savepoints.pop();
+  }
+
+  async rollBackTo(name: string): Promise<void> {
+    this.#forgetStates();
+    await this.#leaveSavepoint('rollback to savepoint', name);
+    this.status = 'T';
+  }
+
+  async #leaveSavepoint(command: string, name: string): Promise<void> {
+    const at = this.#savepoints.findLastIndex((one) => one.name === name);
+    if (at < 0) throw new ClientError('3B001', `savepoint "${name}" does not exist`);
+    await this.runOnJoined(`${command} ${quoteIdent(name)}`);
+    this.#savepoints.length = at + 1;
+    this.modes = this.#savepoints[at]!.modes;
+  }
+
+  async rollback(): Promise<void> {
+    await this.restart();
+    this.#end();
+  }
+
+  /**
+   * @throws the error of the node that could not commit, after the transaction was rolled back
+   * @throws ClientError 08007 if the outcome is not known
+   */
+  async commit(): Promise<void> {
+    const writers = [...this.#writers];
+    const [only] = writers;
+    this.#isCommitting = true;
+    try {
+      // Check nodes that were only read, too, because the transaction may rely on its locks there.
+      for (const { backend } of this.#joined)
+        if (backend.status === 'E' || (backend.closed && only !== undefined)) throw rolledBack();
+      // If the coordinator stopped during the commit, any other node would release its locks at
+      // once, before the changes are visible. Two phases keep them until the outcome is decided.
+      if (only !== undefined && this.#commits !== null) {
+        writers.push(...[...this.#lockers].filter((line) => !this.#writers.has(line)));
+        if (this.mayHoldAdvisoryLocks && writers.length === 1 && only.node !== GTM)
+          writers.push(...(await this.#withAdvisoryLocks()));
+      }
+      if (writers.length > 1) await this.#commitInTwoPhases(writers);
+      else if (only !== undefined)
+        await this.#barrier.run('commit', () => this.#commitOn(only.backend));
+      // The nodes that have only been read keep their locks until the changes are visible.
+      const readers = [...this.#joined].filter(({ backend }) => backend.status !== 'I');
+      if (readers.length > 0)
+        await Promise.all(
+          readers.map(({ backend }) =>
+            backend.run('commit').catch((error: unknown) => {
+              if (only === undefined && !isConnectionLost(error)) throw error;
+            }),
+          ),
+        );
+    } catch (error) {
+      await this.rollback();
+      throw error;
+    }
+    this.#end();
+  }
+
+  /** Returns the connection to the gtm if it holds advisory locks. */
+  async #withAdvisoryLocks(): Promise<Line[]> {
+    const gtm = this.#lines.get(GTM);
+    const held =
+      gtm === undefined || gtm.backend.closed ? [] : await gtm.backend.run(ADVISORY_LOCK);
+    this.mayHoldAdvisoryLocks = held.length > 0;
+    return this.mayHoldAdvisoryLocks ? [gtm!] : [];
+  }
+
+  async #commitOn(backend: Backend): Promise<void> {
+    const notices: ServerError[] = [];
+    try {
+      await backend.exchange(query(`${this.beforeCommit}commit`), (type, bytes) => {
+        if (type === 'N') notices.push(parseError(bytes.subarray(5)));
+      });
+    } catch (error) {
+      this.failedCommit = notices;
+      unknownIfLost(error);
+    }
+  }
+
+  #end(): void {
+    this.status = 'I';
+    this.modes = this.beforeCommit = '';
+    this.isExplicit = this.#isCommitting = false;
+    // Revert to the earlier settings. The session rereads any committed changes from the gtm.
+    this.state = this.#stateBefore ?? this.state;
+    this.#stateBefore = null;
+    this.#joined.clear();
+    this.#writers.clear();
+    if (this.#lockers.size > 0) this.#lockers.clear();
+    if (this.portals.size > 0) this.portals.clear();
+    this.#savepoints = [];
+    this.snapshotMap = null;
+    if (this.#writtenKeys?.size !== 0) this.#writtenKeys = new Set();
+  }
+
+  async #commitInTwoPhases(writers: readonly Line[]): Promise<void> {
+    const secret = randomUUID();
+    const gid = gidOf(secret);
+    const datanodes = writers.filter(({ node }) => node !== GTM);
+    const { backend: gtm } = await this.reach(GTM);
+    const nodes = datanodes.map(({ node }) => node);
+    const progress = this.#commits!.begin(gid, nodes, this.#writtenKeys);
+    try {
+      await this.#prepare(datanodes, gid);
+      await this.#barrier.runDistributed(async () => {
+        progress.deciding();
+        await this.#decide(secret, gtm, datanodes);
+        await Promise.all(datanodes.map((line) => this.#commitPrepared(line, gid, progress)));
+      });
+    } finally {
+      progress.end();
+    }
+  }
+
+  async #prepare(datanodes: readonly Line[], gid: string): Promise<void> {
+    const prepared = await Promise.allSettled(
+      datanodes.map(({ backend }) => backend.run(`prepare transaction '${gid}'`)),
+    );
+    const failed = prepared.find((one) => one.status === 'rejected');
+    if (failed !== undefined) {
+      // On a server that has stopped, recovery.ts rolls the transaction back later.
+      await Promise.all(
+        datanodes
+          .filter((_, i) => prepared[i]!.status === 'fulfilled')
+          .map(({ backend }) => backend.run(`rollback prepared '${gid}'`).catch(() => undefined)),
+      );
+      throw isConnectionLost(failed.reason) ? rolledBack() : failed.reason;
+    }
+  }
+
+  /** Records on the gtm that the transaction is committed. This decides its outcome. */
+  async #decide(secret: string, gtm: Backend, datanodes: readonly Line[]): Promise<void> {
+    const begin = this.has(GTM) ? '' : 'begin read write; ';
+    try {
+      await gtm.run(`${begin}select pg_catalog.pgxc_commit('${secret}'); commit`);
+    } catch (error) {
+      await gtm.run('rollback').catch(() => gtm.close());
+      // The gtm may have recorded the decision before it stopped. Its new primary then has the
+      // record.
+      if (!(error instanceof UpstreamError) && (await this.#isDecided(secret))) return;
+      await Promise.all(
+        datanodes.map((line) =>
+          line.backend.run(`rollback prepared '${gidOf(secret)}'`).catch(() => undefined),
+        ),
+      );
+      // A unique violation means that the commit took so long that recovery.ts has recorded a
+      // rollback.
+      if (error instanceof UpstreamError && error.state !== UNIQUE_VIOLATION) throw error;
+      throw rolledBack();
+    }
+  }
+
+  /**
+   * Returns whether the gtm has recorded the commit of a transaction. If it has not, it records a
+   * rollback, so that the transaction can never be committed.
+   * @throws ClientError 08007 if the gtm cannot be reached
+   */
+  async #isDecided(secret: string): Promise<boolean> {
+    try {
+      const gtm = await this.#nodes.acquire(GTM, this.state);
+      try {
+        const [[commits] = []] = await gtm.run(`select pg_catalog.pgxc_settle('${secret}')`);
+        return commits === 't';
+      } finally {
+        this.#nodes.release(GTM, gtm, false);
+      }
+    } catch (error) {
+      throw new ClientError(
+        '08007',
+        'the outcome of the transaction is unknown because the gtm cannot be reached',
+        { detail: String(error) },
+      );
+    }
+  }
+
+  /**
+   * Commits a prepared transaction on a datanode, and waits for the datanode if it is down.
+   * Meanwhile, commits.ts and snapshot.ts keep statements from seeing only a part of the transaction.
+   */
+  async #commitPrepared(
+    { node, backend: first }: Line,
+    gid: string,
+    progress: Progress,
+  ): Promise<void> {
+    let backend = first;
+    for (;;) {
+      try {
+        await backend.run(`commit prepared '${gid}'`);
+        break;
+      } catch (error) {
+        if (error instanceof UpstreamError && error.state === UNDEFINED_OBJECT) break;
+        await sleep(RETRY_MS);
+        if (!backend.closed) continue;
+        const next = await this.#nodes.acquire(node, this.state).catch(() => null);
+        // The transaction is committed. When the datanode is back, recovery.ts commits it there.
+        if (next === null) return;
+        backend = next;
+      }
+    }
+    progress.committedOn(node);
+    if (backend !== first) this.#nodes.release(node, backend, true);
+  }
+}

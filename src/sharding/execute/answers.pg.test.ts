@@ -1,0 +1,142 @@
+/** A sharded cluster gives the same answers as one PostgreSQL server. */
+import type { Client, DatabaseError, QueryArrayResult } from 'pg';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { suiteVersions, TestPostgres } from '../../wal/testing/postgres.ts';
+import { FIRST_USER_OID } from '../catalog/definitions.sql.ts';
+import { generator, RandomSql } from '../testing/random-sql.ts';
+import { linesFor, SCRIPTS } from '../testing/scripts.ts';
+import { TestShards } from '../testing/test-shards.ts';
+import { describeEngines } from '../testing/engines.ts';
+import { GTM } from '../nodes.ts';
+
+const STATEMENTS = Number(process.env['STATEMENTS'] ?? 500);
+const SEED = Number(process.env['SEED'] ?? 1);
+/** The number of statements for each random schema. */
+const PER_SCHEMA = 250;
+/** SQLSTATE feature_not_supported. */
+const REFUSED = '0A000';
+
+let shards: TestShards;
+let single: TestPostgres;
+let cluster: Client;
+let plain: Client;
+let isCitus: boolean;
+
+async function beginWithEmptySchema(): Promise<void> {
+  for (const client of [cluster, plain]) {
+    await client.query('rollback');
+    await client.query('discard all');
+    await client.query(
+      'drop schema if exists script cascade; create schema script; set search_path = script',
+    );
+  }
+}
+
+/**
+ * Adapts a table definition to Citus, which has no TO NODE, cannot replicate a partitioned table,
+ * and allows no nulls in the distribution column (the table `visits` has some).
+ */
+const forCitus = (sql: string): string =>
+  sql
+    .replace(/ to node .*/, '')
+    .replace(/(partition by (.*) distribute by) replication/, '$1 $2')
+    .replace(/(table visits .*distribute by).*/, '$1 roundrobin');
+
+interface Answer {
+  code?: string | undefined;
+  found: unknown;
+}
+
+async function answer(
+  client: Client,
+  sql: string,
+  ordered: boolean,
+  values: unknown[] = [],
+): Promise<Answer> {
+  const text = client === plain ? sql.replace(/ distribute by .*/, '') : sql;
+  try {
+    const results: QueryArrayResult[] = [
+      await client.query({ text, values, rowMode: 'array' }),
+    ].flat();
+    const found = results.map(({ rows, command, rowCount, fields }) => {
+      const texts = rows.map((row) => JSON.stringify(row));
+      const columns = fields.map(
+        (one) => `${one.name} ${Math.min(one.dataTypeID, FIRST_USER_OID)}`,
+      );
+      return [command, rowCount, columns, ordered ? texts : texts.sort()];
+    });
+    return { found };
+  } catch (error) {
+    const { code = 'unknown', message, constraint, position } = error as DatabaseError;
+    // Citus appends the number of the shard to names, and leaves out the field for the constraint.
+    return {
+      code,
+      found: isCitus
+        ? [message.replaceAll(/_\d{6}\b/g, ''), position]
+        : [message, constraint, position],
+    };
+  }
+}
+
+describeEngines(suiteVersions(18).slice(0, 1), (engine, version) => {
+  beforeAll(async () => {
+    isCitus = engine === 'citus';
+    shards = await TestShards.start(version, { engine, settings: { 'citus.shard_count': 6 } });
+    single = await TestPostgres.create(version, {
+      bin: shards.servers.get(GTM)!.bin,
+      settings: { fsync: 'off' },
+    });
+    [cluster, plain] = [await shards.connect(), await single.connect()];
+  });
+  afterAll(async () => {
+    await shards?.stop();
+    await single?.destroy();
+  });
+
+  it.each(Object.entries(SCRIPTS))('handles %s like one server', async (_, script) => {
+    await beginWithEmptySchema();
+    for (const line of linesFor(engine, script)) {
+      const [sql = '', json = '[]'] = line.replace(/^[!?] /, '').split(' << ');
+      const ask = (client: Client): Promise<Answer> =>
+        answer(client, sql, /order by [^)]*$|in order/.test(sql), JSON.parse(json) as unknown[]);
+      const got = await ask(cluster);
+      const expected = line.startsWith('?') ? { ...got, code: REFUSED } : await ask(plain);
+      expect.soft({ line, ...got }).toEqual({ line, ...expected });
+      expect.soft({ line, fails: 'code' in expected }).toEqual({ line, fails: /^[!?]/.test(line) });
+    }
+  });
+
+  it(
+    `answers ${STATEMENTS} random statements like one server (seed ${SEED})`,
+    { timeout: STATEMENTS * 400 },
+    async () => {
+      const random = new RandomSql(generator(SEED));
+      const counts = { statements: 0, refused: 0, failedOnBoth: 0 };
+      const wrong: unknown[] = [];
+      let schema: string[] = [];
+      for (; counts.statements < STATEMENTS && wrong.length < 5; counts.statements += 1) {
+        if (counts.statements % PER_SCHEMA === 0) {
+          await beginWithEmptySchema();
+          schema = random.schema().map((sql) => (isCitus ? forCitus(sql) : sql));
+          for (const sql of [...schema, ...random.fill()])
+            for (const client of [cluster, plain])
+              expect(await answer(client, sql, false), sql).toEqual({ found: expect.anything() });
+        }
+        const { sql, ordered } = random.next();
+        const got = await answer(cluster, sql, ordered);
+        // Skip a refused statement on the single server too, so that both keep the same data.
+        if (got.code === REFUSED) {
+          counts.refused += 1;
+          continue;
+        }
+        const expected = await answer(plain, sql, ordered);
+        if (JSON.stringify(got) !== JSON.stringify(expected))
+          wrong.push({ schema, sql, expected, got });
+        else if (got.code !== undefined) counts.failedOnBoth += 1;
+      }
+      console.log(counts);
+      expect(wrong).toEqual([]);
+      expect(counts.refused).toBeLessThan(STATEMENTS * (isCitus ? 0.5 : 0.01));
+    },
+  );
+});

@@ -1,0 +1,159 @@
+/**
+ * Collects the rows of queries on datanodes, for a statement that runs elsewhere. Few rows become a
+ * part of that statement's text. Many rows go into a temporary table on the gtm.
+ */
+import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
+import type { Backend } from '../../router/servers/backend.ts';
+import { parseDataRow } from '../../wire/backend.ts';
+import { copyData, copyDone, copyFail, query as simpleQuery } from '../../wire/frontend.ts';
+import { ClientError } from '../../wire/server.ts';
+import type { Context } from '../session/context.ts';
+import { exactly } from './exact-text.ts';
+import { readTogether, type Reading } from '../commit/snapshot.ts';
+import { collateClause, type Column } from '../catalog/tables.ts';
+import { GTM } from '../nodes.ts';
+
+export type Heading = readonly Pick<Column, 'name' | 'type' | 'collation'>[];
+
+/** A query whose rows are collected from each of `nodes`. */
+export interface Part {
+  query: string;
+  nodes: readonly string[];
+  columns: Heading;
+}
+
+const MB = 1024 ** 2;
+/** Up to this total size, rows are cheaper in a statement's text than in a temporary table. */
+const FEW_BYTES = MB / 4;
+/** The maximum total size of rows in a statement's text, and in a temporary table. */
+export const TEXT_BYTES = 32 * MB;
+const TABLE_BYTES = 4096 * MB;
+const HEAD = 5;
+
+export const tooManyRows = (limit: number): ClientError =>
+  new ClientError('54000', `the statement has to copy more than ${limit / MB} MB between nodes`, {
+    hint: 'Join tables on their distribution columns, distribute small tables by REPLICATION, or use fewer rows and columns.',
+  });
+
+/**
+ * @param isForGtm whether the gtm is going to execute the statement
+ * @returns a query for the collected rows of each part
+ * @throws ClientError 54000 if there are too many rows
+ */
+export async function collect(
+  parts: readonly Part[],
+  context: Context,
+  isForGtm: boolean,
+): Promise<string[]> {
+  const { transaction } = context;
+  const readings = await readTogether(context, parts);
+  // A read-only transaction cannot create temporary tables.
+  const gtm = isForGtm && !transaction.isReadOnly ? (await transaction.on(GTM)).backend : null;
+  const queries: string[] = [];
+  await exactly(
+    transaction,
+    [...new Set(readings.flat().map(({ backend }) => backend))],
+    async () => {
+      for (const [i, { columns }] of parts.entries())
+        queries.push(await collectPart(readings[i]!, columns, gtm, context));
+    },
+  );
+  return queries;
+}
+
+async function collectPart(
+  readings: readonly Reading[],
+  columns: Heading,
+  gtm: Backend | null,
+  { newName, transaction, write }: Context,
+): Promise<string> {
+  const limit = gtm === null ? TEXT_BYTES : TABLE_BYTES;
+  const table = `pg_temp.${newName()}`;
+  let rows: Buffer[] = [];
+  let [bytes, storedBytes] = [0, 0];
+  /** Concurrent work to await at the end: the COPY into the table, and any cancel request. */
+  const pending: Promise<unknown>[] = [];
+  let storeError: unknown = null;
+  const store = (to: Backend): boolean => {
+    if (storedBytes === 0) {
+      const list = columns.map((one) => `${quoteIdent(one.name)} ${one.type}${collateClause(one)}`);
+      const sql = `create temporary table ${table} (${list.join(', ')}) on commit drop; copy ${table} from stdin`;
+      pending.push(
+        to
+          .exchange(simpleQuery(sql), () => undefined)
+          .catch((error: unknown) => (storeError = error)),
+      );
+    }
+    const data = copyData(asCopyText(rows, bytes - storedBytes));
+    [rows, storedBytes] = [[], bytes];
+    return to.send(data);
+  };
+  const results = await Promise.allSettled(
+    readings.map(({ backend, fetch }) =>
+      fetch((type, message) => {
+        if (type === 'N') write(message);
+        if (type !== 'D' || bytes > limit) return;
+        bytes += message.length;
+        rows.push(message);
+        if (bytes > limit) pending.push(Promise.allSettled([transaction.cancel()]));
+        else if (gtm !== null && bytes - storedBytes > FEW_BYTES && !store(gtm)) {
+          backend.pause();
+          void gtm.drained().then(() => backend.resume());
+        }
+      }),
+    ),
+  );
+  const error: unknown =
+    bytes > limit ? tooManyRows(limit) : results.find((one) => one.status === 'rejected')?.reason;
+  if (storedBytes > 0) {
+    store(gtm!);
+    gtm!.send(error === undefined ? copyDone() : copyFail('the rows could not be read'));
+  }
+  await Promise.all(pending);
+  if ((error ?? storeError) !== null) throw error ?? storeError;
+  return storedBytes > 0 ? `select * from ${table}` : queryFor(rows, columns);
+}
+
+/** Returns a query that yields the given DataRow messages, from one text array for each column. */
+export function queryFor(messages: readonly Buffer[], columns: Heading): string {
+  const rows = messages.map((message) => parseDataRow(message.subarray(HEAD)));
+  if (columns.length === 0) return `select from pg_catalog.generate_series(1, ${rows.length})`;
+  const element = (value: string | null | undefined): string =>
+    value == null ? 'NULL' : `"${value.replace(/["\\]/g, '\\$&')}"`;
+  const arrays = columns.map((_, i) => {
+    const array = quoteLiteral(`{${rows.map((row) => element(row[i])).join(',')}}`);
+    return `pg_catalog.unnest(${array}::pg_catalog.text[])`;
+  });
+  const list = columns.map(
+    (one, i) => `c${i}::${one.type}${collateClause(one)} as ${quoteIdent(one.name)}`,
+  );
+  const names = columns.map((_, i) => `c${i}`).join(', ');
+  return `select ${list.join(', ')} from rows from (${arrays.join(', ')}) as collected(${names})`;
+}
+
+const [TAB, NEWLINE, RETURN, BACKSLASH] = [9, 10, 13, 92] as const;
+
+/**
+ * Converts DataRow messages to the "Text Format" in PostgreSQL's manual on COPY.
+ * @param size the sum of their lengths
+ */
+function asCopyText(rows: readonly Buffer[], size: number): Buffer {
+  const text = Buffer.allocUnsafe(size * 2);
+  let to = 0;
+  for (const row of rows) {
+    for (let at = HEAD + 2; at < row.length;) {
+      const length = row.readInt32BE(at);
+      at += 4;
+      if (length < 0) to += text.write('\\N', to);
+      for (const end = at + length; at < end; at += 1) {
+        const byte = row[at]!;
+        if (byte === TAB || byte === NEWLINE || byte === RETURN || byte === BACKSLASH)
+          text[to++] = BACKSLASH;
+        text[to++] = byte;
+      }
+      if (at < row.length) text[to++] = TAB;
+    }
+    text[to++] = NEWLINE;
+  }
+  return text.subarray(0, to);
+}

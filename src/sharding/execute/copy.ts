@@ -1,0 +1,100 @@
+/**
+ * COPY between a client and distributed tables. The usual formats go directly between the client
+ * and the datanodes. All others go through the gtm, where PostgreSQL handles every format.
+ */
+import type { CopyStmt, DefElem } from 'libpg-query';
+import { quoteIdent } from '../../engine/quote.ts';
+import { copyDone, query as simpleQuery } from '../../wire/frontend.ts';
+import { lockCopies, relay, sumOfTags } from './answers.ts';
+import type { Context } from '../session/context.ts';
+import { nodesWithAllRows } from '../catalog/distribution.ts';
+import { callsIn } from '../catalog/routines.ts';
+import { prepareQuery } from './select.ts';
+import { beginIsolated } from '../commit/snapshot.ts';
+import { formatOf, splitRows } from './split-rows.ts';
+import { SqlText } from '../plan/sql-text.ts';
+import { createStage, distributeRows } from './staging.ts';
+import { targetOf } from './statement.ts';
+import { fullName, writableColumns, type Relation } from '../catalog/tables.ts';
+import { GTM } from '../nodes.ts';
+import { nameOf } from '../plan/tree.ts';
+
+/** @returns the end of the answer */
+export function copy(text: string, statement: CopyStmt, context: Context): Promise<Buffer> {
+  const { transaction } = context;
+  const { query, relation, attlist, is_from: isFrom, filename, options: list = [] } = statement;
+  const sql = new SqlText(text);
+  const onGtm = async (command: string): Promise<Buffer> =>
+    (await transaction.on(GTM, isFrom)).pass({ bytes: simpleQuery(command), dues: ['query'] });
+  // In the oldest syntax, BINARY precedes the table.
+  const rest = `${sql.slice(sql.find(0, 'from', 'to'))} ${sql.word(1) === 'binary' ? 'binary' : ''}`;
+  const throughGtm = async (source: string): Promise<Buffer> =>
+    onGtm(`copy (${await prepareQuery(source, context)}) ${rest}`);
+  if (query !== undefined)
+    return transaction.within(() => throughGtm(sql.slice(2, sql.find(1, ')'))));
+  const table = targetOf({ CopyStmt: statement }, context);
+  if (table === null) return onGtm(text);
+  const columns = attlist?.map((one) => nameOf(one)!) ?? writableColumns(table);
+  const options = new Map(
+    list.map((one) => {
+      const { defname, arg } = (one as { DefElem: DefElem }).DefElem;
+      return [defname!, arg === undefined || 'Boolean' in arg ? 'on' : (nameOf(arg) ?? '?')];
+    }),
+  );
+  if (isFrom !== true) {
+    const canAppend =
+      filename === undefined && !options.has('header') && options.get('format') !== 'binary';
+    return transaction.within(async () => {
+      // The datanodes run COPY one after another, which is consistent only with fixed snapshots.
+      if (canAppend && transaction.isolated) return appendCopies(text, table, context);
+      return throughGtm(
+        `select ${columns.map(quoteIdent).join(', ')} from only ${fullName(table)}`,
+      );
+    }, 'begin isolation level repeatable read');
+  }
+  return transaction.within(async () => {
+    await lockCopies(table, context);
+    const format = filename === undefined ? formatOf(options) : null;
+    if (format !== null && !needsDefaults(table, columns, context))
+      return splitRows(text, table, columns, format, context);
+    const stage = context.newName();
+    await createStage((await transaction.on(GTM, true)).backend, table, stage);
+    const at = sql.at(relation!.location);
+    const end = await onGtm(sql.with([sql.replacement(at, sql.afterName(at), `pg_temp.${stage}`)]));
+    await distributeRows(`pg_temp.${stage}`, table, table.distribution!, context);
+    return end;
+  });
+}
+
+/** Whether the gtm has to compute the value of a column that the client does not send. */
+function needsDefaults(table: Relation, sent: readonly string[], context: Context): boolean {
+  const { method, column } = table.distribution!;
+  const { routines } = context.analyst().tables;
+  return table.columns.some(
+    ({ name, default: value }) =>
+      !sent.includes(name) &&
+      (name === column ||
+        (value !== null && (method === 'replication' || routines.needGtm(callsIn(value))))),
+  );
+}
+
+/** Executes COPY TO on one datanode after the other, as one COPY for the client. */
+async function appendCopies(text: string, table: Relation, context: Context): Promise<Buffer> {
+  const nodes = nodesWithAllRows(table.distribution!);
+  await beginIsolated(context, nodes);
+  const ends: Buffer[] = [];
+  for (const node of nodes) {
+    const { backend } = await context.transaction.on(node);
+    const end = await relay(
+      backend,
+      (hear) =>
+        backend.exchange(simpleQuery(text), (type, bytes) => {
+          if (type === 'H' && ends.length === 0) context.write(bytes);
+          else hear(type, bytes);
+        }),
+      context.write,
+    );
+    ends.push(end);
+  }
+  return Buffer.concat([copyDone(), sumOfTags(ends)]);
+}

@@ -1,0 +1,318 @@
+/**
+ * Executes DDL statements, on the gtm first, which has the definitions of all tables: there,
+ * PostgreSQL checks the statement and takes its locks. The datanodes execute it in the same
+ * transaction.
+ */
+import type { AlterTableCmd, AlterTableStmt, CreateTableAsStmt, Node } from 'libpg-query';
+import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
+import type { Backend } from '../../router/servers/backend.ts';
+import { commandComplete, noticeResponse } from '../../wire/backend.ts';
+import { query } from '../../wire/frontend.ts';
+import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
+import { parseTag } from './answers.ts';
+import type { Context } from '../session/context.ts';
+import { placeExpression } from '../catalog/distribution.ts';
+import { ALL_AS_TEXT, describe } from '../session/exchange.ts';
+import { forDatanodes } from '../plan/gtm-objects.ts';
+import { functionsIn, inspect } from '../plan/inspect.ts';
+import { GTM, notSupported, onAll } from '../nodes.ts';
+import { withValues } from './parameter.ts';
+import {
+  clausesFor,
+  findViolation,
+  NO_CLAUSE,
+  nodesOfGroup,
+  placeNewTables,
+  record,
+  remedyFor,
+} from '../catalog/placement.ts';
+import type { Request } from '../session/request.ts';
+import { callsIn } from '../catalog/routines.ts';
+import { headingOf } from './select.ts';
+import { beginIsolated } from '../commit/snapshot.ts';
+import { SqlText } from '../plan/sql-text.ts';
+import { runStatement, targetOf } from './statement.ts';
+import type { DistributionClause } from '../plan/syntax.ts';
+import { fullName } from '../catalog/tables.ts';
+import { kindOf, nameOf, parseStatement, walk } from '../plan/tree.ts';
+
+const CREATES_TABLES = /^(?:Create|CreateTableAs|CreateSchema|Do)Stmt$/;
+/** Statements after which a table may have a definition that its distribution does not allow. */
+const CONSTRAINS = /^(?:Create|CreateForeignTable|CreateSchema|AlterTable|Index|Do)Stmt$/;
+const RENAMES = /^(?:Rename|AlterObjectSchema|AlterEnum|AlterDomain|AlterExtension|Do)Stmt$/;
+const WRITES_NOTHING = /^(?:Lock|ConstraintsSet)Stmt$/;
+/** Statements after which the coordinators need not read the definitions again. */
+const KEEPS_DEFINITIONS = /^(?:Lock|ConstraintsSet|Truncate|Index|\w+Role|AlterOwner)Stmt$/;
+
+/**
+ * @param text the statement without Postgres-XC's clauses DISTRIBUTE BY and TO
+ * @param clause the contents of those clauses
+ */
+export async function define(
+  request: Request,
+  context: Context,
+  text = request.text,
+  clause = NO_CLAUSE,
+): Promise<Buffer> {
+  const { transaction } = context;
+  const gtm = (await transaction.reach(GTM)).backend;
+  // A statement with Postgres-XC's clauses may still have a syntax error, which the gtm reports.
+  if (clause !== NO_CLAUSE) await describe(gtm, text, request.types);
+  const kind = kindOf(parseStatement(text));
+  const isQuery = kind === 'SelectStmt' || kind === 'CreateTableAsStmt';
+  // Let the gtm raise the error for LOCK outside a transaction block.
+  if (transaction.status === 'I' && kind === 'LockStmt') await gtm.run(text);
+  const end = await transaction.within(async (isNew) => {
+    if (isNew) await beginIsolated(context);
+    if (kind === 'LockStmt') transaction.noteLocking();
+    if (!isQuery) return defineEverywhere(text, clause, context, isNew);
+    const { parameters } = await describe(gtm, text, request.types);
+    return createAs(
+      await withValues({ ...request, text }, parameters, transaction),
+      clause,
+      context,
+    );
+  });
+  return Buffer.concat([request.opening(null), end]);
+}
+
+/**
+ * @param isLast whether the transaction ends with this statement
+ * @param forOthers the statement for the datanodes, if it differs
+ */
+async function defineEverywhere(
+  text: string,
+  clause: DistributionClause,
+  context: Context,
+  isLast: boolean,
+  forOthers?: string,
+): Promise<Buffer> {
+  const { transaction, database } = context;
+  const statement = parseStatement(text);
+  const kind = kindOf(statement);
+  const sql = withoutPasswords(text, statement);
+  const remote = forOthers ?? forDatanodes(sql, statement, context.analyst());
+  const writes = !WRITES_NOTHING.test(kind);
+  if (remote !== null && writes && kind !== 'TruncateStmt') await context.holdDatanodes();
+  const { backend: gtm } = await transaction.on(GTM, writes);
+  const end = await defineOnGtm(gtm, sql, kind, clause, context);
+  if (remote !== null) {
+    const lines = await onAll(database.datanodes.map((node) => transaction.on(node, writes)));
+    await onAll(lines.map(({ backend }) => backend.run(remote)));
+  }
+  const computes =
+    'AlterTableStmt' in statement && computedColumns(statement.AlterTableStmt).length > 0;
+  if (remote === null && kind !== 'CreateFunctionStmt') context.sessionChanged();
+  else if (!KEEPS_DEFINITIONS.test(kind))
+    await context.definitionsChanged({ renames: RENAMES.test(kind), isLast: isLast && !computes });
+  if (computes) await checkComputedValues(statement, context);
+  return end;
+}
+
+/**
+ * Executes a statement, and returns its notices and its CommandComplete message. If it fails, the
+ * notices are sent to the client.
+ */
+export async function answerOf(backend: Backend, sql: string, { write }: Context): Promise<Buffer> {
+  const answer: Buffer[] = [];
+  try {
+    await backend.exchange(query(sql), (type, bytes) => {
+      if (type === 'N' || type === 'C') answer.push(bytes);
+    });
+  } catch (error) {
+    write(Buffer.concat(answer));
+    throw error;
+  }
+  return Buffer.concat(answer);
+}
+
+/**
+ * Executes the statement on the gtm, and distributes the tables that it creates. If the statement
+ * conflicts with the automatically chosen distribution of a table, that is changed first.
+ */
+async function defineOnGtm(
+  gtm: Backend,
+  sql: string,
+  kind: string,
+  clause: DistributionClause,
+  context: Context,
+): Promise<Buffer> {
+  const { database } = context;
+  const nodes =
+    clause.nodes ??
+    (clause.group === null ? database.datanodes : await nodesOfGroup(gtm, clause.group));
+  database.checkDatanodes(nodes);
+  if (!CONSTRAINS.test(kind) && !CREATES_TABLES.test(kind)) return answerOf(gtm, sql, context);
+  const moved = new Set<string>();
+  attempts: for (;;) {
+    const [, end] = await onAll([gtm.run('savepoint pgorbit_define'), answerOf(gtm, sql, context)]);
+    const created = CREATES_TABLES.test(kind)
+      ? await placeNewTables(gtm, clause, [...new Set(nodes)])
+      : [];
+    for (let found = await findViolation(gtm); found !== null; found = await findViolation(gtm)) {
+      const remedy = await remedyFor(gtm, found, database.datanodes);
+      if (remedy === null) throw found.error;
+      const { table, to } = remedy;
+      const step = `${table.oid} ${clausesFor(to)}`;
+      if (moved.has(step)) throw found.error;
+      moved.add(step);
+      const isNew = created.includes(table.oid);
+      if (!isNew) {
+        await gtm.run('rollback to pgorbit_define; release pgorbit_define');
+        await context.run(`alter table ${table.name} ${clausesFor(to)}`);
+      }
+      await record(gtm, table.oid, to, true);
+      context.write(
+        noticeResponse({
+          severity: 'NOTICE',
+          code: '00000',
+          message: `table ${table.name} is now distributed by ${to.method}${to.column === null ? '' : ` (${to.column})`}`,
+          detail: `With its former distribution: ${found.error.message}.`,
+        }),
+      );
+      if (!isNew) continue attempts;
+    }
+    await gtm.run('release pgorbit_define');
+    return end;
+  }
+}
+
+/** CREATE TABLE AS and SELECT INTO: creates an empty table on all nodes, then inserts the rows. */
+async function createAs(
+  text: string,
+  clause: DistributionClause,
+  context: Context,
+): Promise<Buffer> {
+  const statement = parseStatement(text);
+  const sql = new SqlText(text);
+  if ('SelectStmt' in statement) {
+    const into = sql.find(0, 'into');
+    if (sql.word(into) === '') throw notSupported('SELECT INTO is not supported in parentheses');
+    let name = into + 1;
+    while (/^(?:local|global|temp|temporary|unlogged|table)$/.test(sql.word(name))) name += 1;
+    const options = sql.slice(into + 1, name).replace(/table$/i, '');
+    const after = sql.afterName(name);
+    const create = `create ${options} table ${sql.slice(name, after)} as ${sql.slice(0, into)} ${sql.slice(after)}`;
+    return createAs(create, clause, context);
+  }
+  const {
+    objtype,
+    into,
+    query: source,
+  } = (statement as { CreateTableAsStmt: CreateTableAsStmt }).CreateTableAsStmt;
+  const { isLocal, relations } = inspect(source, context.analyst());
+  const isTemporary = forDatanodes(text, statement, context.analyst()) === null;
+  if (objtype === 'OBJECT_MATVIEW' && !isLocal)
+    throw notSupported(
+      'materialized views of distributed tables are not supported',
+      'Use CREATE TABLE AS instead.',
+    );
+  if (objtype === 'OBJECT_MATVIEW' || (isLocal && isTemporary))
+    return defineEverywhere(text, clause, context, false);
+  const nameAt = sql.at(into!.rel!.location);
+  const queryAt = sql.find(nameAt, 'as') + 1;
+  const { length } = sql.tokens;
+  const saysWithData = sql.word(length - 2) === 'with' && sql.word(length - 1) === 'data';
+  const select = sql.slice(queryAt, length - (into!.skipData ? 3 : saysWithData ? 2 : 0));
+  const head = sql.slice(0, queryAt);
+  // The datanodes know neither the session's temporary relations nor the catalogs of the gtm.
+  const columns =
+    !isTemporary && [...relations.values()].some(({ oid }) => oid === '')
+      ? (await headingOf(select, context)).map(
+          ({ name, type }) => `null::${type} as ${quoteIdent(name)}`,
+        )
+      : null;
+  const end = await defineEverywhere(
+    `${head} ${select} with no data`,
+    clause,
+    context,
+    false,
+    columns === null ? undefined : `${head} select ${columns.join(', ')} with no data`,
+  );
+  // With IF NOT EXISTS, a duplicate_table notice means that the table already existed.
+  if (into!.skipData || end.includes('\0C42P07\0')) return end;
+  const { schemaname = context.analyst().path.schemas[0]!, relname } = into!.rel!;
+  const table = `${isTemporary ? 'pg_temp' : quoteIdent(schemaname)}.${quoteIdent(relname!)}`;
+  // Qualify any relation in the query that has the new table's name, or the new table could hide
+  // it.
+  const qualified = sql.with([
+    sql.replacement(0, queryAt, `insert into ${table}`),
+    ...(saysWithData ? [sql.replacement(length - 2, length, '')] : []),
+    ...[...relations]
+      .filter(([node]) => node.relname === relname && node.schemaname === undefined)
+      .map(([{ location }, one]) =>
+        sql.replacement(sql.at(location), sql.at(location) + 1, fullName(one)),
+      ),
+  ]);
+  return commandComplete(
+    `SELECT ${parseTag(await runStatement(qualified, ALL_AS_TEXT, context)).count}`,
+  );
+}
+
+/** Returns the parts of an ALTER TABLE with which each datanode computes values for its rows. */
+const computedColumns = ({ cmds = [] }: AlterTableStmt): AlterTableCmd[] =>
+  cmds
+    .map((one) => (one as { AlterTableCmd: AlterTableCmd }).AlterTableCmd)
+    .filter(({ subtype }) => subtype === 'AT_AddColumn' || subtype === 'AT_AlterColumnType');
+
+/**
+ * After ALTER TABLE, moves the rows whose distribution column has a new value, and makes the copies
+ * of a replicated table equal again.
+ * @throws ClientError if the values should have come from the gtm
+ */
+async function checkComputedValues(
+  statement: { AlterTableStmt: AlterTableStmt },
+  context: Context,
+): Promise<void> {
+  const table = targetOf(statement, context);
+  if (table === null) return;
+  const { tables } = context.analyst();
+  const distribution = table.distribution!;
+  const { method, column: key, nodes } = distribution;
+  const commands = computedColumns(statement.AlterTableStmt);
+  const functions = functionsIn(commands, tables);
+  walk(commands, (kind, { colname }) => {
+    const added = kind === 'ColumnDef' && table.columns.find(({ name }) => name === colname);
+    if (added) functions.push(...callsIn(added.default ?? ''));
+  });
+  const hasRows = async (condition: (index: number) => string): Promise<boolean> => {
+    for (const [i, node] of nodes.entries()) {
+      const { backend } = await context.transaction.on(node);
+      const rows = await backend.run(
+        `select from ${fullName(table)} where ${condition(i)} limit 1`,
+      );
+      if (rows.length > 0) return true;
+    }
+    return false;
+  };
+  tables.routines.check(functions);
+  if (tables.routines.writeOnGtm(functions) && (await hasRows(() => 'true')))
+    throw notSupported(
+      'ALTER TABLE cannot fill a column of a distributed table from a sequence',
+      'Create a new table with the column, and copy the rows with INSERT … SELECT.',
+    );
+  const hasToMove =
+    method === 'replication'
+      ? functions.some((name) => !tables.routines.isPortable(name))
+      : commands.some(({ name }) => name === key) &&
+        (await hasRows((i) => `${placeExpression(distribution, quoteIdent(key!))} <> ${i}`));
+  if (hasToMove) await context.run(`alter table ${fullName(table)} ${clausesFor(distribution)}`);
+}
+
+/**
+ * Replaces passwords by SCRAM verifiers, which have to be the same on all nodes: a coordinator logs
+ * in to each node with the keys that it has received in the client's own login.
+ */
+function withoutPasswords(text: string, statement: Node): string {
+  if (!/^(?:Create|Alter)RoleStmt$/.test(kindOf(statement))) return text;
+  const sql = new SqlText(text);
+  let result = text;
+  walk(statement, (_, { defname, arg, location }) => {
+    const password = defname === 'password' ? nameOf(arg as Node | undefined) : undefined;
+    if (!password || /^(?:SCRAM-SHA-256\$|md5[\da-f]{32}$)/.test(password)) return;
+    const at = sql.find(sql.at(location as number), "'");
+    const verifier = quoteLiteral(formatVerifier(makeVerifier(password)));
+    result = sql.with([sql.replacement(at, at + 1, verifier)]);
+  });
+  return result;
+}

@@ -1,0 +1,160 @@
+/** Executes the statements of one session. This is the part that both sharding engines share. */
+import type { Backend } from '../../router/servers/backend.ts';
+import { commandComplete, emptyQueryResponse, noticeResponse } from '../../wire/backend.ts';
+import { UpstreamError } from '../../wire/client.ts';
+import type { Analysis } from '../plan/analysis.ts';
+import { runOn } from './answers.ts';
+import type { Context } from '../session/context.ts';
+import { close, describe, SYNC, withFormats, type Description } from '../session/exchange.ts';
+import { AnswerSoFar } from './old-map.ts';
+import { withValues } from './parameter.ts';
+import type { Prepared, Request } from '../session/request.ts';
+import type { SessionView } from '../session/session-view.ts';
+import { controlTransaction, modesIn } from '../session/transaction-control.ts';
+import { GTM, unknownIfLost } from '../nodes.ts';
+
+/** A sharding engine, as a coordinator uses it for one database. */
+export interface Engine {
+  /** Waits until the database can be used. `gtm` is the connection of a client that logs in. */
+  ready?(gtm: Backend): Promise<void>;
+  executor(context: Context, view: SessionView): Executor;
+  /** Closes the engine's own connections. It never fails. */
+  close?(): Promise<void>;
+}
+
+/** A statement that the engine executes: any that does not control the transaction. */
+export type Statement = Exclude<Analysis, { kind: 'transaction' | 'empty' | 'modes' }>;
+
+/** Statements that must not be preceded by a query, because that would take a snapshot. */
+const BEFORE_SNAPSHOT = /^\s*(?:set|begin|start|commit|end|rollback|abort)\b/i;
+
+export abstract class Executor {
+  /** The statements that the client has prepared with Parse messages, by name. */
+  readonly prepared = new Map<string, Prepared>();
+  readonly answer = new AnswerSoFar();
+  protected readonly context: Context;
+  protected readonly view: SessionView;
+
+  constructor(context: Context, view: SessionView) {
+    this.context = context;
+    this.view = view;
+  }
+
+  /**
+   * Executes one statement.
+   * @returns the end of the answer, which the caller sends
+   * @throws UpstreamError, ClientError or Lost. The client may have received rows before.
+   */
+  async run(request: Request): Promise<Buffer> {
+    const context = this.context;
+    const { transaction } = context;
+    transaction.beginStatement();
+    // This comes first, because refresh() runs a query on the gtm.
+    if (transaction.awaitsSnapshot) await this.takeSnapshot(request.text);
+    if (this.view.isStale && transaction.status !== 'E' && !BEFORE_SNAPSHOT.test(request.text))
+      await this.view.refresh();
+    const analysis = this.view.analyst.analyse(request.text);
+    if (analysis.kind === 'transaction') {
+      if (analysis.statement.kind === 'TRANS_STMT_SAVEPOINT') await this.prepareTransaction(false);
+      const tag = await controlTransaction(analysis.statement, request.text, context);
+      if (tag === 'ROLLBACK') this.view.rolledBack();
+      return done(request, tag);
+    }
+    if (analysis.kind === 'empty')
+      return Buffer.concat([request.opening(null), emptyQueryResponse()]);
+    transaction.refuseIfFailed();
+    this.view.checkReadable(request.text, analysis.kind !== 'gtm');
+    return analysis.kind === 'modes' ? this.#setModes(request) : this.execute(request, analysis);
+  }
+
+  protected abstract execute(request: Request, statement: Statement): Promise<Buffer>;
+
+  /** Takes the snapshots of an isolated transaction, if PostgreSQL would for this statement. */
+  async takeSnapshot(_text: string): Promise<void> {}
+
+  /** Called before a savepoint and before a FunctionCall message, which execute() does not see. */
+  async prepareTransaction(_writesOnGtm: boolean): Promise<void> {}
+
+  /** Translates the error of a statement or a commit for the client. */
+  explain(error: unknown): unknown {
+    return error;
+  }
+
+  /** Forgets a statement that the client has prepared with a Parse message. */
+  async deallocate(name: string): Promise<void> {
+    this.prepared.delete(name);
+    for (const { backend } of this.context.transaction.lines)
+      if (backend.statements.delete(name) && !backend.closed)
+        await backend.exchange(Buffer.concat([close('S', name), SYNC]), () => undefined);
+  }
+
+  /** SET TRANSACTION. */
+  async #setModes(request: Request): Promise<Buffer> {
+    const { transaction, write } = this.context;
+    const message = 'SET TRANSACTION can only be used in transaction blocks';
+    if (transaction.status !== 'I') await transaction.setModes(modesIn(request.text));
+    else write(noticeResponse({ severity: 'WARNING', code: '25P01', message }));
+    return done(request, 'SET');
+  }
+
+  protected async onGtm(
+    request: Request,
+    analysis: Extract<Analysis, { kind: 'gtm' }>,
+  ): Promise<Buffer> {
+    const { writes, changesSession, deallocates } = analysis;
+    if (deallocates !== null && this.prepared.has(deallocates)) {
+      await this.deallocate(deallocates);
+      return done(request, 'DEALLOCATE');
+    }
+    this.noteSettings(request, changesSession);
+    if (analysis.takesAdvisoryLocks) this.context.transaction.mayHoldAdvisoryLocks = true;
+    const end = await this.forward(GTM, request, writes);
+    if (deallocates === 'all') for (const name of this.prepared.keys()) await this.deallocate(name);
+    return end;
+  }
+
+  /** @param code the source of the called functions; null if the statement changes no setting */
+  protected noteSettings({ text, parameters }: Request, code: string | null): void {
+    if (code !== null)
+      this.view.changed([code, text, ...parameters.map(({ value }) => value)].join(' '));
+  }
+
+  /** Has a node execute a statement as it is. */
+  protected async forward(node: string, request: Request, writes: boolean): Promise<Buffer> {
+    const { transaction } = this.context;
+    const { messagesFor, maxRows, portal } = request;
+    if (messagesFor === null || (maxRows > 0 && portal === '' && transaction.status !== 'I'))
+      return this.described(request, (text) => {
+        const answer = runOn(node, text, request, this.context, writes);
+        return writes && transaction.status === 'I' ? answer.catch(unknownIfLost) : answer;
+      });
+    const line = await transaction.on(node, writes);
+    if (maxRows > 0) transaction.portals.set(portal, { node, portal });
+    return line.pass(messagesFor(line.backend));
+  }
+
+  /**
+   * Has the gtm check the statement and describe its result for the client, and then runs `work`,
+   * which gets the statement with values in place of its parameters.
+   */
+  protected async described(
+    request: Request,
+    work: (text: string, description: Description) => Promise<Buffer>,
+  ): Promise<Buffer> {
+    const { transaction, write } = this.context;
+    const { backend: gtm } = await transaction.reach(GTM);
+    const description = await describe(gtm, request.text, request.types);
+    try {
+      const text = await withValues(request, description.parameters, transaction);
+      write(request.opening(withFormats(description, request.formats)));
+      return await work(text, description);
+    } catch (error) {
+      // Drop the error position: it refers to a rewritten statement that the client has never seen.
+      if (error instanceof UpstreamError) delete error.error.others?.['P'];
+      throw error;
+    }
+  }
+}
+
+const done = (request: Request, tag: string): Buffer =>
+  Buffer.concat([request.opening(null), commandComplete(tag)]);

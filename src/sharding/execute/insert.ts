@@ -1,0 +1,268 @@
+/** Executes an INSERT that stores rows on several datanodes, or needs values from the gtm. */
+import type { InsertStmt, List, Node, ResTarget, SelectStmt } from 'libpg-query';
+import { quoteIdent } from '../../engine/quote.ts';
+import { commandComplete } from '../../wire/backend.ts';
+import { valueOf } from '../plan/analysis.ts';
+import { lockCopies, parseTag, runOn, runOnAll, sumOfTags } from './answers.ts';
+import { checkFunctions } from './change.ts';
+import { TEXT_BYTES, tooManyRows } from './collect.ts';
+import type { Context } from '../session/context.ts';
+import { nodeOf, type Distribution } from '../catalog/distribution.ts';
+import { dependsOnStyle, exactly } from './exact-text.ts';
+import { ALL_AS_TEXT, type Wanted } from '../session/exchange.ts';
+import { functionsIn, inspect, nodesWithCopies } from '../plan/inspect.ts';
+import { GTM, notSupported, onAll } from '../nodes.ts';
+import { inOneSnapshot, notLast } from '../commit/one-snapshot.ts';
+import { literal } from './parameter.ts';
+import { constantOf } from '../plan/pins.ts';
+import { NOTHING } from '../session/request.ts';
+import { callsIn } from '../catalog/routines.ts';
+import { prepareQuery } from './select.ts';
+import { SqlText } from '../plan/sql-text.ts';
+import { createStage, distributeRows } from './staging.ts';
+import { columnList, writableColumns, type Column, type Relation } from '../catalog/tables.ts';
+import { parseStatement } from '../plan/tree.ts';
+
+/** New rows: the SQL expressions of each, and the value of its distribution column as text. */
+interface NewRows {
+  columns: readonly string[];
+  rows: { values: string[]; key: string | null }[];
+}
+
+/** The maximum number of expressions in one query to the gtm. */
+const ASKED_AT_ONCE = 1_000;
+const DATA_ROW = 'D'.charCodeAt(0);
+
+const isIdentity = (column: Column): boolean =>
+  column.default?.startsWith('pg_catalog.pgxc_nextval(') === true;
+
+/**
+ * @param isNew whether the transaction consists of this statement
+ * @returns CommandComplete
+ */
+export async function insert(
+  text: string,
+  wanted: Wanted,
+  context: Context,
+  isNew: boolean,
+): Promise<Buffer> {
+  const tree = parseStatement(text) as { InsertStmt: InsertStmt };
+  const statement = tree.InsertStmt;
+  const { relations } = inspect(tree, context.analyst());
+  const table = relations.get(statement.relation!)!;
+  const readsOthers = relations.size > 1;
+  if (!checkClauses(statement, table, context))
+    return (await prepareRows(text, statement, table, readsOthers, context))(wanted);
+  return inOneSnapshot(context, isNew, async (inner) => {
+    const store = await prepareRows(text, statement, table, readsOthers, notLast(inner));
+    if (inner.snapshot === undefined) return store(wanted);
+    // Nothing tells when a datanode has the snapshot for the subqueries, so commits wait to the end.
+    const lines = await onAll(table.distribution!.nodes.map((node) => inner.transaction.on(node)));
+    let end = NOTHING;
+    await inner.snapshot.take(
+      lines.map(({ backend }) => backend),
+      async () => (end = await store(wanted)),
+    );
+    await inner.snapshot.end();
+    return end;
+  });
+}
+
+/** Computes the new rows, and returns a function that stores those that are not stored yet. */
+async function prepareRows(
+  text: string,
+  statement: InsertStmt,
+  table: Relation,
+  readsOthers: boolean,
+  context: Context,
+): Promise<(wanted: Wanted) => Promise<Buffer>> {
+  const sql = new SqlText(text);
+  const nameAt = sql.at(statement.relation!.location);
+  const nameEnd = sql.afterName(nameAt) + (statement.relation!.alias === undefined ? 0 : 2);
+  const clausesAt =
+    statement.onConflictClause === undefined
+      ? sql.find(nameEnd, 'returning')
+      : sql.at(statement.onConflictClause.location);
+  const clauses = sql.slice(clausesAt);
+  await lockCopies(table, context);
+  let found = readsOthers ? null : await listedRows(statement, sql, table, context);
+  if (found === null) {
+    const name = context.newName();
+    const stage = `pg_temp.${name}`;
+    const { backend: gtm } = await context.transaction.on(GTM, true);
+    await createStage(gtm, table, name);
+    const filling = `${sql.slice(0, nameAt)} ${stage} ${sql.slice(nameEnd, clausesAt)}`;
+    const end = await runOn(GTM, await prepareQuery(filling, context), ALL_AS_TEXT, context, true);
+    if (statement.override === 'OVERRIDING_USER_VALUE')
+      for (const column of table.columns)
+        if (isIdentity(column))
+          await gtm.run(`update ${stage} set ${quoteIdent(column.name)} = default`);
+    // COPY is faster, but supports neither these clauses nor row security.
+    if (clauses === '' && !table.hasRowSecurity && parseTag(end).count > ASKED_AT_ONCE) {
+      await distributeRows(stage, table, table.distribution!, context);
+      return async () => end;
+    }
+    found = await stagedRows(stage, table, context);
+  }
+  const { columns, rows: all } = found;
+  // The gtm has checked whether the statement may override the values of identity columns.
+  const statementFor = (rows: NewRows['rows']): string =>
+    columns.length === 0
+      ? `insert into ${sql.slice(nameAt, nameEnd)} select from pg_catalog.generate_series(1, ${rows.length}) ${clauses}`
+      : `insert into ${sql.slice(nameAt, nameEnd)} (${columns.map(quoteIdent).join(', ')}) overriding system value
+        values ${rows.map(({ values }) => `(${values.join(', ')})`).join(', ')} ${clauses}`;
+  return async (wanted) => {
+    if (all.length === 0) return commandComplete('INSERT 0 0');
+    if (table.distribution!.method === 'replication')
+      return runOnAll(table, statementFor(all), wanted, context);
+    return insertByKey(all, statementFor, table.distribution!, wanted, context);
+  };
+}
+
+/**
+ * Datanodes execute ON CONFLICT and RETURNING, so these clauses cannot depend on other nodes.
+ * @returns whether they read tables
+ */
+function checkClauses(statement: InsertStmt, table: Relation, context: Context): boolean {
+  const scope = context.analyst();
+  const { relations, unknown, functions } = inspect(
+    [statement.onConflictClause, statement.returningClause],
+    scope,
+  );
+  const complete = nodesWithCopies([...relations.values()]);
+  const isThere = table.distribution!.nodes.every((node) => complete.includes(node));
+  if (unknown.length > 0 || (relations.size > 0 && !isThere))
+    throw notSupported('subqueries in ON CONFLICT and RETURNING can read only replicated tables');
+  checkFunctions(functions, table.distribution!.method === 'replication', scope.tables);
+  return relations.size > 0;
+}
+
+/**
+ * Returns the rows of a plain VALUES list, or null for any other source. The gtm evaluates only
+ * what a datanode cannot: sequences, the distribution column, and everything that could differ
+ * between the copies of a replicated table.
+ */
+async function listedRows(
+  { cols, selectStmt, withClause, relation, override }: InsertStmt,
+  sql: SqlText,
+  table: Relation,
+  context: Context,
+): Promise<NewRows | null> {
+  const source = (selectStmt as { SelectStmt: SelectStmt } | undefined)?.SelectStmt;
+  const targets = cols?.map((one) => (one as { ResTarget: ResTarget }).ResTarget);
+  const lists = source === undefined ? [[]] : listsOf(source);
+  let at = sql.find(sql.afterName(sql.at(relation!.location)), 'values');
+  if (lists === null || sql.word(at) === '' || withClause !== undefined) return null;
+  if (targets?.some((one) => 'indirection' in one)) return null;
+  const { tables } = context.analyst();
+  const distribution = table.distribution!;
+  const isReplicated = distribution.method === 'replication';
+  const given = (targets ?? table.columns)
+    .slice(0, lists[0]!.length)
+    .map(({ name }) => table.columns.find((one) => one.name === name)!);
+  const defaultsOnGtm = table.columns.filter(
+    ({ name, default: value }) =>
+      value !== null &&
+      (isReplicated || name === distribution.column || tables.routines.needGtm(callsIn(value))),
+  );
+  const columns = [...new Set([...given, ...defaultsOnGtm])];
+  const asked: { expression: string; use: (value: string | null) => void }[] = [];
+  const rows = lists.map((nodes) => {
+    const written = nodes.length === 0 ? [] : sql.list(at + 1);
+    if (nodes.length > 0) at = sql.find(at + 1, ')') + 1;
+    const row: NewRows['rows'][number] = { values: written, key: null };
+    for (const [i, column] of columns.entries()) {
+      const isOverridden = override === 'OVERRIDING_USER_VALUE' && isIdentity(column);
+      const node = (isOverridden ? undefined : nodes[i]) ?? { SetToDefault: {} };
+      const isKey = column.name === distribution.column;
+      const known = isKey ? keyIn(node, distribution) : undefined;
+      if (known !== undefined) row.key = known;
+      const isAsked =
+        'SetToDefault' in node
+          ? defaultsOnGtm.includes(column)
+          : (isKey && known === undefined) ||
+            (isReplicated && (!('A_Const' in node) || /^'\s*now\s*'$/i.test(written[i]!))) ||
+            tables.routines.needGtm(functionsIn(node, tables));
+      if (!isAsked) continue;
+      asked.push({
+        expression: `(${'SetToDefault' in node ? column.default : written[i]})::${column.baseType}`,
+        use: (value) => {
+          row.values[i] = literal(value);
+          if (isKey) row.key = value;
+        },
+      });
+    }
+    return row;
+  });
+  for (let from = 0; from < asked.length; from += ASKED_AT_ONCE) {
+    const some = asked.slice(from, from + ASKED_AT_ONCE);
+    // A sequence value must be durable on the gtm before a datanode commits it. So either the gtm
+    // commits as a writer of the transaction, or the query runs outside it and commits at once.
+    const { transaction } = context;
+    const line = await (transaction.has(GTM) ? transaction.on(GTM, true) : transaction.reach(GTM));
+    const query = `select ${some.map(({ expression }) => expression).join(', ')}`;
+    if (dependsOnStyle(query, transaction)) return null;
+    const answers = await exactly(transaction, [line.backend], () => line.backend.run(query));
+    // A set-returning function has made several rows out of one.
+    if (answers.length !== 1) return null;
+    for (const [i, { use }] of some.entries()) use(answers[0]![i] ?? null);
+  }
+  return { columns: columns.map(({ name }) => name), rows };
+}
+
+function listsOf(select: SelectStmt): Node[][] | null {
+  const { valuesLists, withClause, sortClause, limitCount, limitOffset } = select;
+  if (valuesLists === undefined || (withClause ?? sortClause ?? limitCount ?? limitOffset))
+    return null;
+  return valuesLists.map((one) => (one as { List: List }).List.items!);
+}
+
+/** Returns the value of a distribution column if it is a constant that needs no conversion. */
+function keyIn(node: Node, distribution: Distribution): string | null | undefined {
+  const key = constantOf(node, distribution.family, valueOf);
+  const value = key !== null && 'value' in key ? key.value : undefined;
+  return value === undefined || nodeOf(distribution, value) === null ? undefined : value;
+}
+
+async function stagedRows(stage: string, table: Relation, context: Context): Promise<NewRows> {
+  const { backend: gtm } = await context.transaction.on(GTM);
+  const [[bytes] = []] = await gtm.run(`select pg_catalog.pg_table_size('${stage}')`);
+  if (Number(bytes) > TEXT_BYTES) throw tooManyRows(TEXT_BYTES);
+  const columns = writableColumns(table);
+  const keyAt = columns.indexOf(table.distribution!.column ?? '');
+  const rows = await exactly(context.transaction, [gtm], () =>
+    gtm.run(`select ${columnList(table)} from ${stage}; drop table ${stage}`),
+  );
+  return {
+    columns,
+    rows: rows.map((row) => ({ values: row.map(literal), key: row[keyAt] ?? null })),
+  };
+}
+
+/** Sends each datanode its rows. RETURNING keeps the order of the rows, on which ORMs rely. */
+async function insertByKey(
+  rows: NewRows['rows'],
+  statementFor: (rows: NewRows['rows']) => string,
+  distribution: Distribution,
+  wanted: Wanted,
+  context: Context,
+): Promise<Buffer> {
+  const { method, nodes } = distribution;
+  const first = Math.floor(Math.random() * nodes.length);
+  const places = rows.map(({ key }, i) =>
+    method === 'roundrobin' ? nodes[(first + i) % nodes.length]! : nodeOf(distribution, key)!,
+  );
+  const returned = new Map(places.map((node): [string, Buffer[]] => [node, []]));
+  const ends = await onAll(
+    [...returned].map(([node, answers]) => {
+      const write = (bytes: Buffer): boolean =>
+        bytes[0] === DATA_ROW ? answers.push(bytes) > 0 : context.write(bytes);
+      const sql = statementFor(rows.filter((_, i) => places[i] === node));
+      return runOn(node, sql, { ...wanted, maxRows: 0 }, { ...context, write }, true);
+    }),
+  );
+  for (const answers of returned.values()) answers.reverse();
+  const ordered = places.flatMap((node) => returned.get(node)!.pop() ?? []);
+  for (const row of [...ordered, ...[...returned.values()].flat().toReversed()]) context.write(row);
+  return sumOfTags(ends);
+}

@@ -1,0 +1,163 @@
+/**
+ * Changes the distribution of a table, and moves its rows from datanode to datanode in the same
+ * transaction. The tables that move are locked until it ends.
+ */
+import { quoteLiteral } from '../../engine/quote.ts';
+import type { Backend } from '../../router/servers/backend.ts';
+import { copyDone, copyFail, query } from '../../wire/frontend.ts';
+import { ClientError } from '../../wire/server.ts';
+import type { Context } from '../session/context.ts';
+import { MAP_SETTING } from '../catalog/datanode.sql.ts';
+import { chooseMethod, nodesOfGroup, record, verify } from '../catalog/placement.ts';
+import { familyOf, type Distribution } from '../catalog/distribution.ts';
+import { rowSteps, tablesToMove, type MovingTable } from '../plan/move-plan.ts';
+import { beginCopy } from './staging.ts';
+import { namesIn, type ClusterCommand } from '../plan/syntax.ts';
+import { GTM, onAll } from '../nodes.ts';
+
+type Command = Extract<ClusterCommand, { kind: 'alter-table' }>;
+type Moves = Map<MovingTable, Distribution>;
+
+/** With these settings, no row is hidden, and each value is read as it was written. */
+const SETTINGS = `set local ${MAP_SETTING} = ''; set local row_security = off; set local extra_float_digits = 3;
+set local datestyle = iso; set local intervalstyle = postgres; set local xmloption = content; set local array_nulls = on`;
+
+export async function redistribute(command: Command, context: Context): Promise<void> {
+  const { transaction } = context;
+  const isImplicit = transaction.status === 'I';
+  if (isImplicit) transaction.begin('begin isolation level read committed');
+  // Rows that were committed after the snapshot would stay behind.
+  if (transaction.isolated)
+    throw new ClientError(
+      '0A000',
+      'the distribution of a table can be changed only at the isolation level READ COMMITTED',
+    );
+  await context.holdDatanodes();
+  const { backend: gtm } = await transaction.on(GTM, true);
+  const moves = await lockMoves(command, gtm, context);
+  for (const [{ oid }, next] of moves) await record(gtm, oid, next);
+  await verify(gtm);
+
+  const names = [...moves.keys()].map(({ name }) => name);
+  const tables = `array[${names.map(quoteLiteral).join(', ')}]::pg_catalog.regclass[]`;
+  const nodes = new Set(
+    [...moves].flatMap(([table, next]) => [...table.distribution.nodes, ...next.nodes]),
+  );
+  const backends = new Map<string, Backend>();
+  for (const node of nodes) backends.set(node, (await transaction.on(node, true)).backend);
+  const suspended = await onAll(
+    [...backends.values()].map(async (backend) => {
+      await backend.run(`${SETTINGS}; lock table ${names.join(', ')}`);
+      const [[resume] = []] = await backend.run(`select pg_catalog.pgxc_suspend(${tables})`);
+      return { backend, resume: resume ?? '' };
+    }),
+  );
+  for (const [table, next] of moves) if (table.hasRows) await moveRows(table, next, backends);
+  await onAll(suspended.map(({ backend, resume }) => backend.run(resume)));
+  const [[version] = []] = await gtm.run(
+    `select pg_catalog.pgxc_next_map(${[...moves.keys()][0]!.oid})`,
+  );
+  await onAll(
+    suspended.map(({ backend }) =>
+      backend.run(`select pg_catalog.pgxc_set_guards(${tables}, ${version})`),
+    ),
+  );
+  // The next statement gets the session's own settings again.
+  for (const { backend } of suspended) backend.state = null;
+  if (isImplicit) await transaction.commit();
+  await context.definitionsChanged();
+}
+
+/** Plans the move and locks its tables on the gtm. Repeats until a plan needs no further locks. */
+async function lockMoves(command: Command, gtm: Backend, context: Context): Promise<Moves> {
+  const [[oid] = []] = await gtm.run(
+    `select ${quoteLiteral(command.table)}::pg_catalog.regclass::pg_catalog.oid`,
+  );
+  for (const locked = new Set<string>(); ;) {
+    const all = await relatedTables(gtm, oid!);
+    const table = all.find((one) => one.oid === oid);
+    if (table === undefined)
+      throw new ClientError('42809', `${command.table} is not a distributed table`);
+    const moves = tablesToMove(all, table, await wanted(command, table, gtm, context));
+    const more = [...moves.keys()].filter((one) => !locked.has(one.oid));
+    if (more.length === 0) return moves;
+    await gtm.run(`lock table ${more.map(({ name }) => name).join(', ')}`);
+    for (const one of more) locked.add(one.oid);
+  }
+}
+
+async function relatedTables(gtm: Backend, oid: string): Promise<MovingTable[]> {
+  const rows = await gtm.run(`select pg_catalog.pgxc_related(${oid})`);
+  return rows.map(([json]) => {
+    const { keyType, ...table } = JSON.parse(json!) as MovingTable & { keyType: string | null };
+    return { ...table, distribution: { ...table.distribution, family: familyOf(keyType ?? '') } };
+  });
+}
+
+async function wanted(
+  { table, clause, add, remove }: Command,
+  { oid, distribution: old }: MovingTable,
+  gtm: Backend,
+  { database }: Context,
+): Promise<Distribution> {
+  const chosen =
+    clause.nodes ?? (clause.group === null ? old.nodes : await nodesOfGroup(gtm, clause.group));
+  const nodes = [...chosen.filter((node) => !remove.includes(node)), ...add];
+  database.checkDatanodes([...nodes, ...remove]);
+  if (nodes.length === 0 || new Set(nodes).size < nodes.length)
+    throw new ClientError(
+      '22023',
+      'a table must have at least one datanode, and cannot have the same datanode twice',
+    );
+  const method =
+    clause.method === null ? old : await chooseMethod(gtm, oid, clause, namesIn(table).at(-1)!);
+  return { ...method, nodes };
+}
+
+async function moveRows(
+  { name, columns, distribution }: MovingTable,
+  next: Distribution,
+  backends: ReadonlyMap<string, Backend>,
+): Promise<void> {
+  const list = columns.join(', ');
+  for (const { from, to, where } of rowSteps(distribution, next)) {
+    const source = backends.get(from)!;
+    const rows = `from only ${name} as moving where ${where}`;
+    if (to === null) await source.run(`delete ${rows}`);
+    else
+      await pipe(
+        source,
+        `select ${list} ${rows}`,
+        backends.get(to)!,
+        list === '' ? name : `${name} (${list})`,
+      );
+  }
+}
+
+/** Copies the result of a query on one server into a table on another. */
+async function pipe(
+  source: Backend,
+  select: string,
+  target: Backend,
+  table: string,
+): Promise<void> {
+  const { end } = await beginCopy(target, `copy ${table} from stdin`);
+  let isPaused = false;
+  try {
+    await source.exchange(query(`copy (${select}) to stdout`), (type, rows) => {
+      if (type !== 'd' || target.closed || target.send(Buffer.from(rows)) || isPaused) return;
+      isPaused = true;
+      source.pause();
+      void target.drained().then(() => {
+        isPaused = false;
+        source.resume();
+      });
+    });
+  } catch (error) {
+    target.send(copyFail('the rows could not be read'));
+    await Promise.allSettled([end]);
+    throw error;
+  }
+  target.send(copyDone());
+  await end;
+}

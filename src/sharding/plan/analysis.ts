@@ -1,0 +1,362 @@
+/** Determines from a statement's text whether it runs on the gtm, one datanode or several nodes. */
+import {
+  parseSync,
+  type A_Const,
+  type ExecuteStmt,
+  type InsertStmt,
+  type Node,
+  type TransactionStmt,
+} from 'libpg-query';
+import { literalsIn, shapeOf, traitsOf } from '../../router/sql/statement.ts';
+import { ClientError } from '../../wire/server.ts';
+import { citusCallIn } from '../execute/citus-functions.ts';
+import { keyText, nodeOf } from '../catalog/distribution.ts';
+import { CHANGES, checkDefinition, inspect, nodesWithCopies, type Inspection } from './inspect.ts';
+import { notSupported } from '../nodes.ts';
+import { keyParameter } from '../execute/parameter.ts';
+import { constantOf, pinsOf, type Key, type KeyOf, type Pin } from './pins.ts';
+import type { Request } from '../session/request.ts';
+import { callsIn, DEFINES } from '../catalog/routines.ts';
+import { depthOf } from './sql-text.ts';
+import { readClusterCommand } from './syntax.ts';
+import type { SearchPath, Tables } from '../catalog/tables.ts';
+import { kindOf, lastName, locksRows, walk, type Fields } from './tree.ts';
+
+export type Analysis =
+  | { kind: 'transaction'; statement: TransactionStmt }
+  | { kind: 'empty' }
+  /** SET TRANSACTION. */
+  | { kind: 'modes' }
+  /** Runs unchanged on the gtm. */
+  | {
+      kind: 'gtm';
+      writes: boolean;
+      takesAdvisoryLocks: boolean;
+      /** Null unless it may change settings; then the source code of the functions it calls. */
+      changesSession: string | null;
+      /** The name of the prepared statement that it deallocates, or `all`. */
+      deallocates: string | null;
+    }
+  /** Runs unchanged on one of `nodes` if all pins (`key = constant` conditions) select it. */
+  | {
+      kind: 'routed';
+      pins: readonly Pin[];
+      nodes: readonly string[];
+      writes: boolean;
+      locksRows: boolean;
+      /** Whether its result may have types whose OIDs differ between the nodes. */
+      hasUserTypes: boolean;
+    }
+  | { kind: 'execute'; statement: ExecuteStmt }
+  /** A DDL statement, which runs on the gtm and on all datanodes. */
+  | { kind: 'define' }
+  /** A statement such as VACUUM, which runs on all nodes, but outside a transaction block. */
+  | { kind: 'maintain' }
+  /** A statement that only Postgres-XC has (syntax.ts). */
+  | { kind: 'cluster' }
+  | { kind: 'refused'; error: ClientError }
+  /** Any other statement. The executor divides it into several queries. */
+  | { kind: 'planned' };
+
+/** Statements that affect only the session. They run on the gtm. */
+const SESSION = new Set([
+  'VariableSetStmt',
+  'VariableShowStmt',
+  'ListenStmt',
+  'UnlistenStmt',
+  'NotifyStmt',
+  'FetchStmt',
+  'ClosePortalStmt',
+  'DeallocateStmt',
+  'DiscardStmt',
+  'LoadStmt',
+  'AlterSystemStmt',
+  'PrepareStmt',
+  'RefreshMatViewStmt',
+]);
+/** Statements that PostgreSQL always or sometimes refuses in a transaction block. */
+const MAINTENANCE = new Set([
+  'VacuumStmt',
+  'ReindexStmt',
+  'ClusterStmt',
+  'CheckPointStmt',
+  'CreatedbStmt',
+  'DropdbStmt',
+  'AlterDatabaseStmt',
+  'CreateTableSpaceStmt',
+  'DropTableSpaceStmt',
+]);
+const QUERIES = new Set(['SelectStmt', 'InsertStmt', 'UpdateStmt', 'DeleteStmt']);
+/** Other statements that read or write rows. */
+const USE_ROWS = new Set(['CopyStmt', 'ExplainStmt', 'DeclareCursorStmt', 'MergeStmt', 'CallStmt']);
+const PLANNED: Analysis = { kind: 'planned' };
+
+/** A deeper statement could overflow the parser's stack, which would damage it for all sessions. */
+const MAX_DEPTH = 2_000;
+/** Longer statements are not kept in the cache. */
+const KEPT_LENGTH = 16_384;
+/** The maximum number of analyses in the cache. */
+const KEPT_ANALYSES = 5_000;
+
+/** Analyses the statements of one database for one search path, and caches the results. */
+export class Analyst {
+  readonly tables: Tables;
+  readonly path: SearchPath;
+  readonly #known = new Map<string, Analysis>();
+
+  constructor(tables: Tables, path: SearchPath) {
+    this.tables = tables;
+    this.path = path;
+  }
+
+  /**
+   * @param text one statement
+   * @throws ClientError 54001 if it is nested too deeply
+   */
+  analyse(text: string): Analysis {
+    // The cache is keyed by shape: the text with its literals replaced. Try the text itself first.
+    let found = this.#known.get(text);
+    if (found !== undefined) return found;
+    const shape = text.length > KEPT_LENGTH ? text : shapeOf(text);
+    found = this.#known.get(shape);
+    if (found !== undefined) return found;
+    if (shape.length > MAX_DEPTH && depthOf(shape) > MAX_DEPTH)
+      throw new ClientError('54001', 'the statement is nested too deeply for a coordinator');
+    // Some literals matter: `float(0)` is a syntax error, and the string after DO is code.
+    const statement = parse(shape);
+    if (statement == null || 'DoStmt' in statement)
+      return this.#analyse(text, parse(text), valueOf);
+    // Appending a literal tests whether shapeOf() replaces this text's literals, so that other
+    // statements share the cache entry. `shape !== text` would not do: `id = 0` is its own shape.
+    const isShared = shape.length <= KEPT_LENGTH && shapeOf(`${shape} 1`).endsWith('0');
+    found = this.#analyse(shape, statement, isShared ? keysIn(shape) : valueOf);
+    if (this.#known.size >= KEPT_ANALYSES) this.#known.clear();
+    if (shape.length <= KEPT_LENGTH) this.#known.set(shape, found);
+    return found;
+  }
+
+  /**
+   * Returns the datanode that can execute a statement alone, or null if there is none.
+   * @param used the nodes that are preferred if there is a choice
+   */
+  route(
+    analysis: Analysis,
+    request: Request,
+    used?: { anyOf(nodes: readonly string[]): string },
+  ): string | null {
+    if (analysis.kind !== 'routed') return null;
+    const { pins, nodes } = analysis;
+    if (pins.length === 0) return used?.anyOf(nodes) ?? nodes[0]!;
+    const node = nodeOfPins(pins, request);
+    return node !== null && nodes.includes(node) ? node : null;
+  }
+
+  #analyse(text: string, statement: Node | null | undefined, keyOf: KeyOf): Analysis {
+    if (statement === undefined) return { kind: 'empty' };
+    if (statement === null)
+      return readClusterCommand(text) === null
+        ? { kind: 'refused', error: notSupported('the coordinator does not know this syntax') }
+        : { kind: 'cluster' };
+    try {
+      return this.#classify(text, statement, keyOf);
+    } catch (error) {
+      if (error instanceof ClientError) return { kind: 'refused', error };
+      throw error;
+    }
+  }
+
+  #classify(text: string, statement: Node, keyOf: KeyOf): Analysis {
+    const [kind, fields] = Object.entries(statement)[0] as [string, Fields];
+    if (kind === 'TransactionStmt') return { kind: 'transaction', statement: fields };
+    if (kind === 'VariableSetStmt' && fields['name'] === 'TRANSACTION') return { kind: 'modes' };
+    if (kind === 'VariableSetStmt' && TRANSACTION_SETTINGS.test(String(fields['name'])))
+      throw notSupported(
+        `SET ${String(fields['name'])} is not supported in a sharded cluster`,
+        'Use SET TRANSACTION with a transaction mode. Run pg_dump without --jobs.',
+      );
+    if (SESSION.has(kind)) return this.#onGtm(text, [], /^(?:VariableSet|Discard)/.test(kind));
+    checkDefinition(statement, this);
+    if (MAINTENANCE.has(kind) || JSON.stringify(fields).includes('"concurrent":true'))
+      return { kind: 'maintain' };
+    if (kind === 'DoStmt') return this.#codeBlock(text);
+    if (kind === 'CreatePublicationStmt' || kind === 'CreateSubscriptionStmt')
+      throw notSupported('logical replication is not supported in a sharded cluster');
+    let execute: ExecuteStmt | null = null;
+    let createsTable = false;
+    walk([statement], (one, inner) => {
+      if (one === 'ExecuteStmt') execute = inner;
+      createsTable ||= 'into' in inner || 'intoClause' in inner;
+    });
+    if (!QUERIES.has(kind) && !USE_ROWS.has(kind) && !createsTable && execute === null)
+      return { kind: 'define' };
+    const found = inspect(statement, this);
+    const [unknown] = found.unknown;
+    if (unknown !== undefined)
+      throw new ClientError('42P01', `relation "${unknown.relname}" does not exist`);
+    if (execute !== null) return { kind: 'execute', statement: execute };
+    if (createsTable) return kind === 'ExplainStmt' ? PLANNED : { kind: 'define' };
+    if ('CallStmt' in statement) {
+      found.functions.push(lastName(statement.CallStmt.funccall?.funcname));
+      this.tables.routines.check(found.functions);
+    }
+    if (kind === 'CopyStmt' || citusCallIn(statement) !== null) return PLANNED;
+    if (found.isLocal) return this.#onGtm(text, found.functions, false, found.targets.length > 0);
+    return QUERIES.has(kind) ? this.#query(statement, found, keyOf) : PLANNED;
+  }
+
+  #onGtm(text: string, functions: string[], sets = false, writes = false): Analysis {
+    const { routines } = this.tables;
+    const reached = routines.reachedFrom(functions);
+    const code = routines.codeOf(functions);
+    return {
+      kind: 'gtm',
+      writes: writes || routines.writeOnGtm(functions),
+      takesAdvisoryLocks: routines.takeAdvisoryLocks(functions),
+      changesSession:
+        sets || reached.includes('set_config') || /\b(?:re)?set\s/i.test(code) ? code : null,
+      deallocates: /deallocate|discard/i.test(text) ? traitsOf(text).deallocates : null,
+    };
+  }
+
+  /** A DO block may contain DDL, as migrations often do, but it cannot use rows of datanodes. */
+  #codeBlock(text: string): Analysis {
+    const { routines } = this.tables;
+    routines.check(callsIn(text.replace(DDL_STATEMENT, '')));
+    if (routines.mentionsTables(text.replace(DDL_STATEMENT, '').replace(CATALOG_NAME, '')))
+      throw notSupported(
+        'DO cannot use the rows of distributed tables, or execute dynamic SQL',
+        'Send the statements of the code to the coordinator one by one.',
+      );
+    if (!DEFINES.test(text)) return this.#onGtm(text, callsIn(text), true, true);
+    if (/\b(?:insert\s+into|as\s+select|temp|temporary)\b/i.test(text))
+      throw notSupported('DO cannot both execute DDL and store rows or temporary objects');
+    return { kind: 'define' };
+  }
+
+  #query(statement: Node, { relations, functions, targets }: Inspection, keyOf: KeyOf): Analysis {
+    const all = [...relations.values()];
+    const copied = all.filter(({ distribution }) => distribution?.method === 'replication');
+    if (all.some(({ kind }) => kind !== 'table') || targets.some((one) => copied.includes(one)))
+      return PLANNED;
+    if (this.tables.routines.needGtm(functions)) return PLANNED;
+    const pins =
+      'InsertStmt' in statement
+        ? this.#pinsOfInsert(statement.InsertStmt, relations, keyOf)
+        : pinsOf(statement, relations, keyOf);
+    if (pins?.length !== all.length - copied.length) return PLANNED;
+    const locks = locksRows(statement);
+    // Row locks on a replicated table conflict only on the same copy, so lock the first copy.
+    const nodes =
+      copied.length === 0
+        ? pins[0]!.distribution.nodes
+        : nodesWithCopies(copied).slice(0, locks && pins.length === 0 ? 1 : undefined);
+    if (nodes.length === 0) return PLANNED;
+    const returnsRows =
+      !CHANGES.has(kindOf(statement)) || 'returningClause' in Object.values(statement)[0]!;
+    const hasUserTypes =
+      returnsRows && all.some(({ columns }) => columns.some(({ hasUserType }) => hasUserType));
+    return {
+      kind: 'routed',
+      pins,
+      nodes,
+      writes: targets.length > 0,
+      locksRows: locks,
+      hasUserTypes,
+    };
+  }
+
+  /** One datanode can execute an INSERT of one row that needs no value from the gtm. */
+  #pinsOfInsert(
+    { relation, cols, selectStmt: source, override }: InsertStmt,
+    relations: Inspection['relations'],
+    keyOf: KeyOf,
+  ): Pin[] | null {
+    const { columns, distribution } = relations.get(relation!)!;
+    const [row, more] = (source && 'SelectStmt' in source && source.SelectStmt.valuesLists) || [];
+    if (row === undefined || more !== undefined || override === 'OVERRIDING_USER_VALUE')
+      return null;
+    const items = 'List' in row ? row.List.items! : [];
+    const names = (cols?.map((one) => ('ResTarget' in one ? one.ResTarget : {})) ?? columns).map(
+      ({ name }) => name,
+    );
+    const itemOf = (name: string | null): Node =>
+      items[names.indexOf(name ?? '')] ?? { SetToDefault: {} };
+    const defaults = columns.filter(({ name }) => 'SetToDefault' in itemOf(name));
+    if (this.tables.routines.needGtm(defaults.flatMap((one) => callsIn(one.default ?? ''))))
+      return null;
+    const key = constantOf(itemOf(distribution!.column), distribution!.family, keyOf);
+    return key === null ? null : [{ distribution: distribution!, key }];
+  }
+}
+
+const TRANSACTION_SETTINGS = /^(?:TRANSACTION SNAPSHOT|transaction_(?:isolation|read_only))$/;
+const DDL_STATEMENT =
+  /(?<=(?:;|\b(?:begin|then|else))\s*)\b(?:create|alter|drop|grant|revoke)\s[^;]*/gi;
+/** A comparison such as `relname = 'orders'`, with which code looks for a table in the catalogs. */
+const CATALOG_NAME = /=\s*'[\w."]+'/g;
+
+/** Returns undefined for an empty statement, and null if the text is not one valid statement. */
+function parse(text: string): Node | null | undefined {
+  try {
+    const [first, second] = text.trim() === '' ? [] : (parseSync(text).stmts ?? []);
+    return second === undefined ? first?.stmt : null;
+  } catch {
+    return null;
+  }
+}
+
+/** Returns the value of a constant in a statement whose literals are not replaced. */
+export const valueOf: KeyOf = ({ ival, fval, sval, isnull }: A_Const): Key | null => {
+  if (isnull === true) return { value: null };
+  if (ival !== undefined) return { value: String(ival.ival ?? 0) };
+  if (fval !== undefined) return { value: fval.fval ?? '' };
+  return sval === undefined ? null : { value: sval.sval ?? '' };
+};
+
+/**
+ * Returns a function that finds a constant's index among the literals that shapeOf() has replaced.
+ * The index is the same in all statements of this shape.
+ */
+function keysIn(shape: string): KeyOf {
+  return (constant) => {
+    if (constant.isnull === true) return { value: null };
+    const at = Buffer.from(shape).toString('utf8', 0, constant.location).length;
+    const negative = shape[at] === '-';
+    const literals = literalsIn(shape);
+    const literal = literals.findIndex((one) => one.at === at + Number(negative));
+    if (literal < 0) return null;
+    // Give up on a partial literal: a number such as 1.5e3, or a string continued on the next line.
+    const { at: start, text } = literals[literal]!;
+    return /^(?:\.|\s*')/.test(shape.slice(start + text.length)) ? null : { literal, negative };
+  };
+}
+
+/** Returns the value of each pin as text; undefined if it is not known. */
+function valuesOf(pins: readonly Pin[], request: Request): (string | null | undefined)[] {
+  let literals: { text: string }[] | null = null;
+  return pins.map(({ distribution, key }) => {
+    if ('value' in key) return key.value;
+    if ('parameter' in key) return keyParameter(request, key.parameter, distribution.family!);
+    literals ??= literalsIn(request.text);
+    const written = literals[key.literal]?.text ?? '';
+    const value = written.startsWith("'") ? written.slice(1, -1).replaceAll("''", "'") : written;
+    return key.negative ? `-${value}` : value;
+  });
+}
+
+/** Returns the keys of a statement that has been routed, so that equal values have equal texts. */
+export const keysOf = (pins: readonly Pin[], request: Request): string[] =>
+  valuesOf(pins, request).map((value, i) => keyText(pins[i]!.distribution, value ?? ''));
+
+/** Returns the datanode that all pins select, or null if they differ or a value is not known. */
+function nodeOfPins(pins: readonly Pin[], request: Request): string | null {
+  const values = valuesOf(pins, request);
+  let node: string | null = null;
+  for (let i = 0; i < pins.length; i += 1) {
+    const [{ distribution }, value] = [pins[i]!, values[i]];
+    const found = value === undefined ? null : nodeOf(distribution, value);
+    if (found === null || (node !== null && node !== found)) return null;
+    node = found;
+  }
+  return node;
+}

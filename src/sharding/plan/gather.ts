@@ -1,0 +1,232 @@
+/**
+ * Rewrites a statement so that it reads copies of the distributed tables. Each copy has only the
+ * columns that the statement uses, and only the rows that satisfy the conditions on this table.
+ */
+import type { ColumnRef, FuncCall, Node, RangeVar, SelectStmt } from 'libpg-query';
+import { quoteIdent } from '../../engine/quote.ts';
+import type { Part } from '../execute/collect.ts';
+import { deparseExpression, NotFaithful } from './deparse.ts';
+import { nodesWithAllRows } from '../catalog/distribution.ts';
+import { CHANGES, functionsIn, inspect, type Scope } from './inspect.ts';
+import { GTM, notSupported } from '../nodes.ts';
+import { levelOf, sourceOf } from './pins.ts';
+import { SqlText, type Replacement } from './sql-text.ts';
+import { fullName, type Column, type Relation, type Tables } from '../catalog/tables.ts';
+import { lastName, nameOf, parseStatement, walk } from './tree.ts';
+
+/** A statement with a placeholder for the rows of each part. */
+export interface Plan {
+  text: string;
+  parts: Part[];
+}
+
+/** Placeholders are delimited by NUL characters, which no statement can contain. */
+export const placeholder = (index: number): string => `\0${index}\0`;
+
+/** @param queries a query for the rows of each part */
+export const fill = ({ text }: Plan, queries: readonly string[]): string =>
+  text
+    .split('\0')
+    .map((piece, i) => (i % 2 === 0 ? piece : queries[Number(piece)]))
+    .join('');
+
+type Relations = ReadonlyMap<RangeVar, Relation>;
+
+const SYSTEM_COLUMNS = new Set(['ctid', 'tableoid', 'xmin', 'xmax', 'cmin', 'cmax']);
+
+/**
+ * @param canPushDown whether datanodes may evaluate the conditions on single tables
+ * @param isThere whether a relation needs no copy, because it is on the node that runs the
+ * statement. The default assumes that this node is the gtm.
+ * @throws ClientError if the statement would have a different result on copies
+ */
+export function gather(
+  statement: string,
+  scope: Scope,
+  canPushDown: boolean,
+  isThere = (_: RangeVar, { kind }: Relation): boolean => kind === 'local',
+): Plan {
+  const parts: Part[] = [];
+  const rewrite = (text: string, isView: boolean): string => {
+    const sql = new SqlText(text);
+    const tree = parseStatement(text);
+    const { relations } = inspect(tree, scope);
+    const copied = new Map(
+      [...relations].filter(([node, one]) => !isThere(isView ? {} : node, one)),
+    );
+    if (copied.size > 0) checkCopies(tree, copied);
+    const needs = needsOf(tree, relations);
+    const columnsOf = ({ columns }: Relation): Column[] =>
+      columns.filter(({ name }) => needs?.has(name) !== false);
+    const filters = filtersOf(tree, relations, scope.tables);
+    const replacements = [...copied].map(([node, relation]) => {
+      if (relation.kind === 'view')
+        return inPlaceOf(node, rewrite(relation.definition!, true), sql);
+      const columns = columnsOf(relation);
+      const { distribution } = relation;
+      const list = distribution === null ? ['*'] : columns.map(({ name }) => quoteIdent(name));
+      const where = canPushDown && filters.get(node)?.join(' and ');
+      parts.push({
+        query: `select ${list.join(', ')} from ${node.inh ? '' : 'only '}${fullName(relation)}${where ? ` where ${where}` : ''}`,
+        nodes: distribution === null ? [GTM] : nodesWithAllRows(distribution),
+        columns,
+      });
+      return inPlaceOf(node, placeholder(parts.length - 1), sql);
+    });
+    walk([tree], (kind, fields) => {
+      if ('groupClause' in fields)
+        replacements.push(...dependentColumns(fields, relations, columnsOf, sql));
+      // A copy has no schema, so `schema.table.column` becomes `table.column`.
+      const { fields: names, location } = fields as ColumnRef;
+      if (kind === 'ColumnRef' && names?.length === 3)
+        replacements.push(sql.replacement(sql.at(location), sql.at(location) + 2, ''));
+    });
+    return sql.with(replacements);
+  };
+  return { text: rewrite(statement, false), parts };
+}
+
+/** Replaces a relation by a subquery, also in the forms `ONLY (t)`, `t *` and `TABLE t`. */
+function inPlaceOf(
+  { location, alias, relname }: RangeVar,
+  query: string,
+  sql: SqlText,
+): Replacement {
+  let from = sql.at(location);
+  let to = sql.afterName(from);
+  if (sql.word(from - 1) === '(' && sql.word(from - 2) === 'only') [from, to] = [from - 2, to + 1];
+  else if (sql.word(from - 1) === 'only') from -= 1;
+  else if (sql.word(to) === '*') to += 1;
+  const subquery = `(${query})${alias === undefined ? ` as ${quoteIdent(relname!)}` : ''}`;
+  return sql.word(from - 1) === 'table'
+    ? sql.replacement(from - 1, to, `select * from ${subquery}`)
+    : sql.replacement(from, to, subquery);
+}
+
+function checkCopies(tree: Node, copied: Relations): void {
+  const refuse = (what: string): never => {
+    throw notSupported(
+      `${what} is not supported in a statement that copies rows between nodes`,
+      'Compare the distribution column with a constant, or join tables on their distribution columns.',
+    );
+  };
+  walk([tree], (kind, fields) => {
+    if (kind === 'LockingClause') refuse('FOR UPDATE or FOR SHARE');
+    if (kind === 'RangeTableSample') refuse('TABLESAMPLE');
+    if (CHANGES.has(kind) && copied.has(fields['relation'] as RangeVar))
+      refuse('a nested INSERT, UPDATE or DELETE');
+    const name = kind === 'ColumnRef' ? lastName((fields as ColumnRef).fields) : '';
+    if (SYSTEM_COLUMNS.has(name)) refuse(`system column "${name}"`);
+  });
+}
+
+/**
+ * A query that groups by a table's primary key may use all columns of the table. A copy has no
+ * primary key, so these columns are added to GROUP BY, if their types can be compared.
+ */
+function dependentColumns(
+  { fromClause, groupClause = [], targetList = [] }: SelectStmt,
+  relations: Relations,
+  columnsOf: (relation: Relation) => Column[],
+  sql: SqlText,
+): Replacement[] {
+  const level = { ...levelOf(fromClause, undefined, undefined, relations), opaque: false };
+  const grouped = groupClause.flatMap((item) => {
+    const output = 'A_Const' in item ? targetList[(item.A_Const.ival?.ival ?? 0) - 1] : undefined;
+    const value = output !== undefined && 'ResTarget' in output ? output.ResTarget.val! : item;
+    const found = 'ColumnRef' in value ? sourceOf(value.ColumnRef, level) : undefined;
+    const { location } = Object.values(item)[0] as { location?: number };
+    return found === undefined ? [] : [{ ...found, at: sql.at(location) }];
+  });
+  return level.sources.flatMap((source) => {
+    const { alias, relation } = source;
+    const own = grouped.filter((one) => one.source === source);
+    const { primaryKey } = relation;
+    if (
+      primaryKey.length === 0 ||
+      primaryKey.some((name) => !own.some((one) => one.column === name))
+    )
+      return [];
+    const added = columnsOf(relation)
+      .filter(({ type }) => !/^(?:json|xml|point|line|lseg|box|path|polygon|circle)\b/.test(type))
+      .map(({ name }) => `${quoteIdent(alias)}.${quoteIdent(name)},`);
+    return [sql.replacement(own[0]!.at, own[0]!.at, added.join(' '))];
+  });
+}
+
+/** Returns a superset of the column names that a query uses, or null if it may use any column. */
+function needsOf(
+  tree: Node,
+  relations: ReadonlyMap<RangeVar, Relation>,
+): ReadonlySet<string> | null {
+  const names = new Set<string>();
+  let all = false;
+  const aliases = new Set(
+    [...relations.keys()].map(({ alias, relname }) => alias?.aliasname ?? relname),
+  );
+  walk(tree, (kind, fields) => {
+    all ||= kind === 'A_Star' || fields['isNatural'] === true || 'colnames' in fields;
+    if (kind === 'JoinExpr') all ||= 'alias' in fields;
+    if (kind === 'String') names.add(String(fields['sval'] ?? ''));
+    // The alias of a table, used like a column, means the whole row.
+    if (kind !== 'ColumnRef') return;
+    const parts = (fields as { fields?: Node[] }).fields ?? [];
+    all ||= parts.length === 1 && aliases.has(nameOf(parts[0]) ?? '');
+  });
+  return all ? null : names;
+}
+
+/** Returns for each table the conditions that involve no other table, with unqualified columns. */
+function filtersOf(
+  tree: Node,
+  relations: ReadonlyMap<RangeVar, Relation>,
+  tables: Tables,
+): Map<RangeVar, string[]> {
+  const filters = new Map<RangeVar, string[]>();
+  const visit = ({ fromClause, whereClause }: SelectStmt): void => {
+    const level = levelOf(fromClause, whereClause, undefined, relations);
+    for (const { condition: filter, only } of level.conditions) {
+      if (only !== null || tables.routines.needGtm(functionsIn(filter, tables))) continue;
+      const owners = new Set<RangeVar | null>();
+      walk([filter], (kind, fields) => {
+        if (kind === 'ColumnRef') {
+          const source = sourceOf(fields, level)?.source;
+          owners.add(source === undefined || source.nullable ? null : source.node);
+        } else if (!isImmutable(kind, fields, tables)) owners.add(null);
+      });
+      const [owner] = owners;
+      if (owners.size !== 1 || owner == null) continue;
+      try {
+        const sql = deparseExpression(withoutAliases(filter));
+        filters.set(owner, [...(filters.get(owner) ?? []), sql]);
+      } catch (error) {
+        if (!(error instanceof NotFaithful)) throw error;
+      }
+    }
+  };
+  walk([tree], (kind, fields) => {
+    if (kind === 'UpdateStmt' || 'limitOption' in fields) visit(fields);
+    if (kind === 'DeleteStmt') visit({ ...fields, fromClause: fields['usingClause'] as Node[] });
+  });
+  return filters;
+}
+
+/** Whether a part of an expression has the same value on every node. */
+function isImmutable(kind: string, fields: Record<string, unknown>, { routines }: Tables): boolean {
+  if (['SubLink', 'SQLValueFunction', 'ParamRef', 'SetToDefault', 'GroupingFunc'].includes(kind))
+    return false;
+  return kind !== 'FuncCall' || routines.isPortable(lastName((fields as FuncCall).funcname));
+}
+
+function withoutAliases<T>(tree: T): T {
+  if (tree === null || typeof tree !== 'object') return tree;
+  if (Array.isArray(tree)) return tree.map(withoutAliases) as T;
+  return Object.fromEntries(
+    Object.entries(tree).map(([key, value]) => [
+      key,
+      key === 'ColumnRef'
+        ? { ...(value as object), fields: (value as { fields: Node[] }).fields.slice(-1) }
+        : withoutAliases(value as unknown),
+    ]),
+  ) as T;
+}

@@ -1,0 +1,209 @@
+/**
+ * Finds everything that a statement uses, also through views, operators, policies and triggers, and
+ * refuses what would give wrong results because each node has only a part of the rows.
+ */
+import type { Node, RangeVar, ResTarget, TypeCast, UpdateStmt } from 'libpg-query';
+import { ClientError } from '../../wire/server.ts';
+import { notSupported } from '../nodes.ts';
+import { callsIn } from '../catalog/routines.ts';
+import { scatter } from './scatter.ts';
+import type { Relation, SearchPath, Tables } from '../catalog/tables.ts';
+import { isTime, lastName, parseStatement, usesIn, walk, type Fields, type Uses } from './tree.ts';
+
+/** Where the names in a statement are looked up. */
+export interface Scope {
+  readonly tables: Tables;
+  readonly path: SearchPath;
+}
+
+export interface Inspection extends Uses {
+  /** The names of the functions that the statement calls, also in views and through operators. */
+  functions: string[];
+  /** The relations that it inserts into, updates or deletes from. */
+  targets: Relation[];
+  /** Whether the gtm has all rows that it uses. */
+  isLocal: boolean;
+}
+
+export const CHANGES = new Set(['InsertStmt', 'UpdateStmt', 'DeleteStmt', 'MergeStmt']);
+
+/** Returns the functions that a tree calls, even by operators or syntax such as CURRENT_DATE. */
+export function functionsIn(tree: unknown, tables: Tables): string[] {
+  const names = new Set<string>();
+  walk([tree], (kind, fields) => {
+    if (kind === 'FuncCall') names.add(lastName(fields['funcname'] as Node[]));
+    if (kind === 'SQLValueFunction' && isTime(kind, fields)) names.add('now');
+    if (kind === 'A_Expr')
+      for (const one of tables.functionsOfOperator(lastName(fields['name'] as Node[])))
+        names.add(one);
+    // OIDs differ between nodes, so treat a cast such as ::regclass as a call that needs the gtm.
+    const { arg, typeName } = fields as TypeCast;
+    if (kind === 'TypeCast' && 'A_Const' in arg! && OID_TYPES.test(lastName(typeName?.names)))
+      names.add('to_regclass');
+  });
+  return [...names];
+}
+
+const OID_TYPES = /^reg(?:class|type|role|namespace|proc|procedure)$/;
+
+/**
+ * @param views the views through which the statement has been reached
+ * @throws ClientError if the statement is not supported
+ */
+export function inspect(tree: unknown, scope: Scope, views: readonly string[] = []): Inspection {
+  const { tables, path } = scope;
+  const uses = usesIn(tree, tables, path);
+  const relations = new Map(uses.relations);
+  const unknown = [...uses.unknown];
+  const functions = functionsIn(tree, tables);
+  for (const [node, relation] of relations) {
+    checkPolicies(relation, scope);
+    if (relation.kind !== 'view') continue;
+    const id = `${relation.schema}.${relation.name}`;
+    if (views.includes(id))
+      throw new ClientError(
+        '42P17',
+        `infinite recursion detected in rules for relation "${relation.name}"`,
+      );
+    const query = parseStatement(relation.definition!);
+    const inner = inspect(query, scope, [...views, id]);
+    functions.push(...inner.functions);
+    unknown.push(...inner.unknown);
+    relations.set(node, placeView(relation, query, inner, tables));
+  }
+  const targets: Relation[] = [];
+  walk([tree], (kind, fields) => {
+    const isChange = CHANGES.has(kind) || (kind === 'CopyStmt' && fields['is_from'] === true);
+    const target = isChange ? relations.get(fields['relation'] as RangeVar) : undefined;
+    if (target === undefined) return;
+    targets.push(target);
+    checkTarget(target, tables);
+    functions.push(...checkAssignments(fields, target));
+  });
+  tables.routines.check(functions);
+  const isLocal =
+    unknown.length === 0 && [...relations.values()].every(({ kind }) => kind === 'local');
+  return { relations, unknown, functions, targets, isLocal };
+}
+
+/**
+ * The datanodes have all views, too. If each of them can compute its part of a view alone, the view
+ * is read there like a table. Any other view has to be replaced by its query (gather.ts).
+ */
+function placeView(view: Relation, query: Node, inner: Inspection, tables: Tables): Relation {
+  if (inner.isLocal) return { ...view, kind: 'local' };
+  if (view.schema === 'pg_temp' || !('SelectStmt' in query)) return view;
+  if (tables.routines.needGtm(inner.functions)) return view;
+  const nodes = nodesWithCopies([...inner.relations.values()]);
+  const names = view.columns.map(({ name }) => name);
+  const distribution =
+    nodes.length > 0
+      ? { method: 'replication' as const, column: null, family: null, nodes }
+      : scatter(query.SelectStmt, inner.relations, tables, names)?.distribution;
+  return distribution == null ? view : { ...view, kind: 'table', distribution };
+}
+
+/** Returns the datanodes that have complete copies of all these relations. */
+export const nodesWithCopies = (relations: readonly Relation[]): string[] =>
+  (relations[0]?.distribution?.nodes ?? []).filter((node) =>
+    relations.every(
+      ({ distribution }) =>
+        distribution?.method === 'replication' && distribution.nodes.includes(node),
+    ),
+  );
+
+/**
+ * Checks the functions that a DDL statement calls, or that PostgreSQL is going to call later
+ * although no statement names them.
+ * @throws ClientError if one of them may use distributed tables
+ */
+export function checkDefinition(statement: Node, { tables, path }: Scope): void {
+  const { routines } = tables;
+  if ('TruncateStmt' in statement) {
+    const named = [...usesIn(statement, tables, path).relations.values()];
+    routines.check(
+      named.flatMap((one) => tables.changedWith(one)).flatMap((one) => one.truncateTriggers),
+    );
+  }
+  if ('CreateEventTrigStmt' in statement)
+    routines.check([lastName(statement.CreateEventTrigStmt.funcname)]);
+  if ('CreateCastStmt' in statement)
+    routines.check([lastName(statement.CreateCastStmt.func?.objname)]);
+  if ('IndexStmt' in statement || 'CreateDomainStmt' in statement || 'AlterDomainStmt' in statement)
+    routines.check(functionsIn(statement, tables));
+}
+
+function checkPolicies({ name, policies, distribution }: Relation, { tables, path }: Scope): void {
+  if (policies.length === 0 || distribution === null) return;
+  const tree = parseStatement(`select ${policies.filter(Boolean).join(', ')}`);
+  tables.routines.check(functionsIn(tree, tables));
+  const used = [...usesIn(tree, tables, path).relations.values()].filter(
+    ({ kind }) => kind !== 'local',
+  );
+  if (used.length > 0 && !distribution.nodes.every((node) => nodesWithCopies(used).includes(node)))
+    throw notSupported(
+      `a row security policy of table "${name}" reads a table that is not replicated`,
+      'Distribute the tables that policies read by REPLICATION.',
+    );
+}
+
+/** Checks the rules, triggers, constraints and defaults that run when a table's rows change. */
+function checkTarget(target: Relation, tables: Tables): void {
+  if (target.kind !== 'local' && target.definition !== null)
+    throw notSupported(
+      `view "${target.name}" is not updatable because it reads distributed tables`,
+      'Modify the rows of the tables instead.',
+    );
+  const { routines } = tables;
+  for (const table of tables.changedWith(target)) {
+    const { name, triggers, checks, columns, distribution } = table;
+    if (table.hasRules)
+      throw notSupported(`the rows of "${name}" cannot be modified because it has rules`);
+    const expressions = [...checks, ...columns.map((column) => column.default ?? '')];
+    routines.check([...triggers, ...expressions.flatMap(callsIn)]);
+    if (distribution === null) continue;
+    const key = distribution.column?.replaceAll(/\W/g, '.');
+    const assignsKey = new RegExp(
+      String.raw`(?:;|\b(?:begin|then|else|loop))\s*new(?:\."?${key}"?)?\s*:?=|\binto\b[^;]*\bnew(?:\."?${key}\b|\b(?!\.))`,
+      'i',
+    );
+    for (const trigger of triggers) {
+      const bodies = routines
+        .named(trigger)
+        .map(({ body }) => body.replaceAll(/--.*|\/\*[^]*?\*\//g, ''));
+      if (key !== undefined && bodies.some((body) => assignsKey.test(body)))
+        throw notSupported(
+          `trigger function ${trigger} may change the distribution column of table "${name}"`,
+          'Distribute the table by another column.',
+        );
+      if (routines.reachedFrom([trigger]).some((one) => /^(?:nextval|pg_notify)$/.test(one)))
+        throw notSupported(
+          `trigger function ${trigger} cannot use sequences or notifications on a datanode`,
+        );
+    }
+  }
+}
+
+/**
+ * Checks the SET clause of UPDATE or ON CONFLICT.
+ * @returns the functions of the defaults that it assigns
+ */
+function checkAssignments(fields: Fields, { name, columns, distribution }: Relation): string[] {
+  const { targetList = [] } = (fields['onConflictClause'] ?? fields) as UpdateStmt;
+  return targetList.flatMap((one) => {
+    const { name: column, val } = (one as { ResTarget: ResTarget }).ResTarget;
+    // Allow `key = excluded.key`: it cannot change the key, and tools often assign all columns.
+    const [table, ...rest] = 'ColumnRef' in val! ? (val.ColumnRef.fields ?? []) : [];
+    const isSame =
+      'onConflictClause' in fields &&
+      lastName([table!]) === 'excluded' &&
+      lastName(rest) === column;
+    if (column === distribution?.column && !isSame)
+      throw notSupported(
+        `distribution column "${column}" of table "${name}" cannot be updated`,
+        'Delete the row and insert a new one.',
+      );
+    const value = columns.find((other) => other.name === column)?.default;
+    return JSON.stringify(val).includes('"SetToDefault"') ? callsIn(value ?? '') : [];
+  });
+}

@@ -1,0 +1,98 @@
+/** Finds nodes and relations in PostgreSQL's parse trees, as libpg-query returns them. */
+import { parseSync, type Node, type RangeVar, type WithClause } from 'libpg-query';
+import type { Relation, SearchPath, Tables } from '../catalog/tables.ts';
+
+export type Fields = Record<string, unknown>;
+
+/** Parses a text that contains one statement. */
+export const parseStatement = (text: string): Node => parseSync(text).stmts![0]!.stmt!;
+
+/** Returns the kind of a node, such as `SelectStmt`. */
+export const kindOf = (node: Node): string => Object.keys(node)[0]!;
+
+/**
+ * Calls `visit` with the kind and the fields of each node. The kind is '' for a node in a field of
+ * fixed type, where the tree omits it. If `visit` returns false, the node's children are skipped.
+ */
+export function walk(tree: unknown, visit: (kind: string, fields: Fields) => boolean | void): void {
+  if (tree === null || typeof tree !== 'object') return;
+  if (Array.isArray(tree)) {
+    for (const one of tree) walk(one, visit);
+    return;
+  }
+  for (const [key, value] of Object.entries(tree)) {
+    if (value === null || typeof value !== 'object') continue;
+    if (Array.isArray(value)) walk(value, visit);
+    else if (visit(/^[A-Z]/.test(key) ? key : '', value as Fields) !== false) walk(value, visit);
+  }
+}
+
+export const nameOf = (node: Node | undefined): string | undefined =>
+  node !== undefined && 'String' in node ? (node.String.sval ?? '') : undefined;
+
+export const lastName = (names: readonly Node[] | undefined): string => nameOf(names?.at(-1)) ?? '';
+
+/** Whether a node of a parse tree returns the time of the transaction or the statement. */
+export const isTime = (kind: string, fields: Fields): boolean =>
+  kind === 'SQLValueFunction'
+    ? /DATE|TIME/.test(fields['op'] as string)
+    : kind === 'FuncCall' &&
+      /^(?:now|(?:transaction|statement)_timestamp)$/.test(lastName(fields['funcname'] as Node[]));
+
+/** The relations that a statement uses. */
+export interface Uses {
+  relations: ReadonlyMap<RangeVar, Relation>;
+  /** The names for which no relation is known. */
+  unknown: readonly RangeVar[];
+}
+
+/** Fields that name WITH queries, aliases or new tables rather than existing relations. */
+const NOT_USES = new Set(['withClause', 'lockingClause', 'into', 'intoClause']);
+
+/** Finds the relations that a statement uses. The names of WITH queries do not count. */
+export function usesIn(statement: unknown, tables: Tables, path: SearchPath): Uses {
+  const relations = new Map<RangeVar, Relation>();
+  const unknown: RangeVar[] = [];
+  const visit = (tree: unknown, queries: ReadonlySet<string>): void => {
+    if (tree === null || typeof tree !== 'object') return;
+    if (Array.isArray(tree)) {
+      for (const one of tree) visit(one, queries);
+      return;
+    }
+    if ('relname' in tree) {
+      const named = tree as RangeVar;
+      const { relname = '', schemaname } = named;
+      if (schemaname === undefined && queries.has(relname)) return;
+      const found = tables.find(schemaname, relname, path);
+      if (found === undefined) unknown.push(named);
+      else relations.set(named, found);
+      return;
+    }
+    let inner = queries;
+    const { withClause } = tree as { withClause?: WithClause };
+    if (withClause !== undefined) {
+      const known = new Set(queries);
+      const all = (withClause.ctes ?? []).flatMap((cte) =>
+        'CommonTableExpr' in cte ? [cte.CommonTableExpr] : [],
+      );
+      if (withClause.recursive === true) for (const { ctename = '' } of all) known.add(ctename);
+      for (const { ctename = '', ctequery } of all) {
+        visit(ctequery, new Set(known));
+        known.add(ctename);
+      }
+      inner = known;
+    }
+    for (const [key, value] of Object.entries(tree))
+      // The target of a statement is never a WITH query.
+      if (!NOT_USES.has(key)) visit(value, key === 'relation' ? new Set() : inner);
+  };
+  visit(statement, new Set());
+  return { relations, unknown };
+}
+
+/** Whether a statement has FOR UPDATE or one of its relatives. */
+export function locksRows(statement: Node): boolean {
+  let found = false;
+  walk([statement], (kind) => void (found ||= kind === 'LockingClause'));
+  return found;
+}

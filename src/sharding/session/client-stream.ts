@@ -1,0 +1,111 @@
+/** Reads the messages of a client that has logged in, and sends messages to it. */
+import type { Socket } from 'node:net';
+import { MessageSplitter } from '../../wire/buffer.ts';
+import { readFrom, writerOf } from '../../wire/direct-io.ts';
+import type { DetachedSocket } from '../../wire/forward.ts';
+
+export interface Message {
+  type: string;
+  payload: Buffer;
+}
+
+/** The socket is paused while more than this amount of input is waiting to be processed. */
+const HELD_BYTES = 1024 * 1024;
+
+export class ClientStream {
+  readonly #socket: Socket;
+  readonly #send: (bytes: Buffer) => boolean;
+  readonly #splitter = new MessageSplitter({ untypedFirst: false });
+  #waiting: {
+    resolve: (message: Message | null) => void;
+    reject: (error: unknown) => void;
+  } | null = null;
+  readonly #unsent: Buffer[] = [];
+  /** The message that follows the CopyData messages which take() has returned. */
+  #peeked: Message | null = null;
+  closed = false;
+
+  /** @param onDrain is called when the client reads again after write() has returned false */
+  constructor({ socket, received }: DetachedSocket, onDrain: () => void, onClose: () => void) {
+    this.#socket = socket;
+    this.#splitter.push(received);
+    this.#send = writerOf(socket);
+    readFrom(socket, (chunk) => {
+      this.#splitter.push(chunk);
+      if (this.#waiting !== null) this.#deliver();
+      else if (this.#splitter.buffered > HELD_BYTES) socket.pause();
+    });
+    socket.on('drain', onDrain);
+    socket.on('close', () => {
+      this.closed = true;
+      this.#waiting?.resolve(null);
+      this.#waiting = null;
+      onClose();
+    });
+  }
+
+  /**
+   * Returns the next message, or null when the client has disconnected.
+   * @throws PgorbitError if the client violates the protocol
+   */
+  next(): Promise<Message | null> {
+    return new Promise((resolve, reject) => {
+      this.#waiting = { resolve, reject };
+      this.#deliver();
+    });
+  }
+
+  /**
+   * Returns the next message if it has arrived. CopyData messages that have arrived together are
+   * returned as one, because clients often send one for each row.
+   * @throws like next()
+   */
+  take(): Message | null {
+    // Discard a pending next(): the loop that forwards COPY data may still wait after a failed
+    // COPY.
+    this.#waiting = null;
+    const first = this.#peeked ?? this.#splitter.next();
+    this.#peeked = null;
+    if (first?.type !== 'd') return first;
+    const data = [first.payload];
+    while ((this.#peeked = this.#splitter.next())?.type === 'd') data.push(this.#peeked!.payload);
+    return { type: 'd', payload: data.length === 1 ? first.payload : Buffer.concat(data) };
+  }
+
+  /**
+   * Queues messages. All queued messages are sent together on the next tick.
+   * @returns false if the client does not keep up
+   */
+  write(bytes: Buffer): boolean {
+    if (this.closed || bytes.length === 0) return true;
+    if (this.#unsent.push(bytes) === 1) process.nextTick(() => this.flush());
+    return !this.#socket.writableNeedDrain;
+  }
+
+  /** Sends all messages that have been written, and then `last`. */
+  flush(...last: Buffer[]): void {
+    const unsent = this.#unsent.length === 0 ? last : this.#unsent.splice(0).concat(last);
+    if (unsent.length > 0 && this.#socket.writable)
+      this.#send(unsent.length === 1 ? unsent[0]! : Buffer.concat(unsent));
+  }
+
+  end(bytes: Buffer): void {
+    this.flush(bytes);
+    this.#socket.destroySoon();
+  }
+
+  #deliver(): void {
+    const waiting = this.#waiting!;
+    try {
+      const message = this.take();
+      if (message === null && !this.closed) {
+        this.#waiting = waiting;
+        if (this.#socket.isPaused()) this.#socket.resume();
+        return;
+      }
+      waiting.resolve(message);
+    } catch (error) {
+      waiting.reject(error);
+    }
+  }
+}

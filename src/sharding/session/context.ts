@@ -1,0 +1,55 @@
+/** What the modules that execute the statements of a session share. */
+import type { Backend } from '../../router/servers/backend.ts';
+import type { Analyst } from '../plan/analysis.ts';
+import type { Barrier } from '../commit/barrier.ts';
+import type { Message } from './client-stream.ts';
+import type { Database } from '../catalog/database.ts';
+import type { Transaction } from '../commit/transaction.ts';
+
+/** Facts about a DDL statement that let the coordinator reread fewer definitions. */
+export interface DefinitionChange {
+  /** False if it has certainly renamed nothing. */
+  renames: boolean;
+  /** True if it is the last statement of its transaction. */
+  isLast: boolean;
+}
+
+/** The snapshots of a statement's steps, which have to contain the same transactions. */
+export interface Snapshot {
+  /**
+   * Runs `work`, which resolves when the step has taken its snapshots on these datanodes.
+   * @throws Late if the statement has to begin again
+   */
+  take(datanodes: readonly Backend[], work: () => Promise<unknown>): Promise<void>;
+  /**
+   * To be called after a step has taken all its snapshots. After the last, commits continue.
+   * @throws like take()
+   */
+  end(): Promise<void>;
+}
+
+export interface Context {
+  transaction: Transaction;
+  barrier: Barrier;
+  database: Database;
+  /** Set within a statement whose steps share a snapshot (one-snapshot.ts). */
+  snapshot?: Snapshot;
+  /** Whether the session waits for a lock on any node. It never fails. */
+  waitsForLock(): Promise<boolean>;
+  /** Returns the analyst for the session's search path and the definitions that it sees. */
+  analyst(): Analyst;
+  /** Returns the client's next message, for example with COPY data; null if it has disconnected. */
+  next(): Promise<Message | null>;
+  /** Sends messages to the client. Returns false if the client does not keep up. */
+  write(bytes: Buffer): boolean;
+  /** Executes a statement that returns no rows, as if the client had sent it. */
+  run(sql: string): Promise<void>;
+  /** To be called after a statement that may have changed definitions. */
+  definitionsChanged(change?: DefinitionChange): Promise<void>;
+  /** To be called after a statement that may have changed settings or temporary relations. */
+  sessionChanged(): void;
+  /** Call before DDL. Blocks the addition and removal of datanodes until the transaction ends. */
+  holdDatanodes(): Promise<void>;
+  /** Returns a new name for a temporary table. */
+  newName(): string;
+}
