@@ -219,7 +219,7 @@ export class Coordinator {
     const { connect, citus } = this.#options;
     const datanodes = (): string[] => this.#datanodes();
     const used = this.#databases.get(name) ?? {
-      database: new Database(datanodes, () => connect(GTM, name)),
+      database: new Database(datanodes, (node) => connect(node, name)),
       engine: citus
         ? citusEngine({ ...citus, database: name, connect, datanodes })
         : POSTGRES_ENGINE,

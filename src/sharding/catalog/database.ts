@@ -7,6 +7,7 @@ import type { Backend, BackendUser } from '../../router/servers/backend.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
+import { GTM } from '../nodes.ts';
 import { Analyst } from '../plan/analysis.ts';
 import { READ_BUILT_IN } from './definitions.sql.ts';
 import { readBuiltIn, type BuiltIn } from './routines.ts';
@@ -40,8 +41,8 @@ const KEPT_PATHS = 100;
 
 export class Database {
   readonly #datanodes: () => readonly string[];
-  /** Opens a connection to the gtm in this database, for pgorbit's own account. */
-  readonly #connect: () => Promise<Backend>;
+  /** Opens a connection to a node in this database, for pgorbit's own account. */
+  readonly #connect: (node: string) => Promise<Backend>;
   #control: Promise<Backend> | null = null;
   #builtIn: BuiltIn | null = null;
   #tables: Tables | null = null;
@@ -52,7 +53,7 @@ export class Database {
   #closed = false;
   readonly #analysts = new Map<string, Analyst>();
 
-  constructor(datanodes: () => readonly string[], connect: () => Promise<Backend>) {
+  constructor(datanodes: () => readonly string[], connect: (node: string) => Promise<Backend>) {
     this.#datanodes = datanodes;
     this.#connect = connect;
   }
@@ -95,7 +96,7 @@ export class Database {
 
   #open(): Promise<Backend> {
     if (this.#control === null) {
-      const opening = this.#connect().then(async (backend) => {
+      const opening = this.#connect(GTM).then(async (backend) => {
         backend.user = this.#listener();
         await backend.run(`set search_path = pg_catalog, pg_temp; listen ${CHANNEL}`);
         await this.#load(backend, true);

@@ -79,6 +79,10 @@ export class Transaction {
   snapshotMap: number | null = null;
   /** Whether the session has taken advisory locks since it was last found to hold none. */
   mayHoldAdvisoryLocks = false;
+  /** performance.now() at its beginning, from which now() is derived. */
+  began = 0;
+  /** Is called whenever a statement is about to use a node within the transaction. */
+  onUse: ((line: Line) => void) | null = null;
   readonly #nodes: Nodes;
   readonly #barrier: Barrier;
   readonly #commits: Commits | null;
@@ -180,6 +184,11 @@ export class Transaction {
   /** Declares that the statement locks rows or tables on the nodes that it uses. */
   noteLocking(): void {
     this.#isLocking = true;
+  }
+
+  /** The next steps of the statement will also see the commits that have been shown since it began. */
+  catchUpAgain(): void {
+    this.#caughtUp = [];
   }
 
   /** Waits for the datanode as commits.ts describes, once in each statement. */
@@ -312,6 +321,7 @@ export class Transaction {
       // The server executes this before the caller's statements. If it fails, they must not run.
       backend.run(this.#opening()).catch(() => backend.close());
     }
+    this.onUse?.(line);
     if (this.#isLocking) this.#lockers.add(line);
     if (writes && !this.isReadOnly) {
       this.#writers.add(line);
@@ -375,6 +385,7 @@ export class Transaction {
   begin(statement: string, isExplicit = false): void {
     this.isExplicit = isExplicit;
     this.status = 'T';
+    this.began = performance.now();
     this.modes = statement.slice('begin '.length);
   }
 
@@ -436,6 +447,12 @@ export class Transaction {
         backend.run(`rollback to ${quoteIdent(savepoint.name)}`).catch(() => backend.close()),
       ),
     );
+  }
+
+  /** The statement that lets a node run queries after an error, and undoes no more than fail(). */
+  get afterError(): string {
+    const savepoint = this.#savepoints.at(-1);
+    return savepoint ? `rollback to ${quoteIdent(savepoint.name)}` : 'rollback and chain';
   }
 
   /** Makes the error of the current statement end the whole transaction. */
