@@ -2,6 +2,7 @@
  * Compares a sharded cluster of three datanodes with one plain server of the same version and
  * settings. Both run on one machine, so the datanodes share its cores.
  */
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { TestShards } from '../src/sharding/testing/test-shards.ts';
 import { TestPostgres } from '../src/wal/testing/postgres.ts';
@@ -21,6 +22,9 @@ const TRANSACTIONS: [load: string, args: string[], names: readonly Name[]][] = [
   ['select by key, prepared', ['-S', '-M', 'prepared'], ['single', 'cluster']],
   ['TPC-B', [], COLUMNS],
 ];
+
+/** Each of pgbench's clients has its own row, so none would wait for another on one server. */
+const OWN_ROW = 'update stock set quantity = quantity + 1 where id = :client_id;\n';
 
 export const bench: Bench = {
   summary: 'a sharded cluster beside one server',
@@ -63,12 +67,21 @@ export const bench: Bench = {
     };
     const file = join(single.dir, 'lineitem');
     await clients.single.query(`copy (${lineitems(orders)}) to '${file}'`);
+    const script = join(single.dir, 'own-row.sql');
+    await writeFile(script, OWN_ROW);
+    const loads: typeof TRANSACTIONS = [
+      ...TRANSACTIONS,
+      ['update of a replicated table', ['-f', script], both],
+    ];
     for (const name of both) {
       say(`filling: ${name}`);
       const fill = (): Promise<unknown> =>
         mustRun(tool('pgbench'), ['-i', '-q', '-s', String(scale), uris[name]]);
       await timed('pgbench -i, rows', name, fill, scale * 100_000);
       await clients[name].query(tables(orders));
+      await clients[name].query(`create table stock (id int primary key, quantity int)
+        ${name === 'cluster' ? 'distribute by replication' : ''};
+        insert into stock select i, 0 from generate_series(0, 999) i`);
     }
     for (let round = 0; round < Math.min(rounds, 3); round += 1)
       for (const name of both) {
@@ -79,7 +92,7 @@ export const bench: Bench = {
     for (const name of both) await clients[name].query('vacuum analyze');
     for (let round = 0; round < rounds; round += 1) {
       say(`round ${round + 1}`);
-      for (const [load, args, names] of TRANSACTIONS)
+      for (const [load, args, names] of loads)
         for (const name of round % 2 === 0 ? names : names.toReversed())
           note(load, name, await throughput(uris[name], args));
       for (const [query, sql] of Object.entries(QUERIES))
