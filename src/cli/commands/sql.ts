@@ -5,7 +5,7 @@ import { withCluster } from '../../control/cluster.ts';
 import { Interrupted } from '../../control/control.ts';
 import type { Context } from '../context.ts';
 import { chooseClientGroup, chooseMember } from '../../decide/cluster/names.ts';
-import { needsPsql, splitStatements } from '../statements.ts';
+import { needsPsql, statementsOfScript } from '../statements.ts';
 import { answering, coordinatorOf, type Place } from '../../control/observe/uri.ts';
 import { renderRows, type ResultTable } from '../print/rows.ts';
 import { renderServerError } from '../print/sql-error.ts';
@@ -158,7 +158,9 @@ async function statementsOf(context: Context, sources: readonly Source[]): Promi
   const statements: string[][] = [];
   for (const source of sources.length === 0 ? [{ file: '-' }] : sources)
     statements.push(
-      'sql' in source ? [source.sql] : splitStatements(await readSql(context, source.file)),
+      'sql' in source
+        ? [source.sql]
+        : await statementsOfScript(await readSql(context, source.file)),
     );
   for (const statement of statements.flat()) {
     const found = needsPsql(statement);

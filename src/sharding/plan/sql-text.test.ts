@@ -1,13 +1,5 @@
 import { expect, it } from 'vitest';
-import { depthOf, replaceParameters, SqlText, statementsIn } from './sql-text.ts';
-
-it.each([
-  [`select ';', ";", E'\\';', $a$ $$; $a$ /* /* ; */ ; */ -- ;\n, 'ä'`, 'select 2'],
-  ['create rule r as on insert to t do (select 1; select 2)', 'commit'],
-  ['create function f() returns int begin atomic select case when true then 1 end; end', 'end'],
-])('finds the end of %s', (first, second) => {
-  expect(statementsIn(`${first};; ${second};`)).toEqual([first, second]);
-});
+import { depthOf, replaceParameters, SqlText } from './sql-text.ts';
 
 it('replaces parameters, but not a $1 inside a string or an identifier', () => {
   expect(replaceParameters(`select 'ä$1',a$1,$2,$1;`, ['x', 'y'])).toBe(`select 'ä$1',a$1, y , x `);

@@ -147,25 +147,6 @@ function endOfQuoted(source: string, from: number, quote: string, hasEscapes: bo
   return source.length;
 }
 
-/** Divides the text of a simple query into its statements, as psql's psqlscan.l does. */
-export function statementsIn(text: string): string[] {
-  if (!/;\s*\S/.test(text)) return [text];
-  const sql = new SqlText(text);
-  const statements: string[] = [];
-  let from = 0;
-  /** Within BEGIN ATOMIC, the number of ENDs that are still to come. */
-  let blocks = 0;
-  for (const [at, { word, depth }] of sql.tokens.entries()) {
-    if (word === 'atomic' && sql.word(at - 1) === 'begin') blocks += 1;
-    else if (blocks > 0) blocks += word === 'case' ? 1 : word === 'end' ? -1 : 0;
-    else if (word === ';' && depth === 0) {
-      if (at > from) statements.push(sql.slice(from, at));
-      from = at + 1;
-    }
-  }
-  return statements.length === 0 ? [text] : [...statements, sql.slice(from)];
-}
-
 /** Returns an upper bound for the depth of a statement's parse tree. Long lists do not add to it. */
 export function depthOf(text: string): number {
   /** Within one pair of parentheses: `chain` counts words such as UNION, which nest across lists. */

@@ -20,7 +20,7 @@ import { ExtendedProtocol, nextStep } from './extended-protocol.ts';
 import { Line, Lost, type LineOwner } from './line.ts';
 import { encode, NOTHING, simpleRequest } from './request.ts';
 import { SessionView } from './session-view.ts';
-import { statementsIn } from '../plan/sql-text.ts';
+import { statementsIn } from '../plan/split-statements.ts';
 import { Transaction, type Nodes } from '../commit/transaction.ts';
 import { GTM, isConnectionLost, rolledBack } from '../nodes.ts';
 import type { DatanodeLock } from '../catalog/datanode-lock.ts';
