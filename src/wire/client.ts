@@ -145,6 +145,11 @@ export class ClientConnection {
     });
   }
 
+  /** The ID of the server process. */
+  get pid(): number {
+    return this.#cancelKey?.readInt32BE() ?? 0;
+  }
+
   /**
    * Asks the server, over a separate connection, to cancel the running query. Resolves when the
    * server has received the request. The protocol does not report whether a query was canceled.

@@ -1,6 +1,6 @@
 /** Moves the shards of Citus to other datanodes. */
 import { asOwner, hasCitus } from '../../sharding/citus/membership.ts';
-import { CHANNEL } from '../../sharding/catalog/database.ts';
+import { CHANNEL } from '../../sharding/catalog/definitions.sql.ts';
 import type { Connect } from '../../sharding/catalog/servers.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import type { Move, Mover, ShardServers } from './servers.ts';

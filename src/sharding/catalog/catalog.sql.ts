@@ -3,7 +3,9 @@
  * and the outcomes of distributed transactions. They are in `pg_catalog`, as in Postgres-XC, so
  * that every search path contains them, and pg_dump does not dump them.
  */
-import { DEFINITION_FUNCTIONS } from './definitions.sql.ts';
+import { CHANNEL, COMPUTES_ROWS, DEFINITION_FUNCTIONS } from './definitions.sql.ts';
+import { TOUCHED } from './guards.sql.ts';
+import { VIEW_RIGHTS } from './views.sql.ts';
 
 /** Derives a prepared transaction's identifier from its secret, like gidOf() in transaction.ts. */
 const GID = `'pgorbit_' || encode(sha256(convert_to(secret, 'UTF8')), 'hex')`;
@@ -50,6 +52,12 @@ do $$ begin
     drop function if exists pg_catalog.pgxc_distribute, pg_catalog.pgxc_commit, pg_catalog.pgxc_settle;
   end if;
 end $$;
+-- Earlier releases accepted any collation and operator class for the distribution column of a unique
+-- index. Such an index holds only within each datanode, but must not make all further DDL fail.
+create table if not exists pg_catalog.pgxc_exempt as
+  select distinct indrelid, pcattnum, indcollation[n] as indcollation, indclass[n] as indclass
+  from pgxc_class join pg_index on indrelid = pcrelid, generate_series(0, indnkeyatts - 1) as n
+  where (indisunique or indisexclusion) and pcattnum > 0 and indkey[n] = pcattnum;
 create table if not exists pg_catalog.pgxc_group (
   group_name name primary key,
   group_members name[] not null
@@ -70,7 +78,7 @@ do $$ begin
   grant update on pg_catalog.pgxc_barrier to pgorbit_monitor;
 exception when undefined_object then null; end $$;
 grant select on pg_catalog.pgxc_recovered_xacts, pg_catalog.pgxc_class, pg_catalog.pgxc_group,
-  pg_catalog.pgxc_transaction to public;
+  pg_catalog.pgxc_transaction, pg_catalog.pgxc_exempt to public;
 
 create or replace function pg_catalog.pgxc_distribute(
   relation oid, method "char", attribute int2, nodes name[], automatic bool = null) returns void
@@ -127,6 +135,17 @@ language sql stable set search_path = pg_catalog, pg_temp set jit = off as $$
   from related join pgxc_class on pcrelid = id join pg_class on oid = id
   left join pg_attribute on attrelid = id and attnum = pcattnum order by id $$;
 
+-- Returns the distributed tables whose definitions this transaction may have changed (Defined).
+create or replace function pg_catalog.pgxc_defined() returns setof json
+language sql stable set search_path = pg_catalog, pg_temp as $$
+  select json_build_object('name', pcrelid::regclass, 'locator', pclocatortype, 'nodes', pcnodes, 'column', attname,
+    'keyType', format_type(atttypid, null))
+  from pgxc_class join pg_class on oid = pcrelid left join pg_attribute on attrelid = pcrelid and attnum = pcattnum
+  where pcrelid in (select relation from pg_lock_status()
+      where pid = pg_backend_pid() and mode in ('ShareRowExclusiveLock', 'AccessExclusiveLock'))
+    and (pclocatortype = 'R' or pcattnum > 0 and relkind = 'r' and has_table_privilege(oid, 'trigger')
+      and exists (select from pg_trigger where tgrelid = pcrelid and ${COMPUTES_ROWS})) $$;
+
 -- The lock on the row makes transactions commit in the order of their versions.
 grant select on pg_catalog.pgxc_map to public;
 create or replace function pg_catalog.pgxc_next_map(relation oid) returns int8
@@ -143,9 +162,10 @@ end $$;
 create or replace function pg_catalog.create_distributed_table(table_name regclass, distribution_column text,
   distribution_type text = 'hash', colocate_with text = 'default', shard_count int = null) returns void
 language sql as $$ select pg_catalog.create_reference_table(table_name) $$;
-${DEFINITION_FUNCTIONS}
+${DEFINITION_FUNCTIONS}${TOUCHED}${VIEW_RIGHTS}
 
-${markAsBuiltIn(['pgxc_class', 'pgxc_group', 'pgxc_transaction', 'pgxc_barrier', 'pgxc_map', 'pgxc_recovered_xacts'])}
+${markAsBuiltIn(['pgxc_class', 'pgxc_group', 'pgxc_transaction', 'pgxc_barrier', 'pgxc_map', 'pgxc_recovered_xacts', 'pgxc_exempt'])}
+notify ${CHANNEL};
 `;
 
 /** Creates pgxc_node, which lists coordinators and datanodes from the member's status file. */

@@ -9,7 +9,8 @@ import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
 import { GTM } from '../nodes.ts';
 import { Analyst } from '../plan/analysis.ts';
-import { READ_BUILT_IN } from './definitions.sql.ts';
+import { CHANNEL, READ_BUILT_IN } from './definitions.sql.ts';
+import { Proofs } from './proofs.ts';
 import { readBuiltIn, type BuiltIn } from './routines.ts';
 import { Tables, type SearchPath } from './tables.ts';
 
@@ -18,7 +19,6 @@ import { Tables, type SearchPath } from './tables.ts';
  * follows, which changes each time the coordinator has read them.
  */
 const NAME = 'pgorbit definitions';
-export const CHANNEL = 'pgorbit_definitions';
 /**
  * The payload of the notification after a rename. All definitions must then be reread, because the
  * renamed object can appear in the definitions of others.
@@ -40,6 +40,7 @@ const ATTEMPTS = 5;
 const KEPT_PATHS = 100;
 
 export class Database {
+  readonly proofs: Proofs;
   readonly #datanodes: () => readonly string[];
   /** Opens a connection to a node in this database, for pgorbit's own account. */
   readonly #connect: (node: string) => Promise<Backend>;
@@ -56,6 +57,7 @@ export class Database {
   constructor(datanodes: () => readonly string[], connect: (node: string) => Promise<Backend>) {
     this.#datanodes = datanodes;
     this.#connect = connect;
+    this.proofs = new Proofs(connect);
   }
 
   /** The names of all datanodes. They change when one is added or removed. */

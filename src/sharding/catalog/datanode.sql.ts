@@ -1,4 +1,8 @@
-/** The functions on the datanodes with which coordinators move rows (redistribute.ts). */
+/** What coordinators need on the datanodes, and the functions with which they move rows. */
+import { SET_UP_COPIES } from './copies.sql.ts';
+import { SET_UP_GUARDS } from './guards.sql.ts';
+import { SET_UP_PROOFS } from './proofs.ts';
+import { SET_UP_VIEWS } from './views.sql.ts';
 
 /**
  * The map is the assignment of rows to datanodes; each move of rows increases its version
@@ -55,9 +59,10 @@ begin
 end $$;`;
 
 /**
- * Disables everything that would react to moving rows or hide rows: foreign keys, triggers, rules
- * and row security. Returns the statements that restore them and recheck the foreign keys. Unlike
- * session_replication_role, this needs no superuser.
+ * Disables everything that would react to moving rows or hide rows: foreign keys, constraints that
+ * old rows may violate, triggers, rules and row security. Returns the statements that restore them and
+ * recheck the foreign keys. Unlike session_replication_role, this needs no superuser. The triggers
+ * that belong to the former distribution are dropped.
  */
 const SUSPEND = `
 create or replace function pg_catalog.pgxc_suspend(tables regclass[]) returns text ${PLPGSQL} as $$
@@ -72,9 +77,13 @@ begin
     select conrelid, format('drop constraint %I', conname), format('add constraint %I %s', conname, pg_get_constraintdef(oid))
     from pg_constraint join keys on oid = id where conparentid = 0
     union all
+    select conrelid, format('drop constraint %I', conname), format('add constraint %I %s', conname, pg_get_constraintdef(oid))
+    from pg_constraint where conrelid = any (tables) and contype in ('c', 'n') and not convalidated and coninhcount = 0
+    union all
     select oid, 'disable ' || what, 'enable ' || case mode when 'A' then 'always ' when 'R' then 'replica ' else '' end || what
     from pg_class join (
-      select tgrelid, format('trigger %I', tgname), tgenabled from pg_trigger where not tgisinternal
+      select tgrelid, format('trigger %I', tgname), tgenabled from pg_trigger
+      where not tgisinternal and not starts_with(tgname, 'pgxc_')
       union all select ev_class, format('rule %I', rulename), ev_enabled from pg_rewrite
     ) as reactions(oid, what, mode) using (oid)
     where oid = any (tables) and relkind = 'r' and mode <> 'D'
@@ -86,8 +95,14 @@ begin
     string_agg(format('alter table %s %s', relation::regclass, after), '; ')
   into suspend, resume from actions;
   execute coalesce(suspend, '');
+  execute (select coalesce(string_agg(format('drop trigger %I on %s', tgname, tgrelid::regclass), '; '), '')
+    from pg_trigger where tgrelid = any (tables) and tgname in ('pgxc_change', 'pgxc_cascade', 'pgxc_key'));
   return resume;
 end $$;`;
 
-/** A superuser has to execute this in each database of a datanode. */
-export const SET_UP_DATANODE = GUARD + SUSPEND;
+/** A superuser has to execute this in each database of a datanode, and then guardOldTables(). */
+export const SET_UP_DATANODE =
+  SET_UP_PROOFS + SET_UP_GUARDS + SET_UP_COPIES + SET_UP_VIEWS + GUARD + SUSPEND;
+
+/** For the gtm, so that a datanode that copies it can take rows at once. */
+export const SET_UP_MOVES = GUARD + SUSPEND;

@@ -7,9 +7,14 @@
 /** The comment by which the owner of a function declares that it uses no distributed table. */
 export const USES_NO_TABLES = 'pgorbit: uses no tables';
 
+/** The channel on which coordinators hear that definitions have changed. */
+export const CHANNEL = 'pgorbit_definitions';
+
 const HEADER = 'language plpgsql stable set search_path = pg_catalog, pg_temp set jit = off';
 /** FirstNormalObjectId: users' objects have this OID or a higher one. */
 export const FIRST_USER_OID = 16_384;
+
+const IS_OURS = `(pronamespace = 'pg_catalog'::regnamespace and proname ~ '^(pgxc|create)_')`;
 
 /** The catalogs that describe a relation, each with its column for the relation's OID. */
 const RELATION_CATALOGS = {
@@ -34,6 +39,15 @@ const RELATION_ROWS = Object.entries(RELATION_CATALOGS)
   .concat('select pcrelid, hashtextextended(r::text, 0) >> 16 from pgxc_class r')
   .join(' union all ');
 
+/** Is part of every version, so that coordinators read everything again if the document has new fields. */
+const DOCUMENT = 2;
+/** The functions and procedures of users that can execute SQL. Those in C are assumed not to. */
+const CODE = `select oid from pg_proc where oid >= ${FIRST_USER_OID} and not ${IS_OURS}
+  and prolang not in (select oid from pg_language where lanname in ('c', 'internal'))`;
+
+/** Whether a row of pg_trigger is a trigger BEFORE INSERT OR UPDATE FOR EACH ROW. */
+export const COMPUTES_ROWS = 'tgtype & 3 = 3 and tgtype & 20 <> 0';
+
 /** @param events TRIGGER_TYPE_INSERT and the like, from PostgreSQL's catalog/pg_trigger.h */
 const triggersFor = (events: number): string => `
   array(select proname from pg_trigger join pg_proc p on p.oid = tgfoid
@@ -44,18 +58,35 @@ const triggersFor = (events: number): string => `
  * definitions of those whose versions the caller does not know yet.
  */
 const DEFINITIONS = `
+-- Old rows may violate a constraint of a domain that is NOT VALID. They are copied as its base type.
+create or replace function pg_catalog.pgxc_type_of_copy(type oid, modifier int) returns text ${HEADER} as $$
+declare
+  name text := format_type(type, modifier);
+  domain record;
+begin
+  loop
+    select typbasetype, typtypmod into domain from pg_type where oid = type and typtype = 'd';
+    exit when not found;
+    if exists (select from pg_constraint where contypid = type and not convalidated) then
+      name := format_type(domain.typbasetype, domain.typtypmod);
+    end if;
+    type := domain.typbasetype;
+  end loop;
+  return name;
+end $$;
+
 create or replace function pg_catalog.pgxc_definitions(known int8[]) returns json ${HEADER}
 set plan_cache_mode = force_generic_plan as $$ begin return (
 with relations as (
   select c.*, nspname, version
-  from (select id, bit_xor(one) from (${RELATION_ROWS}) as parts(id, one) group by id) as v(id, version)
+  from (select id, bit_xor(one) + ${DOCUMENT} from (${RELATION_ROWS}) as parts(id, one) group by id) as v(id, version)
   join pg_class c on c.oid = id join pg_namespace n on n.oid = relnamespace
   where relkind in ('r', 'p', 'v', 'm', 'f', 'S') and not starts_with(nspname, 'pg_')
 ), routines as (
-  select p.oid, ${versionOf('p')} + marked::int as version, marked
+  select p.oid, ${versionOf('p')} + marked::int + 2 * ${DOCUMENT} as version, marked
   from pg_proc p, lateral (select p.oid in (select objoid from pg_description
     where objoid >= ${FIRST_USER_OID} and strpos(description, '${USES_NO_TABLES}') > 0)) as m(marked)
-  where p.oid >= ${FIRST_USER_OID} and not (pronamespace = 'pg_catalog'::regnamespace and proname ~ '^(pgxc|create)_')
+  where p.oid >= ${FIRST_USER_OID} and not ${IS_OURS}
 )
 select json_build_object(
   'map', (select version from pgxc_map),
@@ -64,8 +95,8 @@ select json_build_object(
     'version', version, 'oid', c.oid, 'schema', nspname, 'name', relname, 'kind', relkind,
     'columns', array(
       select json_build_object(
-        'name', attname,
-        'type', format_type(atttypid, atttypmod),
+        'name', attname, 'number', attnum,
+        'type', case typtype when 'd' then pgxc_type_of_copy(atttypid, atttypmod) else format_type(atttypid, atttypmod) end,
         'baseType', format_type(coalesce(nullif(typbasetype, 0), atttypid), -1),
         'hasUserType', atttypid >= ${FIRST_USER_OID},
         'collation', case when attcollation not in (0, 100) then attcollation::regcollation end,
@@ -79,12 +110,20 @@ select json_build_object(
     'primaryKey', array(select attname from pg_constraint join pg_attribute
       on attrelid = conrelid and attnum = any (conkey) where conrelid = c.oid and contype = 'p'),
     'definition', case when relkind = 'v' then pg_get_viewdef(c.oid) end,
+    'options', array(select option_name from pg_options_to_table(reloptions)
+      where case when starts_with(option_name, 'security_') then option_value::bool end),
     'hasRowSecurity', relrowsecurity,
     'policies', array(select concat_ws(' and ', pg_get_expr(polqual, c.oid), pg_get_expr(polwithcheck, c.oid))
       from pg_policy where polrelid = c.oid and relrowsecurity),
     'hasRules', exists (select from pg_rewrite where ev_class = c.oid and ev_type <> '1'),
     'triggers', ${triggersFor(4 | 8 | 16)},
     'truncateTriggers', ${triggersFor(32)},
+    'computesRows', exists (select from pg_trigger where tgrelid = c.oid and tgenabled <> 'D' and ${COMPUTES_ROWS}),
+    'callsCode', exists (select from pg_depend part join pg_depend called using (classid, objid)
+      where part.refclassid = 'pg_class'::regclass and part.refobjid = c.oid and part.deptype in ('a', 'i')
+        and called.refclassid = 'pg_proc'::regclass and called.refobjid in (${CODE})),
+    'parents', array(select inhparent from pg_inherits where inhrelid = c.oid),
+    'references', array(select confrelid from pg_constraint where conrelid = c.oid and contype = 'f'),
     'checks', array(select pg_get_expr(conbin, conrelid) from pg_constraint
       where conrelid = c.oid and contype = 'c'),
     'changedBy', array(select inhparent from pg_inherits where inhrelid = c.oid
@@ -102,8 +141,15 @@ select json_build_object(
       when prokind = 'a' then (select concat_ws('() ', aggtransfn, aggfinalfn, aggmtransfn, '')
         from pg_aggregate where aggfnoid = p.oid)
       when prolang in (select oid from pg_language where lanname in ('c', 'internal')) then ''
-      else coalesce(pg_get_function_sqlbody(p.oid), prosrc) end)
+      else concat_ws('; ', pg_get_expr(proargdefaults, 0), coalesce(pg_get_function_sqlbody(p.oid), prosrc)) end)
     from routines join pg_proc p using (oid) where version not in (select unnest(known))),
+  'hasImplicitCode', exists (select from pg_depend d where refclassid = 'pg_proc'::regclass and refobjid = any (array(${CODE}))
+    and (classid = any ('{pg_cast,pg_operator,pg_type,pg_amproc}'::regclass[])
+      or classid = 'pg_constraint'::regclass and (select contypid <> 0 from pg_constraint where oid = objid))
+    and not exists (select from pg_depend where (classid, objid, deptype) = (d.refclassid, d.refobjid, 'e'))),
+  'hasCollatedTypes', exists (select from pg_type where oid >= ${FIRST_USER_OID} and typcollation not in (0, 100))
+    or exists (select from pg_class join pg_attribute on attrelid = oid
+      where oid >= ${FIRST_USER_OID} and relkind = 'c' and attcollation not in (0, 100)),
   'operators', array(select array[oprname, proname] from pg_operator o
     join pg_proc p on p.oid = oprcode where o.oid >= ${FIRST_USER_OID}))
 ); end $$;`;
@@ -147,11 +193,16 @@ returns table (name name, type text, fits bool) ${HEADER} as $$ begin return que
     attnum;
 end $$;
 
+-- Whether an index has the column, and takes two of its values for equal only if their hashes are equal.
 create or replace function pg_catalog.pgxc_is_key(index oid, attribute int2) returns bool ${HEADER}
 as $$ begin return exists (
-  select from pg_index, generate_series(1, indnkeyatts) as n
-  where indexrelid = index and indkey[n - 1] = attribute and (not indisexclusion or exists (
-    select from pg_constraint join pg_operator o on o.oid = conexclop[n] where conindid = index and oprname = '=')));
+  select from pg_index, generate_series(1, indnkeyatts) as n, pg_opclass c, pg_operator o
+  where indexrelid = index and indkey[n - 1] = attribute and c.oid = indclass[n - 1]
+    and o.oid = case when indisexclusion then (select conexclop[n] from pg_constraint where conindid = index and contype <> 'f')
+      else (select amopopr from pg_amop where (amopfamily, amoplefttype, amoprighttype, amopstrategy) = (opcfamily, opcintype, opcintype, 3)) end
+    and (oprcode = any ('{int2eq,int4eq,int8eq,texteq,uuid_eq}'::regproc[])
+        and (select collisdeterministic from pg_collation where oid = indcollation[n - 1]) is not false
+      or (indrelid, attribute, indcollation[n - 1], c.oid) in (table pgxc_exempt) and (oprname = '=' or not indisexclusion)));
 end $$;`;
 
 /**
@@ -171,10 +222,11 @@ returns table (message text, hint text, kind text, culprit oid, model oid) ${HEA
   union all
   select format('%s constraint %s on table %s must include the distribution column',
       case when indisunique then 'unique' else 'exclusion' end, indexrelid::regclass, indrelid::regclass),
-    'Add the column to the constraint, or distribute the table by REPLICATION.', 'unique', indrelid, null
+    'Add the column to the constraint, with its own collation and operator class, or distribute the table by REPLICATION.', 'unique', indrelid, null
   from pgxc_class join pg_index on indrelid = pcrelid
   where case when pclocatortype = 'R' or not (indisunique or indisexclusion) then false
-    when not indisexclusion and indkey[0] = pcattnum and pcattnum > 0 then false
+    when not indisexclusion and indkey[0] = pcattnum and pcattnum > 0 and indcollation[0] in (0, 100)
+      and indclass[0] in (select oid from pg_opclass where oid < ${FIRST_USER_OID} and opcname ~ '^(int[248]|text|uuid)_ops') then false
     else pcattnum = 0 or not pgxc_is_key(indexrelid, pcattnum) end
   union all
   select format('foreign key constraint %s on table %s references rows on other datanodes', conname, conrelid::regclass),

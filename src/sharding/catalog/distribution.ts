@@ -102,11 +102,19 @@ export function placeExpression({ method, family, nodes }: Distribution, column:
     return `coalesce(pg_catalog.abs(pg_catalog.mod(${column}::pg_catalog.int8, ${count})), 0)`;
   const hash = {
     integer: `pg_catalog.hashint8(${column}::pg_catalog.int8)`,
-    text: `pg_catalog.hashtext(${column}::pg_catalog.text)`,
+    text: hashOfUtf8(`${column}::pg_catalog.text`),
     uuid: `pg_catalog.uuid_hash(${column})`,
   }[family!];
   return `coalesce(pg_catalog.mod(${hash}::pg_catalog.int8 operator(pg_catalog.&) 4294967295, ${count}), 0)`;
 }
+
+/**
+ * nodeOf() hashes a text in UTF-8, but hashtext() in the database's encoding. SQL can reach the hash of
+ * a bytea only through hash_array(), which adds 31 to that of a single element.
+ */
+const hashOfUtf8 = (text: string): string =>
+  `(case when pg_catalog.getdatabaseencoding() operator(pg_catalog.=) any ('{UTF8,SQL_ASCII}') or ${text} is null then pg_catalog.hashtext(${text})` +
+  ` else pg_catalog.hash_array(array[pg_catalog.convert_to(${text}, 'UTF8')])::pg_catalog.int8 operator(pg_catalog.-) 31 end)`;
 
 // ---------------------------------------------------------------- PostgreSQL's common/hashfn.c
 

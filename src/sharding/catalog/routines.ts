@@ -1,7 +1,7 @@
 /**
- * Determines which functions and procedures are safe to call. A function runs on one node, where it
- * would see none or only some of a distributed table's rows. Its source code can be in any
- * language, so only its words are examined; when in doubt, it is assumed to use tables.
+ * Determines from the words in their source code what functions and procedures need. This chooses the
+ * node on which they run, and refuses most of those that use distributed tables before they have
+ * begun. The guards in the servers (guards.sql.ts) refuse the rest.
  */
 import { ClientError } from '../../wire/server.ts';
 import { USES_NO_TABLES } from './definitions.sql.ts';
@@ -42,8 +42,10 @@ const DEPENDS_ON_SETTINGS =
   /^(?:current_setting|extract|date|date_(?:part|trunc)|timezone|to_(?:char|date|number|timestamp|jsonb?|tsvector)|\w*to_tsquery|length|concat(?:_ws)?|format|array_to_string|row_to_json|jsonb?_build_\w+)$/;
 /** Table names are searched for only after the first of these keywords in the source code. */
 const BEFORE_TABLE = /\b(?:from|into|update|table|truncate|copy|lock)\b/i;
-export const DEFINES = /\b(?:create|alter|drop|grant|revoke)\s/i;
+export const DEFINES = /\b(?:create|alter|drop|grant|revoke)(?:\s|\/\*|--)/i;
 const DYNAMIC_SQL = /\b(?:execute\b(?!\s+(?:function|procedure|on)\b)|spi_exec)/i;
+const NOTIFIES = /(?<![.\w"])notify(?:\s*"[^"]+"|\s+[\p{L}_][\p{L}\p{N}_$]*)\s*(?:[;,']|$)/iu;
+export const COMMENT = /--.*|\/\*[^]*?\*\//g;
 const WORD = /"([^"\n]+)"|[\p{L}_][\p{L}\p{N}_$]*/gu;
 const CALL = new RegExp(String.raw`(?:${WORD.source})(?=\s*\()`, 'gu');
 
@@ -54,7 +56,14 @@ const wordsIn = (text: string, pattern = WORD): string[] =>
   );
 
 /** Returns the names of the functions that source code may call. */
-export const callsIn = (code: string): string[] => wordsIn(code, CALL);
+export function callsIn(code: string): string[] {
+  // A comment can stand before the parenthesis, but what looks like one can also be in a string.
+  const texts = [...new Set([code, code.replaceAll(COMMENT, ' ')])];
+  return texts.flatMap((text) => [
+    ...wordsIn(text, CALL),
+    ...(NOTIFIES.test(text) ? ['pg_notify'] : []),
+  ]);
+}
 
 export class Routines {
   readonly #builtIn: BuiltIn;
@@ -103,6 +112,15 @@ export class Routines {
   /** Whether one of the functions has to run on the gtm. */
   needGtm(names: Iterable<string>): boolean {
     return this.reachedFrom(names).some((name) => NEEDS_GTM.test(name));
+  }
+
+  /** Whether a function of this name can execute SQL. */
+  isCode(name: string): boolean {
+    return this.named(name).some(({ body }) => body !== '');
+  }
+
+  get hasCode(): boolean {
+    return [...this.#byName.keys()].some((name) => this.isCode(name));
   }
 
   /** Whether one of the functions may write on the gtm, if it runs there. */

@@ -7,6 +7,8 @@ import { Routines, type BuiltIn, type Routine } from './routines.ts';
 
 export interface Column {
   name: string;
+  /** Its attnum on the gtm. */
+  number: number;
   /** The type as it is written in SQL, such as `character varying(20)`. */
   type: string;
   /** The type without its length, or the base type of a domain. A cast to it truncates nothing. */
@@ -34,6 +36,9 @@ export interface Relation {
   primaryKey: readonly string[];
   /** The query of a view. All names in it are qualified, except those of temporary relations. */
   definition: string | null;
+  /** Those of the view's options `security_barrier` and `security_invoker` that are on. */
+  options: readonly string[];
+  isPartitioned: boolean;
   hasRowSecurity: boolean;
   hasRules: boolean;
   /** The expressions of its row security policies, and of its CHECK constraints. */
@@ -42,6 +47,13 @@ export interface Relation {
   /** The names of the functions of its triggers for changed rows, and for TRUNCATE. */
   triggers: readonly string[];
   truncateTriggers: readonly string[];
+  /** Whether a trigger can change or skip its new rows. */
+  computesRows: boolean;
+  /** Whether its triggers, defaults, constraints, policies or query call functions of users. */
+  callsCode: boolean;
+  /** The OIDs of its parents, and of the tables that its foreign keys reference. */
+  parents: readonly string[];
+  references: readonly string[];
   /** The OIDs of its parents, and of the tables whose changes cascade to it. */
   changedBy: readonly string[];
 }
@@ -69,6 +81,13 @@ export const METHODS = new Map(
 export const fullName = ({ schema, name }: Relation): string =>
   `${quoteIdent(schema)}.${quoteIdent(name)}`;
 
+/** Whether a relation has complete copies on datanodes. */
+export const isReplicated = ({ distribution }: Relation): boolean =>
+  distribution?.method === 'replication';
+
+export const isIdentity = (column: Column): boolean =>
+  column.default?.startsWith('pg_catalog.pgxc_nextval(') === true;
+
 export const writableColumns = ({ columns }: Relation): string[] =>
   columns.filter(({ generated }) => !generated).map(({ name }) => name);
 
@@ -95,6 +114,9 @@ interface Definitions {
   relations: (RelationRow & { version: number })[];
   routines: (Routine & { version: number })[];
   operators: [name: string, implementation: string][];
+  /** These are missing while the gtm's agent is that of an earlier release. */
+  hasImplicitCode?: boolean;
+  hasCollatedTypes?: boolean;
 }
 
 const local = (schema: string, name: string, definition: string | null = null): Relation => ({
@@ -106,12 +128,18 @@ const local = (schema: string, name: string, definition: string | null = null): 
   columns: [],
   primaryKey: [],
   definition,
+  options: [],
+  isPartitioned: false,
   hasRowSecurity: false,
   hasRules: false,
   policies: [],
   checks: [],
   triggers: [],
   truncateTriggers: [],
+  computesRows: false,
+  callsCode: schema === 'pg_temp',
+  parents: [],
+  references: [],
   changedBy: [],
 });
 
@@ -121,7 +149,14 @@ export class Tables {
   readonly routines: Routines;
   /** The datanodes on which at least one table is stored. */
   readonly datanodes: readonly string[];
+  /** Whether the gtm has the functions of this release. */
+  readonly isCurrent: boolean;
+  /** Whether a cast, operator or domain calls a function of a user, which no statement then names. */
+  readonly hasImplicitCode: boolean;
+  /** Whether a domain or composite type has a collation of its own. */
+  readonly hasCollatedTypes: boolean;
   readonly #builtIn: BuiltIn;
+  readonly #changedWith = new Map<string, Relation[]>();
   readonly #byVersion = new Map<number, Relation | Routine>();
   readonly #byName = new Map<string, Relation[]>();
   readonly #operators: Definitions['operators'];
@@ -131,7 +166,11 @@ export class Tables {
    * @param before the definitions whose versions were passed to that function
    */
   constructor(document: string, builtIn: BuiltIn, before: Tables | null) {
-    const { map, versions, relations, routines, operators } = JSON.parse(document) as Definitions;
+    const definitions = JSON.parse(document) as Definitions;
+    const { map, versions, relations, routines, operators } = definitions;
+    this.isCurrent = definitions.hasImplicitCode !== undefined;
+    this.hasImplicitCode = definitions.hasImplicitCode ?? false;
+    this.hasCollatedTypes = definitions.hasCollatedTypes ?? false;
     this.#builtIn = builtIn;
     this.map = map;
     this.#operators = operators;
@@ -186,13 +225,41 @@ export class Tables {
   }
 
   /** Returns a table, and all tables whose rows a statement on it may change. */
-  changedWith(table: Relation): Relation[] {
-    const dependent = this.relations.filter(({ changedBy }) => changedBy.length > 0);
-    const found = new Set([table]);
-    for (const { oid } of found)
-      for (const one of dependent) if (one.changedBy.includes(oid)) found.add(one);
-    return [...found];
+  changedWith(table: Relation): readonly Relation[] {
+    if (table.oid === '') return [table];
+    let found = this.#changedWith.get(table.oid);
+    if (found === undefined) {
+      found = closure(
+        table,
+        this.relations.filter(({ changedBy }) => changedBy.length > 0),
+        'changedBy',
+      );
+      this.#changedWith.set(table.oid, found);
+    }
+    return found;
   }
+
+  /** Returns a table with its partitions or children. */
+  familyOf(table: Relation): Relation[] {
+    return closure(table, this.changedWith(table), 'parents');
+  }
+
+  /** Returns the tables whose foreign keys reference the table. */
+  referencing({ oid }: Relation): Relation[] {
+    return this.relations.filter(({ references }) => references.includes(oid));
+  }
+}
+
+function closure(
+  first: Relation,
+  others: readonly Relation[],
+  link: 'changedBy' | 'parents',
+): Relation[] {
+  const found = new Map([[first.oid, first]]);
+  for (const oid of found.keys())
+    for (const one of others)
+      if (one[link].includes(oid) && !found.has(one.oid)) found.set(one.oid, one);
+  return [...found.values()];
 }
 
 function relationOf({ kind, method: locator, key, nodes, shards, ...row }: RelationRow): Relation {
@@ -200,7 +267,9 @@ function relationOf({ kind, method: locator, key, nodes, shards, ...row }: Relat
   const type = row.columns.find(({ name }) => name === key)?.type ?? '';
   const length = Number(/\d+/.exec(type)?.[0] ?? Infinity);
   return {
+    ...local(row.schema, row.name),
     ...row,
+    isPartitioned: kind === 'p',
     kind: kind === 'v' ? 'view' : method === undefined ? 'local' : 'table',
     distribution:
       method === undefined

@@ -3,7 +3,7 @@
  * datanodes become its workers. Citus keeps a separate list of nodes in each database.
  */
 import { OWN_SETTINGS, type Sql } from '../../engine/sql.ts';
-import { CHANNEL } from '../catalog/database.ts';
+import { CHANNEL } from '../catalog/definitions.sql.ts';
 import { holdDefinitions, refuseUsed, tablesOf } from '../catalog/membership.ts';
 import { areListed, confirmLocks, within, type Connect, type Primary } from '../catalog/servers.ts';
 import { SET_UP_CITUS_CATALOG, SET_UP_TWO_PHASES } from './catalog.sql.ts';

@@ -4,7 +4,7 @@ import { inspect, type Scope } from '../plan/inspect.ts';
 import { notSupported } from '../nodes.ts';
 import { isKey, levelOf, sourceOf } from '../plan/pins.ts';
 import { SqlText } from '../plan/sql-text.ts';
-import { refuseSeenChanges } from '../execute/statement.ts';
+import { refuseSeenChanges } from '../plan/steps.ts';
 import { lastName, parseStatement, walk, type Uses } from '../plan/tree.ts';
 
 /** A statement without these keywords is not affected, and need not be parsed. */

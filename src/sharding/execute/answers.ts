@@ -1,20 +1,28 @@
 /** Executes statements on nodes, and combines their answers into one for the client. */
-import { quoteLiteral } from '../../engine/quote.ts';
+import { cstring, message } from '../../wire/buffer.ts';
 import type { Backend, Hear } from '../../router/servers/backend.ts';
 import { commandComplete } from '../../wire/backend.ts';
 import { ClientError } from '../../wire/server.ts';
 import type { Context } from '../session/context.ts';
-import { fetchRows, portalOnServer, type Wanted } from '../session/exchange.ts';
-import { NOTHING } from '../session/request.ts';
-import { fullName, type Relation } from '../catalog/tables.ts';
+import {
+  bind,
+  execute,
+  fetchRows,
+  parse,
+  portalOnServer,
+  SYNC,
+  type Wanted,
+} from '../session/exchange.ts';
+import { NOTHING, type Request } from '../session/request.ts';
+import type { Relation } from '../catalog/tables.ts';
 import { onAll } from '../nodes.ts';
 
 const HEAD = 5;
+const DESCRIBE = message('D', cstring('P'));
 
 /** Reads the command tag in a CommandComplete message, such as `UPDATE 5`. */
-export const parseTag = (message: Buffer): { command: string; count: number } => {
-  const [, command = '', count = '0'] =
-    /^(.*?) ?(\d*)\0$/.exec(message.toString('latin1', HEAD)) ?? [];
+export const parseTag = (end: Buffer): { command: string; count: number } => {
+  const [, command = '', count = '0'] = /^(.*?) ?(\d*)\0$/.exec(end.toString('latin1', HEAD)) ?? [];
   return { command, count: Number(count) };
 };
 
@@ -55,18 +63,27 @@ export async function runOn(
   return relay(backend, (hear) => fetchRows(backend, sql, wanted, hear), write);
 }
 
-/**
- * Lets only one transaction at a time change a replicated table. Otherwise its datanodes could
- * apply the changes in different orders, and end up with different rows.
- */
-export async function lockCopies(table: Relation, { transaction }: Context): Promise<void> {
-  if (table.distribution!.method !== 'replication') return;
-  const name = `${quoteLiteral(fullName(table))}::pg_catalog.regclass`;
-  const key = `coalesce(pg_catalog.pg_partition_root(${name}), ${name})::pg_catalog.int8`;
-  for (const node of table.distribution!.nodes) {
-    const { backend } = await transaction.on(node, true);
-    await backend.run(`select pg_catalog.pg_advisory_xact_lock(${key})`);
-  }
+/** Executes a client's statement with its parameters on a datanode, whose answer it describes. */
+export async function runDirectly(
+  node: string,
+  { text, types, parameters, formats, opening }: Request,
+  { transaction, write }: Context,
+  writes: boolean,
+): Promise<Buffer> {
+  const { backend } = await transaction.on(node, writes);
+  const messages = [
+    parse('', text, types),
+    bind('', '', formats, parameters),
+    DESCRIBE,
+    execute(''),
+    SYNC,
+  ];
+  const fetch = (hear: Hear): Promise<void> =>
+    backend.exchange(Buffer.concat(messages), (type, bytes) => {
+      if (type === 'T' || type === 'n') write(opening(type === 'T' ? bytes : null));
+      else hear(type, bytes);
+    });
+  return relay(backend, fetch, write);
 }
 
 /**

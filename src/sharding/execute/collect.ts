@@ -10,17 +10,10 @@ import { ClientError } from '../../wire/server.ts';
 import type { Context } from '../session/context.ts';
 import { exactly } from './exact-text.ts';
 import { readTogether, type Reading } from '../commit/snapshot.ts';
-import { collateClause, type Column } from '../catalog/tables.ts';
+import type { Heading, Part } from '../plan/planner.ts';
+import { arrayOf } from '../plan/row-changes.ts';
+import { collateClause } from '../catalog/tables.ts';
 import { GTM } from '../nodes.ts';
-
-export type Heading = readonly Pick<Column, 'name' | 'type' | 'collation'>[];
-
-/** A query whose rows are collected from each of `nodes`. */
-export interface Part {
-  query: string;
-  nodes: readonly string[];
-  columns: Heading;
-}
 
 const MB = 1024 ** 2;
 /** Up to this total size, rows are cheaper in a statement's text than in a temporary table. */
@@ -54,8 +47,8 @@ export async function collect(
     transaction,
     [...new Set(readings.flat().map(({ backend }) => backend))],
     async () => {
-      for (const [i, { columns }] of parts.entries())
-        queries.push(await collectPart(readings[i]!, columns, gtm, context));
+      for (const [i, part] of parts.entries())
+        queries.push(await collectPart(readings[i]!, part, gtm, context));
     },
   );
   return queries;
@@ -63,7 +56,7 @@ export async function collect(
 
 async function collectPart(
   readings: readonly Reading[],
-  columns: Heading,
+  { columns, key }: Part,
   gtm: Backend | null,
   { newName, transaction, write }: Context,
 ): Promise<string> {
@@ -74,9 +67,12 @@ async function collectPart(
   /** Concurrent work to await at the end: the COPY into the table, and any cancel request. */
   const pending: Promise<unknown>[] = [];
   let storeError: unknown = null;
+  let isStored = false;
   const store = (to: Backend): boolean => {
-    if (storedBytes === 0) {
+    if (!isStored) {
+      isStored = true;
       const list = columns.map((one) => `${quoteIdent(one.name)} ${one.type}${collateClause(one)}`);
+      if (key !== undefined) list.push(`primary key (${key.map(quoteIdent).join(', ')})`);
       const sql = `create temporary table ${table} (${list.join(', ')}) on commit drop; copy ${table} from stdin`;
       pending.push(
         to
@@ -105,23 +101,42 @@ async function collectPart(
   );
   const error: unknown =
     bytes > limit ? tooManyRows(limit) : results.find((one) => one.status === 'rejected')?.reason;
-  if (storedBytes > 0) {
+  if (isStored || (key !== undefined && gtm !== null)) {
     store(gtm!);
     gtm!.send(error === undefined ? copyDone() : copyFail('the rows could not be read'));
   }
   await Promise.all(pending);
   if ((error ?? storeError) !== null) throw error ?? storeError;
-  return storedBytes > 0 ? `select * from ${table}` : queryFor(rows, columns);
+  if (key !== undefined) return isStored ? table : `(${queryFor(rows, columns)})`;
+  return isStored ? `select * from ${table}` : queryFor(rows, columns);
+}
+
+/**
+ * Returns the DataRow messages that `run` sends, and passes its notices on.
+ * @throws ClientError 54000 if there are too many rows
+ */
+export async function collectAnswer(
+  context: Context,
+  run: (context: Context) => Promise<unknown>,
+): Promise<Buffer[]> {
+  const rows: Buffer[] = [];
+  let bytes = 0;
+  const write = (message: Buffer): boolean => {
+    if (message.toString('latin1', 0, 1) !== 'D') return context.write(message);
+    if ((bytes += message.length) <= TEXT_BYTES) rows.push(message);
+    return true;
+  };
+  await run({ ...context, write });
+  if (bytes > TEXT_BYTES) throw tooManyRows(TEXT_BYTES);
+  return rows;
 }
 
 /** Returns a query that yields the given DataRow messages, from one text array for each column. */
 export function queryFor(messages: readonly Buffer[], columns: Heading): string {
   const rows = messages.map((message) => parseDataRow(message.subarray(HEAD)));
   if (columns.length === 0) return `select from pg_catalog.generate_series(1, ${rows.length})`;
-  const element = (value: string | null | undefined): string =>
-    value == null ? 'NULL' : `"${value.replace(/["\\]/g, '\\$&')}"`;
   const arrays = columns.map((_, i) => {
-    const array = quoteLiteral(`{${rows.map((row) => element(row[i])).join(',')}}`);
+    const array = quoteLiteral(arrayOf(rows.map((row) => row[i])));
     return `pg_catalog.unnest(${array}::pg_catalog.text[])`;
   });
   const list = columns.map(

@@ -5,7 +5,11 @@
 import type { CopyStmt, DefElem } from 'libpg-query';
 import { quoteIdent } from '../../engine/quote.ts';
 import { copyDone, query as simpleQuery } from '../../wire/frontend.ts';
-import { lockCopies, relay, sumOfTags } from './answers.ts';
+import { commandComplete } from '../../wire/backend.ts';
+import { relay, sumOfTags } from './answers.ts';
+import { changeTable } from './copies.ts';
+import { withTimesOf } from './planner.ts';
+import { mentionsTime } from '../plan/time.ts';
 import type { Context } from '../session/context.ts';
 import { nodesWithAllRows } from '../catalog/distribution.ts';
 import { callsIn } from '../catalog/routines.ts';
@@ -14,8 +18,8 @@ import { beginIsolated } from '../commit/snapshot.ts';
 import { formatOf, splitRows } from './split-rows.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { createStage, distributeRows } from './staging.ts';
-import { targetOf } from './statement.ts';
-import { fullName, writableColumns, type Relation } from '../catalog/tables.ts';
+import { targetOf } from '../plan/plan.ts';
+import { fullName, isReplicated, writableColumns, type Relation } from '../catalog/tables.ts';
 import { GTM } from '../nodes.ts';
 import { nameOf } from '../plan/tree.ts';
 
@@ -32,7 +36,7 @@ export function copy(text: string, statement: CopyStmt, context: Context): Promi
     onGtm(`copy (${await prepareQuery(source, context)}) ${rest}`);
   if (query !== undefined)
     return transaction.within(() => throughGtm(sql.slice(2, sql.find(1, ')'))));
-  const table = targetOf({ CopyStmt: statement }, context);
+  const table = targetOf({ CopyStmt: statement }, context.analyst());
   if (table === null) return onGtm(text);
   const columns = attlist?.map((one) => nameOf(one)!) ?? writableColumns(table);
   const options = new Map(
@@ -53,16 +57,21 @@ export function copy(text: string, statement: CopyStmt, context: Context): Promi
     }, 'begin isolation level repeatable read');
   }
   return transaction.within(async () => {
-    await lockCopies(table, context);
     const format = filename === undefined ? formatOf(options) : null;
-    if (format !== null && !needsDefaults(table, columns, context))
-      return splitRows(text, table, columns, format, context);
-    const stage = context.newName();
-    await createStage((await transaction.on(GTM, true)).backend, table, stage);
+    const hasCondition = statement.whereClause !== undefined;
+    const mayDiffer = hasCondition && (isReplicated(table) || mentionsTime(rest));
+    if (format !== null && !mayDiffer && !needsDefaults(table, columns, context))
+      return changeTable(table, 'complete', context, (one, inner) =>
+        splitRows(text, one, columns, format, inner),
+      );
+    const name = context.newName();
+    const stage = `pg_temp.${name}`;
+    await createStage(table, name, context);
     const at = sql.at(relation!.location);
-    const end = await onGtm(sql.with([sql.replacement(at, sql.afterName(at), `pg_temp.${stage}`)]));
-    await distributeRows(`pg_temp.${stage}`, table, table.distribution!, context);
-    return end;
+    await onGtm(withTimesOf(context, sql.with([sql.replacement(at, sql.afterName(at), stage)])));
+    return changeTable(table, 'complete', context, async (one, inner) =>
+      commandComplete(`COPY ${await distributeRows(stage, one, inner)}`),
+    );
   });
 }
 
@@ -74,7 +83,8 @@ function needsDefaults(table: Relation, sent: readonly string[], context: Contex
     ({ name, default: value }) =>
       !sent.includes(name) &&
       (name === column ||
-        (value !== null && (method === 'replication' || routines.needGtm(callsIn(value))))),
+        (value !== null &&
+          (method === 'replication' || mentionsTime(value) || routines.needGtm(callsIn(value))))),
   );
 }
 

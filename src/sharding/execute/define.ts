@@ -3,7 +3,7 @@
  * PostgreSQL checks the statement and takes its locks. The datanodes execute it in the same
  * transaction.
  */
-import type { AlterTableCmd, AlterTableStmt, CreateTableAsStmt, Node } from 'libpg-query';
+import type { CreateTableAsStmt, Node } from 'libpg-query';
 import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
 import type { Backend } from '../../router/servers/backend.ts';
 import { commandComplete, noticeResponse } from '../../wire/backend.ts';
@@ -11,10 +11,9 @@ import { query } from '../../wire/frontend.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
 import { parseTag } from './answers.ts';
 import type { Context } from '../session/context.ts';
-import { placeExpression } from '../catalog/distribution.ts';
 import { ALL_AS_TEXT, describe } from '../session/exchange.ts';
 import { forDatanodes } from '../plan/gtm-objects.ts';
-import { functionsIn, inspect } from '../plan/inspect.ts';
+import { inspect } from '../plan/inspect.ts';
 import { GTM, notSupported, onAll } from '../nodes.ts';
 import { withValues } from './parameter.ts';
 import {
@@ -27,11 +26,13 @@ import {
   remedyFor,
 } from '../catalog/placement.ts';
 import type { Request } from '../session/request.ts';
-import { callsIn } from '../catalog/routines.ts';
-import { headingOf } from './select.ts';
+import { mentionsTime } from '../plan/time.ts';
+import { addTriggers, computesValues, mendComputedValues, withOneTime } from './computed.ts';
+import { guarded } from './guards.ts';
+import { headingOf } from './planner.ts';
 import { beginIsolated } from '../commit/snapshot.ts';
 import { SqlText } from '../plan/sql-text.ts';
-import { runStatement, targetOf } from './statement.ts';
+import { runStatement } from './statement.ts';
 import type { DistributionClause } from '../plan/syntax.ts';
 import { fullName } from '../catalog/tables.ts';
 import { kindOf, nameOf, parseStatement, walk } from '../plan/tree.ts';
@@ -40,6 +41,7 @@ const CREATES_TABLES = /^(?:Create|CreateTableAs|CreateSchema|Do)Stmt$/;
 /** Statements after which a table may have a definition that its distribution does not allow. */
 const CONSTRAINS = /^(?:Create|CreateForeignTable|CreateSchema|AlterTable|Index|Do)Stmt$/;
 const RENAMES = /^(?:Rename|AlterObjectSchema|AlterEnum|AlterDomain|AlterExtension|Do)Stmt$/;
+const MAY_NEED_TRIGGERS = /^(?:Create|CreateTableAs|CreateSchema|AlterTable|CreateTrig|Do)Stmt$/;
 const WRITES_NOTHING = /^(?:Lock|ConstraintsSet)Stmt$/;
 /** Statements after which the coordinators need not read the definitions again. */
 const KEEPS_DEFINITIONS = /^(?:Lock|ConstraintsSet|Truncate|Index|\w+Role|AlterOwner)Stmt$/;
@@ -91,7 +93,9 @@ async function defineEverywhere(
   const statement = parseStatement(text);
   const kind = kindOf(statement);
   const sql = withoutPasswords(text, statement);
-  const remote = forOthers ?? forDatanodes(sql, statement, context.analyst());
+  const { tables: before } = context.analyst();
+  const remote =
+    forOthers ?? forDatanodes(withOneTime(sql, statement, context), statement, context.analyst());
   const writes = !WRITES_NOTHING.test(kind);
   if (remote !== null && writes && kind !== 'TruncateStmt') await context.holdDatanodes();
   const { backend: gtm } = await transaction.on(GTM, writes);
@@ -99,13 +103,13 @@ async function defineEverywhere(
   if (remote !== null) {
     const lines = await onAll(database.datanodes.map((node) => transaction.on(node, writes)));
     await onAll(lines.map(({ backend }) => backend.run(remote)));
+    if (MAY_NEED_TRIGGERS.test(kind)) await addTriggers(context);
   }
-  const computes =
-    'AlterTableStmt' in statement && computedColumns(statement.AlterTableStmt).length > 0;
+  const computes = remote !== null && computesValues(statement);
   if (remote === null && kind !== 'CreateFunctionStmt') context.sessionChanged();
   else if (!KEEPS_DEFINITIONS.test(kind))
     await context.definitionsChanged({ renames: RENAMES.test(kind), isLast: isLast && !computes });
-  if (computes) await checkComputedValues(statement, context);
+  if (computes) await mendComputedValues(text, statement, before, context);
   return end;
 }
 
@@ -129,13 +133,15 @@ export async function answerOf(backend: Backend, sql: string, { write }: Context
 /**
  * Executes the statement on the gtm, and distributes the tables that it creates. If the statement
  * conflicts with the automatically chosen distribution of a table, that is changed first.
+ * @param isUndone whether only such changes of distributions are kept
  */
-async function defineOnGtm(
+export async function defineOnGtm(
   gtm: Backend,
   sql: string,
   kind: string,
   clause: DistributionClause,
   context: Context,
+  isUndone = false,
 ): Promise<Buffer> {
   const { database } = context;
   const nodes =
@@ -172,7 +178,7 @@ async function defineOnGtm(
       );
       if (!isNew) continue attempts;
     }
-    await gtm.run('release pgorbit_define');
+    await gtm.run(`${isUndone ? 'rollback to pgorbit_define; ' : ''}release pgorbit_define`);
     return end;
   }
 }
@@ -207,8 +213,8 @@ async function createAs(
       'materialized views of distributed tables are not supported',
       'Use CREATE TABLE AS instead.',
     );
-  if (objtype === 'OBJECT_MATVIEW' || (isLocal && isTemporary))
-    return defineEverywhere(text, clause, context, false);
+  if (objtype === 'OBJECT_MATVIEW' || (isLocal && isTemporary && !mentionsTime(text)))
+    return guarded(context, () => defineEverywhere(text, clause, context, false));
   const nameAt = sql.at(into!.rel!.location);
   const queryAt = sql.find(nameAt, 'as') + 1;
   const { length } = sql.tokens;
@@ -244,59 +250,8 @@ async function createAs(
         sql.replacement(sql.at(location), sql.at(location) + 1, fullName(one)),
       ),
   ]);
-  return commandComplete(
-    `SELECT ${parseTag(await runStatement(qualified, ALL_AS_TEXT, context)).count}`,
-  );
-}
-
-/** Returns the parts of an ALTER TABLE with which each datanode computes values for its rows. */
-const computedColumns = ({ cmds = [] }: AlterTableStmt): AlterTableCmd[] =>
-  cmds
-    .map((one) => (one as { AlterTableCmd: AlterTableCmd }).AlterTableCmd)
-    .filter(({ subtype }) => subtype === 'AT_AddColumn' || subtype === 'AT_AlterColumnType');
-
-/**
- * After ALTER TABLE, moves the rows whose distribution column has a new value, and makes the copies
- * of a replicated table equal again.
- * @throws ClientError if the values should have come from the gtm
- */
-async function checkComputedValues(
-  statement: { AlterTableStmt: AlterTableStmt },
-  context: Context,
-): Promise<void> {
-  const table = targetOf(statement, context);
-  if (table === null) return;
-  const { tables } = context.analyst();
-  const distribution = table.distribution!;
-  const { method, column: key, nodes } = distribution;
-  const commands = computedColumns(statement.AlterTableStmt);
-  const functions = functionsIn(commands, tables);
-  walk(commands, (kind, { colname }) => {
-    const added = kind === 'ColumnDef' && table.columns.find(({ name }) => name === colname);
-    if (added) functions.push(...callsIn(added.default ?? ''));
-  });
-  const hasRows = async (condition: (index: number) => string): Promise<boolean> => {
-    for (const [i, node] of nodes.entries()) {
-      const { backend } = await context.transaction.on(node);
-      const rows = await backend.run(
-        `select from ${fullName(table)} where ${condition(i)} limit 1`,
-      );
-      if (rows.length > 0) return true;
-    }
-    return false;
-  };
-  tables.routines.check(functions);
-  if (tables.routines.writeOnGtm(functions) && (await hasRows(() => 'true')))
-    throw notSupported(
-      'ALTER TABLE cannot fill a column of a distributed table from a sequence',
-      'Create a new table with the column, and copy the rows with INSERT … SELECT.',
-    );
-  const hasToMove =
-    method === 'replication'
-      ? functions.some((name) => !tables.routines.isPortable(name))
-      : commands.some(({ name }) => name === key) &&
-        (await hasRows((i) => `${placeExpression(distribution, quoteIdent(key!))} <> ${i}`));
-  if (hasToMove) await context.run(`alter table ${fullName(table)} ${clausesFor(distribution)}`);
+  const inserted = await guarded(context, () => runStatement(qualified, ALL_AS_TEXT, context));
+  return commandComplete(`SELECT ${parseTag(inserted).count}`);
 }
 
 /**
@@ -304,15 +259,25 @@ async function checkComputedValues(
  * in to each node with the keys that it has received in the client's own login.
  */
 function withoutPasswords(text: string, statement: Node): string {
+  const verifierOf = (password: string): string =>
+    quoteLiteral(
+      /^(?:|SCRAM-SHA-256\$.*|md5[\da-f]{32})$/.test(password)
+        ? password
+        : formatVerifier(makeVerifier(password)),
+    );
+  if ('DoStmt' in statement && /\$\w*\$/.test(text))
+    return text.replaceAll(
+      /(\b(?:create|alter)\s+(?:role|user)\s[^;']*\bpassword\s+)'((?:[^']|'')*)'/gi,
+      (_, start: string, password: string) => start + verifierOf(password.replaceAll("''", "'")),
+    );
   if (!/^(?:Create|Alter)RoleStmt$/.test(kindOf(statement))) return text;
   const sql = new SqlText(text);
   let result = text;
   walk(statement, (_, { defname, arg, location }) => {
     const password = defname === 'password' ? nameOf(arg as Node | undefined) : undefined;
-    if (!password || /^(?:SCRAM-SHA-256\$|md5[\da-f]{32}$)/.test(password)) return;
+    if (password === undefined) return;
     const at = sql.find(sql.at(location as number), "'");
-    const verifier = quoteLiteral(formatVerifier(makeVerifier(password)));
-    result = sql.with([sql.replacement(at, at + 1, verifier)]);
+    result = sql.with([sql.replacement(at, at + 1, verifierOf(password))]);
   });
   return result;
 }

@@ -2,27 +2,17 @@
 import type { DefElem, ExplainStmt } from 'libpg-query';
 import { commandComplete, dataRow } from '../../wire/backend.ts';
 import { runOn } from './answers.ts';
-import { planChange } from './change.ts';
-import type { Part } from './collect.ts';
-import type { Context } from '../session/context.ts';
 import { ALL_AS_TEXT, type Wanted } from '../session/exchange.ts';
-import { fill, type Plan } from '../plan/gather.ts';
+import type { Context } from '../session/context.ts';
 import { CHANGES } from '../plan/inspect.ts';
 import { notSupported } from '../nodes.ts';
 import { simpleRequest } from '../session/request.ts';
-import { planQuery } from './select.ts';
 import { SqlText } from '../plan/sql-text.ts';
-import { runStatement, targetOf } from './statement.ts';
+import { planStatement } from '../plan/plan.ts';
+import { showPlan } from '../plan/show.ts';
+import { plannerOf } from './planner.ts';
+import { runStatement } from './statement.ts';
 import { kindOf, nameOf } from '../plan/tree.ts';
-
-const oneLine = (sql: string): string => sql.replaceAll(/\s+/g, ' ').trim();
-const textOf = (plan: Plan): string =>
-  oneLine(
-    fill(
-      plan,
-      plan.parts.map((_, i) => `part ${i + 1}`),
-    ),
-  );
 
 /** @returns the rows and CommandComplete */
 export async function explain(
@@ -53,32 +43,13 @@ export async function explain(
     return runOn(node, text, wanted, context, analyzes);
   }
   if (!isText) throw notSupported('EXPLAIN supports only the text format for several datanodes');
-  const target = targetOf(query!, context);
-  let lines: string[];
-  let parts: readonly Part[] = [];
-  if (target === null) {
-    const plan = await planQuery(statement, context);
-    const headlines = {
-      append: 'Append on the coordinator',
-      merge: 'Merge on the gtm',
-      gather: `Run on the gtm: ${textOf(plan)}`,
-    };
-    [lines, parts] = [[headlines[plan.method]], plan.parts];
-  } else if ('InsertStmt' in query!) {
-    const { nodes, method } = target.distribution!;
-    lines = [`Insert on ${nodes.join(', ')}, distributed by ${method}`];
-  } else {
-    const plan = planChange(statement, context);
-    lines = [`On each of ${target.distribution!.nodes.join(', ')}: ${textOf(plan)}`];
-    parts = plan.parts;
-  }
-  for (const [i, { nodes, query: part }] of parts.entries()) {
-    const { backend } = await context.transaction.on(nodes[0]!);
-    const rows = await backend.run(`${sql.slice(0, from)} ${part}`);
-    lines.push(
-      `  ->  Part ${i + 1}, on ${nodes.join(', ')}: ${oneLine(part)}`,
-      ...rows.map(([line]) => `        ${line}`),
-    );
+  const lines: string[] = [];
+  for (const { text: line, part } of showPlan(await planStatement(statement, plannerOf(context)))) {
+    lines.push(line);
+    if (part === undefined) continue;
+    const { backend } = await context.transaction.on(part.nodes[0]!);
+    const rows = await backend.run(`${sql.slice(0, from)} ${part.query}`);
+    lines.push(...rows.map(([one]) => `        ${one}`));
   }
   if (analyzes) {
     const begun = performance.now();

@@ -3,15 +3,19 @@ import type { InsertStmt, List, Node, ResTarget, SelectStmt } from 'libpg-query'
 import { quoteIdent } from '../../engine/quote.ts';
 import { commandComplete } from '../../wire/backend.ts';
 import { valueOf } from '../plan/analysis.ts';
-import { lockCopies, parseTag, runOn, runOnAll, sumOfTags } from './answers.ts';
-import { checkFunctions } from './change.ts';
+import { parseTag, runOn, runOnAll, sumOfTags } from './answers.ts';
+import { checkFunctions } from '../plan/change.ts';
+import type { InsertPlan } from '../plan/plan.ts';
+import { mentionsTime } from '../plan/time.ts';
+import { changeTable } from './copies.ts';
+import { withTimesOf } from './planner.ts';
 import { TEXT_BYTES, tooManyRows } from './collect.ts';
 import type { Context } from '../session/context.ts';
 import { nodeOf, type Distribution } from '../catalog/distribution.ts';
 import { dependsOnStyle, exactly } from './exact-text.ts';
 import { ALL_AS_TEXT, type Wanted } from '../session/exchange.ts';
-import { functionsIn, inspect, nodesWithCopies } from '../plan/inspect.ts';
-import { GTM, notSupported, onAll } from '../nodes.ts';
+import { functionsIn } from '../plan/inspect.ts';
+import { GTM, onAll } from '../nodes.ts';
 import { inOneSnapshot, notLast } from '../commit/one-snapshot.ts';
 import { literal } from './parameter.ts';
 import { constantOf } from '../plan/pins.ts';
@@ -20,7 +24,13 @@ import { callsIn } from '../catalog/routines.ts';
 import { prepareQuery } from './select.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { createStage, distributeRows } from './staging.ts';
-import { columnList, writableColumns, type Column, type Relation } from '../catalog/tables.ts';
+import {
+  columnList,
+  isIdentity,
+  isReplicated,
+  writableColumns,
+  type Relation,
+} from '../catalog/tables.ts';
 import { parseStatement } from '../plan/tree.ts';
 
 /** New rows: the SQL expressions of each, and the value of its distribution column as text. */
@@ -33,49 +43,44 @@ interface NewRows {
 const ASKED_AT_ONCE = 1_000;
 const DATA_ROW = 'D'.charCodeAt(0);
 
-const isIdentity = (column: Column): boolean =>
-  column.default?.startsWith('pg_catalog.pgxc_nextval(') === true;
-
 /**
  * @param isNew whether the transaction consists of this statement
  * @returns CommandComplete
  */
 export async function insert(
-  text: string,
+  plan: InsertPlan,
   wanted: Wanted,
   context: Context,
   isNew: boolean,
 ): Promise<Buffer> {
-  const tree = parseStatement(text) as { InsertStmt: InsertStmt };
-  const statement = tree.InsertStmt;
-  const { relations } = inspect(tree, context.analyst());
-  const table = relations.get(statement.relation!)!;
-  const readsOthers = relations.size > 1;
-  if (!checkClauses(statement, table, context))
-    return (await prepareRows(text, statement, table, readsOthers, context))(wanted);
+  if (!plan.readsInClauses)
+    return (await prepareRows(plan, context))(wanted, (_, store) => store());
   return inOneSnapshot(context, isNew, async (inner) => {
-    const store = await prepareRows(text, statement, table, readsOthers, notLast(inner));
-    if (inner.snapshot === undefined) return store(wanted);
-    // Nothing tells when a datanode has the snapshot for the subqueries, so commits wait to the end.
-    const lines = await onAll(table.distribution!.nodes.map((node) => inner.transaction.on(node)));
-    let end = NOTHING;
-    await inner.snapshot.take(
-      lines.map(({ backend }) => backend),
-      async () => (end = await store(wanted)),
-    );
-    await inner.snapshot.end();
-    return end;
+    const { snapshot, transaction } = inner;
+    return (await prepareRows(plan, notLast(inner)))(wanted, async ({ distribution }, store) => {
+      if (snapshot === undefined) return store();
+      // Nothing tells when a datanode has the snapshot for the subqueries, so commits wait to the end.
+      const lines = await onAll(distribution!.nodes.map((node) => transaction.on(node)));
+      let end = NOTHING;
+      await snapshot.take(
+        lines.map(({ backend }) => backend),
+        async () => (end = await store()),
+      );
+      await snapshot.end();
+      return end;
+    });
   });
 }
 
-/** Computes the new rows, and returns a function that stores those that are not stored yet. */
+/** Calls `store`, which executes the statement on the datanodes of the table. */
+type Around = (table: Relation, store: () => Promise<Buffer>) => Promise<Buffer>;
+
+/** Computes the new rows, and returns a function that stores them. */
 async function prepareRows(
-  text: string,
-  statement: InsertStmt,
-  table: Relation,
-  readsOthers: boolean,
+  { text, target: table, readsTables, functions }: InsertPlan,
   context: Context,
-): Promise<(wanted: Wanted) => Promise<Buffer>> {
+): Promise<(wanted: Wanted, around: Around) => Promise<Buffer>> {
+  const statement = (parseStatement(text) as { InsertStmt: InsertStmt }).InsertStmt;
   const sql = new SqlText(text);
   const nameAt = sql.at(statement.relation!.location);
   const nameEnd = sql.afterName(nameAt) + (statement.relation!.alias === undefined ? 0 : 2);
@@ -84,13 +89,12 @@ async function prepareRows(
       ? sql.find(nameEnd, 'returning')
       : sql.at(statement.onConflictClause.location);
   const clauses = sql.slice(clausesAt);
-  await lockCopies(table, context);
-  let found = readsOthers ? null : await listedRows(statement, sql, table, context);
+  let found = readsTables ? null : await listedRows(statement, sql, table, context);
   if (found === null) {
     const name = context.newName();
     const stage = `pg_temp.${name}`;
     const { backend: gtm } = await context.transaction.on(GTM, true);
-    await createStage(gtm, table, name);
+    await createStage(table, name, context);
     const filling = `${sql.slice(0, nameAt)} ${stage} ${sql.slice(nameEnd, clausesAt)}`;
     const end = await runOn(GTM, await prepareQuery(filling, context), ALL_AS_TEXT, context, true);
     if (statement.override === 'OVERRIDING_USER_VALUE')
@@ -98,10 +102,11 @@ async function prepareRows(
         if (isIdentity(column))
           await gtm.run(`update ${stage} set ${quoteIdent(column.name)} = default`);
     // COPY is faster, but supports neither these clauses nor row security.
-    if (clauses === '' && !table.hasRowSecurity && parseTag(end).count > ASKED_AT_ONCE) {
-      await distributeRows(stage, table, table.distribution!, context);
-      return async () => end;
-    }
+    if (clauses === '' && !table.hasRowSecurity && parseTag(end).count > ASKED_AT_ONCE)
+      return () =>
+        changeTable(table, 'complete', context, async (one, inner) =>
+          commandComplete(`INSERT 0 ${await distributeRows(stage, one, inner)}`),
+        );
     found = await stagedRows(stage, table, context);
   }
   const { columns, rows: all } = found;
@@ -111,30 +116,18 @@ async function prepareRows(
       ? `insert into ${sql.slice(nameAt, nameEnd)} select from pg_catalog.generate_series(1, ${rows.length}) ${clauses}`
       : `insert into ${sql.slice(nameAt, nameEnd)} (${columns.map(quoteIdent).join(', ')}) overriding system value
         values ${rows.map(({ values }) => `(${values.join(', ')})`).join(', ')} ${clauses}`;
-  return async (wanted) => {
+  const updates = statement.onConflictClause?.action === 'ONCONFLICT_UPDATE';
+  return async (wanted, around) => {
     if (all.length === 0) return commandComplete('INSERT 0 0');
-    if (table.distribution!.method === 'replication')
-      return runOnAll(table, statementFor(all), wanted, context);
-    return insertByKey(all, statementFor, table.distribution!, wanted, context);
+    return changeTable(table, updates ? 'change' : 'insert', context, (one, inner, mustAgree) => {
+      checkFunctions(functions, mustAgree, context.analyst().tables);
+      return around(one, () =>
+        isReplicated(one)
+          ? runOnAll(one, statementFor(all), wanted, inner)
+          : insertByKey(all, statementFor, one.distribution!, wanted, inner),
+      );
+    });
   };
-}
-
-/**
- * Datanodes execute ON CONFLICT and RETURNING, so these clauses cannot depend on other nodes.
- * @returns whether they read tables
- */
-function checkClauses(statement: InsertStmt, table: Relation, context: Context): boolean {
-  const scope = context.analyst();
-  const { relations, unknown, functions } = inspect(
-    [statement.onConflictClause, statement.returningClause],
-    scope,
-  );
-  const complete = nodesWithCopies([...relations.values()]);
-  const isThere = table.distribution!.nodes.every((node) => complete.includes(node));
-  if (unknown.length > 0 || (relations.size > 0 && !isThere))
-    throw notSupported('subqueries in ON CONFLICT and RETURNING can read only replicated tables');
-  checkFunctions(functions, table.distribution!.method === 'replication', scope.tables);
-  return relations.size > 0;
 }
 
 /**
@@ -156,16 +149,20 @@ async function listedRows(
   if (targets?.some((one) => 'indirection' in one)) return null;
   const { tables } = context.analyst();
   const distribution = table.distribution!;
-  const isReplicated = distribution.method === 'replication';
+  const hasCopies = isReplicated(table);
   const given = (targets ?? table.columns)
     .slice(0, lists[0]!.length)
     .map(({ name }) => table.columns.find((one) => one.name === name)!);
   const defaultsOnGtm = table.columns.filter(
     ({ name, default: value }) =>
       value !== null &&
-      (isReplicated || name === distribution.column || tables.routines.needGtm(callsIn(value))),
+      (hasCopies || name === distribution.column || tables.routines.needGtm(callsIn(value))),
   );
-  const columns = [...new Set([...given, ...defaultsOnGtm])];
+  const timed = table.columns.filter((one) => mentionsTime(one.default ?? ''));
+  const defaults = new Map(
+    table.columns.map((one) => [one, withTimesOf(context, one.default ?? '')]),
+  );
+  const columns = [...new Set([...given, ...defaultsOnGtm, ...timed])];
   const asked: { expression: string; use: (value: string | null) => void }[] = [];
   const rows = lists.map((nodes) => {
     const written = nodes.length === 0 ? [] : sql.list(at + 1);
@@ -181,11 +178,12 @@ async function listedRows(
         'SetToDefault' in node
           ? defaultsOnGtm.includes(column)
           : (isKey && known === undefined) ||
-            (isReplicated && (!('A_Const' in node) || /^'\s*now\s*'$/i.test(written[i]!))) ||
+            (hasCopies && (!('A_Const' in node) || /^'\s*now\s*'$/i.test(written[i]!))) ||
             tables.routines.needGtm(functionsIn(node, tables));
+      if ('SetToDefault' in node && timed.includes(column)) row.values[i] = defaults.get(column)!;
       if (!isAsked) continue;
       asked.push({
-        expression: `(${'SetToDefault' in node ? column.default : written[i]})::${column.baseType}`,
+        expression: `(${'SetToDefault' in node ? defaults.get(column) : written[i]})::${column.baseType}`,
         use: (value) => {
           row.values[i] = literal(value);
           if (isKey) row.key = value;
@@ -199,7 +197,9 @@ async function listedRows(
     // A sequence value must be durable on the gtm before a datanode commits it. So either the gtm
     // commits as a writer of the transaction, or the query runs outside it and commits at once.
     const { transaction } = context;
-    const line = await (transaction.has(GTM) ? transaction.on(GTM, true) : transaction.reach(GTM));
+    const isWithin =
+      transaction.has(GTM) || (transaction.onUse !== null && tables.routines.hasCode);
+    const line = await (isWithin ? transaction.on(GTM, true) : transaction.reach(GTM));
     const query = `select ${some.map(({ expression }) => expression).join(', ')}`;
     if (dependsOnStyle(query, transaction)) return null;
     const answers = await exactly(transaction, [line.backend], () => line.backend.run(query));

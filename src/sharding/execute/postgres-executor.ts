@@ -2,8 +2,13 @@
 import type { ExecuteStmt, Node } from 'libpg-query';
 import { quoteLiteral } from '../../engine/quote.ts';
 import { ClientError } from '../../wire/server.ts';
-import { keysOf } from '../plan/analysis.ts';
-import { runOn } from './answers.ts';
+import { OWN_STATEMENT } from '../catalog/proofs.ts';
+import { mentionsTime } from '../plan/time.ts';
+import { changeTable } from './copies.ts';
+import { asRefusal, guarded } from './guards.ts';
+import { withTimesOf } from './planner.ts';
+import { keysOf, type Effects } from '../plan/analysis.ts';
+import { runDirectly, runOn } from './answers.ts';
 import { citusCallIn, runCitusCall } from './citus-functions.ts';
 import { runClusterCommand } from './cluster.ts';
 import { copy } from './copy.ts';
@@ -11,7 +16,7 @@ import { define } from './define.ts';
 import { describe } from '../session/exchange.ts';
 import { Executor, type Engine, type Statement } from './executor.ts';
 import { explain } from './explain.ts';
-import { functionsIn } from '../plan/inspect.ts';
+import { functionsIn, inspect } from '../plan/inspect.ts';
 import { maintain } from './maintain.ts';
 import { isOldMap } from './old-map.ts';
 import { literal } from './parameter.ts';
@@ -20,10 +25,14 @@ import { prepareQuery } from './select.ts';
 import { beginIsolated, takesSnapshot } from '../commit/snapshot.ts';
 import { replaceParameters, SqlText } from '../plan/sql-text.ts';
 import { runStatement } from './statement.ts';
-import { GTM } from '../nodes.ts';
+import { GTM, notSupported } from '../nodes.ts';
 import { locksRows, parseStatement } from '../plan/tree.ts';
 
 const ROUTING_ATTEMPTS = 5;
+
+/** Whether a datanode can answer the client with the client's own parameters and formats. */
+const canRunDirectly = ({ messagesFor, maxRows }: Request): boolean =>
+  messagesFor !== null && maxRows === 0;
 
 export const POSTGRES_ENGINE: Engine = {
   executor: (context, view) => new PostgresExecutor(context, view),
@@ -61,26 +70,85 @@ class PostgresExecutor extends Executor {
   protected async execute(request: Request, analysis: Statement): Promise<Buffer> {
     const { context } = this;
     const { transaction } = context;
+    if (request.text.startsWith(OWN_STATEMENT))
+      throw notSupported(`a statement cannot begin with "${OWN_STATEMENT}"`);
     if (analysis.kind === 'refused') return this.#analyseAgain(request);
-    if (analysis.kind === 'gtm') return this.onGtm(request, analysis);
+    if (analysis.kind === 'gtm') return this.#local(request, analysis);
     if (analysis.kind === 'execute') return this.#executePrepared(request, analysis.statement);
     if (analysis.kind === 'define') return define(request, context);
     if (analysis.kind === 'cluster') return runClusterCommand(request, context);
     if (analysis.kind === 'maintain') return maintain(request, context);
+    const isAlone = transaction.status === 'I';
+    if (!isAlone && analysis.time === 'default') return this.#planned(request, analysis);
+    if (analysis.kind === 'planned') return this.#onFirstCopy(request, analysis);
     const node = this.view.analyst.route(analysis, request, transaction);
-    if (node === null || analysis.kind !== 'routed') return this.#planned(request);
+    if (node === null || (!isAlone && analysis.locksCopies))
+      return this.#planned(request, analysis);
     const forwarded = analysis.hasUserTypes ? { ...request, messagesFor: null } : request;
-    const { writes, pins } = analysis;
+    const { writes, pins, runsCode } = analysis;
     transaction.limitStatement(() => keysOf(pins, request));
     if (analysis.locksRows) transaction.noteLocking();
+    // A transaction of one statement on one node has one time anyway.
+    const run = (): Promise<Buffer> =>
+      isAlone || analysis.time === null
+        ? this.forward(node, forwarded, writes)
+        : this.#withTime(node, forwarded, writes);
     // Outside a transaction block, the datanode would commit without the barrier. With REPEATABLE
     // READ, it could also take its snapshot before rows that are being moved have arrived.
     const needsCommit = writes && (!context.barrier.isOff || transaction.mayHoldAdvisoryLocks);
     const needsBarrier = needsCommit || transaction.isIsolatedByDefault;
-    if (transaction.status !== 'I' || !needsBarrier) return this.forward(node, forwarded, writes);
-    return transaction.within(async () => {
-      await beginIsolated(context, [node]);
-      return this.forward(node, forwarded, writes);
+    if (!runsCode && !(isAlone && needsBarrier)) return run();
+    return transaction.within(async (isNew) => {
+      if (isNew) await beginIsolated(context, [node]);
+      return runsCode ? guarded(context, run) : run();
+    });
+  }
+
+  override explain(error: unknown): unknown {
+    return asRefusal(error);
+  }
+
+  #local(request: Request, analysis: Extract<Statement, { kind: 'gtm' }>): Promise<Buffer> {
+    const { context } = this;
+    const { transaction } = context;
+    const timed =
+      analysis.time === null || transaction.status === 'I'
+        ? request
+        : { ...request, text: withTimesOf(context, request.text), messagesFor: null };
+    if (!analysis.runsCode) return this.onGtm(timed, analysis);
+    // The code may write, so a commit of its own that is not confirmed has to be reported.
+    return transaction.within((isNew) =>
+      guarded(context, () => this.onGtm(timed, { ...analysis, writes: analysis.writes || isNew })),
+    );
+  }
+
+  #withTime(node: string, request: Request, writes: boolean): Promise<Buffer> {
+    const timed = { ...request, text: withTimesOf(this.context, request.text) };
+    return canRunDirectly(request)
+      ? runDirectly(node, timed, this.context, writes)
+      : this.forward(node, { ...timed, messagesFor: null }, writes);
+  }
+
+  /** Changes a replicated table without the gtm, if that is possible. */
+  #onFirstCopy(
+    request: Request,
+    analysis: Extract<Statement, { kind: 'planned' }>,
+  ): Promise<Buffer> {
+    const { context } = this;
+    const { onFirstCopy, runsCode } = analysis;
+    if (onFirstCopy === undefined || !canRunDirectly(request))
+      return this.#planned(request, analysis);
+    const { table, changesRows } = onFirstCopy;
+    return context.transaction.within(async (isNew) => {
+      await beginIsolated(context);
+      const text = isNew ? request.text : withTimesOf(context, request.text);
+      const run = (): Promise<Buffer> =>
+        changeTable(table, changesRows ? 'change' : 'insert', context, (first, inner, mustAgree) =>
+          mustAgree
+            ? this.#planned(request, analysis)
+            : runDirectly(first.distribution!.nodes[0]!, { ...request, text }, inner, true),
+        );
+      return runsCode ? guarded(context, run) : run();
     });
   }
 
@@ -99,21 +167,28 @@ class PostgresExecutor extends Executor {
     return super.run(request);
   }
 
-  #planned(request: Request): Promise<Buffer> {
-    const context = this.context;
+  #planned(request: Request, { runsCode }: Effects): Promise<Buffer> {
+    const { context } = this;
+    const { transaction } = context;
     return this.described(request, (text, description) => {
       const statement = parseStatement(text);
       this.#noteLocks(statement);
-      if ('CopyStmt' in statement) return copy(text, statement.CopyStmt, context);
       const call = citusCallIn(statement);
       if (call !== null) return runCitusCall(call, context);
-      return context.transaction.within(async (isNew) => {
+      if ('CopyStmt' in statement) {
+        const run = (): Promise<Buffer> => copy(text, statement.CopyStmt, context);
+        return runsCode ? transaction.within(() => guarded(context, run)) : run();
+      }
+      return transaction.within(async (isNew) => {
         await beginIsolated(context);
         if (/\bset_config\b/i.test(text)) this.noteSettings(request, '');
-        if ('ExplainStmt' in statement)
-          return explain(text, statement.ExplainStmt, request, context);
-        if ('DeclareCursorStmt' in statement) return this.#declare(text, request, isNew);
-        return runStatement(text, request, context, { description, isNew });
+        const run = (): Promise<Buffer> => {
+          if ('ExplainStmt' in statement)
+            return explain(text, statement.ExplainStmt, request, context);
+          if ('DeclareCursorStmt' in statement) return this.#declare(text, request, isNew);
+          return runStatement(text, request, context, { description, isNew });
+        };
+        return runsCode ? guarded(context, run) : run();
       });
     });
   }
@@ -144,7 +219,8 @@ class PostgresExecutor extends Executor {
     request: Request,
     { name = '', params = [] }: ExecuteStmt,
   ): Promise<Buffer> {
-    const { backend: gtm } = await this.context.transaction.on(GTM);
+    const { transaction } = this.context;
+    const { backend: gtm } = await transaction.on(GTM);
     const [[source, json] = []] = await gtm.run(
       `select statement, pg_catalog.to_json(array(
         select pg_catalog.format_type(type, -1) from pg_catalog.unnest(parameter_types) as type))
@@ -159,11 +235,20 @@ class PostgresExecutor extends Executor {
     const sql = new SqlText(request.text);
     const at = sql.find(0, 'execute');
     const analysis = this.view.analyst.analyse(query);
-    if (analysis.kind === 'gtm' && sql.word(0) !== 'create') return this.onGtm(request, analysis);
     const written = params.length > 0 ? sql.list(at + 2) : [];
-    const [values = []] = await gtm.run(
-      `select ${types.map((type, i) => `(${written[i]})::${type}`).join(', ')}`,
-    );
+    const { runsCode } = inspect(params, this.view.analyst);
+    const isLocal =
+      analysis.kind === 'gtm' && analysis.time === null && !mentionsTime(request.text);
+    if (isLocal && sql.word(0) !== 'create')
+      return this.#local(request, { ...analysis, runsCode: analysis.runsCode || runsCode });
+    const evaluate = async (): Promise<(string | null)[][]> => {
+      const list = `select ${types.map((type, i) => `(${written[i]})::${type}`).join(', ')}`;
+      const { backend } = await transaction.on(GTM);
+      return backend.run(transaction.status === 'I' ? list : withTimesOf(this.context, list));
+    };
+    const [values = []] = await (runsCode
+      ? transaction.within(() => guarded(this.context, evaluate))
+      : evaluate());
     const text = replaceParameters(
       query,
       values.map((value, i) => `(${literal(value)}::${types[i]})`),

@@ -11,6 +11,7 @@ import { MAP_SETTING } from '../catalog/datanode.sql.ts';
 import { chooseMethod, nodesOfGroup, record, verify } from '../catalog/placement.ts';
 import { familyOf, type Distribution } from '../catalog/distribution.ts';
 import { rowSteps, tablesToMove, type MovingTable } from '../plan/move-plan.ts';
+import { addTriggers } from './computed.ts';
 import { beginCopy } from './staging.ts';
 import { namesIn, type ClusterCommand } from '../plan/syntax.ts';
 import { GTM, onAll } from '../nodes.ts';
@@ -62,6 +63,7 @@ export async function redistribute(command: Command, context: Context): Promise<
       backend.run(`select pg_catalog.pgxc_set_guards(${tables}, ${version})`),
     ),
   );
+  await addTriggers(context);
   // The next statement gets the session's own settings again.
   for (const { backend } of suspended) backend.state = null;
   if (isImplicit) await transaction.commit();

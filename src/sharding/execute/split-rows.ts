@@ -8,7 +8,7 @@ import { copyData, copyFail } from '../../wire/frontend.ts';
 import { ClientError } from '../../wire/server.ts';
 import type { Context } from '../session/context.ts';
 import { nodeOf, placeOfInteger, type Distribution } from '../catalog/distribution.ts';
-import { beginCopy } from './staging.ts';
+import { beginCopy, countOf } from './staging.ts';
 import type { Relation } from '../catalog/tables.ts';
 import { onAll } from '../nodes.ts';
 
@@ -44,9 +44,9 @@ export async function splitRows(
   { transaction, write, next }: Context,
 ): Promise<Buffer> {
   const distribution = table.distribution!;
-  const { nodes, method, column } = distribution;
+  const { nodes, column } = distribution;
   const lines = await onAll(nodes.map((node) => transaction.on(node, true)));
-  const stored = await onAll(lines.map(({ backend }) => beginCopy(backend, sql)));
+  const stored = await onAll(lines.map(({ backend }) => beginCopy(backend, sql, write)));
   const results = Promise.allSettled(stored.map(({ end }) => end));
   /** A datanode answers before the end of the data only if its COPY has failed. */
   const failed = (): number =>
@@ -74,8 +74,7 @@ export async function splitRows(
     await results;
   }
   const rows = await onAll(stored.map(({ end }) => end));
-  const total = method === 'replication' ? rows[0]! : rows.reduce((all, count) => all + count, 0);
-  return commandComplete(`COPY ${total}`);
+  return commandComplete(`COPY ${countOf(rows, distribution)}`);
 }
 
 /** Divides COPY data into the rows of each datanode. A chunk of the data can end inside a row. */

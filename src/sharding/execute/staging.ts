@@ -8,6 +8,7 @@ import { copyData, copyDone, copyFail, query } from '../../wire/frontend.ts';
 import { parseTag } from './answers.ts';
 import type { Context } from '../session/context.ts';
 import { placeExpression, type Distribution } from '../catalog/distribution.ts';
+import { withTimesOf } from './planner.ts';
 import { exactly } from './exact-text.ts';
 import { columnList, fullName, type Relation } from '../catalog/tables.ts';
 import { GTM, onAll } from '../nodes.ts';
@@ -16,13 +17,18 @@ const HEAD = 5;
 const TAB = '\t'.charCodeAt(0);
 
 /** Creates an empty staging table for `relation`. */
-export async function createStage(gtm: Backend, relation: Relation, name: string): Promise<void> {
+export async function createStage(
+  relation: Relation,
+  name: string,
+  context: Context,
+): Promise<void> {
+  const { backend: gtm } = await context.transaction.on(GTM, true);
   // The datanodes check constraints and compute generated columns.
   const columns = relation.columns.map(
     (one) =>
       `${quoteIdent(one.name)} ${one.generated ? one.baseType : one.type}` +
       (one.generated ? ' generated always as (null) stored' : '') +
-      (one.default === null ? '' : ` default (${one.default})`),
+      (one.default === null ? '' : ` default (${withTimesOf(context, one.default)})`),
   );
   // The user's default privileges may withhold privileges even from the owner.
   await gtm.run(
@@ -40,13 +46,14 @@ function placeOf(distribution: Distribution): string {
 /**
  * Copies the rows of a table on the gtm to their datanodes.
  * @param from the name of the table
+ * @returns the number of rows that the datanodes have stored, because triggers may skip some
  */
 export async function distributeRows(
   from: string,
   relation: Relation,
-  distribution: Distribution,
-  { transaction }: Context,
-): Promise<void> {
+  { transaction, write }: Context,
+): Promise<number> {
+  const distribution = relation.distribution!;
   const { nodes, method } = distribution;
   const columns = columnList(relation);
   const { backend: gtm } = await transaction.on(GTM);
@@ -54,7 +61,7 @@ export async function distributeRows(
   const backends = targets.map(({ backend }) => backend);
   const stored = await onAll(
     backends.map((backend) =>
-      beginCopy(backend, `copy ${fullName(relation)} (${columns}) from stdin`),
+      beginCopy(backend, `copy ${fullName(relation)} (${columns}) from stdin`, write),
     ),
   );
   try {
@@ -87,20 +94,30 @@ export async function distributeRows(
     throw error;
   }
   for (const backend of backends) backend.send(copyDone());
-  await onAll(stored.map(({ end }) => end));
+  return countOf(await onAll(stored.map(({ end }) => end)), distribution);
 }
+
+/** @param counts the number of rows on each datanode */
+export const countOf = (counts: readonly number[], { method }: Distribution): number =>
+  method === 'replication' ? counts[0]! : counts.reduce((all, count) => all + count, 0);
 
 /**
  * Begins a COPY FROM STDIN. Resolves when the server waits for rows or has reported an error.
+ * @param notice receives the server's notices
  * @returns `end`, which resolves to the number of rows when the server has stored them
  */
-export async function beginCopy(backend: Backend, sql: string): Promise<{ end: Promise<number> }> {
+export async function beginCopy(
+  backend: Backend,
+  sql: string,
+  notice?: (bytes: Buffer) => unknown,
+): Promise<{ end: Promise<number> }> {
   let end: Promise<number> = Promise.resolve(0);
   await new Promise<void>((resolve) => {
     let rows = 0;
     end = backend
       .exchange(query(sql), (type, bytes) => {
         if (type === 'G') resolve();
+        if (type === 'N') notice?.(bytes);
         if (type === 'C') rows = parseTag(bytes).count;
       })
       .then(() => rows);

@@ -19,8 +19,18 @@ import type { Request } from '../session/request.ts';
 import { callsIn, DEFINES } from '../catalog/routines.ts';
 import { depthOf } from './sql-text.ts';
 import { readClusterCommand } from './syntax.ts';
-import type { SearchPath, Tables } from '../catalog/tables.ts';
+import { copiesOf, lockedBy } from './locked.ts';
+import { isTimeFunction, mentionsTime } from './time.ts';
+import { isReplicated, type Relation, type SearchPath, type Tables } from '../catalog/tables.ts';
 import { kindOf, lastName, locksRows, walk, type Fields } from './tree.ts';
+
+/** What a statement that uses rows may do beside that. */
+export interface Effects {
+  /** Whether it may call stored code, so that it needs the guards (execute/guards.ts). */
+  runsCode: boolean;
+  /** Whether its text calls now() or a relative, or else a default does. */
+  time: 'text' | 'default' | null;
+}
 
 export type Analysis =
   | { kind: 'transaction'; statement: TransactionStmt }
@@ -28,7 +38,7 @@ export type Analysis =
   /** SET TRANSACTION. */
   | { kind: 'modes' }
   /** Runs unchanged on the gtm. */
-  | {
+  | (Effects & {
       kind: 'gtm';
       writes: boolean;
       takesAdvisoryLocks: boolean;
@@ -36,17 +46,19 @@ export type Analysis =
       changesSession: string | null;
       /** The name of the prepared statement that it deallocates, or `all`. */
       deallocates: string | null;
-    }
+    })
   /** Runs unchanged on one of `nodes` if all pins (`key = constant` conditions) select it. */
-  | {
+  | (Effects & {
       kind: 'routed';
       pins: readonly Pin[];
       nodes: readonly string[];
       writes: boolean;
       locksRows: boolean;
+      /** Whether it locks rows of a replicated table, for which a transaction needs a plan. */
+      locksCopies: boolean;
       /** Whether its result may have types whose OIDs differ between the nodes. */
       hasUserTypes: boolean;
-    }
+    })
   | { kind: 'execute'; statement: ExecuteStmt }
   /** A DDL statement, which runs on the gtm and on all datanodes. */
   | { kind: 'define' }
@@ -55,8 +67,12 @@ export type Analysis =
   /** A statement that only Postgres-XC has (syntax.ts). */
   | { kind: 'cluster' }
   | { kind: 'refused'; error: ClientError }
-  /** Any other statement. The executor divides it into several queries. */
-  | { kind: 'planned' };
+  /** Any other statement, which needs a plan (plan.ts). */
+  | (Effects & {
+      kind: 'planned';
+      /** Set if it changes a replicated table, and the first copy can execute it as it is. */
+      onFirstCopy?: { table: Relation; changesRows: boolean };
+    });
 
 /** Statements that affect only the session. They run on the gtm. */
 const SESSION = new Set([
@@ -89,7 +105,6 @@ const MAINTENANCE = new Set([
 const QUERIES = new Set(['SelectStmt', 'InsertStmt', 'UpdateStmt', 'DeleteStmt']);
 /** Other statements that read or write rows. */
 const USE_ROWS = new Set(['CopyStmt', 'ExplainStmt', 'DeclareCursorStmt', 'MergeStmt', 'CallStmt']);
-const PLANNED: Analysis = { kind: 'planned' };
 
 /** A deeper statement could overflow the parser's stack, which would damage it for all sessions. */
 const MAX_DEPTH = 2_000;
@@ -174,10 +189,13 @@ export class Analyst {
         `SET ${String(fields['name'])} is not supported in a sharded cluster`,
         'Use SET TRANSACTION with a transaction mode. Run pg_dump without --jobs.',
       );
-    if (SESSION.has(kind)) return this.#onGtm(text, [], /^(?:VariableSet|Discard)/.test(kind));
+    if (SESSION.has(kind)) {
+      const runsCode =
+        kind === 'RefreshMatViewStmt' || (kind === 'FetchStmt' && this.tables.routines.hasCode);
+      return this.#onGtm(text, [], { runsCode, time: null }, /^(?:VariableSet|Discard)/.test(kind));
+    }
     checkDefinition(statement, this);
-    if (MAINTENANCE.has(kind) || JSON.stringify(fields).includes('"concurrent":true'))
-      return { kind: 'maintain' };
+    if (MAINTENANCE.has(kind) || isConcurrent(statement)) return { kind: 'maintain' };
     if (kind === 'DoStmt') return this.#codeBlock(text);
     if (kind === 'CreatePublicationStmt' || kind === 'CreateSubscriptionStmt')
       throw notSupported('logical replication is not supported in a sharded cluster');
@@ -194,22 +212,42 @@ export class Analyst {
     if (unknown !== undefined)
       throw new ClientError('42P01', `relation "${unknown.relname}" does not exist`);
     if (execute !== null) return { kind: 'execute', statement: execute };
-    if (createsTable) return kind === 'ExplainStmt' ? PLANNED : { kind: 'define' };
+    const effects = effectsOf(statement, found);
+    const planned: Analysis = { kind: 'planned', ...effects };
+    if (createsTable) return kind === 'ExplainStmt' ? planned : { kind: 'define' };
     if ('CallStmt' in statement) {
       found.functions.push(lastName(statement.CallStmt.funccall?.funcname));
       this.tables.routines.check(found.functions);
     }
-    if (kind === 'CopyStmt' || citusCallIn(statement) !== null) return PLANNED;
-    if (found.isLocal) return this.#onGtm(text, found.functions, false, found.targets.length > 0);
-    return QUERIES.has(kind) ? this.#query(statement, found, keyOf) : PLANNED;
+    if (kind === 'CopyStmt' || citusCallIn(statement) !== null) return planned;
+    if (found.isLocal) {
+      // A cursor runs when it is fetched from.
+      const runsCode = effects.runsCode && kind !== 'DeclareCursorStmt';
+      const time = effects.time === 'text' ? 'text' : null;
+      return this.#onGtm(
+        text,
+        found.functions,
+        { runsCode, time },
+        false,
+        found.targets.length > 0,
+      );
+    }
+    return (QUERIES.has(kind) ? this.#query(statement, found, effects, keyOf) : null) ?? planned;
   }
 
-  #onGtm(text: string, functions: string[], sets = false, writes = false): Analysis {
+  #onGtm(
+    text: string,
+    functions: string[],
+    effects: Effects,
+    sets = false,
+    writes = false,
+  ): Analysis {
     const { routines } = this.tables;
     const reached = routines.reachedFrom(functions);
     const code = routines.codeOf(functions);
     return {
       kind: 'gtm',
+      ...effects,
       writes: writes || routines.writeOnGtm(functions),
       takesAdvisoryLocks: routines.takeAdvisoryLocks(functions),
       changesSession:
@@ -227,42 +265,82 @@ export class Analyst {
         'DO cannot use the rows of distributed tables, or execute dynamic SQL',
         'Send the statements of the code to the coordinator one by one.',
       );
-    if (!DEFINES.test(text)) return this.#onGtm(text, callsIn(text), true, true);
+    if (!DEFINES.test(text))
+      return this.#onGtm(text, callsIn(text), { runsCode: true, time: null }, true, true);
     if (/\b(?:insert\s+into|as\s+select|temp|temporary)\b/i.test(text))
       throw notSupported('DO cannot both execute DDL and store rows or temporary objects');
     return { kind: 'define' };
   }
 
-  #query(statement: Node, { relations, functions, targets }: Inspection, keyOf: KeyOf): Analysis {
+  /** Returns null if no datanode can execute the statement as it is. */
+  #query(statement: Node, found: Inspection, effects: Effects, keyOf: KeyOf): Analysis | null {
+    const { relations, functions, targets } = found;
     const all = [...relations.values()];
-    const copied = all.filter(({ distribution }) => distribution?.method === 'replication');
-    if (all.some(({ kind }) => kind !== 'table') || targets.some((one) => copied.includes(one)))
-      return PLANNED;
-    if (this.tables.routines.needGtm(functions)) return PLANNED;
+    const copied = all.filter(isReplicated);
+    if (all.some(({ kind }) => kind !== 'table') || this.tables.routines.needGtm(functions))
+      return null;
+    const returnsRows =
+      !CHANGES.has(kindOf(statement)) || 'returningClause' in Object.values(statement)[0]!;
+    const hasUserTypes =
+      returnsRows && all.some(({ columns }) => columns.some(({ hasUserType }) => hasUserType));
+    if (targets.some(isReplicated))
+      return hasUserTypes ? null : this.#onFirstCopy(statement, found, effects);
     const pins =
       'InsertStmt' in statement
         ? this.#pinsOfInsert(statement.InsertStmt, relations, keyOf)
         : pinsOf(statement, relations, keyOf);
-    if (pins?.length !== all.length - copied.length) return PLANNED;
+    if (pins?.length !== all.length - copied.length) return null;
     const locks = locksRows(statement);
+    const locksCopies = locks && all.some((one) => copiesOf(one, this).length > 0);
+    if (locksCopies && this.#locksCopiesWithin(statement)) return null;
     // Row locks on a replicated table conflict only on the same copy, so lock the first copy.
     const nodes =
       copied.length === 0
         ? pins[0]!.distribution.nodes
         : nodesWithCopies(copied).slice(0, locks && pins.length === 0 ? 1 : undefined);
-    if (nodes.length === 0) return PLANNED;
-    const returnsRows =
-      !CHANGES.has(kindOf(statement)) || 'returningClause' in Object.values(statement)[0]!;
-    const hasUserTypes =
-      returnsRows && all.some(({ columns }) => columns.some(({ hasUserType }) => hasUserType));
+    if (nodes.length === 0) return null;
     return {
       kind: 'routed',
+      ...effects,
       pins,
       nodes,
       writes: targets.length > 0,
       locksRows: locks,
+      locksCopies: locksCopies && 'SelectStmt' in statement,
       hasUserTypes,
     };
+  }
+
+  /** Whether a subquery locks rows of a replicated table. */
+  #locksCopiesWithin(statement: Node): boolean {
+    let found = false;
+    walk(Object.values(statement)[0], (_, fields) => {
+      if ('lockingClause' in fields)
+        found ||= lockedBy(fields, this).some((one) => copiesOf(one, this).length > 0);
+    });
+    return found;
+  }
+
+  #onFirstCopy(
+    statement: Node,
+    { relations, targets }: Inspection,
+    effects: Effects,
+  ): Analysis | null {
+    const [table, other] = targets as [Relation, Relation?];
+    const isComplete = nodesWithCopies([...relations.values()]).includes(
+      table.distribution!.nodes[0]!,
+    );
+    let isPlain = CHANGES.has(kindOf(statement)) && other === undefined && isComplete;
+    walk(
+      [statement],
+      (kind) => void (isPlain &&= kind !== 'LockingClause' && kind !== 'CurrentOfExpr'),
+    );
+    const defaults = defaultsOf(statement, table).flatMap(callsIn);
+    if (!isPlain || this.tables.routines.needGtm(defaults)) return null;
+    const changesRows =
+      !('InsertStmt' in statement) ||
+      statement.InsertStmt.onConflictClause?.action === 'ONCONFLICT_UPDATE';
+    return { kind: 'planned', ...effects, onFirstCopy: { table, changesRows } };
   }
 
   /** One datanode can execute an INSERT of one row that needs no value from the gtm. */
@@ -287,6 +365,38 @@ export class Analyst {
     const key = constantOf(itemOf(distribution!.column), distribution!.family, keyOf);
     return key === null ? null : [{ distribution: distribution!, key }];
   }
+}
+
+function isConcurrent(statement: Node): boolean {
+  let found = false;
+  walk([statement], (_, { concurrent }) => void (found ||= concurrent === true));
+  return found;
+}
+
+/** Returns the defaults of a table that a statement may evaluate. */
+function defaultsOf(statement: Node, { columns }: Relation): string[] {
+  let asksForDefault = false;
+  walk([statement], (kind) => void (asksForDefault ||= kind === 'SetToDefault'));
+  let given = columns.map(({ name }): string | undefined => name);
+  if ('InsertStmt' in statement) {
+    const { cols, selectStmt: source, override } = statement.InsertStmt;
+    const [row] = (source && 'SelectStmt' in source && source.SelectStmt.valuesLists) || [];
+    given =
+      cols?.map((one) => ('ResTarget' in one ? one.ResTarget.name : '')) ??
+      given.slice(0, row !== undefined && 'List' in row ? row.List.items!.length : 0);
+    asksForDefault ||= override === 'OVERRIDING_USER_VALUE';
+  }
+  return columns.flatMap((one) =>
+    asksForDefault || !given.includes(one.name) ? (one.default ?? []) : [],
+  );
+}
+
+function effectsOf(statement: Node, { runsCode, functions, targets }: Inspection): Effects {
+  const hasDefault = targets.some((one) => defaultsOf(statement, one).some(mentionsTime));
+  return {
+    runsCode,
+    time: hasDefault ? 'default' : functions.some(isTimeFunction) ? 'text' : null,
+  };
 }
 
 const TRANSACTION_SETTINGS = /^(?:TRANSACTION SNAPSHOT|transaction_(?:isolation|read_only))$/;

@@ -4,78 +4,82 @@
  */
 import type { ColumnRef, FuncCall, Node, RangeVar, SelectStmt } from 'libpg-query';
 import { quoteIdent } from '../../engine/quote.ts';
-import type { Part } from '../execute/collect.ts';
+import { placeholder, type Part, type Planner, type WithParts } from './planner.ts';
 import { deparseExpression, NotFaithful } from './deparse.ts';
 import { nodesWithAllRows } from '../catalog/distribution.ts';
-import { CHANGES, functionsIn, inspect, type Scope } from './inspect.ts';
+import { CHANGES, functionsIn, inspect } from './inspect.ts';
 import { GTM, notSupported } from '../nodes.ts';
 import { levelOf, sourceOf } from './pins.ts';
 import { SqlText, type Replacement } from './sql-text.ts';
 import { fullName, type Column, type Relation, type Tables } from '../catalog/tables.ts';
 import { lastName, nameOf, parseStatement, walk } from './tree.ts';
 
-/** A statement with a placeholder for the rows of each part. */
-export interface Plan {
-  text: string;
-  parts: Part[];
-}
-
-/** Placeholders are delimited by NUL characters, which no statement can contain. */
-export const placeholder = (index: number): string => `\0${index}\0`;
-
-/** @param queries a query for the rows of each part */
-export const fill = ({ text }: Plan, queries: readonly string[]): string =>
-  text
-    .split('\0')
-    .map((piece, i) => (i % 2 === 0 ? piece : queries[Number(piece)]))
-    .join('');
-
 type Relations = ReadonlyMap<RangeVar, Relation>;
 
 const SYSTEM_COLUMNS = new Set(['ctid', 'tableoid', 'xmin', 'xmax', 'cmin', 'cmax']);
 
 /**
- * @param canPushDown whether datanodes may evaluate the conditions on single tables
  * @param isThere whether a relation needs no copy, because it is on the node that runs the
  * statement. The default assumes that this node is the gtm.
  * @throws ClientError if the statement would have a different result on copies
  */
 export function gather(
   statement: string,
-  scope: Scope,
-  canPushDown: boolean,
+  planner: Planner,
   isThere = (_: RangeVar, { kind }: Relation): boolean => kind === 'local',
-): Plan {
+): WithParts {
+  const { scope } = planner;
+  const canPushDown = planner.canPushDown(statement);
   const parts: Part[] = [];
-  const rewrite = (text: string, isView: boolean): string => {
+  /** @param view the view whose query the text is */
+  const rewrite = (text: string, view: Relation | null): string => {
     const sql = new SqlText(text);
     const tree = parseStatement(text);
     const { relations } = inspect(tree, scope);
+    const asOwner = view !== null && view.oid !== '' && !view.options.includes('security_invoker');
+    const needsOwner = (one: Relation): boolean =>
+      asOwner && one.kind === 'table' && one.definition === null;
     const copied = new Map(
-      [...relations].filter(([node, one]) => !isThere(isView ? {} : node, one)),
+      [...relations].filter(([node, one]) => needsOwner(one) || !isThere(view ? {} : node, one)),
     );
     if (copied.size > 0) checkCopies(tree, copied);
     const needs = needsOf(tree, relations);
     const columnsOf = ({ columns }: Relation): Column[] =>
       columns.filter(({ name }) => needs?.has(name) !== false);
     const filters = filtersOf(tree, relations, scope.tables);
-    const replacements = [...copied].map(([node, relation]) => {
-      if (relation.kind === 'view')
-        return inPlaceOf(node, rewrite(relation.definition!, true), sql);
+    const replacements: Replacement[] = [];
+    const keyed = new Set<RangeVar>();
+    walk([tree], (_, fields) => {
+      if ('groupClause' in fields)
+        replacements.push(...dependentColumns(fields, relations, columnsOf, sql, keyed));
+    });
+    for (const [node, relation] of copied) {
+      if (relation.kind === 'view') {
+        const query = rewrite(planner.withTimes(relation.definition!), relation);
+        // OFFSET keeps the reader's conditions from seeing rows that the view leaves out.
+        const isBarrier = relation.options.includes('security_barrier');
+        const guarded = isBarrier ? `select * from (${query}) as barrier offset 0` : query;
+        replacements.push(inPlaceOf(node, `(${guarded})`, sql));
+        continue;
+      }
       const columns = columnsOf(relation);
       const { distribution } = relation;
       const list = distribution === null ? ['*'] : columns.map(({ name }) => quoteIdent(name));
+      const from = `from ${node.inh ? '' : 'only '}${fullName(relation)}`;
       const where = canPushDown && filters.get(node)?.join(' and ');
+      const typed = columns.map(({ name, type }) => `${quoteIdent(name)}::${type}`);
+      const all = `select ${typed.join(', ') || 'null::pg_catalog.text'} ${from}`;
+      const at = placeholder(parts.length);
       parts.push({
-        query: `select ${list.join(', ')} from ${node.inh ? '' : 'only '}${fullName(relation)}${where ? ` where ${where}` : ''}`,
+        query: `select ${list.join(', ')} ${from}${where ? ` where ${where}` : ''}`,
         nodes: distribution === null ? [GTM] : nodesWithAllRows(distribution),
         columns,
+        ...(keyed.has(node) && { key: relation.primaryKey }),
+        ...(needsOwner(relation) && { through: { view: view!, table: relation, all } }),
       });
-      return inPlaceOf(node, placeholder(parts.length - 1), sql);
-    });
+      replacements.push(inPlaceOf(node, keyed.has(node) ? at : `(${at})`, sql));
+    }
     walk([tree], (kind, fields) => {
-      if ('groupClause' in fields)
-        replacements.push(...dependentColumns(fields, relations, columnsOf, sql));
       // A copy has no schema, so `schema.table.column` becomes `table.column`.
       const { fields: names, location } = fields as ColumnRef;
       if (kind === 'ColumnRef' && names?.length === 3)
@@ -83,10 +87,10 @@ export function gather(
     });
     return sql.with(replacements);
   };
-  return { text: rewrite(statement, false), parts };
+  return { source: statement, text: rewrite(statement, null), parts };
 }
 
-/** Replaces a relation by a subquery, also in the forms `ONLY (t)`, `t *` and `TABLE t`. */
+/** Replaces a relation by a subquery or a table, also in the forms `ONLY (t)`, `t *` and `TABLE t`. */
 function inPlaceOf(
   { location, alias, relname }: RangeVar,
   query: string,
@@ -97,7 +101,7 @@ function inPlaceOf(
   if (sql.word(from - 1) === '(' && sql.word(from - 2) === 'only') [from, to] = [from - 2, to + 1];
   else if (sql.word(from - 1) === 'only') from -= 1;
   else if (sql.word(to) === '*') to += 1;
-  const subquery = `(${query})${alias === undefined ? ` as ${quoteIdent(relname!)}` : ''}`;
+  const subquery = `${query}${alias === undefined ? ` as ${quoteIdent(relname!)}` : ''}`;
   return sql.word(from - 1) === 'table'
     ? sql.replacement(from - 1, to, `select * from ${subquery}`)
     : sql.replacement(from, to, subquery);
@@ -122,13 +126,15 @@ function checkCopies(tree: Node, copied: Relations): void {
 
 /**
  * A query that groups by a table's primary key may use all columns of the table. A copy has no
- * primary key, so these columns are added to GROUP BY, if their types can be compared.
+ * primary key, so these columns are added to GROUP BY.
+ * @param keyed receives the tables whose copies need the key, because a type cannot be compared
  */
 function dependentColumns(
   { fromClause, groupClause = [], targetList = [] }: SelectStmt,
   relations: Relations,
   columnsOf: (relation: Relation) => Column[],
   sql: SqlText,
+  keyed: Set<RangeVar>,
 ): Replacement[] {
   const level = { ...levelOf(fromClause, undefined, undefined, relations), opaque: false };
   const grouped = groupClause.flatMap((item) => {
@@ -150,6 +156,7 @@ function dependentColumns(
     const added = columnsOf(relation)
       .filter(({ type }) => !/^(?:json|xml|point|line|lseg|box|path|polygon|circle)\b/.test(type))
       .map(({ name }) => `${quoteIdent(alias)}.${quoteIdent(name)},`);
+    if (added.length < columnsOf(relation).length) keyed.add(source.node);
     return [sql.replacement(own[0]!.at, own[0]!.at, added.join(' '))];
   });
 }

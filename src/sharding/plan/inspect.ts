@@ -5,7 +5,8 @@
 import type { Node, RangeVar, ResTarget, TypeCast, UpdateStmt } from 'libpg-query';
 import { ClientError } from '../../wire/server.ts';
 import { notSupported } from '../nodes.ts';
-import { callsIn } from '../catalog/routines.ts';
+import { callsIn, COMMENT } from '../catalog/routines.ts';
+import { isTimeFunction } from './time.ts';
 import { scatter } from './scatter.ts';
 import type { Relation, SearchPath, Tables } from '../catalog/tables.ts';
 import { isTime, lastName, parseStatement, usesIn, walk, type Fields, type Uses } from './tree.ts';
@@ -23,6 +24,8 @@ export interface Inspection extends Uses {
   targets: Relation[];
   /** Whether the gtm has all rows that it uses. */
   isLocal: boolean;
+  /** Whether it may call a function that can execute SQL. */
+  runsCode: boolean;
 }
 
 export const CHANGES = new Set(['InsertStmt', 'UpdateStmt', 'DeleteStmt', 'MergeStmt']);
@@ -56,8 +59,10 @@ export function inspect(tree: unknown, scope: Scope, views: readonly string[] = 
   const relations = new Map(uses.relations);
   const unknown = [...uses.unknown];
   const functions = functionsIn(tree, tables);
+  let runsCode = tables.hasImplicitCode;
   for (const [node, relation] of relations) {
     checkPolicies(relation, scope);
+    runsCode ||= relation.hasRowSecurity && relation.callsCode;
     if (relation.kind !== 'view') continue;
     const id = `${relation.schema}.${relation.name}`;
     if (views.includes(id))
@@ -69,21 +74,25 @@ export function inspect(tree: unknown, scope: Scope, views: readonly string[] = 
     const inner = inspect(query, scope, [...views, id]);
     functions.push(...inner.functions);
     unknown.push(...inner.unknown);
+    runsCode ||= inner.runsCode;
     relations.set(node, placeView(relation, query, inner, tables));
   }
   const targets: Relation[] = [];
   walk([tree], (kind, fields) => {
+    // Any name counts, because `t.f` can be a call, too.
+    if (kind === 'String') runsCode ||= tables.routines.isCode(String(fields['sval']));
     const isChange = CHANGES.has(kind) || (kind === 'CopyStmt' && fields['is_from'] === true);
     const target = isChange ? relations.get(fields['relation'] as RangeVar) : undefined;
     if (target === undefined) return;
     targets.push(target);
     checkTarget(target, tables);
+    runsCode ||= tables.changedWith(target).some(({ callsCode }) => callsCode);
     functions.push(...checkAssignments(fields, target));
   });
   tables.routines.check(functions);
   const isLocal =
     unknown.length === 0 && [...relations.values()].every(({ kind }) => kind === 'local');
-  return { relations, unknown, functions, targets, isLocal };
+  return { relations, unknown, functions, targets, isLocal, runsCode };
 }
 
 /**
@@ -93,7 +102,7 @@ export function inspect(tree: unknown, scope: Scope, views: readonly string[] = 
 function placeView(view: Relation, query: Node, inner: Inspection, tables: Tables): Relation {
   if (inner.isLocal) return { ...view, kind: 'local' };
   if (view.schema === 'pg_temp' || !('SelectStmt' in query)) return view;
-  if (tables.routines.needGtm(inner.functions)) return view;
+  if (tables.routines.needGtm(inner.functions) || inner.functions.some(isTimeFunction)) return view;
   const nodes = nodesWithCopies([...inner.relations.values()]);
   const names = view.columns.map(({ name }) => name);
   const distribution =
@@ -168,9 +177,7 @@ function checkTarget(target: Relation, tables: Tables): void {
       'i',
     );
     for (const trigger of triggers) {
-      const bodies = routines
-        .named(trigger)
-        .map(({ body }) => body.replaceAll(/--.*|\/\*[^]*?\*\//g, ''));
+      const bodies = routines.named(trigger).map(({ body }) => body.replaceAll(COMMENT, ''));
       if (key !== undefined && bodies.some((body) => assignsKey.test(body)))
         throw notSupported(
           `trigger function ${trigger} may change the distribution column of table "${name}"`,

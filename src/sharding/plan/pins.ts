@@ -55,7 +55,7 @@ export interface Level {
   conditions: { condition: Node; only: ReadonlySet<Source> | null }[];
 }
 
-const conjuncts = (condition: Node | undefined): Node[] => {
+export const conjuncts = (condition: Node | undefined): Node[] => {
   if (condition === undefined) return [];
   if ('BoolExpr' in condition && condition.BoolExpr.boolop === 'AND_EXPR')
     return (condition.BoolExpr.args ?? []).flatMap(conjuncts);

@@ -63,11 +63,11 @@ const INDIVISIBLE = new Set([
   'JsonObjectAgg',
 ]);
 
-const column = (...names: string[]): Node => ({
+export const column = (...names: string[]): Node => ({
   ColumnRef: { fields: names.map((sval) => ({ String: { sval } })) },
 });
-const target = (name: string, val: Node): Node => ({ ResTarget: { name, val } });
-const position = (ival: number): Node => ({ A_Const: { ival: { ival } } });
+export const target = (name: string, val: Node): Node => ({ ResTarget: { name, val } });
+export const position = (ival: number): Node => ({ A_Const: { ival: ival === 0 ? {} : { ival } } });
 const cast = (arg: Node, type: string): Node => ({
   TypeCast: {
     arg,
@@ -344,7 +344,7 @@ function finalQuery(
 }
 
 /** Returns the value of an integer constant, also of one like `'5'::bigint`. Otherwise it is NaN. */
-function integerIn(node: Node | undefined): number {
+export function integerIn(node: Node | undefined): number {
   if (node !== undefined && 'TypeCast' in node) return integerIn(node.TypeCast.arg);
   if (node === undefined || !('A_Const' in node)) return NaN;
   const { ival, sval } = node.A_Const;

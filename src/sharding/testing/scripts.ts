@@ -116,7 +116,7 @@ create table k (code varchar(2) primary key); insert into k values ('ab   '), ('
 select (select code from k where code = 'ab'); select * from k where code = 'cd'; select * from k where code = '7'
 table t; table s; select id, label from r
 ? insert into t values (1) on conflict (id) do update set id = 1000
-? update r set label = left(random()::text, 4)
+update r set label = left(random()::text, 4) -- Citus refuses
 ? with gone as (delete from t returning id) select count(*) from t
 ? alter table t add n serial`,
 
@@ -171,7 +171,7 @@ alter table posts alter id type text using 'p' || id
 select * from posts where id = 'p1'; select * from posts where id = 'p2'; select * from posts where id = 'p3'
 delete from users where id < 10
 create index concurrently on posts (writer)
-? create unique index concurrently on posts (writer) -- Citus fails
+! create unique index concurrently on posts (writer)
 create table log (id int, day int) partition by range (day); create table log1 (day int, id int)
 insert into log1 select i, i * 3 from generate_series(1, 9) i
 alter table log attach partition log1 for values from (0) to (10)

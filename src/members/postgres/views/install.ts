@@ -15,7 +15,8 @@ import {
   type Present,
 } from './objects.ts';
 import type { GroupSpec } from '../../../model/spec.ts';
-import { SET_UP_DATANODE } from '../../../sharding/catalog/datanode.sql.ts';
+import { guardOldTables } from '../../../sharding/catalog/guards.sql.ts';
+import { SET_UP_DATANODE, SET_UP_MOVES } from '../../../sharding/catalog/datanode.sql.ts';
 import { within } from '../../../sharding/catalog/servers.ts';
 
 /** A database in which the views could not be installed. */
@@ -113,15 +114,18 @@ export async function installViews(
     if (!databases.some((database) => database.oid === oid)) known.delete(oid);
   }
   const failures: InstallFailure[] = [];
+  const isDatanode = group.isDatanode === true && !group.usesCitus;
   for (const { oid, name, open } of databases) {
-    // After REVOKE CONNECT FROM PUBLIC, SET_UP_GTM lets the coordinators in again.
-    if (known.has(oid) && !(group.sharding && open === false)) continue;
+    // After REVOKE CONNECT FROM PUBLIC, the set-up lets the coordinators in again.
+    if (known.has(oid) && !((group.sharding || isDatanode) && open === false)) continue;
     try {
       await within(connect(name), async (sql) => {
         await install(sql, name);
-        // A datanode that is added later copies these functions from the gtm.
-        if ((group.isDatanode || group.sharding) && !group.usesCitus)
+        if (isDatanode) {
           await sql.query(SET_UP_DATANODE);
+          await guardOldTables(sql);
+        }
+        if (group.sharding && !group.usesCitus) await sql.query(SET_UP_MOVES);
         if (group.sharding)
           await sql.query((group.usesCitus ? SET_UP_GTM : SET_UP_CATALOG) + SET_UP_NODES);
       });

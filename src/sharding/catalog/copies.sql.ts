@@ -1,0 +1,102 @@
+/**
+ * The functions on the datanodes that keep the copies of a replicated table equal (execute/copies.ts).
+ * On the first copy, triggers report each changed row. On the others, the users' triggers stay silent
+ * while the coordinator stores these rows.
+ */
+import { OWN_STATEMENT } from './proofs.ts';
+
+/** Is `first` or `other` while a transaction changes a replicated table. */
+export const COPY_SETTING = 'pgorbit.copy';
+/** The beginning of a statement that stores reported rows. */
+export const APPLY = `${OWN_STATEMENT}apply */`;
+/**
+ * The SQLSTATE of a report, which is a notice. Its message is the operation or `CASCADE`, its detail
+ * the old row, and its hint the new one.
+ */
+export const REPORT = '00C01';
+
+const PLPGSQL = 'language plpgsql set search_path = pg_catalog, pg_temp';
+const IS_FIRST = `current_setting('${COPY_SETTING}', true) = 'first'`;
+
+/** INFO reaches the client whatever client_min_messages is. The settings make the text exact. */
+const REPORTS = `
+create or replace function pg_catalog.pgxc_report_row() returns trigger ${PLPGSQL}
+set datestyle = iso set intervalstyle = postgres set extra_float_digits = 3 as $$
+begin
+  if pgxc_is_coordinator() then
+    raise info using errcode = '${REPORT}', message = coalesce(tg_argv[0], tg_op), schema = tg_table_schema, table = tg_table_name,
+      detail = format('%s', old), hint = format('%s', new);
+  end if;
+  return null;
+end $$;`;
+
+/**
+ * Each trigger of a replicated table gets pgxc_computes() as a further condition. It is added to the
+ * stored expression, because the text of a condition can have another meaning when it is read again.
+ * A trigger that a foreign key's action fires runs on every copy, as does the action.
+ */
+const CONDITION = `
+create or replace function pg_catalog.pgxc_computes() returns bool stable language sql
+return case when current_setting('${COPY_SETTING}', true) = 'other' and pg_trigger_depth() = 0
+  and starts_with(current_query(), '${APPLY}') then not pgxc_is_coordinator() else true end;
+
+create or replace trigger model before truncate on pg_catalog.pgxc_secret
+when (pgxc_computes()) execute function pgxc_report_row();
+
+create or replace function pg_catalog.pgxc_expression(text, text) returns pg_node_tree strict language internal as 'textcat';
+revoke all on function pg_catalog.pgxc_expression from public;`;
+
+const OF_USERS = `tgrelid = any (tables) and not tgisinternal and not starts_with(tgname, 'pgxc_')`;
+const LACKS_CONDITION = `strpos(coalesce(tgqual::text, ''), format(':funcid %s ', 'pgxc_computes'::regproc::oid)) = 0`;
+const LACKS_REPORTS = `c.oid = any (tables) and relkind = 'r'
+  and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'pgxc_change')`;
+
+const PREPARE = `
+create or replace function pg_catalog.pgxc_prepare_copies(tables oid[]) returns void security definer
+${PLPGSQL} set session_replication_role = replica as $$
+declare
+  one regclass;
+  condition text := (select tgqual from pg_trigger where tgrelid = 'pgxc_secret'::regclass);
+begin
+  if not pgxc_is_coordinator() then
+    raise insufficient_privilege using message = 'only coordinators can prepare replicated tables';
+  end if;
+  for one in select oid from pg_class c where ${LACKS_REPORTS} loop
+    execute format($f$
+      create or replace trigger pgxc_change after insert or update or delete on %1$s for each row
+        when (${IS_FIRST} and pg_trigger_depth() = 0) execute function pgxc_report_row();
+      create or replace trigger pgxc_cascade after update on %1$s for each row
+        when (${IS_FIRST} and pg_trigger_depth() > 0) execute function pgxc_report_row('CASCADE')$f$, one);
+  end loop;
+  -- Updating pg_class makes all server processes read the triggers again.
+  with changed as (
+    update pg_trigger set tgqual = pgxc_expression('', case when tgqual is null then condition
+      else format('{BOOLEXPR :boolop and :args (%s %s) :location -1}', condition, tgqual) end)
+    where ${OF_USERS} and ${LACKS_CONDITION} returning tgrelid)
+  update pg_class set relhastriggers = true where oid in (select tgrelid from changed);
+end $$;
+
+-- Begins a change of the first of the tables, which cascades to the others. Tables of an earlier
+-- release are prepared by their first writer. Returns whether users have triggers on the tables.
+create or replace function pg_catalog.pgxc_begin_change(tables oid[], is_alone bool) returns bool
+${PLPGSQL} set plan_cache_mode = force_generic_plan as $$
+declare
+  lock_key int8 := coalesce(pg_partition_root(tables[1])::oid, tables[1]);
+  has_triggers bool;
+  is_unprepared bool;
+begin
+  select count(*) > 0, bool_or(${LACKS_CONDITION}) or exists (select from pg_class c where ${LACKS_REPORTS})
+  into has_triggers, is_unprepared from pg_trigger where ${OF_USERS};
+  if is_alone or is_unprepared then
+    perform pg_advisory_xact_lock(lock_key);
+  else
+    perform pg_advisory_xact_lock_shared(lock_key);
+  end if;
+  if is_unprepared then
+    perform pgxc_prepare_copies(tables);
+  end if;
+  return has_triggers;
+end $$;`;
+
+/** For each database of a datanode, after SET_UP_PROOFS. */
+export const SET_UP_COPIES = REPORTS + CONDITION + PREPARE;

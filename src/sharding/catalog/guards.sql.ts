@@ -1,0 +1,177 @@
+/**
+ * Guards against stored code that reaches a distributed table. A function runs on one node, where it
+ * would see none or only some of the rows. The servers enforce this, however the code names a table.
+ * execute/guards.ts is the coordinator's side.
+ */
+import type { Sql } from '../../engine/sql.ts';
+import { FIRST_USER_OID } from './definitions.sql.ts';
+import { OWN_STATEMENT } from './proofs.ts';
+
+/**
+ * The guards raise assert_failure, because WHEN OTHERS does not catch that. A coordinator recognizes
+ * them by this detail, and reports feature_not_supported.
+ */
+export const GUARD_DETAIL = 'Stored code runs on one node, and sees only the rows there.';
+
+const PLPGSQL = 'language plpgsql set search_path = pg_catalog, pg_temp';
+
+/** The queries of foreign keys (ri_triggers.c), which hold within each datanode. */
+const FOREIGN_KEY = String.raw`(SELECT 1 FROM (\(SELECT|ONLY "|")|SELECT fk\."|(DELETE FROM|UPDATE) (ONLY )?")[^"]*"("[^"]*"|[^"\n])*OPERATOR\(`;
+/** DDL within DO, which runs on every node. Building an index consults the planner. */
+const DDL = String.raw`(create|alter|reindex|cluster|analyze)\M`;
+
+/** The context has more than the line of this function only if something has called the statement. */
+const checkCaller = (result: string): string => `
+declare
+  context pg_catalog.text;
+begin
+  get diagnostics context = pg_context;
+  if pg_catalog.strpos(context, E'\\n') operator(pg_catalog.>) 0 then
+    context := pg_catalog.pgxc_refuse_code();
+  end if;
+  return ${result};
+end`;
+
+/**
+ * A table on a datanode has a statistics object on the expression pgxc_check_scan(). The planner
+ * evaluates it whenever it plans a scan of the table (get_relation_statistics() in plancat.c), as it is
+ * declared immutable. INSERT and TRUNCATE scan nothing, and have a trigger instead.
+ */
+const CHECKS = String.raw`
+create or replace function pg_catalog.pgxc_refuse_code() returns text stable parallel safe security definer
+${PLPGSQL} set lc_messages = 'C' as $$
+declare
+  context text;
+begin
+  get diagnostics context = pg_context;
+  context := regexp_replace(context, '^(PL/pgSQL function (pg_catalog\.)?pgxc_(refuse|check)_[^\n]*\n?)*', '');
+  if context ~ 'SQL |function' and context !~ '^SQL statement "${FOREIGN_KEY}'
+    and context !~* '^SQL statement "${DDL}' and not starts_with(context, 'SQL statement "${OWN_STATEMENT}') then
+    raise assert_failure using message = 'a function, trigger or DO block cannot use distributed tables',
+      detail = '${GUARD_DETAIL}', hint = 'Send its statements to the coordinator one by one.';
+  end if;
+  return null;
+end $$;
+
+create or replace function pg_catalog.pgxc_check_scan() returns bool immutable parallel safe
+language plpgsql as $$ ${checkCaller('true')} $$;
+
+create or replace function pg_catalog.pgxc_check_write() returns trigger
+language plpgsql as $$ ${checkCaller('null')} $$;
+
+create or replace function pg_catalog.pgxc_refuse_key() returns trigger ${PLPGSQL} as $$
+begin
+  raise assert_failure using message = format('a trigger cannot change the distribution column of table "%s"', tg_table_name),
+    detail = '${GUARD_DETAIL}', hint = 'Distribute the table by another column.';
+end $$;`;
+
+const isNoMember = (row: string): string =>
+  `not exists (select from pg_depend where classid = ${row}.tableoid and objid = ${row}.oid and deptype = 'e')`;
+/** The tables of extensions are not distributed. Materialized views are refreshed only on the gtm. */
+const NEEDS_GUARDS = `relkind in ('r', 'p', 'm') and relpersistence <> 't' and c.oid >= ${FIRST_USER_OID}
+  and relnamespace <> 'pg_catalog'::regnamespace and ${isNoMember('c')}`;
+const HAS_GUARDS = `exists (select from pg_statistic_ext where stxrelid = c.oid and stxname = 'pgxc_code_' || c.oid)`;
+
+/** The users' event triggers do not fire for these statements, because of session_replication_role. */
+const INSTALL = `
+create or replace function pg_catalog.pgxc_guard_table(relation regclass) returns void
+${PLPGSQL} set session_replication_role = replica as $$
+declare
+  one record;
+begin
+  for one in select relkind from pg_class c where oid = relation and ${NEEDS_GUARDS} and not ${HAS_GUARDS} loop
+    execute format('create statistics pg_catalog.pgxc_code_%1$s on (pgxc_check_scan()) from %2$s;
+      alter statistics pg_catalog.pgxc_code_%1$s set statistics 0', relation::oid, relation);
+    continue when one.relkind = 'm';
+    execute format('create or replace trigger pgxc_code before insert or truncate on %s execute function pgxc_check_write()', relation);
+  end loop;
+  -- CREATE TABLE LIKE copies the guard of the other table.
+  for one in select stxnamespace::regnamespace as schema, stxname from pg_statistic_ext where stxrelid = relation
+    and stxnamespace <> 'pg_catalog'::regnamespace and pg_get_statisticsobjdef_expressions(oid) = '{pgxc_check_scan()}'
+  loop
+    execute format('drop statistics %s.%I', one.schema, one.stxname);
+  end loop;
+  -- The dependency would forbid changing the type of the column. Coordinators then replace the trigger.
+  delete from pg_depend where classid = 'pg_trigger'::regclass and refobjid = relation and refobjsubid > 0
+    and objid = (select oid from pg_trigger where tgrelid = relation and tgname = 'pgxc_key');
+  for one in select tgname from pg_trigger where tgrelid = relation and starts_with(tgname, 'pgxc_') and tgenabled <> 'A' loop
+    execute format('alter table only %s enable always trigger %I', relation, one.tgname);
+  end loop;
+end $$;
+revoke all on function pg_catalog.pgxc_guard_table from public;
+
+-- The planner would make the query of such a function a part of the caller's, unless it has a setting.
+create or replace function pg_catalog.pgxc_guard_functions() returns void
+${PLPGSQL} set session_replication_role = replica as $$
+begin
+  execute (select coalesce(string_agg(format('alter function %s set pgorbit.inlined = off', oid::regprocedure), '; '), '')
+    from pg_proc p where oid >= ${FIRST_USER_OID} and proretset and proconfig is null
+      and prolang = (select oid from pg_language where lanname = 'sql') and ${isNoMember('p')});
+end $$;
+revoke all on function pg_catalog.pgxc_guard_functions from public;
+select pg_catalog.pgxc_guard_functions();
+
+create or replace function pg_catalog.pgxc_guard_new_objects() returns event_trigger security definer ${PLPGSQL} as $$
+begin
+  if tg_tag ~ 'FUNCTION|ROUTINE' then
+    perform pgxc_guard_functions();
+  end if;
+  perform pgxc_guard_table(relation) from (
+    select distinct case when classid = 'pg_class'::regclass then objid else (select tgrelid from pg_trigger where oid = objid) end
+    from pg_event_trigger_ddl_commands() where classid in ('pg_class'::regclass, 'pg_trigger'::regclass)
+  ) as changed(relation);
+end $$;
+
+do $$ begin
+  if not exists (select from pg_event_trigger where evtname = 'pgxc_guard_new_objects') then
+    create event trigger pgxc_guard_new_objects on ddl_command_end
+      when tag in ('CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO', 'CREATE MATERIALIZED VIEW', 'CREATE SCHEMA', 'ALTER TABLE',
+        'CREATE TRIGGER', 'CREATE FUNCTION', 'ALTER FUNCTION', 'ALTER ROUTINE')
+      execute function pgxc_guard_new_objects();
+    alter event trigger pgxc_guard_new_objects enable always;
+  end if;
+end $$;`;
+
+/** For each database of a datanode, after SET_UP_PROOFS. */
+export const SET_UP_GUARDS = CHECKS + INSTALL;
+
+/**
+ * Guards the tables that a datanode has from an earlier release, or from its copy of the gtm. Each
+ * takes a lock for a moment, and the writers of a busy table are not kept waiting for long.
+ * @param datanode a superuser's session
+ * @throws if a table stays locked. The next call continues.
+ */
+export async function guardOldTables(datanode: Sql): Promise<void> {
+  await datanode.query('set search_path = pg_catalog, pg_temp');
+  const tables = await datanode.query<{ oid: number }>(
+    `select oid from pg_class c where ${NEEDS_GUARDS} and not ${HAS_GUARDS}`,
+  );
+  for (const { oid } of tables)
+    await datanode.query(`set local lock_timeout = '500ms'; select pgxc_guard_table(${oid})`);
+}
+
+/**
+ * For the gtm, whose catalogs clients read and dump, so that its tables can have no guards. No
+ * statement has a reason to use them there. This returns a number for each table that has been used,
+ * which grows with each scan, insertion and strong lock, even if an exception handler rolls it back.
+ */
+export const TOUCHED = `
+create or replace function pg_catalog.pgxc_touched() returns table (name text, uses int8) ${PLPGSQL} set jit = off as $$
+begin
+  if not current_setting('track_counts')::bool then
+    raise feature_not_supported using message = 'functions cannot run in a sharded cluster while track_counts is off';
+  end if;
+  return query select format('table %s', id::regclass), sum(n)::int8 from (
+    select pcrelid, pg_stat_get_xact_numscans(pcrelid) + pg_stat_get_xact_tuples_inserted(pcrelid) from pgxc_class
+    union all
+    select indrelid, pg_stat_get_xact_numscans(indexrelid) from pg_index join pgxc_class on pcrelid = indrelid
+    union all
+    select relation, 1 from pg_lock_status() join pgxc_class on pcrelid = relation
+    where pid = pg_backend_pid() and mode not in ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock')
+  ) as counts(id, n) where n > 0 group by id;
+end $$;`;
+
+/** Like pgxc_touched(), for a datanode's copies of the sequences, which can have no guards either. */
+export const TOUCHED_SEQUENCES = `
+select pg_catalog.format('sequence %s', seqrelid::pg_catalog.regclass), n
+from pg_catalog.pg_sequence, pg_catalog.pg_stat_get_xact_blocks_fetched(seqrelid) as n where n operator(pg_catalog.>) 0`;

@@ -1,0 +1,192 @@
+/** After DDL: mends what the datanodes have computed separately, and gives them their triggers. */
+import type { AlterTableCmd, AlterTableStmt, Node } from 'libpg-query';
+import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
+import { familyOf, placeExpression, type Distribution } from '../catalog/distribution.ts';
+import { clausesFor } from '../catalog/placement.ts';
+import { callsIn } from '../catalog/routines.ts';
+import { fullName, METHODS, type Relation, type Tables } from '../catalog/tables.ts';
+import { GTM, notSupported, onAll } from '../nodes.ts';
+import { functionsIn } from '../plan/inspect.ts';
+import { targetOf } from '../plan/plan.ts';
+import { isTimeFunction } from '../plan/time.ts';
+import { isTime, walk } from '../plan/tree.ts';
+import type { Context } from '../session/context.ts';
+import { withTimesOf } from './planner.ts';
+
+/** Returns the parts of an ALTER TABLE with which each datanode computes values for its rows. */
+const computedColumns = ({ cmds = [] }: AlterTableStmt): AlterTableCmd[] =>
+  cmds
+    .map((one) => (one as { AlterTableCmd: AlterTableCmd }).AlterTableCmd)
+    .filter(({ subtype }) => subtype === 'AT_AddColumn' || subtype === 'AT_AlterColumnType');
+
+/** Whether the datanodes may compute values for their rows in this statement. */
+export const computesValues = (statement: Node): boolean =>
+  'DoStmt' in statement ||
+  ('AlterTableStmt' in statement && computedColumns(statement.AlterTableStmt).length > 0);
+
+/** Returns a statement for the datanodes in which all existing rows get the same time. */
+export function withOneTime(text: string, statement: Node, context: Context): string {
+  if (!('AlterTableStmt' in statement)) return text;
+  const locations = new Set<unknown>();
+  walk(computedColumns(statement.AlterTableStmt), (kind, fields) => {
+    if (isTime(kind, fields)) locations.add(fields['location']);
+    return kind !== 'Constraint' || fields['contype'] === 'CONSTR_DEFAULT';
+  });
+  return locations.size === 0 ? text : withTimesOf(context, text, (at) => locations.has(at));
+}
+
+/**
+ * Moves the rows whose distribution column has a new value, and makes the copies of a replicated
+ * table equal again.
+ * @param before the definitions before the statement
+ * @throws ClientError if the values should have come from the gtm
+ */
+export async function mendComputedValues(
+  text: string,
+  statement: Node,
+  before: Tables,
+  context: Context,
+): Promise<void> {
+  const { tables } = context.analyst();
+  if ('DoStmt' in statement) return mendAfterCode(text, before, context);
+  const table = targetOf(statement, context.analyst());
+  if (table === null || !('AlterTableStmt' in statement)) return;
+  const commands = computedColumns(statement.AlterTableStmt);
+  const functions = functionsIn(commands, tables);
+  const added = new Set<unknown>();
+  walk(commands, (kind, { colname }) => void (kind === 'ColumnDef' && added.add(colname)));
+  for (const { name, default: value } of table.columns.filter((one) => added.has(one.name))) {
+    functions.push(...callsIn(value ?? ''));
+    if (!functions.some(isTimeFunction)) continue;
+    // This undoes withOneTime() for later rows.
+    const action = value === null ? 'drop default' : `set default ${value}`;
+    if (value === null || withTimesOf(context, value) !== value)
+      await onDatanodes(
+        `alter table ${fullName(table)} alter ${quoteIdent(name)} ${action}`,
+        context,
+      );
+  }
+  const changesKey = commands.some(({ name }) => name === table.distribution!.column);
+  await mend(
+    table,
+    functions.filter((name) => !isTimeFunction(name)),
+    changesKey,
+    context,
+  );
+}
+
+async function onDatanodes(sql: string, { transaction, database }: Context): Promise<void> {
+  await onAll(
+    database.datanodes.map(async (node) => (await transaction.on(node, true)).backend.run(sql)),
+  );
+}
+
+/** The statements that a DO block has executed are not known, but what it has changed is. */
+async function mendAfterCode(code: string, before: Tables, context: Context): Promise<void> {
+  const { backend: gtm } = await context.transaction.on(GTM);
+  const locked = new Set(
+    (
+      await gtm.run(`select relation from pg_catalog.pg_lock_status()
+      where pid operator(pg_catalog.=) pg_catalog.pg_backend_pid() and mode operator(pg_catalog.=) 'AccessExclusiveLock'`)
+    ).flat(),
+  );
+  const conversions = code.match(/\btype\b[^;]*\busing\b[^;]*/gi) ?? [];
+  const former = new Map(before.relations.map((one) => [one.oid, one]));
+  for (const table of context.analyst().tables.relations) {
+    const old = former.get(table.oid);
+    if (table.kind !== 'table' || old === undefined || !locked.has(table.oid)) continue;
+    const added = table.columns.filter(
+      ({ number }) => !old.columns.some((one) => one.number === number),
+    );
+    const expressions = [...added.map((one) => one.default ?? ''), ...conversions];
+    const functions = expressions.flatMap((one) => [
+      ...callsIn(one),
+      ...(/\b(?:current_(?:date|time)|localtime)/i.test(one) ? ['now'] : []),
+    ]);
+    const changesKey =
+      conversions.length > 0 || old.distribution?.family !== table.distribution!.family;
+    await mend(table, functions, changesKey, context);
+  }
+}
+
+const isMisplaced = (distribution: Distribution, key: string, index: number): string =>
+  `${placeExpression(distribution, key)} operator(pg_catalog.<>) ${index}`;
+
+async function mend(
+  table: Relation,
+  functions: readonly string[],
+  changesKey: boolean,
+  context: Context,
+): Promise<void> {
+  const { routines } = context.analyst().tables;
+  const distribution = table.distribution!;
+  const { method, column: key, nodes } = distribution;
+  const hasRows = async (condition: (index: number) => string): Promise<boolean> => {
+    for (const [i, node] of nodes.entries()) {
+      const { backend } = await context.transaction.on(node);
+      const rows = await backend.run(
+        `select from ${fullName(table)} where ${condition(i)} limit 1`,
+      );
+      if (rows.length > 0) return true;
+    }
+    return false;
+  };
+  routines.check(functions);
+  if (routines.writeOnGtm(functions) && (await hasRows(() => 'true')))
+    throw notSupported(
+      'ALTER TABLE cannot fill a column of a distributed table from a sequence',
+      'Create a new table with the column, and copy the rows with INSERT … SELECT.',
+    );
+  const hasToMove =
+    method === 'replication'
+      ? functions.some((name) => !routines.isPortable(name))
+      : changesKey &&
+        key !== null &&
+        (await hasRows((i) => isMisplaced(distribution, quoteIdent(key), i)));
+  if (hasToMove) await context.run(`alter table ${fullName(table)} ${clausesFor(distribution)}`);
+}
+
+/** A row of pgxc_defined(). */
+interface Defined {
+  name: string;
+  locator: string;
+  nodes: string[];
+  column: string | null;
+  keyType: string | null;
+}
+
+/**
+ * Gives the tables that the transaction has defined the triggers that their distribution needs: those
+ * that report the rows of a replicated table, and one that refuses a row if the user's trigger has
+ * given it the key of another datanode.
+ */
+export async function addTriggers(context: Context): Promise<void> {
+  const { transaction, database } = context;
+  if (!context.analyst().tables.isCurrent) return;
+  const { backend: gtm } = await transaction.on(GTM);
+  const rows = await gtm.run('select pg_catalog.pgxc_defined()');
+  const tables = rows.map(([json]) => JSON.parse(json!) as Defined);
+  await onAll(
+    [...new Set(tables.flatMap(({ nodes }) => nodes))].map(async (node) => {
+      const { backend } = await transaction.on(node, true);
+      const proof = await database.proofs.for(node, backend);
+      if (proof === null) return;
+      const statements = tables
+        .filter(({ nodes }) => nodes.includes(node))
+        .map(({ name, locator, nodes, column, keyType }) => {
+          if (column === null)
+            return `select pg_catalog.pgxc_prepare_copies(array[${quoteLiteral(name)}::pg_catalog.regclass::pg_catalog.oid])`;
+          const distribution = {
+            method: METHODS.get(locator)!,
+            column,
+            family: familyOf(keyType!),
+            nodes,
+          };
+          return `create or replace trigger pgxc_key after insert or update on ${name} for each row
+            when (${isMisplaced(distribution, `new.${quoteIdent(column)}`, nodes.indexOf(node))})
+            execute function pg_catalog.pgxc_refuse_key()`;
+        });
+      await backend.run([proof, ...statements].join('; '));
+    }),
+  );
+}

@@ -1,0 +1,73 @@
+/** The coordinator's side of the guards against stored code that reaches distributed tables. */
+import { UpstreamError } from '../../wire/client.ts';
+import { ClientError } from '../../wire/server.ts';
+import { GUARD_DETAIL, TOUCHED_SEQUENCES } from '../catalog/guards.sql.ts';
+import { GTM, notSupported, onAll } from '../nodes.ts';
+import type { Context } from '../session/context.ts';
+import type { Line } from '../session/line.ts';
+
+type Uses = (string | null)[][];
+
+const queryFor = ({ node }: Line): string =>
+  node === GTM ? 'select * from pg_catalog.pgxc_touched()' : TOUCHED_SEQUENCES;
+
+/** Gives the error of a datanode's guard the SQLSTATE feature_not_supported. */
+export const asRefusal = (error: unknown): unknown =>
+  error instanceof UpstreamError && error.error.detail === GUARD_DETAIL
+    ? new UpstreamError(GTM, { ...error.error, code: '0A000' })
+    : error;
+
+/**
+ * Runs a statement that may call stored code, in the open transaction. It fails if a server says that
+ * it has used a distributed table on the gtm, or a sequence on a datanode. That also replaces any
+ * other error, because an empty table may have caused it.
+ */
+export async function guarded<T>(context: Context, work: () => Promise<T>): Promise<T> {
+  const { transaction } = context;
+  if (transaction.onUse !== null || !context.analyst().tables.isCurrent) return work();
+  const before = new Map<Line, Promise<Uses>>();
+  transaction.onUse = (line) => {
+    // A server resets the counts from time to time between transactions, so also after a restart().
+    if (before.has(line) && line.backend.status !== 'I') return;
+    const uses = line.backend.run(queryFor(line));
+    // The statement itself fails then, too.
+    uses.catch(() => undefined);
+    before.set(line, uses);
+  };
+  const check = async (): Promise<void> => {
+    transaction.onUse = null;
+    const used = [...before].filter(([{ node }]) => transaction.has(node));
+    await onAll(used.map(async ([line, uses]) => compare(line, await uses, context)));
+  };
+  const result = await work().catch(async (error: unknown) => {
+    transaction.onUse = null;
+    if (!(error instanceof UpstreamError)) throw error;
+    await check().catch((other: unknown) => {
+      if (other instanceof ClientError) throw other;
+    });
+    throw error.state === '2D000' && !transaction.isExplicit
+      ? notSupported('procedures and DO blocks cannot end a transaction in a sharded cluster')
+      : error;
+  });
+  await check();
+  return result;
+}
+
+async function compare(line: Line, before: Uses, { transaction }: Context): Promise<void> {
+  const { backend, node } = line;
+  const undo = backend.status === 'E' ? `${transaction.afterError}; ` : '';
+  const counts = new Map(before.map(([name, count]) => [name, Number(count)]));
+  const after = await backend.run(undo + queryFor(line));
+  const [name] = after.find(([one, count]) => Number(count) > (counts.get(one) ?? 0)) ?? [];
+  if (name === undefined) return;
+  // The next call of nextval() could take a cached value, which would not be counted.
+  if (node !== GTM) await backend.run('discard sequences');
+  throw new ClientError(
+    '0A000',
+    `a function, trigger, rule, view or DO block cannot use ${name} on ${node === GTM ? 'the gtm' : 'a datanode'}`,
+    {
+      detail: node === GTM ? 'Its rows are on the datanodes.' : 'Its values are on the gtm.',
+      hint: 'Send the statements of the code to the coordinator one by one.',
+    },
+  );
+}

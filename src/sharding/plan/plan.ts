@@ -1,0 +1,110 @@
+/**
+ * Plans a SELECT, INSERT, UPDATE or DELETE that no single node can execute as it is. A plan is a plain
+ * value: execute/statement.ts runs it, and show.ts prints it.
+ */
+import type { InsertStmt, Node, RangeVar, ResTarget, UpdateStmt } from 'libpg-query';
+import type { Relation } from '../catalog/tables.ts';
+import { notSupported } from '../nodes.ts';
+import { checkFunctions, planChange, type ChangePlan } from './change.ts';
+import { inspect, nodesWithCopies, type Scope } from './inspect.ts';
+import { planLocking, type LockingPlan } from './locking.ts';
+import type { Planner } from './planner.ts';
+import { planQuery, type QueryPlan } from './query.ts';
+import { SqlText } from './sql-text.ts';
+import { mentionsTime } from './time.ts';
+import { planLockingSubquery, planWithQueries, type StepsPlan } from './steps.ts';
+import { locksRows, parseStatement } from './tree.ts';
+
+/** The gtm computes the new rows, and each goes to its datanodes. */
+export interface InsertPlan {
+  kind: 'insert';
+  text: string;
+  target: Relation;
+  /** Whether it reads tables to compute the rows, and whether ON CONFLICT or RETURNING does. */
+  readsTables: boolean;
+  readsInClauses: boolean;
+  /** The functions that these clauses call on the datanodes. */
+  functions: string[];
+}
+
+export type Plan = (QueryPlan | LockingPlan | ChangePlan | InsertPlan | StepsPlan) & {
+  /** Whether the gtm reads shared data of its own, which it does last, beside rows of datanodes. */
+  readsGtm?: boolean;
+};
+
+const NO_SHARED_DATA = /^(?:pg_temp|pg_catalog|information_schema|pgorbit)$/;
+
+/** @throws ClientError if the statement is not supported */
+export async function planStatement(original: string, planner: Planner): Promise<Plan> {
+  const { scope } = planner;
+  const text = planner.withTimes(withAssignedDefaults(original, scope));
+  const statement = parseStatement(text);
+  const target = targetOf(statement, scope);
+  if (target !== null && 'MergeStmt' in statement)
+    throw notSupported('MERGE cannot change distributed tables', 'Use INSERT with ON CONFLICT.');
+  const steps =
+    (locksRows(statement) ? planLockingSubquery(text, statement, scope) : null) ??
+    planWithQueries(text, statement, scope);
+  if (steps !== null) return steps;
+  if (target !== null && !('InsertStmt' in statement)) return planChange(text, planner);
+  const relations = [...inspect(statement, scope).relations.values()];
+  const isData = ({ kind, schema, name }: Relation): boolean =>
+    kind === 'local' && (!NO_SHARED_DATA.test(schema) || name.startsWith('pg_largeobject'));
+  const readsDatanodes = relations.some(({ kind }) => kind !== 'local');
+  const readsGtm = readsDatanodes && relations.some(isData);
+  if (target !== null && 'InsertStmt' in statement) {
+    const clauses = planClauses(statement.InsertStmt, target, scope);
+    return {
+      kind: 'insert',
+      text,
+      target,
+      readsTables: relations.length > 1,
+      ...clauses,
+      readsGtm,
+    };
+  }
+  if ('SelectStmt' in statement && statement.SelectStmt.lockingClause && readsDatanodes)
+    return planLocking(text, statement.SelectStmt, planner);
+  return { ...(await planQuery(text, planner)), readsGtm };
+}
+
+/** Writes out the defaults that SET assigns, if they call now() or a relative. */
+function withAssignedDefaults(text: string, scope: Scope): string {
+  if (!/\bdefault\b/i.test(text)) return text;
+  const statement = parseStatement(text);
+  const columns = targetOf(statement, scope)?.columns ?? [];
+  const fields = Object.values(statement)[0] as UpdateStmt & InsertStmt;
+  const sql = new SqlText(text);
+  const replacements = ((fields.onConflictClause ?? fields).targetList ?? []).flatMap((one) => {
+    const { name, val } = (one as { ResTarget: ResTarget }).ResTarget;
+    const { source, colno = 0 } = val && 'MultiAssignRef' in val ? val.MultiAssignRef : {};
+    const value = source && 'RowExpr' in source ? source.RowExpr.args![colno - 1] : val;
+    const expression = columns.find((column) => column.name === name)?.default ?? '';
+    if (!value || !('SetToDefault' in value) || !mentionsTime(expression)) return [];
+    const at = sql.at(value.SetToDefault.location);
+    return [sql.replacement(at, at + 1, `(${expression})`)];
+  });
+  return sql.with(replacements);
+}
+
+/** Returns the distributed table that a statement changes, not counting its WITH queries. */
+export function targetOf(statement: Node, { tables, path }: Scope): Relation | null {
+  const { relation } = Object.values(statement)[0] as { relation?: RangeVar };
+  const found = relation && tables.find(relation.schemaname, relation.relname!, path);
+  return found?.kind === 'table' ? found : null;
+}
+
+/** Datanodes execute ON CONFLICT and RETURNING, so these clauses cannot depend on other nodes. */
+function planClauses(
+  { onConflictClause, returningClause }: InsertStmt,
+  table: Relation,
+  scope: Scope,
+): Pick<InsertPlan, 'readsInClauses' | 'functions'> {
+  const { relations, unknown, functions } = inspect([onConflictClause, returningClause], scope);
+  const complete = nodesWithCopies([...relations.values()]);
+  const isThere = table.distribution!.nodes.every((node) => complete.includes(node));
+  if (unknown.length > 0 || (relations.size > 0 && !isThere))
+    throw notSupported('subqueries in ON CONFLICT and RETURNING can read only replicated tables');
+  checkFunctions(functions, false, scope.tables);
+  return { readsInClauses: relations.size > 0, functions };
+}

@@ -1,0 +1,50 @@
+/** What planning needs from a session, and the parts of which plans consist. */
+import type { Column, Relation } from '../catalog/tables.ts';
+import type { Analyst } from './analysis.ts';
+
+export type Heading = readonly Pick<Column, 'name' | 'type' | 'collation'>[];
+
+export interface Planner {
+  readonly scope: Analyst;
+  /** Whether datanodes may evaluate the expressions of a statement (exact-text.ts). */
+  canPushDown(text: string): boolean;
+  /** Puts the time of the transaction in place of now() and its relatives (time.ts). */
+  withTimes(text: string): string;
+  /** Returns the names of a statement's result, as the gtm describes them. */
+  namesOf(text: string): Promise<string[]>;
+  /** @param isCollated whether a column may have another collation than the default */
+  headingOf(text: string, isCollated?: boolean): Promise<Heading>;
+}
+
+/** A query whose rows are collected from each of `nodes`. */
+export interface Part {
+  query: string;
+  nodes: readonly string[];
+  columns: Heading;
+  /** The primary key that the copy needs. Its placeholder then stands for a table, not a query. */
+  key?: readonly string[];
+  /** Set if a view reads the table. `all` is the query without its conditions. */
+  through?: { view: Relation; table: Relation; all: string };
+}
+
+/** A statement with a placeholder for the rows of each part. */
+export interface WithParts {
+  /** The statement before it was rewritten. */
+  source: string;
+  text: string;
+  parts: Part[];
+}
+
+/** Placeholders are delimited by NUL characters, which no statement can contain. */
+export const placeholder = (index: number): string => `\0${index}\0`;
+
+/** @param queries a query for each placeholder */
+export const fill = ({ text }: { text: string }, queries: readonly string[]): string =>
+  text
+    .split('\0')
+    .map((piece, i) => (i % 2 === 0 ? piece : queries[Number(piece)]))
+    .join('');
+
+/** Types whose values cannot be read back from text. */
+export const hasPseudoTypes = (columns: Heading): boolean =>
+  columns.some(({ type }) => /^(?:record|void|cstring|any|pg_)/.test(type));

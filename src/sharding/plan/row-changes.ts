@@ -1,0 +1,170 @@
+/** Turns the rows that the first copy of a replicated table has changed into statements for the others. */
+import { quoteIdent } from '../../engine/quote.ts';
+import { APPLY } from '../catalog/copies.sql.ts';
+import { fullName, isIdentity, type Column, type Relation } from '../catalog/tables.ts';
+
+type Value = string | null;
+
+export interface RowChange {
+  /** `CASCADE` is an update by a foreign key, which the other copies make themselves. */
+  operation: string;
+  /** The table that stores the row, which may be a partition or a child. */
+  table: Relation;
+  /** A value for each column of that table. */
+  before: readonly Value[];
+  after: readonly Value[];
+}
+
+/** It returns the number of rows that it has changed, in its command tag or as its only row. */
+export interface Applying {
+  text: string;
+  parameters: Value[];
+  rows: number;
+}
+
+/** Reads the text of a row ("Composite Type Input and Output Syntax" in PostgreSQL's manual). */
+export function fieldsOf(row: string): Value[] {
+  const fields: Value[] = [];
+  for (let at = 1, end = at; at < row.length; at = end + 1) {
+    if (row[at] === '"') {
+      for (end = row.indexOf('"', at + 1); row[end + 1] === '"';) end = row.indexOf('"', end + 2);
+      fields.push(row.slice(at + 1, end).replaceAll(/(["\\])\1/g, '$1'));
+      end += 1;
+    } else {
+      end = row.indexOf(',', at);
+      if (end < 0) end = row.length - 1;
+      fields.push(end === at ? null : row.slice(at, end));
+    }
+  }
+  return fields;
+}
+
+/** Returns the text of an array of the type text[]. */
+export const arrayOf = (values: readonly (Value | undefined)[]): string =>
+  `{${values.map((one) => (one == null ? 'NULL' : `"${one.replace(/["\\]/g, '\\$&')}"`)).join(',')}}`;
+
+/** Deletions free the values of unique columns that updates and insertions may need. */
+const ORDER = ['DELETE', 'UPDATE', 'INSERT'];
+
+/**
+ * The changes of the statement itself become one statement, at whose end the foreign keys are checked.
+ * A second one overwrites what triggers and defaults have computed for the actions of foreign keys.
+ * @param target the table that the client's statement names
+ */
+export function statementsFor(target: Relation, changes: readonly RowChange[]): Applying[] {
+  return [ORDER, ['CASCADE']].flatMap((operations) => {
+    const parameters: Value[] = [];
+    const parts = operations.flatMap((operation) => {
+      const groups = new Map<Relation, RowChange[]>();
+      for (const one of changes) {
+        if (one.operation !== operation) continue;
+        if (!groups.has(one.table)) groups.set(one.table, []);
+        groups.get(one.table)!.push(one);
+      }
+      return [...groups.values()].flatMap((group) => statementFor(target, group, parameters) ?? []);
+    });
+    if (parts.length === 0) return [];
+    const text =
+      parts.length === 1
+        ? parts[0]!.text
+        : `with ${parts.map((one, i) => `c${i} as (${one.text} returning 1)`).join(', ')}
+          select ${parts.map((_, i) => `(select pg_catalog.count(*) from c${i})`).join(' + ')}`;
+    const rows = parts.reduce((sum, one) => sum + one.rows, 0);
+    return [{ text: `${APPLY} ${text}`, parameters, rows }];
+  });
+}
+
+interface Field extends Column {
+  at: number;
+}
+
+/** Returns null if the copies need no change. It adds to `parameters`. */
+function statementFor(
+  target: Relation,
+  all: readonly RowChange[],
+  parameters: Value[],
+): { text: string; rows: number } | null {
+  const { operation, table } = all[0]!;
+  const fields = table.columns.map((one, at): Field => ({ ...one, at }));
+  const writable = fields.filter(({ generated }) => !generated);
+  // Privileges are often granted only on the partitioned table.
+  const isThroughParent =
+    target.isPartitioned &&
+    operation !== 'CASCADE' &&
+    (operation === 'INSERT' || target.primaryKey.length > 0);
+  const name = isThroughParent ? fullName(target) : fullName(table);
+  const { primaryKey } = isThroughParent ? target : table;
+  const key = fields.filter((one) => primaryKey.includes(one.name));
+  let changes = all;
+  let written = writable.filter(({ at }) => all.some((one) => one.before[at] !== one.after[at]));
+  if (operation === 'INSERT')
+    written = writable.filter(
+      (one) => one.default !== null || all.some(({ after }) => after[one.at] !== null),
+    );
+  else if (operation === 'CASCADE') {
+    if (!isComputed(table, written)) return null;
+    const latest = new Map(all.map((one) => [arrayOf(key.map(({ at }) => one.after[at])), one]));
+    changes = [...latest.values()].map((one) => ({ ...one, before: one.after }));
+    written = writable.filter((one) => !key.includes(one) && !isIdentity(one));
+  } else if (operation === 'DELETE') written = [];
+  if (written.length === 0 && operation !== 'DELETE' && operation !== 'INSERT') return null;
+
+  const identity = operation === 'INSERT' ? [] : key.length > 0 ? key : writable;
+  const columns = [
+    ...identity.map((field) => ({ field, values: changes.map((one) => one.before[field.at]!) })),
+    ...written.map((field) => ({ field, values: changes.map((one) => one.after[field.at]!) })),
+  ];
+  const hasKey = key.length > 0 || operation === 'INSERT';
+  // A statement without a join is planned several times faster.
+  const isSingle = changes.length === 1 && hasKey && columns.length > 0;
+  const given = columns.map(
+    ({ values }) => `$${parameters.push(isSingle ? values[0]! : arrayOf(values))}`,
+  );
+  const values = isSingle ? given : columns.map(({ field }, i) => `c.v${i}::${field.baseType}`);
+  const [old, fresh] = [values.slice(0, identity.length), values.slice(identity.length)];
+  let source =
+    columns.length === 0
+      ? `pg_catalog.generate_series(1, ${changes.length}) as c`
+      : `rows from (${given.map((one) => `pg_catalog.unnest(${one}::pg_catalog.text[])`).join(', ')})
+        as c(${given.map((_, i) => `v${i}`).join(', ')})`;
+  const rows = changes.length;
+  if (operation === 'INSERT') {
+    const list = written.map((one) => quoteIdent(one.name)).join(', ');
+    const select = isSingle
+      ? `values (${fresh.join(', ')})`
+      : `select ${fresh.join(', ')} from ${source}`;
+    return {
+      text: `insert into ${name} ${list && `(${list}) overriding system value`} ${select}`,
+      rows,
+    };
+  }
+  const own = identity.map((one) => `t.${quoteIdent(one.name)}`);
+  let condition = own.map((one, i) => `${one} = ${old[i]}`).join(' and ');
+  const relation = `${isThroughParent ? '' : 'only '}${name} as t`;
+  if (!hasKey) [source, condition] = [matched(relation, own, source, old), 't.ctid = c.place'];
+  if (operation === 'DELETE')
+    return {
+      text: `delete from ${relation} ${isSingle ? '' : `using ${source}`} where ${condition}`,
+      rows,
+    };
+  const list = written.map((one, i) => `${quoteIdent(one.name)} = ${fresh[i]}`).join(', ');
+  return {
+    text: `update ${relation} set ${list} ${isSingle ? '' : `from ${source}`} where ${condition}`,
+    rows,
+  };
+}
+
+/** Whether the action of a foreign key may store other values in each copy. */
+export const isComputed = ({ computesRows }: Relation, changed: readonly Column[]): boolean =>
+  computesRows || changed.some((one) => one.default?.includes('(') === true && !isIdentity(one));
+
+/** Without a primary key, each reported row gets another of the stored rows that have the same text. */
+function matched(relation: string, own: string[], source: string, old: string[]): string {
+  const image = (list: string[]): string =>
+    `row(${list.join(', ')})::pg_catalog.text collate pg_catalog."C"`;
+  const numbered = (list: string[]): string =>
+    `${image(list)} as image, pg_catalog.row_number() over (partition by ${image(list)}) as n`;
+  return `(with wanted as (select c.*, ${numbered(old)} from ${source})
+    select * from wanted join (select t.ctid as place, ${numbered(own)} from ${relation}
+      where ${image(own)} in (select image from wanted)) as stored using (image, n)) as c`;
+}

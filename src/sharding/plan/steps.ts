@@ -1,0 +1,139 @@
+/** Plans the queries within a statement that are executed first, and replaced by their results. */
+import type { CommonTableExpr, Node, SelectStmt, WithClause } from 'libpg-query';
+import type { Relation } from '../catalog/tables.ts';
+import { notSupported } from '../nodes.ts';
+import { CHANGES, inspect, type Scope } from './inspect.ts';
+import { placeholder } from './planner.ts';
+import { SqlText } from './sql-text.ts';
+import { kindOf, parseStatement } from './tree.ts';
+
+/** A statement with a placeholder for the result of each step. The rest is planned afterwards. */
+export interface StepsPlan {
+  kind: 'steps';
+  text: string;
+  steps: Step[];
+  /** Whether the steps and the rest have to share a snapshot. */
+  sharesSnapshot: boolean;
+}
+
+export interface Step {
+  query: string;
+  /** The beginning of a WITH query, by which later steps read its result; null for a subquery. */
+  head: string | null;
+  /** Whether the statement takes further snapshots afterwards. */
+  precedesReads: boolean;
+  /** The tables that the statement changes afterwards. */
+  laterTargets: Relation[];
+}
+
+const withQueriesOf = (statement: Node): CommonTableExpr[] =>
+  ((Object.values(statement)[0] as { withClause?: WithClause }).withClause?.ctes ?? []).map(
+    (one) => (one as { CommonTableExpr: CommonTableExpr }).CommonTableExpr,
+  );
+
+/** Refuses a statement that would see its WITH queries' changes, which PostgreSQL would hide. */
+export function refuseSeenChanges(sql: SqlText, statement: Node, scope: Scope): void {
+  const { relations } = inspect(statement, scope);
+  for (const { location, ctequery } of withQueriesOf(statement)) {
+    const close = sql.find(sql.find(sql.find(sql.at(location), 'as'), '('), ')');
+    const changed = inspect(ctequery, scope).targets.flatMap((one) =>
+      scope.tables.changedWith(one),
+    );
+    const isSeen = [...relations].some(
+      ([node, one]) =>
+        sql.at(node.location) > close &&
+        changed.length > 0 &&
+        (one.definition !== null ||
+          scope.tables.changedWith(one).some(({ name }) => changed.some((c) => c.name === name))) &&
+        sql.word(sql.at(node.location) - 1) !== 'into',
+    );
+    if (isSeen)
+      throw notSupported(
+        'a statement cannot read a distributed table that one of its WITH queries changes',
+        'Use two statements in a transaction.',
+      );
+  }
+}
+
+/** Returns the WITH queries up to the last one that changes rows, or null if there is none. */
+export function planWithQueries(text: string, statement: Node, scope: Scope): StepsPlan | null {
+  const queries = withQueriesOf(statement);
+  const last = queries.findLastIndex(({ ctequery }) => CHANGES.has(kindOf(ctequery!)));
+  if (last < 0) return null;
+  const sql = new SqlText(text);
+  refuseSeenChanges(sql, statement, scope);
+  const { relations, targets } = inspect(statement, scope);
+  const places = [...relations].map(([{ location }, relation]) => ({
+    at: sql.at(location),
+    relation,
+  }));
+  const reads = places.filter(
+    ({ at, relation }) =>
+      relation.kind !== 'local' && (sql.word(at - 2) !== 'insert' || sql.word(at - 1) !== 'into'),
+  );
+  const found = queries.slice(0, last + 1).map(({ location, ctequery }, i) => {
+    if (sql.word(1) === 'recursive' || withQueriesOf(ctequery!).length > 0)
+      throw notSupported(
+        'this data-modifying WITH query is not supported for distributed tables',
+        'WITH must be neither recursive nor nested.',
+      );
+    const open = sql.find(sql.find(sql.at(location), 'as'), '(');
+    const close = sql.find(open, ')');
+    const step: Step = {
+      query: sql.slice(open + 1, close),
+      head: sql.slice(sql.at(location), open),
+      precedesReads: reads.some(({ at }) => at > close),
+      laterTargets: places.flatMap(({ at, relation }) =>
+        at > close && targets.includes(relation) ? relation : [],
+      ),
+    };
+    return { step, replacement: sql.replacement(open + 1, close, placeholder(i)) };
+  });
+  return {
+    kind: 'steps',
+    text: sql.with(found.map(({ replacement }) => replacement)),
+    steps: found.map(({ step }) => step),
+    sharesSnapshot: reads.length > 0,
+  };
+}
+
+export const lockingSubqueryRefused = (): Error =>
+  notSupported(
+    'this subquery cannot use FOR UPDATE or FOR SHARE on distributed tables',
+    'It must not refer to the rest of the statement. Without SKIP LOCKED, that rest can use no other table than the one that it changes.',
+  );
+
+/**
+ * Returns the first subquery or WITH query that locks rows of datanodes, or null if there is none.
+ * The rest of the statement has a later snapshot, in which the locked rows are still the same.
+ */
+export function planLockingSubquery(text: string, statement: Node, scope: Scope): StepsPlan | null {
+  const sql = new SqlText(text);
+  for (const [at, { word, depth }] of sql.tokens.entries()) {
+    const clause = `${word} ${sql.word(at + 1)} ${sql.word(at + 2)}`;
+    if (depth === 0 || !/^for (?:update |share |no key|key share)/.test(clause)) continue;
+    const open = sql.tokens.findLastIndex((one, i) => i < at && one.depth < depth);
+    const close = sql.find(open, ')');
+    const query = sql.slice(open + 1, close);
+    if (!/^(?:select|with|table|\()$/.test(sql.word(open + 1))) continue;
+    const select = parseStatement(query) as { SelectStmt?: SelectStmt };
+    const own = inspect(select, scope);
+    if (own.isLocal) continue;
+    const { relations, targets } = inspect(statement, scope);
+    const outside = [...relations.keys()].filter(
+      ({ location }) => sql.at(location) < open || sql.at(location) > close,
+    );
+    // Otherwise a name in it is that of one of the statement's WITH queries.
+    const isAlone = own.relations.size + own.unknown.length === relations.size - outside.length;
+    const skips = sql.find(at, 'skip') < close;
+    if (!isAlone || (!skips && outside.length > Math.min(targets.length, 1)))
+      throw lockingSubqueryRefused();
+    return {
+      kind: 'steps',
+      text: sql.with([sql.replacement(open + 1, close, placeholder(0))]),
+      steps: [{ query, head: null, precedesReads: true, laterTargets: [] }],
+      sharesSnapshot: false,
+    };
+  }
+  return null;
+}
