@@ -1,8 +1,16 @@
 /** A sharded cluster gives the same answers as one PostgreSQL server. */
-import type { Client, DatabaseError, QueryArrayResult } from 'pg';
+import type { Client } from 'pg';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { suiteVersions, TestPostgres } from '../../wal/testing/postgres.ts';
-import { FIRST_USER_OID } from '../catalog/definitions.sql.ts';
+import { SEED } from '../../system/testing/random.ts';
+import {
+  answerOf,
+  EMPTY_SCHEMA,
+  forOneServer,
+  isOrdered,
+  REFUSED,
+  type Answer,
+} from '../testing/answer.ts';
 import { generator, RandomSql } from '../testing/random-sql.ts';
 import { linesFor, SCRIPTS } from '../testing/scripts.ts';
 import { TestShards } from '../testing/test-shards.ts';
@@ -10,11 +18,8 @@ import { describeEngines } from '../testing/engines.ts';
 import { GTM } from '../nodes.ts';
 
 const STATEMENTS = Number(process.env['STATEMENTS'] ?? 500);
-const SEED = Number(process.env['SEED'] ?? 1);
 /** The number of statements for each random schema. */
 const PER_SCHEMA = 250;
-/** SQLSTATE feature_not_supported. */
-const REFUSED = '0A000';
 
 let shards: TestShards;
 let single: TestPostgres;
@@ -23,13 +28,7 @@ let plain: Client;
 let isCitus: boolean;
 
 async function beginWithEmptySchema(): Promise<void> {
-  for (const client of [cluster, plain]) {
-    await client.query('rollback');
-    await client.query('discard all');
-    await client.query(
-      'drop schema if exists script cascade; create schema script; set search_path = script',
-    );
-  }
+  for (const client of [cluster, plain]) for (const sql of EMPTY_SCHEMA) await client.query(sql);
 }
 
 /**
@@ -42,41 +41,13 @@ const forCitus = (sql: string): string =>
     .replace(/(partition by (.*) distribute by) replication/, '$1 $2')
     .replace(/(table visits .*distribute by).*/, '$1 roundrobin');
 
-interface Answer {
-  code?: string | undefined;
-  found: unknown;
-}
-
-async function answer(
+const answer = (
   client: Client,
   sql: string,
   ordered: boolean,
   values: unknown[] = [],
-): Promise<Answer> {
-  const text = client === plain ? sql.replace(/ distribute by .*/, '') : sql;
-  try {
-    const results: QueryArrayResult[] = [
-      await client.query({ text, values, rowMode: 'array' }),
-    ].flat();
-    const found = results.map(({ rows, command, rowCount, fields }) => {
-      const texts = rows.map((row) => JSON.stringify(row));
-      const columns = fields.map(
-        (one) => `${one.name} ${Math.min(one.dataTypeID, FIRST_USER_OID)}`,
-      );
-      return [command, rowCount, columns, ordered ? texts : texts.sort()];
-    });
-    return { found };
-  } catch (error) {
-    const { code = 'unknown', message, constraint, position } = error as DatabaseError;
-    // Citus appends the number of the shard to names, and leaves out the field for the constraint.
-    return {
-      code,
-      found: isCitus
-        ? [message.replaceAll(/_\d{6}\b/g, ''), position]
-        : [message, constraint, position],
-    };
-  }
-}
+): Promise<Answer> =>
+  answerOf(client, client === plain ? forOneServer(sql) : sql, { ordered, values, isCitus });
 
 describeEngines(suiteVersions(18).slice(0, 1), (engine, version) => {
   beforeAll(async () => {
@@ -98,7 +69,7 @@ describeEngines(suiteVersions(18).slice(0, 1), (engine, version) => {
     for (const line of linesFor(engine, script)) {
       const [sql = '', json = '[]'] = line.replace(/^[!?] /, '').split(' << ');
       const ask = (client: Client): Promise<Answer> =>
-        answer(client, sql, /order by [^)]*$|in order/.test(sql), JSON.parse(json) as unknown[]);
+        answer(client, sql, isOrdered(sql), JSON.parse(json) as unknown[]);
       const got = await ask(cluster);
       const expected = line.startsWith('?') ? { ...got, code: REFUSED } : await ask(plain);
       expect.soft({ line, ...got }).toEqual({ line, ...expected });

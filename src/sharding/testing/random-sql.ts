@@ -1,6 +1,5 @@
 /** Generates random statements on tables with all kinds of distribution. */
-
-export type Random = (below: number) => number;
+import { Dice, type Random } from './random-dice.ts';
 
 /** The random number generator of Park and Miller. The same seed gives the same numbers. */
 export function generator(seed: number): Random {
@@ -53,40 +52,28 @@ interface Named {
   table: Table;
 }
 
-export class RandomSql {
-  readonly #random: Random;
-  constructor(random: Random) {
-    this.#random = random;
-  }
-
-  #one<T>(all: readonly T[]): T {
-    return all[this.#random(all.length)]!;
-  }
-  #chance(percent: number): boolean {
-    return this.#random(100) < percent;
-  }
-
+export class RandomSql extends Dice {
   /** Statements that create the tables, with random types, partitions and distributions. */
   schema(): string[] {
     return Object.entries(COLUMNS).flatMap(([name, [definition, keys]]) => {
       const columns = definition
-        .replaceAll(/\bint\b/g, () => this.#one(['int', 'int', 'bigint', 'smallint']))
-        .replaceAll(/\btext\b/g, () => this.#one(['text', 'varchar', 'text collate "C"']));
-      const key = this.#one(keys);
+        .replaceAll(/\bint\b/g, () => this.one(['int', 'int', 'bigint', 'smallint']))
+        .replaceAll(/\btext\b/g, () => this.one(['text', 'varchar', 'text collate "C"']));
+      const key = this.one(keys);
       const method =
-        name === 'visits' && this.#chance(50)
+        name === 'visits' && this.chance(50)
           ? 'roundrobin'
-          : this.#one([
+          : this.one([
               `hash(${key})`,
               `hash(${key})`,
               `hash(${key})`,
               `modulo(${key})`,
               'replication',
             ]);
-      const nodes = this.#chance(80)
+      const nodes = this.chance(80)
         ? ''
-        : ` to node (${this.#one(['dn2', 'dn1, dn2', 'dn3, dn2, dn1'])})`;
-      const partitions = this.#chance(20) ? [0, 1] : [];
+        : ` to node (${this.one(['dn2', 'dn1, dn2', 'dn3, dn2, dn1'])})`;
+      const partitions = this.chance(20) ? [0, 1] : [];
       const partitioning = partitions.length > 0 ? `partition by hash (${key})` : '';
       return [
         `create table ${name} (${columns}) ${partitioning} distribute by ${method}${nodes}`,
@@ -94,62 +81,62 @@ export class RandomSql {
           (i) =>
             `create table ${name}${i} partition of ${name} for values with (modulus 2, remainder ${i})`,
         ),
-        `create view ${name}_view as select ${this.#one(['', '', 'distinct'])} * from ${name} where ${key} <> 3`,
+        `create view ${name}_view as select ${this.one(['', '', 'distinct'])} * from ${name} where ${key} <> 3`,
       ];
     });
   }
 
   /** The name of a table, or of a view with the same columns. */
   #named({ name }: Table): string {
-    return this.#chance(10) ? `${name}_view` : name;
+    return this.chance(10) ? `${name}_view` : name;
   }
 
   /** Statements that fill the tables. */
   fill(): string[] {
     const rows = (count: number, row: (i: number) => string): string =>
       Array.from({ length: count }, (_, i) => `(${row(i)})`).join(', ');
-    const number = (): string => (this.#chance(10) ? 'null' : String(this.#random(IDS)));
-    const text = (): string => (this.#chance(10) ? 'null' : `'${this.#one(TEXTS)}'`);
+    const number = (): string => (this.chance(10) ? 'null' : String(this.below(IDS)));
+    const text = (): string => (this.chance(10) ? 'null' : `'${this.one(TEXTS)}'`);
     return [
       `insert into customers values ${rows(30, (i) => `${i}, ${text()}, ${number()}`)}`,
-      `insert into orders values ${rows(60, (i) => `${i}, ${number()}, ${text()}, ${this.#random(1000)}.${this.#random(100)}, date '2026-01-01' + ${this.#random(90)}`)}`,
-      `insert into lines values ${rows(90, (i) => `${i % 45}, ${Math.floor(i / 45)}, ${number()}, ${this.#random(100)}.5`)}`,
-      `insert into cities values ${rows(12, (i) => `${i}, ${text()}, ${this.#random(100)}`)}`,
+      `insert into orders values ${rows(60, (i) => `${i}, ${number()}, ${text()}, ${this.below(1000)}.${this.below(100)}, date '2026-01-01' + ${this.below(90)}`)}`,
+      `insert into lines values ${rows(90, (i) => `${i % 45}, ${Math.floor(i / 45)}, ${number()}, ${this.below(100)}.5`)}`,
+      `insert into cities values ${rows(12, (i) => `${i}, ${text()}, ${this.below(100)}`)}`,
       `insert into visits values ${rows(50, () => `${number()}, ${number()}, ${text()}`)}`,
     ];
   }
 
   /** @returns the statement, and whether it determines the order of its rows */
   next(): { sql: string; ordered: boolean } {
-    const kind = this.#random(100);
+    const kind = this.below(100);
     if (kind < 68) return this.#select();
     if (kind < 72)
       return {
-        sql: `${this.#plain()} ${this.#one(['union', 'union all', 'except', 'intersect'])} ${this.#plain()}`,
+        sql: `${this.#plain()} ${this.one(['union', 'union all', 'except', 'intersect'])} ${this.#plain()}`,
         ordered: false,
       };
     return { sql: this.#change(), ordered: false };
   }
 
   #plain(): string {
-    const table = this.#one(ALL);
+    const table = this.one(ALL);
     const one = { alias: 't', table };
     return `select ${this.#integer([one])} from ${table.name} t where ${this.#condition([one], 1)}`;
   }
 
   #from(): { from: string; sources: Named[] } {
-    const sources: Named[] = [{ alias: 'a', table: this.#one(ALL) }];
+    const sources: Named[] = [{ alias: 'a', table: this.one(ALL) }];
     let from = `${this.#named(sources[0]!.table)} a`;
     for (const alias of ['b', 'c']) {
-      if (!this.#chance(alias === 'b' ? 45 : 25)) break;
-      const table = this.#one(ALL);
+      if (!this.chance(alias === 'b' ? 45 : 25)) break;
+      const table = this.one(ALL);
       const next = { alias, table };
-      const other = this.#one(sources);
-      const on = this.#chance(60)
+      const other = this.one(sources);
+      const on = this.chance(60)
         ? `${alias}.${table.key} = ${other.alias}.${other.table.key}`
-        : `${alias}.${this.#one(table.integers)} = ${this.#integer([other])}`;
-      const more = this.#chance(20) ? ` and ${this.#condition([this.#one([next, other])], 0)}` : '';
-      from += ` ${this.#one(['join', 'join', 'join', 'left join', 'right join', 'full join'])} ${this.#named(table)} ${alias} on ${on}${more}`;
+        : `${alias}.${this.one(table.integers)} = ${this.#integer([other])}`;
+      const more = this.chance(20) ? ` and ${this.#condition([this.one([next, other])], 0)}` : '';
+      from += ` ${this.one(['join', 'join', 'join', 'left join', 'right join', 'full join'])} ${this.#named(table)} ${alias} on ${on}${more}`;
       sources.push(next);
     }
     return { from, sources };
@@ -159,33 +146,33 @@ export class RandomSql {
     const found = sources.flatMap(({ alias, table }) =>
       table[kind].map((name) => `${alias}.${name}`),
     );
-    return found.length === 0 ? null : this.#one(found);
+    return found.length === 0 ? null : this.one(found);
   }
   #integer(sources: readonly Named[]): string {
     const column = this.#column(sources, 'integers')!;
-    return this.#chance(80)
+    return this.chance(80)
       ? column
-      : this.#one([`${column} % 7`, `abs(${column} - 3)`, `coalesce(${column}, 0)`]);
+      : this.one([`${column} % 7`, `abs(${column} - 3)`, `coalesce(${column}, 0)`]);
   }
   #value(sources: readonly Named[]): string {
-    const kind = this.#one(['integers', 'numbers', 'texts'] as const);
+    const kind = this.one(['integers', 'numbers', 'texts'] as const);
     return (kind === 'integers' ? null : this.#column(sources, kind)) ?? this.#integer(sources);
   }
 
   #condition(sources: readonly Named[], depth: number): string {
     const text = this.#column(sources, 'texts');
     const choices = [
-      () => `${this.#integer(sources)} = ${this.#random(IDS)}`,
+      () => `${this.#integer(sources)} = ${this.below(IDS)}`,
       () => {
-        const { alias, table } = this.#one(sources);
-        return `${alias}.${table.key} = ${this.#random(IDS)}`;
+        const { alias, table } = this.one(sources);
+        return `${alias}.${table.key} = ${this.below(IDS)}`;
       },
-      () => `${this.#integer(sources)} ${this.#one(['<', '>', '<>', '>='])} ${this.#random(IDS)}`,
-      () => `${this.#integer(sources)} between ${this.#random(IDS)} and ${this.#random(IDS)}`,
+      () => `${this.#integer(sources)} ${this.one(['<', '>', '<>', '>='])} ${this.below(IDS)}`,
+      () => `${this.#integer(sources)} between ${this.below(IDS)} and ${this.below(IDS)}`,
       () =>
-        `${this.#integer(sources)} in (${this.#random(IDS)}, ${this.#random(IDS)}, ${this.#random(IDS)})`,
-      () => `${this.#value(sources)} is ${this.#one(['', 'not '])}null`,
-      () => (text === null ? 'true' : `${text} like '%${this.#one(['a', 'e', 'o'])}%'`),
+        `${this.#integer(sources)} in (${this.below(IDS)}, ${this.below(IDS)}, ${this.below(IDS)})`,
+      () => `${this.#value(sources)} is ${this.one(['', 'not '])}null`,
+      () => (text === null ? 'true' : `${text} like '%${this.one(['a', 'e', 'o'])}%'`),
     ];
     if (depth > 0)
       choices.push(
@@ -193,19 +180,19 @@ export class RandomSql {
         () => `${this.#condition(sources, depth - 1)} and ${this.#condition(sources, depth - 1)}`,
         () => `not (${this.#condition(sources, depth - 1)})`,
         () => {
-          const inner = { alias: 's', table: this.#one(ALL) };
-          return `${this.#one(['', 'not '])}exists (select from ${inner.table.name} s where s.${this.#one(inner.table.integers)} = ${this.#integer(sources)} and ${this.#condition([inner], 0)})`;
+          const inner = { alias: 's', table: this.one(ALL) };
+          return `${this.one(['', 'not '])}exists (select from ${inner.table.name} s where s.${this.one(inner.table.integers)} = ${this.#integer(sources)} and ${this.#condition([inner], 0)})`;
         },
         () => {
-          const inner = { alias: 's', table: this.#one(ALL) };
+          const inner = { alias: 's', table: this.one(ALL) };
           return `${this.#integer(sources)} in (select ${this.#integer([inner])} from ${inner.table.name} s where ${this.#condition([inner], 0)})`;
         },
       );
-    return this.#one(choices)();
+    return this.one(choices)();
   }
 
   #aggregate(sources: readonly Named[]): string {
-    return this.#one([
+    return this.one([
       () => 'count(*)',
       () => `count(${this.#value(sources)})`,
       () => `sum(${this.#column(sources, 'numbers') ?? this.#integer(sources)})`,
@@ -224,33 +211,33 @@ export class RandomSql {
 
   #select(): { sql: string; ordered: boolean } {
     const { from, sources } = this.#from();
-    const where = this.#chance(70) ? ` where ${this.#condition(sources, 2)}` : '';
-    const kind = this.#random(10);
+    const where = this.chance(70) ? ` where ${this.#condition(sources, 2)}` : '';
+    const kind = this.below(10);
     const isGrouped = kind < 4;
-    const keys = isGrouped && this.#chance(70) ? [this.#value(sources)] : [];
-    if (keys.length > 0 && this.#chance(30)) keys.push(this.#integer(sources));
+    const keys = isGrouped && this.chance(70) ? [this.#value(sources)] : [];
+    if (keys.length > 0 && this.chance(30)) keys.push(this.#integer(sources));
     const list = isGrouped
-      ? [...keys, ...Array.from({ length: 1 + this.#random(3) }, () => this.#aggregate(sources))]
+      ? [...keys, ...Array.from({ length: 1 + this.below(3) }, () => this.#aggregate(sources))]
       : kind === 9
         ? ['*']
-        : Array.from({ length: 1 + this.#random(3) }, () => this.#value(sources));
+        : Array.from({ length: 1 + this.below(3) }, () => this.#value(sources));
     if (kind === 8)
       list.push(
         `rank() over (partition by ${this.#value(sources)} order by ${this.#value(sources)})`,
       );
     const group = keys.length > 0 ? ` group by ${keys.map((_, i) => i + 1).join(', ')}` : '';
-    const having = isGrouped && this.#chance(20) ? ` having count(*) > ${this.#random(4)}` : '';
-    const distinct = !isGrouped && this.#chance(10) ? 'distinct ' : '';
-    const ordered = list[0] !== '*' && this.#chance(60);
+    const having = isGrouped && this.chance(20) ? ` having count(*) > ${this.below(4)}` : '';
+    const distinct = !isGrouped && this.chance(10) ? 'distinct ' : '';
+    const ordered = list[0] !== '*' && this.chance(60);
     const order = ordered
-      ? ` order by ${list.map((_, i) => `${i + 1}${this.#one(['', ' desc', ' nulls first'])}`).join(', ')}`
+      ? ` order by ${list.map((_, i) => `${i + 1}${this.one(['', ' desc', ' nulls first'])}`).join(', ')}`
       : '';
     const limit =
-      ordered && this.#chance(40)
-        ? ` limit ${1 + this.#random(10)}${this.#chance(30) ? ` offset ${this.#random(5)}` : ''}`
+      ordered && this.chance(40)
+        ? ` limit ${1 + this.below(10)}${this.chance(30) ? ` offset ${this.below(5)}` : ''}`
         : '';
     const sql = `select ${distinct}${list.join(', ')} from ${from}${where}${group}${having}${order}${limit}`;
-    return this.#chance(8) && !ordered && list[0] !== '*'
+    return this.chance(8) && !ordered && list[0] !== '*'
       ? {
           sql: `with q(${list.map((_, i) => `x${i}`).join(', ')}) as (${sql}) select x0, count(*) from q group by x0`,
           ordered: false,
@@ -259,32 +246,32 @@ export class RandomSql {
   }
 
   #change(): string {
-    const table = this.#one(ALL);
+    const table = this.one(ALL);
     const one = { alias: 't', table };
-    const returning = this.#chance(40) ? ` returning ${this.#one(['*', table.integers[0]!])}` : '';
-    const id = (): string => String(this.#random(IDS * 2));
+    const returning = this.chance(40) ? ` returning ${this.one(['*', table.integers[0]!])}` : '';
+    const id = (): string => String(this.below(IDS * 2));
     const changed = table.integers.find(
       (name) => name !== 'id' && name !== table.key && name !== 'n',
     );
     const text = table.texts[0];
-    const assigned = this.#chance(50) || text === undefined ? changed : undefined;
+    const assigned = this.chance(50) || text === undefined ? changed : undefined;
     const change =
       assigned === undefined
         ? text === undefined
           ? null
           : `${text} = 'changed'`
         : `${assigned} = ${this.#integer([one])} + 1`;
-    switch (this.#random(6)) {
+    switch (this.below(6)) {
       case 0:
         return `delete from ${table.name} t where ${this.#condition([one], 0)} and t.${table.key} % 5 = 0${returning}`;
       case 1:
-        return `insert into customers values (${id()}, 'new', ${id()}) on conflict (id) do update set name = excluded.name || 'x', city = customers.city${this.#chance(50) ? ' returning *' : ''}`;
+        return `insert into customers values (${id()}, 'new', ${id()}) on conflict (id) do update set name = excluded.name || 'x', city = customers.city${this.chance(50) ? ' returning *' : ''}`;
       case 2:
         return `insert into orders(id, customer, item) values (${id()}, 1, 'a'), (${id()}, 2, 'b') on conflict do nothing returning id`;
       case 3:
         return `insert into visits select ${this.#integer([one])}, ${id()}, 'copied' from ${table.name} t where ${this.#condition([one], 1)} order by 1 limit 2`;
       case 4: {
-        const other = { alias: 'o', table: this.#one(ALL) };
+        const other = { alias: 'o', table: this.one(ALL) };
         if (change === null) break;
         return `update ${table.name} t set ${text === undefined ? change : `${text} = 'joined'`} from ${other.table.name} o where o.${other.table.key} = t.${table.key} and ${this.#condition([other], 0)}`;
       }
