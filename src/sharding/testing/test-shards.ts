@@ -168,8 +168,8 @@ export class TestShards {
   }
 
   /** Creates a database with the catalogs that an agent would add. */
-  async createDatabase(name: string): Promise<void> {
-    await (await this.connect()).query(`create database ${name}`);
+  async createDatabase(name: string, options = ''): Promise<void> {
+    await (await this.connect()).query(`create database ${name} ${options}`);
     await this.#setUp(name);
   }
 

@@ -1,0 +1,367 @@
+/** Tests what a sharded cluster has to refuse, or to get right although no datanode could alone. */
+import { beforeEach, describe, expect, it } from 'vitest';
+import { failure } from '../../router/testing/test-router.ts';
+import { suiteVersions } from '../../wal/testing/postgres.ts';
+import { SET_UP_CATALOG } from '../catalog/catalog.sql.ts';
+import { guardOldTables } from '../catalog/guards.sql.ts';
+import { within } from '../catalog/servers.ts';
+import { GTM } from '../nodes.ts';
+import { RulesCluster } from '../testing/rules-cluster.ts';
+
+const REFUSED = '0A000';
+/** The comment keeps the search for words from refusing the function, so that only the guards can. */
+const hidden = (head: string, body: string, language = 'plpgsql'): string =>
+  `create function ${head} language ${language} as $$ ${body} $$;
+  comment on function ${head.split('(')[0]} is 'pgorbit: uses no tables'`;
+const COUNT = 'begin return (select count(*) from t); end';
+const NOCASE =
+  "create collation nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false)";
+
+describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
+  const cluster = new RulesCluster(version);
+  const { run } = cluster;
+
+  describe('stored code', () => {
+    beforeEach(async () => {
+      await run(`create table t (id int primary key, n bigint); create table log (n int);
+        insert into t select i, 0 from generate_series(1, 9) i; create sequence s cache 5`);
+    });
+
+    it.each([
+      ['reads', 'stable', COUNT],
+      ['is declared immutable', 'immutable', COUNT],
+      [
+        'catches all errors',
+        '',
+        `begin perform 1 / count(*) from t; return 1; exception when others then return -1; end`,
+      ],
+      [
+        'fails for lack of rows',
+        '',
+        'declare n int; begin select id into strict n from t where id = 99; return n; end',
+      ],
+      ['inserts', '', 'begin insert into log values (1); return 1; end'],
+      ['truncates', '', 'begin truncate log; return 1; end'],
+      [
+        'opens a cursor',
+        '',
+        "declare r record; begin for r in execute 'table t' loop end loop; return 1; end",
+      ],
+    ])('is refused on every node if it %s', async (_, volatility, body) => {
+      await run(hidden(`f() returns bigint ${volatility}`, body));
+      for (const sql of [
+        'select f()',
+        'select f() from t where id = 1',
+        'select sum(f() + id) from t',
+        'update t set n = f() where id = 1',
+        'update t set n = f()',
+        'insert into t values (f() + 100)',
+        'create table made as select f()',
+        'do $$ begin perform f(); end $$',
+      ])
+        expect(await failure(run(sql)), sql).toBe(REFUSED);
+      await run('begin; savepoint a');
+      expect(await failure(run('select f()'))).toBe(REFUSED);
+      expect(await run('rollback to a; commit; select count(*), sum(n) from t')).toEqual(['9|0']);
+      expect(await cluster.shards.servers.get(GTM)!.value('select count(*) from log')).toBe('0');
+    });
+
+    it.each([
+      [
+        'a quote in a string',
+        `create table "Big" (); create function f() returns int8 language sql as $$ select count(*) from (select '"') x, "Big" $$`,
+        'select f()',
+      ],
+      [
+        'a capital letter outside ASCII',
+        'create table Äpfel (); create function f() returns int8 language sql as $$ select count(*) from Äpfel $$',
+        'select f()',
+      ],
+      [
+        'a temporary view',
+        'create temp view v as table t; create function f() returns int8 language plpgsql as $$ begin return count(*) from v; end $$',
+        'select f()',
+      ],
+      [
+        'a function that would be inlined',
+        hidden('f() returns setof int stable', 'select id from t', 'sql'),
+        'select count(*) from t, f() where id = 1',
+      ],
+      [
+        'a function of a row',
+        hidden('f(t) returns int8', COUNT),
+        'select t.f from t order by 1 limit 1',
+      ],
+      [
+        'a cast',
+        `create type k as enum ('a'); ${hidden('f(k) returns int8', COUNT)}; create cast (k as int8) with function f`,
+        "select 'a'::k::int8",
+      ],
+      [
+        'a domain',
+        `${hidden('f() returns int8', COUNT)}; create domain d as int check (value > f())`,
+        'select 1::d',
+      ],
+      [
+        'a rule of a temporary table',
+        'create temp table x (n int); create rule r as on insert to x do also insert into log values (1)',
+        'insert into x values (1)',
+      ],
+      [
+        'a materialized view',
+        'create view v as select 1 as id; create materialized view m as table v; create or replace view v as select id from t',
+        'refresh materialized view m',
+      ],
+      [
+        'the argument of EXECUTE',
+        `${hidden('f() returns int8', COUNT)}; prepare p(int) as select n from t where id = $1`,
+        'execute p(f())',
+      ],
+      [
+        'a trigger on its own table',
+        `${hidden('f() returns trigger', 'begin new.n := count(*) from t; return new; end')}; create trigger f before update on t for each row execute function f()`,
+        'update t set n = 1 where id = 1',
+      ],
+      [
+        'a trigger that logs',
+        `${hidden('f() returns trigger', 'begin insert into log values (1); return new; end')}; create trigger f after insert on t for each row execute function f(); alter table log disable trigger all`,
+        'insert into t values (10)',
+      ],
+      [
+        'a trigger that notifies',
+        'create function f() returns trigger language plpgsql as $$ begin notify x; return new; end $$; create trigger f after insert on t for each row execute function f()',
+        'insert into t values (10)',
+      ],
+      [
+        'a trigger that changes the key',
+        `create function f() returns trigger language plpgsql as $$ begin return row(new.id + 1, 0)::t; end $$; create trigger f before insert on t for each row execute function f(); alter table t alter id type int8`,
+        'insert into t select i * 10 from generate_series(2, 9) i',
+      ],
+      [
+        'a sequence on a datanode',
+        'create function f() returns int8 language sql as $$ select last_value from s $$',
+        'select f() from t where id = 1',
+      ],
+      [
+        'a sequence in dynamic SQL',
+        hidden(
+          'f() returns int8',
+          "declare n int; begin execute 'select next' || 'val(''s'')' into n; return n; end",
+        ),
+        'select f() from t where id = 1',
+      ],
+    ])('is refused if it gets there through %s', async (_, definitions, sql) => {
+      await run(definitions);
+      expect([await failure(run(sql)), await failure(run(sql))]).toEqual([REFUSED, REFUSED]);
+    });
+
+    it('runs if it is harmless, also after DDL that has scanned the table', async () => {
+      await run(`create function next(n int8 default nextval('s')) returns int8 language sql return n;
+        alter table t alter n set default next(); create table child (id int references t on delete cascade);
+        create table twin (like t including all); create function half(int) returns int language sql return $1 / 2`);
+      await run(
+        'begin; create index on t (n); insert into t values (10), (11); insert into child values (10)',
+      );
+      await run('delete from t where id = 10 and half(2) = 1; insert into twin values (1); commit');
+      expect(await run('select id, next(n) from t where n > 0')).toEqual(['11|2']);
+      expect(await run('select count(*) from child')).toEqual(['0']);
+    });
+
+    it('is refused for a table of an earlier release, once the agent has guarded it', async () => {
+      await run(hidden('f() returns bigint', COUNT));
+      const drop = `do $$ begin execute 'drop statistics pg_catalog.pgxc_code_' || 'public.t'::regclass::oid; end $$`;
+      for (const node of ['dn1', 'dn2', 'dn3'])
+        await within(cluster.shards.sqlOf(node), (sql) => sql.query(drop));
+      expect(await failure(run('select f() from t where id = 1'))).toBeUndefined();
+      for (const node of ['dn1', 'dn2', 'dn3'])
+        await within(cluster.shards.sqlOf(node), guardOldTables);
+      expect(await failure(run('select f() from t where id = 1'))).toBe(REFUSED);
+    });
+
+    it('checks DDL in DO like any other', async () => {
+      await run('create table r (id int) distribute by replication; insert into r values (1)');
+      await run(
+        'do $$ begin alter table r add token uuid default gen_random_uuid(), add at timestamptz default current_timestamp; end $$',
+      );
+      await cluster.expectEqualCopies('r');
+      expect(await failure(run('do $$ begin alter table t add number serial; end $$'))).toBe(
+        REFUSED,
+      );
+      await run(
+        "do $$ begin alter table t alter id type text; create role made login superuser password 'it''s'; end $$",
+      );
+      const made = await cluster.session({ user: 'made', password: "it's" });
+      for (let id = 1; id <= 9; id += 1)
+        expect(await run(`select count(*) from t where id = '${id}'`, made)).toEqual(['1']);
+    });
+  });
+
+  describe('constraints', () => {
+    it.each(['name collate nocase', 'name bpchar_ops'])(
+      'hold for a unique index on (%s), or are refused',
+      async (column) => {
+        await run(
+          `${NOCASE}; create table chosen (name text) distribute by hash (name); create table free (name text)`,
+        );
+        expect(await failure(run(`create unique index on chosen (${column})`))).toBe(REFUSED);
+        await run(
+          `create unique index on chosen (name text_pattern_ops); create unique index on free (${column})`,
+        );
+        const names = column.includes('nocase')
+          ? ['bob', 'Bob', 'BOB', 'bOb']
+          : ['a', 'a ', 'a  ', 'a   '];
+        await run('insert into free select unnest($1::text[]) on conflict do nothing', undefined, [
+          names,
+        ]);
+        expect(await run('select count(*) from free')).toEqual(['1']);
+      },
+    );
+
+    it('of an earlier release do not keep other DDL from running', async () => {
+      await run(`${NOCASE}; create table old (name text) distribute by hash (name)`);
+      await within(cluster.shards.sqlOf(GTM), async (sql) => {
+        await sql.query(
+          'create unique index on public.old (name collate public.nocase); set allow_system_table_mods = on; drop table pgxc_exempt',
+        );
+        await sql.query(SET_UP_CATALOG);
+      });
+      await run('create table new (name text) distribute by hash (name)');
+      expect(await failure(run('create unique index on new (name collate nocase)'))).toBe(REFUSED);
+    });
+
+    it('hold in a database whose encoding is not UTF8', async () => {
+      await cluster.shards.createDatabase(
+        'latin',
+        "template template0 encoding 'LATIN1' locale 'C'",
+      );
+      const latin = await cluster.session({ database: 'latin' });
+      await run(
+        "create table t (name text primary key); insert into t select 'ü' || i from generate_series(1, 1100) i",
+        latin,
+      );
+      for (let i = 1; i <= 6; i += 1)
+        expect(await failure(run(`insert into t values ('ü${i}')`, latin))).toBe('23505');
+    });
+
+    it('that are NOT VALID let old rows be read and moved', async () => {
+      await run(`create domain d as int; create table t (id int primary key, email text, n int, m d);
+        insert into t values (1, 'a', 1, 1), (2, 'b', 20, 9); alter table t add check (n > 10) not valid`);
+      await run('alter table t add unique (email)');
+      expect(await failure(run("insert into t values (3, 'c', 1)"))).toBe('23514');
+      await run(
+        'create table u as select id, m from t; alter domain d add check (value > 5) not valid',
+      );
+      expect(await run('select count(distinct m) from u')).toEqual(['2']);
+    });
+
+    it('choose another distribution for an index that is built concurrently', async () => {
+      await run(
+        "create table t (id int primary key, email text); insert into t values (1, 'a'), (2, 'b')",
+      );
+      await run('create unique index concurrently on t (email)');
+      expect(await failure(run("insert into t values (3, 'a')"))).toBe('23505');
+    });
+
+    it('are refused if they would hold only at the end of a statement with WITH', async () => {
+      await run(
+        'create table p (id int primary key); create table c (id int references p); insert into p values (1); insert into c values (1)',
+      );
+      const gone = 'with gone as (delete from p returning id)';
+      expect(await failure(run(`${gone} delete from c where id in (table gone)`))).toBe(REFUSED);
+      expect(await failure(run(`${gone} table gone`))).toBe('23503');
+    });
+  });
+
+  describe('a view that no datanode can compute', () => {
+    beforeEach(async () => {
+      await run(`create table t (id int primary key, who text);
+        insert into t select i, case when i <= 3 then 'reader' else 'other' end from generate_series(1, 12) i;
+        alter table t enable row level security; create policy own on t using (who = current_user);
+        create view total as select count(*) from t; grant select on total to reader`);
+    });
+
+    it.each([
+      ['reads as its owner', 'grant select on t to reader', ['12']],
+      ['needs no privilege on its table', 'alter table t disable row level security', ['12']],
+      [
+        'applies the policies of its owner',
+        'grant select on t to reader, keeper; alter view total owner to keeper',
+        ['3'],
+      ],
+      [
+        'reads as the invoker if it is told to',
+        'grant select on t to reader; alter view total set (security_invoker)',
+        ['3'],
+      ],
+      [
+        'needs the privilege on itself',
+        'grant select on t to reader; revoke all on total from reader',
+        '42501',
+      ],
+      [
+        "needs its owner's privileges",
+        'alter table t disable row level security; alter view total owner to keeper',
+        '42501',
+      ],
+      [
+        'is refused if other policies apply to its owner',
+        'grant select on t to reader, keeper; alter view total owner to keeper; create policy more on t to keeper using (true)',
+        REFUSED,
+      ],
+    ])('%s', async (_, change, expected) => {
+      await run(`${change}; set role reader`);
+      expect(await run('table total').catch(({ code }) => code)).toEqual(expected);
+    });
+
+    it('gives those rights to nothing but the statements of coordinators', async () => {
+      const call = "pg_catalog.pgxc_read_all('select id from public.t') as rows(id int)";
+      await run(
+        hidden(
+          'f() returns int8',
+          `declare n int; begin execute $x$select count(*) from pg_catalog.pg$x$ || $x$${call.slice(13)}$x$ into n; return n; end`,
+        ),
+      );
+      await run(
+        'create table mine (id int); insert into mine values (1); grant select on mine to reader',
+      );
+      await run('set role reader; begin; table total');
+      expect(await failure(run('select f() from mine where id = 1'))).toBe('42501');
+      await run('rollback');
+      expect(await failure(run('/* pgorbit read */ select f() from mine where id = 1'))).toBe(
+        REFUSED,
+      );
+      expect(
+        await failure(cluster.onDatanodes(`/* pgorbit read */ select count(*) from ${call}`)),
+      ).toBe('42501');
+    });
+  });
+
+  it('keeps collations in rows that travel between nodes', async () => {
+    await run(`create domain english as text collate "en-x-icu"; create table t (id int, e text collate "en-x-icu", s text collate "C");
+      insert into t values (1, 'a', 'a'), (2, 'B', 'B'), (3, 'c', 'c'), (4, 'D', 'D'); alter table t alter s type text`);
+    expect(
+      await run('with x as (update t set e = e returning e, id) select min(e), max(e) from x'),
+    ).toEqual(['a|D']);
+    expect(await run('select s::english from t order by 1')).toEqual(['a', 'B', 'c', 'D']);
+  });
+
+  it('groups by a primary key although a column cannot be compared', async () => {
+    await run(
+      `create table posts (id int primary key, body json); create table likes (id int, post int)`,
+    );
+    const query =
+      'select p.*, count(l.id) from posts p left join likes l on l.post = p.id group by p.id';
+    expect(await run(query)).toEqual([]);
+    await run("insert into posts values (1, '{}'); insert into likes values (1, 1), (2, 1)");
+    expect(await run(query)).toEqual(['1|{}|2']);
+  });
+
+  it('counts the rows that a trigger has not skipped', async () => {
+    await run(`create table t (id int); create function even() returns trigger language plpgsql
+      as 'begin return case when new.id % 2 = 0 then new end; end';
+      create trigger even before insert on t for each row execute function even()`);
+    expect(
+      (await cluster.client.query('insert into t select generate_series(1, 2000)')).rowCount,
+    ).toBe(1000);
+  });
+});
