@@ -40,14 +40,14 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
         'with gone as (delete from r where id in (select id from r order by random() limit 3) and id between 10 and 1100 returning id) select count(*) from gone',
       ]) {
         await run(sql);
-        await cluster.expectEqualCopies('r');
+        expect(await cluster.versionsOf('r')).toBe(1);
       }
       await command(join(VERSIONS[15]!, 'psql'), [
         cluster.shards.uri,
         '-c',
         String.raw`\copy r (id) from program 'seq 3001 3005'`,
       ]);
-      await cluster.expectEqualCopies('r');
+      expect(await cluster.versionsOf('r')).toBe(1);
       expect(await run('select count(*), count(token), (select min(owner) from t) from r')).toEqual(
         ['1099|1099|2001'],
       );
@@ -71,7 +71,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
         token text, up int references child on delete cascade) distribute by replication; ${STAMP}; ${stamped('child')};
         insert into child values (1, 1, null, null), (2, 2, null, 1), (3, 2, null, 2)`);
       await run('update r set id = 7 where id = 2; delete from r where id = 1');
-      await cluster.expectEqualCopies('child');
+      expect(await cluster.versionsOf('child')).toBe(1);
       expect(await run('select owner, (select count(*) from t) from child order by id')).toEqual([
         '|0',
         '7|0',
@@ -97,7 +97,8 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
         alter table parts attach partition two for values in (2); insert into parts select i, 1 from generate_series(1, 300) i`);
       await run(`update bag set n = random() where ctid in (select ctid from bag where n = 1 limit 2); delete from bag where n is null;
         update parts set day = 2 where id % 2 = 0; update parts set pad = repeat(md5(random()::text), 2000)`);
-      await cluster.expectEqualCopies('bag', 'parts');
+      expect(await cluster.versionsOf('bag')).toBe(1);
+      expect(await cluster.versionsOf('parts')).toBe(1);
       expect(await run('select count(distinct n), (select count(pad) from two) from bag')).toEqual([
         '3|150',
       ]);
@@ -111,7 +112,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
           ),
         );
       await run('update r set n = 1');
-      await cluster.expectEqualCopies('r');
+      expect(await cluster.versionsOf('r')).toBe(1);
     });
 
     it('can be changed by a role that cannot read it, unless triggers compute its rows', async () => {

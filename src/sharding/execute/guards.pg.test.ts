@@ -58,6 +58,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
         'insert into t values (f() + 100)',
         'create table made as select f()',
         'do $$ begin perform f(); end $$',
+        'declare held cursor with hold for select f()',
       ])
         expect(await failure(run(sql)), sql).toBe(REFUSED);
       await run('begin; savepoint a');
@@ -165,6 +166,8 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       await run('delete from t where id = 10 and half(2) = 1; insert into twin values (1); commit');
       expect(await run('select id, next(n) from t where n > 0')).toEqual(['11|2']);
       expect(await run('select count(*) from child')).toEqual(['0']);
+      await run('declare held cursor with hold for select next() from generate_series(1, 2)');
+      expect(await run('fetch all from held')).toEqual(['3', '4']);
     });
 
     it('is refused for a table of an earlier release, once the agent has guarded it', async () => {
@@ -183,7 +186,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       await run(
         'do $$ begin alter table r add token uuid default gen_random_uuid(), add at timestamptz default current_timestamp; end $$',
       );
-      await cluster.expectEqualCopies('r');
+      expect(await cluster.versionsOf('r')).toBe(1);
       expect(await failure(run('do $$ begin alter table t add number serial; end $$'))).toBe(
         REFUSED,
       );

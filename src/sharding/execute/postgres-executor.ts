@@ -26,7 +26,7 @@ import { beginIsolated, takesSnapshot } from '../commit/snapshot.ts';
 import { replaceParameters, SqlText } from '../plan/sql-text.ts';
 import { runStatement } from './statement.ts';
 import { GTM, notSupported } from '../nodes.ts';
-import { locksRows, parseStatement } from '../plan/tree.ts';
+import { isHeldCursor, locksRows, parseStatement } from '../plan/tree.ts';
 
 const ROUTING_ATTEMPTS = 5;
 
@@ -185,7 +185,8 @@ class PostgresExecutor extends Executor {
         const run = (): Promise<Buffer> => {
           if ('ExplainStmt' in statement)
             return explain(text, statement.ExplainStmt, request, context);
-          if ('DeclareCursorStmt' in statement) return this.#declare(text, request, isNew);
+          if ('DeclareCursorStmt' in statement)
+            return this.#declare(text, request, isNew, runsCode && isHeldCursor(statement));
           return runStatement(text, request, context, { description, isNew });
         };
         return runsCode ? guarded(context, run) : run();
@@ -201,14 +202,29 @@ class PostgresExecutor extends Executor {
       transaction.mayHoldAdvisoryLocks = true;
   }
 
-  /** Declares the cursor on the gtm, after copying there all rows that its query needs. */
-  async #declare(text: string, request: Request, isNew: boolean): Promise<Buffer> {
+  /**
+   * Declares the cursor on the gtm, after copying there all rows that its query needs.
+   * @param runsNow whether to execute the query at once, and not in the commit, which no guard follows
+   */
+  async #declare(
+    text: string,
+    request: Request,
+    isNew: boolean,
+    runsNow: boolean,
+  ): Promise<Buffer> {
     const sql = new SqlText(text);
     const at = sql.find(0, 'for') + 1;
     if (isNew && sql.word(at - 3) !== 'with')
       throw new ClientError('25P01', 'DECLARE CURSOR can only be used in transaction blocks');
     const query = await prepareQuery(sql.slice(at), this.context);
-    return runOn(GTM, `${sql.slice(0, at)} ${query}`, request, this.context, false);
+    if (!runsNow) return runOn(GTM, `${sql.slice(0, at)} ${query}`, request, this.context, false);
+    const name = sql.slice(1, 2);
+    const head = `declare ${name} ${sql.find(2, 'binary') < at ? 'binary' : ''} scroll cursor with hold for`;
+    const { backend: gtm } = await this.context.transaction.on(GTM);
+    const held = `${head} with held as materialized (${query}) table held`;
+    const end = await runOn(GTM, held, request, this.context, false);
+    await gtm.run(`move all in ${name}; move absolute 0 in ${name}`);
+    return end;
   }
 
   /**

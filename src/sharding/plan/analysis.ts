@@ -22,7 +22,7 @@ import { readClusterCommand } from './syntax.ts';
 import { copiesOf, lockedBy } from './locked.ts';
 import { isTimeFunction, mentionsTime } from './time.ts';
 import { isReplicated, type Relation, type SearchPath, type Tables } from '../catalog/tables.ts';
-import { kindOf, lastName, locksRows, walk, type Fields } from './tree.ts';
+import { isHeldCursor, kindOf, lastName, locksRows, walk, type Fields } from './tree.ts';
 
 /** What a statement that uses rows may do beside that. */
 export interface Effects {
@@ -220,8 +220,8 @@ export class Analyst {
       this.tables.routines.check(found.functions);
     }
     if (kind === 'CopyStmt' || citusCallIn(statement) !== null) return planned;
-    if (found.isLocal) {
-      // A cursor runs when it is fetched from.
+    if (found.isLocal && !(effects.runsCode && isHeldCursor(statement))) {
+      // Any other cursor runs when it is fetched from.
       const runsCode = effects.runsCode && kind !== 'DeclareCursorStmt';
       const time = effects.time === 'text' ? 'text' : null;
       return this.#onGtm(

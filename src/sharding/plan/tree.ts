@@ -90,6 +90,12 @@ export function usesIn(statement: unknown, tables: Tables, path: SearchPath): Us
   return { relations, unknown };
 }
 
+/** CURSOR_OPT_HOLD in PostgreSQL's nodes/parsenodes.h. */
+const HOLD = 0x20;
+
+export const isHeldCursor = (statement: Node): boolean =>
+  'DeclareCursorStmt' in statement && ((statement.DeclareCursorStmt.options ?? 0) & HOLD) !== 0;
+
 /** Whether a statement has FOR UPDATE or one of its relatives. */
 export function locksRows(statement: Node): boolean {
   let found = false;

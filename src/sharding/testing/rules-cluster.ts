@@ -1,6 +1,7 @@
 /** A sharded cluster for a file of tests, each of which begins with an empty schema `public`. */
 import type { Client, ClientConfig } from 'pg';
-import { afterAll, afterEach, beforeAll, beforeEach, expect } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach } from 'vitest';
+import { sleep } from '../../system/lifecycle.ts';
 import { TestShards } from './test-shards.ts';
 
 const DATANODES = ['dn1', 'dn2', 'dn3'];
@@ -52,18 +53,15 @@ export class RulesCluster {
     return Promise.all(DATANODES.map((node) => this.shards.servers.get(node)!.value(sql)));
   }
 
-  async expectEqualCopies(...tables: string[]): Promise<void> {
-    for (const table of tables) {
-      const copies = await this.onDatanodes(
-        `select md5(string_agg(whole::text, ';' order by whole::text)) from ${table} whole`,
-      );
-      expect(new Set(copies).size, `the number of different copies of ${table}`).toBe(1);
-    }
+  /** Returns the number of different copies of a replicated table. */
+  async versionsOf(table: string): Promise<number> {
+    const sql = `select md5(string_agg(whole::text, ';' order by whole::text)) from ${table} whole`;
+    return new Set(await this.onDatanodes(sql)).size;
   }
 
   /** Waits until a session waits for a lock on a datanode. */
   async untilBlocked(): Promise<void> {
     const sql = "select exists (select from pg_stat_activity where wait_event_type = 'Lock')";
-    await expect.poll(() => this.onDatanodes(sql)).toContain('true');
+    while (!(await this.onDatanodes(sql)).includes('true')) await sleep(10);
   }
 }
