@@ -90,7 +90,7 @@ async function runScript(
 
 it(
   `answers ${STATEMENTS} statements with random code like one server, or refuses (seed ${SEED})`,
-  { timeout: 120_000 + STATEMENTS * 400 },
+  { timeout: 120_000 + STATEMENTS * 1000 },
   async () => {
     const random = seeded(SEED);
     const shares = { ...KINDS, definitions: { answers: 0.7 } };

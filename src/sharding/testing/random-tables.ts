@@ -18,6 +18,7 @@ const ODD_NAMES = ['Äpfel', '"Odd ""Name"""', '"select"', 'long'.repeat(17)];
 export interface Table {
   name: string;
   isReplicated: boolean;
+  isPartitioned: boolean;
   hasKey: boolean;
   /** The table that the column `parent` references. */
   references: string | null;
@@ -37,7 +38,7 @@ export class RandomTables extends Dice {
 
   #table(name: string, isReplicated: boolean, references: string | null): Table {
     const label = this.one(['text', 'word', ...COLLATIONS.map((one) => `text collate ${one}`)]);
-    return { name, isReplicated, references, label, hasKey: true };
+    return { name, isReplicated, references, label, hasKey: true, isPartitioned: this.chance(25) };
   }
 
   /** Returns a name that no other object has. */
@@ -84,7 +85,7 @@ export class RandomTables extends Dice {
     ];
   }
 
-  #create({ name, isReplicated, hasKey, references, label }: Table): string[] {
+  #create({ name, isReplicated, isPartitioned, hasKey, references, label }: Table): string[] {
     const actions = `on delete ${this.one(ACTIONS)} on update ${this.one(ACTIONS)}`;
     const columns = [
       `id int${hasKey ? ' primary key' : ''}`,
@@ -96,9 +97,9 @@ export class RandomTables extends Dice {
     ];
     const spread = this.one(['hash (id)', hasKey ? 'modulo (id)' : 'roundrobin']);
     const method = isReplicated ? 'replication' : spread + this.maybe(15, ' to node (dn3, dn2)');
-    const bounds = this.chance(25) ? ['for values from (0) to (20)', 'default'] : [];
+    const bounds = isPartitioned ? ['for values from (0) to (20)', 'default'] : [];
     return [
-      `create table ${name} (${columns.join(', ')})${bounds.length > 0 ? ' partition by range (id)' : ''} distribute by ${method}`,
+      `create table ${name} (${columns.join(', ')})${isPartitioned ? ' partition by range (id)' : ''} distribute by ${method}`,
       ...bounds.map((bound) => `create table ${this.name('part')} partition of ${name} ${bound}`),
     ];
   }
@@ -136,9 +137,11 @@ export class RandomTables extends Dice {
 
   /** An INSERT, UPDATE or DELETE. */
   change(table = this.table()): string {
-    const { name, hasKey, isReplicated } = table;
+    const { name, hasKey, isReplicated, isPartitioned, references } = table;
     const onConflict = (action: string): string => (hasKey ? ` on conflict ${action}` : '');
     const from = this.below(IDS - 3);
+    // A row that changes its partition fails its foreign key if it moves before its parent does.
+    const last = isPartitioned && references === name ? from : from + 2;
     const choices = [
       () => this.#insert(table, this.newId(), 1),
       () => this.#insert(table, this.newId(), 4) + onConflict('do nothing'),
@@ -159,7 +162,7 @@ export class RandomTables extends Dice {
       choices.push(
         // The new keys are not among the old ones, so a conflict does not depend on the order.
         () =>
-          `update ${name} set id = (id + ${IDS / 2}) % ${IDS} where id between ${from} and ${from + 2} ${SEVERAL}`,
+          `update ${name} set id = (id + ${IDS / 2}) % ${IDS} where id between ${from} and ${last} ${SEVERAL}`,
         () => `update ${name} set id = ${this.newId()} where id = ${this.id()}`,
         () =>
           `update ${name} set noise_token = gen_random_uuid(), noise_touched = clock_timestamp() ${this.where()}`,
