@@ -329,7 +329,7 @@ const Router = shortOrMapping(z.boolean({ error: routerForm }), routerForm, {
   workers: count(
     16,
     ROUTER.workers,
-    'How many processes of a router serve clients. A coordinator always has one.',
+    'How many processes of a router or coordinator serve clients.',
   ),
   connections: count(
     10_000,

@@ -12,6 +12,15 @@ export const TERMINATED: Farewell = {
   message: 'terminating connection due to administrator command',
 };
 
+export const CANCELED = { code: '57014', message: 'canceling statement due to user request' };
+
+/**
+ * Whether a server process has ended because of SIGTERM, from a user or from a shutdown. After a
+ * crash of the postmaster, the code is the same, but the routine is another one.
+ */
+export const isTermination = (error: ServerError | null): boolean =>
+  error?.code === TERMINATED.code && error.others?.['R'] === 'ProcessInterrupts';
+
 /** The SQLSTATEs of pgorbit's own errors. Others are reported as 57P03 (cannot_connect_now). */
 const STATES: Partial<Record<ErrorCode, string>> = {
   usage: '22023',

@@ -1,9 +1,8 @@
-/** Assembles a router's worker process: a listener for each endpoint, and the server pools. */
+/** Assembles the worker process of a router or a coordinator: a listener for each endpoint. */
 import type { Socket } from 'node:net';
 import { Lifecycle } from '../system/lifecycle.ts';
 import type { Account } from '../model/spec.ts';
 import { TopologyFollower } from '../topology/follow.ts';
-import { requestOperation } from '../topology/member-operation.ts';
 import type { GroupTopology, MemberTopology } from '../topology/topology.ts';
 import { CancelKeys } from '../wire/cancel.ts';
 import { ClientConnection } from '../wire/client.ts';
@@ -13,15 +12,9 @@ import type { Administered } from './admin.ts';
 import { tablesOf, type Table } from './admin-tables.ts';
 import type { Consistency, Endpoint } from './session/backends.ts';
 import type { Channel, SupervisorCalls, WorkerStart } from './channel.ts';
-import { operationOf } from './session/cluster-statement.ts';
-import { Listener } from './listener.ts';
+import { Listener, type Sessions } from './listener.ts';
 import { Logins } from './login/logins.ts';
-import {
-  Servers,
-  type ServerAddress,
-  type ServersOptions,
-  type Topology,
-} from './servers/servers.ts';
+import type { Servers, ServerAddress, ServersOptions, Topology } from './servers/servers.ts';
 import { Seats } from './login/seats.ts';
 import { Tunnels } from './login/tunnel.ts';
 import { Outage } from './login/outage.ts';
@@ -60,33 +53,52 @@ export interface RouterConfig {
   version: string;
 }
 
+/** What differs between the workers of routers and of coordinators. */
+export interface Service {
+  /** The servers of the router's own group. They judge logins, and PAUSE holds them back. */
+  readonly servers: Servers;
+  /** The servers of all groups that it uses. */
+  readonly all: readonly Servers[];
+  sessionsOf(endpoint: Endpoint): Sessions;
+  /** Is called with the groups of each new topology. */
+  follow(groups: readonly GroupTopology[]): void;
+  /** Takes the settings that can change while clients are connected. */
+  configure?(config: RouterConfig): void;
+  /** Closes all connections, after the sessions have been ended. */
+  close(): Promise<void>;
+}
+
+export type ServiceOf = (
+  start: WorkerStart,
+  supervisor: Channel<SupervisorCalls>,
+  life: Lifecycle,
+) => Service;
+
 const PROBE_MS = 5_000;
 /** Unused connections close within the 5 s that DROP and CREATE DATABASE wait for them. */
-const UNUSED_MS = 3_000;
+export const UNUSED_MS = 3_000;
 /** The maximum length of a cancel key: a process ID and the longest secret of CancelKeys. */
 const KEY_BYTES = 36;
 
 export class Router {
   readonly servers: Servers;
   readonly cancelKeys = new CancelKeys();
+  readonly #service: Service;
   readonly #logins: Logins;
   readonly #listeners = new Map<Endpoint, Listener>();
   readonly #life: Lifecycle;
 
   constructor(
-    { config, feed, connections, paused }: WorkerStart,
+    start: WorkerStart,
     supervisor: Channel<SupervisorCalls>,
+    serviceOf: ServiceOf,
     log: (text: string) => void,
   ) {
-    const { waitMs, maxLagMs } = config;
+    const { config, feed, paused } = start;
     this.#life = new Lifecycle((error, what) => log(`${what}: ${String(error)}`));
-    const servers = new Servers({
-      connections,
-      waitMs,
-      maxLagMs,
-      unusedMs: UNUSED_MS,
-      probe: openProbe(config),
-    });
+    const service = serviceOf(start, supervisor, this.#life);
+    const { servers } = service;
+    this.#service = service;
     this.servers = servers;
     if (paused) this.#life.run('pausing', async () => void (await servers.pause()));
     const outage = new Outage(servers);
@@ -97,9 +109,8 @@ export class Router {
       this.#listeners.set(
         endpoint,
         new Listener({
-          servers,
+          sessions: service.sessionsOf(endpoint),
           endpoint,
-          consistency: config.consistency,
           logins: this.#logins,
           outage,
           cancelKeys: this.cancelKeys,
@@ -108,32 +119,18 @@ export class Router {
             () => this.#life.run('counting clients', () => supervisor.call('leave', endpoint)),
           ),
           workers: {
-            cancelOwn: (own) => supervisor.call('cancelOwn', own),
             cancel: async (key) => {
               if (key.length <= KEY_BYTES) await supervisor.call('cancel', key.toString('base64'));
             },
           },
           administered,
-          carryOut: (statement, user, { clientKey, serverKey }) =>
-            requestOperation(
-              feed,
-              {
-                group: config.group,
-                user,
-                clientKey: clientKey.toString('base64'),
-                serverKey: serverKey.toString('base64'),
-                operation: operationOf(statement),
-              },
-              this.#life.signal,
-            ),
         }),
       );
     new TopologyFollower({
       path: feed,
       onChange: ({ topology, connected }) => {
         outage.hear(connected && topology?.informed === true);
-        const group = topology?.groups.find(({ name }) => name === config.group);
-        if (group !== undefined) servers.use(serversOf(group));
+        if (topology !== null) service.follow(topology.groups);
       },
     }).start(this.#life);
   }
@@ -146,11 +143,16 @@ export class Router {
     this.#logins.useTls(tls ?? undefined);
   }
 
+  configure(config: RouterConfig): void {
+    this.useTls(config.tls);
+    this.#service.configure?.(config);
+  }
+
   /** This worker's rows of a SHOW command. */
   show(table: string): Table {
     const { servers } = this;
     const listeners = [...this.#listeners.values()];
-    if (table === 'SERVERS') return servers.table();
+    if (table === 'SERVERS') return this.#service.all.flatMap((one) => one.table());
     if (table === 'TOTALS') return listeners.flatMap((listener) => listener.totals());
     if (table === 'LINKS')
       return servers.backends.map(({ database, login, user }) => ({
@@ -176,7 +178,7 @@ export class Router {
     this.servers.keepNoConnections();
     await Promise.all([...this.#listeners.values()].map((listener) => listener.close(drainMs)));
     await this.#life.stop();
-    await this.servers.close();
+    await this.#service.close();
   }
 }
 
@@ -196,7 +198,7 @@ function administeredBy(supervisor: Channel<SupervisorCalls>, config: RouterConf
   };
 }
 
-export function loginsOf(config: RouterConfig, servers: Servers): Logins {
+function loginsOf(config: RouterConfig, servers: Servers): Logins {
   const { hba, tls, requireTls, remoteTls, loginKey, endpoints } = config;
   return new Logins({
     servers,

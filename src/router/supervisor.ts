@@ -3,8 +3,8 @@
  * replaced without refusing connections. The supervisor needs the agent's account to start the
  * workers. Because it has these privileges, it never reads what a client sends.
  *
- * A coordinator has one worker, which may assume that no other one commits. Its old worker therefore
- * exits before the new one gets clients, and new clients wait meanwhile.
+ * A coordinator's only worker may assume that no other one commits. Its old workers therefore exit
+ * before the new ones get clients, and new clients wait meanwhile.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
@@ -48,9 +48,8 @@ const BACKLOG = 4096;
 const isCoordinator = ({ datanodes }: RouterConfig): boolean => datanodes !== undefined;
 
 /** Divides the server connections among the workers, omitting workers that would get none. */
-function sharesOf(config: RouterConfig): number[] {
-  const { connections, workers } = config;
-  const length = isCoordinator(config) ? 1 : Math.min(workers, connections);
+function sharesOf({ connections, workers }: RouterConfig): number[] {
+  const length = Math.min(workers, connections);
   return Array.from({ length }, (_, i) => Math.floor((connections + i) / length));
 }
 

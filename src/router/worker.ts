@@ -1,22 +1,41 @@
 /** The program of a router's worker, which serves the clients that the supervisor hands to it. */
-import { log } from '../system/companion-log.ts';
-import { Router } from './router.ts';
-import { serveSupervisor } from './worker-process.ts';
+import { requestOperation } from '../topology/member-operation.ts';
+import { openProbe, serversOf, UNUSED_MS } from './router.ts';
+import { Servers } from './servers/servers.ts';
+import { operationOf } from './session/cluster-statement.ts';
+import { RouterSessions } from './session/sessions.ts';
+import { runWorker } from './worker-process.ts';
 
-let router: Router | undefined;
-const supervisor = await serveSupervisor({
-  start: (start) => {
-    router = new Router(start, supervisor, (text) => log('warning', text));
-  },
-  accept: (endpoint, socket) => router!.accept(endpoint, socket),
-  useTls: (tls) => router!.useTls(tls),
-  cancel: (key) => router!.cancelKeys.cancel(Buffer.from(key, 'base64')),
-  cancelOwn: (own) => router!.cancelKeys.cancelOwn(own),
-  show: (table) => router!.show(table).map((row) => ({ ...row, worker: process.pid })),
-  pause: () => router!.servers.pause(),
-  resume: () => router!.servers.resume(),
-  stop: async (drainMs) => {
-    await router?.stop(drainMs);
-    process.exit();
-  },
+await runWorker(({ config, feed, connections }, supervisor, life) => {
+  const { group, waitMs, maxLagMs, consistency } = config;
+  const probe = openProbe(config);
+  const servers = new Servers({ connections, waitMs, maxLagMs, unusedMs: UNUSED_MS, probe });
+  return {
+    servers,
+    all: [servers],
+    sessionsOf: (endpoint) =>
+      new RouterSessions({
+        servers,
+        endpoint,
+        consistency,
+        cancelOwn: (own) => supervisor.call('cancelOwn', own),
+        carryOut: (statement, user, { clientKey, serverKey }) =>
+          requestOperation(
+            feed,
+            {
+              group,
+              user,
+              clientKey: clientKey.toString('base64'),
+              serverKey: serverKey.toString('base64'),
+              operation: operationOf(statement),
+            },
+            life.signal,
+          ),
+      }),
+    follow: (groups) => {
+      const own = groups.find(({ name }) => name === group);
+      if (own !== undefined) servers.use(serversOf(own));
+    },
+    close: () => servers.close(),
+  };
 });

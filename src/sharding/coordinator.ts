@@ -1,49 +1,51 @@
 /**
- * A coordinator accepts clients, and executes their statements on the gtm and the datanodes. It
- * stores nothing, so a cluster can have any number of coordinators.
+ * A coordinator is a router whose sessions execute their statements on the gtm and the datanodes.
+ * It stores nothing, so a cluster can have any number of coordinators.
  */
-import type { Socket } from 'node:net';
-import type { SecureContextOptions } from 'node:tls';
 import { serverErrorOf } from '../router/client-errors.ts';
+import type { Accepted, Sessions } from '../router/listener.ts';
 import type { ClientLogin } from '../router/login/login.ts';
-import type { Logins } from '../router/login/logins.ts';
-import type { Login, Servers } from '../router/servers/servers.ts';
-import { NO_STATE } from '../router/session/session-state.ts';
 import type { Backend } from '../router/servers/backend.ts';
+import {
+  isUnreachable,
+  type Login,
+  type ServerAddress,
+  type Servers,
+} from '../router/servers/servers.ts';
+import { NO_STATE } from '../router/session/session-state.ts';
 import { sleep, type Lifecycle } from '../system/lifecycle.ts';
-import { errorResponse } from '../wire/backend.ts';
-import { CancelKeys } from '../wire/cancel.ts';
-import { ClientError, ServerConnection } from '../wire/server.ts';
+import type { ClientConnection } from '../wire/client.ts';
+import { ClientError } from '../wire/server.ts';
+import { Database } from './catalog/database.ts';
+import { DatanodeLock } from './catalog/datanode-lock.ts';
+import { citusEngine } from './citus/executor.ts';
 import { Barrier } from './commit/barrier.ts';
 import { Commits } from './commit/commits.ts';
 import { waitsForLock, watchDeadlocks } from './commit/deadlocks.ts';
-import { Database } from './catalog/database.ts';
-import { Session } from './session/session.ts';
 import { SharedLock } from './commit/shared-lock.ts';
-import type { Nodes } from './commit/transaction.ts';
-import { GTM, unavailable } from './nodes.ts';
-import { DatanodeLock } from './catalog/datanode-lock.ts';
-import { MAP_SETTING } from './catalog/datanode.sql.ts';
-import { oldMap } from './execute/old-map.ts';
-import { citusEngine } from './citus/executor.ts';
-import type { Outage } from '../router/login/outage.ts';
 import type { Engine } from './execute/executor.ts';
+import { oldMap } from './execute/old-map.ts';
 import { POSTGRES_ENGINE } from './execute/postgres-executor.ts';
+import { GTM, notSupported, unavailable } from './nodes.ts';
+import { Peers } from './peers.ts';
+import type { Nodes } from './session/connections.ts';
+import { Session } from './session/session.ts';
+import type { Outcome, Signal } from './session/signals.ts';
 
 export interface CoordinatorOptions {
   /** The servers of the gtm and of each datanode, by name. */
   nodes: ReadonlyMap<string, Servers>;
-  /** Judges new clients by the gtm's catalogs. */
-  logins: Logins;
-  /** Refuses new clients while the gtm can't be reached. */
-  outage?: Outage;
-  /** The maximum number of sessions. */
-  sessions: number;
-  /** Connects to the primary of a node with pgorbit's own account. */
-  connect: (node: string, database: string) => Promise<Backend>;
+  /** How many sessions can have connections at a time, if the gtm has room for them. */
+  connections: number;
+  /** Connects with pgorbit's own account. */
+  connect: (
+    server: ServerAddress,
+    signal: AbortSignal,
+    database: string,
+  ) => Promise<ClientConnection>;
   /** Whether the agents report that a node has no running primary. This may lag by seconds. */
   isDown?: (node: string) => boolean;
-  /** Whether the cluster has other coordinators. */
+  /** Whether the cluster has other coordinators, or this one has other workers. */
   isShared: boolean;
   /** Whether queries may see a part of a transaction, so that commits do not wait for them. */
   isEventual?: boolean;
@@ -51,12 +53,11 @@ export interface CoordinatorOptions {
   citus?: { waitMs: number } | undefined;
 }
 
-/** A database in use, with its number of sessions and the idle connections of ended sessions. */
+/** A database in use, with its number of sessions. */
 interface Used {
   database: Database;
   engine: Engine;
   sessions: number;
-  idle: Set<Backend>;
   timer?: NodeJS.Timeout;
 }
 
@@ -65,22 +66,26 @@ interface Used {
  * DATABASE waits five seconds for that (CountOtherDBBackends() in storage/ipc/procarray.c).
  */
 const LINGER_MS = 2_000;
-/** When the coordinator closes, a client that has just connected has this long for a request. */
-const FIRST_REQUEST_MS = 1_000;
 const COMMIT_MS = 2_000;
 const CLOSING_MS = 10;
+/** The connections for logins, peers, the barrier, DDL and deadlocks. Each database adds one. */
+const OWN_CONNECTIONS = 5;
+/** With one connection, a session that waits for a lock would keep its holder out. */
+const FEWEST_CONNECTIONS = 2;
+const ANY_SERVER = { need: 'write', after: null, member: null } as const;
 
-export class Coordinator {
+export class Coordinator implements Sessions {
   readonly #options: CoordinatorOptions;
-  readonly #cancelKeys = new CancelKeys();
   readonly #barrier: Barrier;
   readonly #commits: Commits | null;
   readonly #datanodeLock: DatanodeLock;
   readonly #deadlocks: Lifecycle;
+  readonly #peers: Peers;
   readonly #databases = new Map<string, Used>();
-  readonly #sessions = new Set<Session>();
-  /** The connections of clients that have not logged in yet. */
-  readonly #strangers = new Set<Socket>();
+  /** The sessions, each with the process ID that its client has been told. */
+  readonly #sessions = new Map<Session, number>();
+  /** The last look at each node's locks. Looks take turns, so that they need one connection. */
+  readonly #looks = new Map<string, Promise<unknown>>();
 
   constructor(options: CoordinatorOptions) {
     this.#options = options;
@@ -90,122 +95,126 @@ export class Coordinator {
     this.#commits = isCitus ? null : new Commits(this.#barrier);
     if (options.isShared) this.share();
     this.#datanodeLock = new DatanodeLock(
-      () => options.connect(GTM, 'postgres'),
+      () => this.#connect(GTM),
       () => this.#datanodes(),
     );
     this.#deadlocks = watchDeadlocks(
-      () => (isCitus ? [] : this.#sessions),
+      () => (isCitus ? [] : this.#sessions.keys()),
       (ask) => this.#onNodes(ask),
     );
+    this.#gtm.resize(options.connections);
+    this.#peers = new Peers({
+      connect: () => this.#connect(GTM),
+      deliver: (signal) => this.#deliver(signal),
+      allow: (all) => {
+        const room = all - OWN_CONNECTIONS - Math.max(1, this.#databases.size);
+        this.#gtm.resize(Math.min(options.connections, Math.max(room, FEWEST_CONNECTIONS)));
+      },
+    });
   }
 
   /** Extends the barrier between commits and snapshots to the cluster's other coordinators. */
   share(): void {
-    this.#barrier.share(new SharedLock(() => this.#options.connect(GTM, 'postgres')));
+    this.#barrier.share(new SharedLock(() => this.#connect(GTM)));
   }
 
-  /** Sets the certificate for new connections of clients. */
-  useTls(tls: SecureContextOptions | undefined): void {
-    this.#options.logins.useTls(tls);
-  }
-
-  /** Terminates the sessions, giving transactions `drainMs` to finish. */
-  async close(drainMs = 0): Promise<void> {
-    const shutdown = new ClientError(
-      '57P01',
-      'terminating connection due to administrator command',
-    );
-    const began = performance.now();
-    while (this.#sessions.size + this.#strangers.size > 0 && performance.now() < began + drainMs) {
-      for (const session of this.#sessions)
-        if (session.hasAsked || performance.now() > began + FIRST_REQUEST_MS)
-          session.endWhenAtRest(shutdown);
-      await sleep(CLOSING_MS);
-    }
-    for (const session of this.#sessions) session.end(shutdown);
-    for (const socket of this.#strangers) socket.destroy();
+  /** To be called after the sessions have been ended. */
+  async close(): Promise<void> {
     // A commit that has begun is completed.
     const until = performance.now() + COMMIT_MS;
     while (this.#sessions.size > 0 && performance.now() < until) await sleep(CLOSING_MS);
     await this.#deadlocks.stop();
+    this.#peers.close();
     this.#barrier.close();
     this.#datanodeLock.close();
     for (const name of this.#databases.keys()) this.#closeDatabase(name);
   }
 
-  /** Serves a client until it disconnects. */
-  async accept(socket: Socket): Promise<void> {
-    this.#strangers.add(socket);
-    socket.once('close', () => this.#strangers.delete(socket));
-    const client = new ServerConnection(socket);
-    try {
-      const { logins, outage } = this.#options;
-      const login = await logins.accept(client, socket, {
-        admit: async () => outage?.admit('write'),
-        cancelKeys: this.#cancelKeys,
-      });
-      if (login === null) client.end();
-      else await this.#serve(client, login, socket);
-    } catch (error) {
-      await client.write(errorResponse({ ...serverErrorOf(error), severity: 'FATAL' }));
-      client.end();
-    }
+  replicate(): never {
+    throw notSupported('a coordinator does not accept replication connections');
   }
 
-  async #serve(client: ServerConnection, login: ClientLogin, socket: Socket): Promise<void> {
-    if (this.#sessions.size >= this.#options.sessions)
-      throw new ClientError('53300', 'sorry, too many clients already');
-    if ('replication' in login.startup)
-      throw new ClientError('0A000', 'a coordinator does not accept replication connections');
-    const name = login.database;
-    const used = this.#use(name);
-    const nodes = this.#nodesFor(login.plain, used);
-    let session: Session | null = null;
-    const key = this.#cancelKeys.issue(client.minor, async () => session?.cancel());
-    try {
-      const gtm = await nodes.acquire(GTM, NO_STATE);
-      const { database, engine } = used;
-      try {
-        await engine.ready?.(gtm);
-      } finally {
-        nodes.release(GTM, gtm, true);
-      }
-      await client.welcome(Object.fromEntries(gtm.parameters), key);
-      session = new Session({
-        client: client.detach(),
-        nodes,
-        barrier: this.#barrier,
-        commits: this.#commits,
-        waitsForLock: (id) => waitsForLock(id, (ask) => this.#onNodes(ask)),
-        database,
-        engine,
-        datanodeLock: this.#datanodeLock,
-      });
-      this.#strangers.delete(socket);
-      this.#sessions.add(session);
-      await session.run();
-    } finally {
-      this.#cancelKeys.revoke(key);
-      if (session !== null) this.#sessions.delete(session);
-      used.sessions -= 1;
-      if (used.sessions === 0 && this.#databases.has(name))
-        used.timer = setTimeout(() => this.#closeDatabase(name), LINGER_MS);
-    }
+  async open(login: ClientLogin): Promise<Accepted> {
+    const gtm = await this.#gtm.acquire(login, { ...ANY_SERVER, state: NO_STATE });
+    const { database, engine } = this.#use(login.database);
+    const abandon = (): void => {
+      this.#gtm.release(gtm, true);
+      this.#leave(login.database);
+    };
+    await engine.ready?.(gtm).catch((error: unknown) => {
+      abandon();
+      throw error;
+    });
+    return {
+      parameters: gtm.parameters,
+      abandon,
+      start: (client, meter, pid) => {
+        const session = new Session({
+          client,
+          meter,
+          gtm,
+          nodes: this.#nodesFor(login, database),
+          barrier: this.#barrier,
+          commits: this.#commits,
+          waitsForLock: (id) => waitsForLock(id, (ask) => this.#onNodes(ask)),
+          signal: (signal) => this.#peers.send(signal),
+          database,
+          engine,
+          datanodeLock: this.#datanodeLock,
+        });
+        this.#sessions.set(session, pid);
+        void session.run().finally(() => {
+          this.#sessions.delete(session);
+          this.#leave(login.database);
+        });
+        return session;
+      },
+    };
+  }
+
+  get #gtm(): Servers {
+    return this.#options.nodes.get(GTM)!;
+  }
+
+  /** Connects to the primary of a node with pgorbit's own account. No client can keep it waiting. */
+  #connect(node: string, database = 'postgres'): Promise<Backend> {
+    const { nodes, connect } = this.#options;
+    return nodes.get(node)!.acquire(
+      {
+        key: `control ${database}`,
+        user: '',
+        connect: (server, signal) => connect(server, signal, database),
+      },
+      { ...ANY_SERVER, state: NO_STATE, isUrgent: true },
+    );
+  }
+
+  async #deliver({ pid, kind, caller, ageMs }: Signal): Promise<Outcome> {
+    const since = performance.now() - ageMs;
+    const [session, issued] =
+      [...this.#sessions].find(([one, told]) => told === pid || one.gtmPid === pid) ?? [];
+    if (session === undefined) return 'unknown';
+    if (!(await this.#peers.maySignal(caller, session.user))) return 'denied';
+    if (kind === 'terminate') session.terminate();
+    // If the gtm has canceled the statement itself, another cancel could reach the next one.
+    if (kind === 'cancel' && (pid === issued || !session.wasCanceledSince(since)))
+      await session.cancel();
+    return 'done';
   }
 
   /** Returns the answers of the nodes that can be reached. */
   async #onNodes<T>(ask: (backend: Backend, isGtm: boolean) => Promise<T>): Promise<T[]> {
-    const { nodes, connect } = this.#options;
     const answers = await Promise.allSettled(
-      [...nodes]
+      [...this.#options.nodes]
         .filter(([node]) => !this.#options.isDown?.(node))
-        .map(async ([node, servers]) => {
-          const backend = await connect(node, 'postgres');
-          try {
-            return await ask(backend, node === GTM);
-          } finally {
-            servers.release(backend, true);
-          }
+        .map(([node, servers]) => {
+          const look = async (): Promise<T> => {
+            const backend = await this.#connect(node);
+            return ask(backend, node === GTM).finally(() => servers.release(backend, true));
+          };
+          const answer = this.#looks.get(node)?.then(look, look) ?? look();
+          this.#looks.set(node, answer);
+          return answer;
         }),
     );
     return answers.filter((one) => one.status === 'fulfilled').map(({ value }) => value);
@@ -216,15 +225,16 @@ export class Coordinator {
   }
 
   #use(name: string): Used {
-    const { connect, citus } = this.#options;
+    const { citus } = this.#options;
     const datanodes = (): string[] => this.#datanodes();
+    const connect = (node: string, database = name): Promise<Backend> =>
+      this.#connect(node, database);
     const used = this.#databases.get(name) ?? {
-      database: new Database(datanodes, (node) => connect(node, name)),
+      database: new Database(datanodes, connect),
       engine: citus
         ? citusEngine({ ...citus, database: name, connect, datanodes })
         : POSTGRES_ENGINE,
       sessions: 0,
-      idle: new Set(),
     };
     this.#databases.set(name, used);
     clearTimeout(used.timer);
@@ -232,46 +242,65 @@ export class Coordinator {
     return used;
   }
 
+  #leave(name: string): void {
+    const used = this.#databases.get(name);
+    if (used !== undefined && (used.sessions -= 1) === 0)
+      used.timer = setTimeout(() => this.#closeDatabase(name), LINGER_MS);
+  }
+
   #closeDatabase(name: string): void {
-    const { database, engine, idle, timer } = this.#databases.get(name)!;
+    const { database, engine, timer } = this.#databases.get(name)!;
     this.#databases.delete(name);
     clearTimeout(timer);
     database.close();
     void engine.close?.();
-    for (const backend of idle) backend.close();
   }
 
-  #nodesFor(login: Login, { idle, database }: Used): Nodes {
-    const { nodes } = this.#options;
-    const acquire: Nodes['acquire'] = async (node, state) => {
-      const servers = nodes.get(node);
-      if (servers === undefined) throw oldMap();
-      const wish = { need: 'write', state, after: null, member: null } as const;
-      const backend = await servers.acquire(login, wish).catch((error: unknown) => {
-        if (
-          node === GTM ||
-          !(error instanceof ClientError) ||
-          serverErrorOf(error).code !== '57P03'
-        )
-          throw error;
-        throw unavailable(node);
-      });
-      const wasUsed = idle.delete(backend);
-      for (const one of idle) if (one.closed) idle.delete(one);
-      if (node === GTM || !wasUsed || Number(state.settings[MAP_SETTING]) >= database.tables.map)
-        return backend;
-      // The session's map of row locations is outdated. A server process checks the map's version
-      // only once per table (datanode.sql.ts), so a reused one might not refuse the session.
-      servers.release(backend, false);
-      return acquire(node, state);
+  /** Whether the gtm accepts connections, which it stops doing before a shutdown ends any. */
+  async #isGtmRunning(): Promise<boolean> {
+    const { primary } = this.#gtm;
+    if (primary === null) return false;
+    try {
+      (await this.#options.connect(primary, new AbortController().signal, 'postgres')).destroy();
+      return true;
+    } catch (error) {
+      return !isUnreachable(error);
+    }
+  }
+
+  #nodesFor(login: ClientLogin, database: Database): Nodes {
+    const { nodes, isDown } = this.#options;
+    // The OIDs in a datanode's catalogs differ, so the gtm says what has changed since the login.
+    const onDatanode: Login = {
+      ...login.plain,
+      connect: (server, signal) => {
+        const { primary } = this.#gtm;
+        if (primary === null || isDown?.(GTM)) return login.plain.connect(server, signal);
+        const facts: typeof server.probe.facts = (query) =>
+          primary.probe.facts(query).catch(() => Promise.reject(new Error('the gtm is down')));
+        return login.connect({ ...server, probe: { facts } }, signal);
+      },
     };
     return {
-      acquire,
-      isUp: (node) => !this.#options.isDown?.(node),
-      release: (node, backend, usable) => {
-        if (usable) idle.add(backend);
-        nodes.get(node)?.release(backend, usable);
+      acquire: async (node, wish) => {
+        const servers = nodes.get(node);
+        if (servers === undefined) throw oldMap();
+        try {
+          return await servers.acquire(node === GTM ? login : onDatanode, {
+            ...ANY_SERVER,
+            ...wish,
+          });
+        } catch (error) {
+          const isMissing = error instanceof ClientError && serverErrorOf(error).code === '57P03';
+          throw node !== GTM && isMissing ? unavailable(node) : error;
+        }
       },
+      rests: (node, backend) => nodes.get(node)?.rests(backend),
+      release: (node, backend, usable) => nodes.get(node)?.release(backend, usable),
+      isUp: (node) => !isDown?.(node),
+      isGtmRunning: () => this.#isGtmRunning(),
+      isUserDefined: (name) => !this.#gtm.builtIn.has(name),
+      map: () => database.tables.map,
     };
   }
 }

@@ -1,104 +1,95 @@
-/**
- * The router of a sharded cluster: a coordinator with its connections to the gtm and all datanodes.
- */
-import type { Socket } from 'node:net';
-import { loginsOf, serversOf, openProbe, type RouterConfig } from '../router/router.ts';
+/** Gives a coordinator the servers of the gtm and of all datanodes, as the agents report them. */
+import type { WorkerStart } from '../router/channel.ts';
+import {
+  openProbe,
+  serversOf,
+  UNUSED_MS,
+  type RouterConfig,
+  type Service,
+} from '../router/router.ts';
 import { Servers } from '../router/servers/servers.ts';
-import { NO_STATE } from '../router/session/session-state.ts';
-import { Lifecycle } from '../system/lifecycle.ts';
-import { TopologyFollower } from '../topology/follow.ts';
+import type { Lifecycle } from '../system/lifecycle.ts';
+import type { GroupTopology } from '../topology/topology.ts';
 import { Coordinator } from './coordinator.ts';
 import { GTM } from './nodes.ts';
-import type { GroupTopology } from '../topology/topology.ts';
-import { Outage } from '../router/login/outage.ts';
 
-export class ShardedRouter {
+export class ShardedRouter implements Service {
   readonly #coordinator: Coordinator;
-  readonly #servers = new Map<string, Servers>();
+  readonly #nodes = new Map<string, Servers>();
+  /** The name of the gtm's group. */
+  readonly #gtm: string;
   #groups: readonly GroupTopology[] = [];
   readonly #life: Lifecycle;
 
-  /** @param feed the agent's topology feed, as this process reaches it */
-  constructor(config: RouterConfig, feed: string, log: (text: string) => void) {
-    this.#life = new Lifecycle((error, what) => log(`${what}: ${String(error)}`));
+  constructor({ config, connections }: WorkerStart, life: Lifecycle) {
+    this.#life = life;
+    this.#gtm = config.group;
     this.#useNodes(config);
-    const gtm = this.#servers.get(GTM)!;
-    const outage = new Outage(gtm);
-    outage.start(this.#life);
     this.#coordinator = new Coordinator({
-      outage,
-      nodes: this.#servers,
-      logins: loginsOf(config, gtm),
-      sessions: config.clients,
-      connect: (node, database) =>
-        this.#servers.get(node)!.acquire(
-          {
-            key: `control ${database}`,
-            user: config.account.user,
-            connect: (address, signal) => openProbe(config, database)(address, signal),
-          },
-          { need: 'write', state: NO_STATE, after: null, member: null },
-        ),
+      nodes: this.#nodes,
+      connections,
+      connect: (server, signal, database) => openProbe(config, database)(server, signal),
       isDown: (node) => {
-        const group = this.#groups.find(
-          ({ name }) => name === (node === GTM ? config.group : node),
-        );
+        const group = this.#groupOf(node);
         const { state = 'unknown' } = group?.members.find(({ role }) => role === 'primary') ?? {};
         return group?.writes !== 'open' || (state !== 'running' && state !== 'unknown');
       },
-      isShared: config.isShared === true,
+      isShared: config.isShared === true || config.workers > 1,
       citus: config.usesCitus && { waitMs: config.waitMs },
       isEventual: config.consistency === 'eventual',
     });
-    new TopologyFollower({
-      path: feed,
-      onChange: ({ topology, connected }) => {
-        outage.hear(connected && topology?.informed === true);
-        this.#groups = topology?.groups ?? [];
-        this.#usePrimaries(config);
-      },
-    }).start(this.#life);
   }
 
-  accept(socket: Socket): void {
-    void this.#coordinator.accept(socket);
+  get servers(): Servers {
+    return this.#nodes.get(GTM)!;
   }
 
-  use(config: RouterConfig): void {
-    this.#coordinator.useTls(config.tls ?? undefined);
+  get all(): Servers[] {
+    return [...this.#nodes.values()];
+  }
+
+  sessionsOf(): Coordinator {
+    return this.#coordinator;
+  }
+
+  follow(groups: readonly GroupTopology[]): void {
+    this.#groups = groups;
+    for (const [node, servers] of this.#nodes) {
+      const group = this.#groupOf(node);
+      if (group !== undefined) servers.use({ ...serversOf(group), replicas: [] });
+    }
+  }
+
+  configure(config: RouterConfig): void {
     // The barrier stays shared until a restart, because a removed coordinator may still be running.
     if (config.isShared === true) this.#coordinator.share();
     this.#useNodes(config);
-    this.#usePrimaries(config);
+    this.follow(this.#groups);
+  }
+
+  async close(): Promise<void> {
+    await this.#coordinator.close();
+    await Promise.all(this.all.map((servers) => servers.close()));
+  }
+
+  #groupOf(node: string): GroupTopology | undefined {
+    return this.#groups.find(({ name }) => name === (node === GTM ? this.#gtm : node));
   }
 
   /** Datanodes are added and removed while clients are connected. */
   #useNodes(config: RouterConfig): void {
-    const { connections, waitMs, maxLagMs, datanodes = [] } = config;
-    const former = new Map(this.#servers);
-    this.#servers.clear();
+    const { waitMs, maxLagMs, datanodes = [] } = config;
+    // The coordinator limits the connections to the gtm, and so those to the datanodes, too.
+    const options = { connections: Infinity, waitMs, maxLagMs, unusedMs: UNUSED_MS };
+    const former = new Map(this.#nodes);
+    this.#nodes.clear();
     for (const node of [GTM, ...datanodes])
-      this.#servers.set(
+      this.#nodes.set(
         node,
-        former.get(node) ??
-          new Servers({ connections, waitMs, maxLagMs, probe: openProbe(config) }),
+        former.get(node) ?? new Servers({ ...options, probe: openProbe(config) }),
       );
     for (const [node, servers] of former)
-      if (!this.#servers.has(node))
+      if (!this.#nodes.has(node))
         this.#life.run(`closing the connections to ${node}`, () => servers.close());
-  }
-
-  #usePrimaries({ group: gtm }: RouterConfig): void {
-    for (const group of this.#groups)
-      this.#servers
-        .get(group.name === gtm ? GTM : group.name)
-        ?.use({ ...serversOf(group), replicas: [] });
-  }
-
-  /** Terminates the sessions, giving transactions `drainMs` to finish. */
-  async stop(drainMs: number): Promise<void> {
-    await this.#coordinator.close(drainMs);
-    await this.#life.stop();
-    await Promise.all([...this.#servers.values()].map((servers) => servers.close()));
   }
 }

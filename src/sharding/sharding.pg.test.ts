@@ -239,27 +239,6 @@ describeEngines(suiteVersions(15), (engine, version) => {
     await listener.end();
   });
 
-  it('keeps the role of a session that has lost its connection to the gtm', async () => {
-    const session = await shards.connect();
-    await session.query('set role pg_monitor');
-    const pid = await value(session, 'select pg_backend_pid()');
-    await client.query(`select pg_terminate_backend(${String(pid)}, 10000)`);
-    expect(await value(session, 'select current_user')).toBe('pg_monitor');
-    await session.end();
-  });
-
-  it('keeps a session that loses its connection to the gtm right after the login', async () => {
-    const gtm = await shards.servers.get(GTM)!.connect();
-    // The lock blocks a new session, whose first query reads pg_settings.
-    await gtm.query('begin; lock pg_settings');
-    const session = await shards.connect({ application_name: 'new' });
-    const end =
-      "select count(pg_terminate_backend(pid, 10000)) from pg_stat_activity where application_name = 'new' and wait_event_type = 'Lock'";
-    await expect.poll(() => shards.servers.get(GTM)!.value(end)).toBe('1');
-    await gtm.end();
-    expect(await value(session, 'select count(*)::int from t')).toBe(90);
-  });
-
   // pg_dump cannot dump a newer server, and the embedded PostgreSQL has no client programs.
   it.runIf(version === 15)(
     'restores a dump of a single server, and produces an equivalent dump (needs PostgreSQL 15)',

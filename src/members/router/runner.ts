@@ -142,9 +142,8 @@ export class RouterRunner {
 
   /** Logs in like a client, because a running router may still be unable to reach a server. */
   async #logIn({ endpoints, account, remoteTls }: RouterConfig): Promise<void> {
-    this.#error = null;
     const [first] = endpoints;
-    if (first === undefined) return;
+    if (first === undefined) return void (this.#error = null);
     try {
       const connection = await ClientConnection.connect({
         host: this.#options.address?.() ?? first.host,
@@ -156,6 +155,8 @@ export class RouterRunner {
         timeoutMs: LOGIN_MS,
       });
       connection.destroy();
+      // Not earlier: a router that keeps logins waiting would look healthy during each attempt.
+      this.#error = null;
     } catch (error) {
       this.#error = toReport(error);
     }

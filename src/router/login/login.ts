@@ -85,7 +85,7 @@ export class ClientLogin implements Login {
     return this.#generation.facts;
   }
 
-  /** For servers of any group, whose catalogs can't be compared with the facts. */
+  /** Connects without looking at the facts. */
   get plain(): Login {
     const { key, user } = this;
     return { key, user, connect: (server, signal) => this.#open(server, [], signal) };

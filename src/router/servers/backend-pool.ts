@@ -51,7 +51,8 @@ const isFull = (error: unknown): boolean =>
   error instanceof UpstreamError && error.state === '53300';
 
 export class BackendPool {
-  readonly #limit: number;
+  /** The maximum number of connections. If it is lowered, the pool shrinks as sessions rest. */
+  limit: number;
   /** The connections that are open, with the keys of their kinds. */
   readonly #keys = new Map<Backend, string>();
   readonly #free: Free[] = [];
@@ -71,9 +72,8 @@ export class BackendPool {
   /** performance.now() when the pool last began to open a connection while it was empty. */
   #firstAt = 0;
 
-  /** @param limit the maximum number of connections */
   constructor(limit: number) {
-    this.#limit = limit;
+    this.limit = limit;
   }
 
   get size(): number {
@@ -87,6 +87,10 @@ export class BackendPool {
   }
   get waiting(): number {
     return this.#waiting.length;
+  }
+
+  has(backend: Backend): boolean {
+    return this.#keys.has(backend);
   }
 
   /**
@@ -113,13 +117,20 @@ export class BackendPool {
     for (const free of this.#free) free.since ??= now;
     for (const { backend } of this.#free.filter(({ since }) => now - since! >= unusedMs))
       backend.terminate();
-    for (const { user } of this.#resting) user?.mayBeIdle?.();
+    while (this.#count > this.limit && this.#free.length > 0) this.#free[0]!.backend.terminate();
+    let excess = this.#count - this.limit;
+    for (const backend of this.#resting)
+      if ((excess -= 1) < 0) backend.user?.mayBeIdle?.();
+      else {
+        this.#resting.delete(backend);
+        void backend.user?.yieldBackend();
+      }
     this.#serve();
   }
 
   /** Records that the connection's session is resting, so it may be asked to release it. */
   rests(backend: Backend): void {
-    const isScarce = this.#count >= this.#limit;
+    const isScarce = this.#count >= this.limit;
     // The order matters only when connections are scarce.
     if (isScarce) this.#resting.delete(backend);
     if (backend.retired || (isScarce && this.#waiting.length > 0))
@@ -151,7 +162,7 @@ export class BackendPool {
 
   /** Gives a clean connection to the first waiter if the kinds match, or else marks it free. */
   #offer(backend: Backend, key: string): void {
-    if (backend.retired || backend.closed) return backend.close();
+    if (backend.retired || backend.closed || this.#count > this.limit) return backend.close();
     if (this.#waiting[0]?.kind.key === key && backend.state === NO_STATE)
       this.#waiting.shift()!.resolve(backend);
     else this.#free.push({ backend, key, since: null });
@@ -180,7 +191,7 @@ export class BackendPool {
   #serve(): void {
     this.#changed = true;
     if (this.#serving || this.#waiting.length === 0) return;
-    if (this.#count >= this.#limit && this.#free.length + this.#resting.size === 0) return;
+    if (this.#count >= this.limit && this.#free.length + this.#resting.size === 0) return;
     this.#serving = true;
     void this.#serveAll();
   }
@@ -241,7 +252,7 @@ export class BackendPool {
 
   #open(waiting: Waiting): boolean {
     const { kind, resolve, reject } = waiting;
-    if (this.#count >= this.#limit || (this.#count > 0 && performance.now() < this.#fullUntil)) {
+    if (this.#count >= this.limit || (this.#count > 0 && performance.now() < this.#fullUntil)) {
       // Make room by closing a free connection of another kind.
       const other = this.#free.shift();
       if (other === undefined) return false;

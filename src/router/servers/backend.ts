@@ -13,6 +13,7 @@ import {
 import { UpstreamError, type ClientConnection } from '../../wire/client.ts';
 import { readFrom, writerOf } from '../../wire/direct-io.ts';
 import { query } from '../../wire/frontend.ts';
+import { CANCELED } from '../client-errors.ts';
 import type { Conversation } from '../session/conversation.ts';
 import type { Prepared } from '../session/prepared.ts';
 import { NO_STATE, type SessionState } from '../session/session-state.ts';
@@ -136,6 +137,8 @@ export class Backend {
   closed = false;
   /** Whether the server has sent an error to the client. The session resets this flag. */
   failed = false;
+  /** performance.now() when the server last reported a canceled statement. */
+  canceledAt = -Infinity;
   readonly #socket: Socket;
   readonly #write: (bytes: Buffer) => boolean;
   /** The messages that cork() holds back. */
@@ -147,7 +150,7 @@ export class Backend {
   #left = 0;
   #reported: string | null = null;
   #misreads: boolean | null = null;
-  #onClosed: () => void = () => {};
+  readonly #onClosed: (() => void)[] = [];
 
   /**
    * @param login the user who has logged in
@@ -188,7 +191,7 @@ export class Backend {
   }
 
   onClosed(listener: () => void): void {
-    this.#onClosed = listener;
+    this.#onClosed.push(listener);
   }
 
   /** Sends messages. Returns false if the server does not keep up. */
@@ -365,12 +368,18 @@ export class Backend {
     } else if (type === ERROR) {
       this.copiesIn = false;
       this.failed = true;
-      const error = parseError(bytes.subarray(from, end));
+      const error = this.#errorIn(bytes.subarray(from, end));
       if (error.severity !== 'FATAL' && error.severity !== 'PANIC') return true;
       this.#close(error);
       return false;
     }
     return true;
+  }
+
+  #errorIn(payload: Buffer): ServerError {
+    const error = parseError(payload);
+    if (error.code === CANCELED.code) this.canceledAt = performance.now();
+    return error;
   }
 
   /** Shows a message to the session's conversation. Returns whether it is for the client. */
@@ -389,7 +398,7 @@ export class Backend {
     own.hear(String.fromCharCode(type), message);
     if (type === STATUS) this.#read(type, payload, 0, payload.length);
     if (type === ERROR) {
-      own.error = parseError(payload);
+      own.error = this.#errorIn(payload);
       if (own.error.severity === 'FATAL') this.#close(own.error);
     }
     if (type !== READY) return false;
@@ -421,7 +430,7 @@ export class Backend {
     user?.lost({ error, unanswered, partly: this.#left > 0 });
     for (const due of this.#due)
       if (typeof due === 'object' && 'hear' in due) due.reject(connectionLost());
-    this.#onClosed();
+    for (const listener of this.#onClosed) listener();
   }
 }
 

@@ -80,12 +80,16 @@ export interface Wish {
   isCommon?: boolean;
   /** Backend.traces of the connection that the session last wrote with, which is preferred. */
   traces?: symbol | null;
+  /** Whether the connection is opened beyond the limit, and even while requests are held back. */
+  isUrgent?: boolean;
 }
 
 interface Server {
   address: ServerAddress;
   isPrimary: boolean;
   pool: BackendPool;
+  /** The connections for urgent wishes. */
+  reserve: BackendPool;
   probe: Probe;
   /** The server's WAL position at the last poll. */
   position: Lsn;
@@ -114,6 +118,7 @@ export class Servers {
   #paused = false;
   #isClosed = false;
   #unusedMs: number;
+  #connections: number;
   #primary: Server | null = null;
   #replicas: Server[] = [];
   /** The primary's WAL positions over time, the newest last, from which lags are computed. */
@@ -124,17 +129,29 @@ export class Servers {
 
   constructor(options: ServersOptions) {
     this.#options = options;
+    this.#connections = options.connections;
     this.#unusedMs = options.unusedMs ?? Infinity;
     this.#life.every(LOOK_MS, 'the lag of the replicas', () => this.#look());
     this.#life.every(LOOK_MS, 'the time limits of the pools', () => {
       const now = performance.now();
-      for (const pool of this.#pools()) pool.sweep(now, this.#unusedMs);
-      for (const server of this.#former) if (server.pool.size === 0) this.#former.delete(server);
+      for (const pool of this.#allPools()) pool.sweep(now, this.#unusedMs);
+      for (const server of this.#former)
+        if (server.pool.size + server.reserve.size === 0) this.#former.delete(server);
     });
   }
 
   #pools(): BackendPool[] {
     return [...this.#servers.values(), ...this.#former].map(({ pool }) => pool);
+  }
+
+  #allPools(): BackendPool[] {
+    return [...this.#servers.values(), ...this.#former].flatMap((one) => [one.pool, one.reserve]);
+  }
+
+  /** Changes the maximum number of connections to one server. */
+  resize(connections: number): void {
+    this.#connections = connections;
+    for (const pool of this.#pools()) pool.limit = connections;
   }
 
   /**
@@ -170,7 +187,8 @@ export class Servers {
         server = {
           address,
           isPrimary: role === 'primary',
-          pool: new BackendPool(this.#options.connections),
+          pool: new BackendPool(this.#connections),
+          reserve: new BackendPool(Infinity),
           probe: new Probe(
             async (signal) => new Backend(await this.#options.probe(address, signal)),
           ),
@@ -188,14 +206,16 @@ export class Servers {
     for (const [id, server] of this.#servers) {
       if (wanted.has(id)) continue;
       server.pool.vacate();
+      server.reserve.vacate();
       server.probe.close();
       this.#servers.delete(id);
       this.#former.add(server);
     }
     // Disconnect from a replaced primary: its machine may have died without closing connections.
-    for (const { isPrimary, address, pool } of this.#former)
+    for (const { isPrimary, address, pool, reserve } of this.#former)
       if (isPrimary && primary !== null && address.member !== primary.member) {
         pool.close();
+        reserve.close();
         this.#history = [];
       }
     for (const wake of this.#waiting) wake();
@@ -213,14 +233,18 @@ export class Servers {
     do {
       const reader = need === 'read' ? await this.#reader(wish) : null;
       const server = reader ?? this.#primary;
-      if (server === null || this.#paused) {
+      if (server === null || (this.#paused && wish.isUrgent !== true)) {
         await this.#change(LOOK_MS);
         ({ need } = wish);
         continue;
       }
       try {
         const kind: Kind = { key: login.key, open: (signal) => this.#open(login, server, signal) };
-        const backend = await server.pool.acquire(kind, wish, until);
+        const backend = await (wish.isUrgent === true ? server.reserve : server.pool).acquire(
+          kind,
+          wish,
+          until,
+        );
         if (!backend.retired && !backend.closed) return backend;
         backend.close();
       } catch (error) {
@@ -257,6 +281,12 @@ export class Servers {
     return this.#primary !== null;
   }
 
+  /** The primary, as a login connects to it. */
+  get primary(): Target | null {
+    const server = this.#primary;
+    return server && { ...server.address, isPrimary: true, probe: server.probe };
+  }
+
   get expectsPrimary(): boolean {
     return !this.#isClosed;
   }
@@ -279,10 +309,8 @@ export class Servers {
   async connectToPrimary(login: Login): Promise<ClientConnection> {
     const until = performance.now() + this.#options.waitMs;
     do {
-      if (this.#primary !== null && !this.#paused) {
-        const { address, probe } = this.#primary;
-        return login.connect({ ...address, isPrimary: true, probe }, this.#life.signal);
-      }
+      const { primary } = this;
+      if (primary !== null && !this.#paused) return login.connect(primary, this.#life.signal);
       await this.#change(LOOK_MS);
     } while (this.#mayWait(until));
     throw this.#noServer();
@@ -293,12 +321,14 @@ export class Servers {
     const server = this.#serverOf.get(backend);
     if (server === undefined) return;
     server.transactions += 1;
-    server.pool.rests(backend);
+    if (!server.reserve.has(backend)) server.pool.rests(backend);
+    else void backend.user?.yieldBackend();
   }
 
   /** Takes back a connection, which is closed if it is not usable. */
   release(backend: Backend, usable: boolean): void {
-    this.#serverOf.get(backend)?.pool.release(backend, usable);
+    const server = this.#serverOf.get(backend);
+    (server?.reserve.has(backend) ? server.reserve : server?.pool)?.release(backend, usable);
   }
 
   /**
@@ -380,7 +410,7 @@ export class Servers {
   async close(): Promise<void> {
     const stopped = this.#life.stop();
     this.use({ primary: null, replicas: [] });
-    for (const pool of this.#pools()) pool.close();
+    for (const pool of this.#allPools()) pool.close();
     await stopped;
   }
 

@@ -17,19 +17,15 @@ import { Conversation, NO_STEPS } from './conversation.ts';
 import { Dispatch, type Observer } from './dispatch.ts';
 import { awaitsAnswers, nextGate, type Gate, type GateEvent } from './gate.ts';
 import { Intake, INVALID, type Decision, type Reader } from './intake.ts';
+import type { ClientSession } from '../listener.ts';
 import type { Meter } from './meter.ts';
 import { nameAt, part } from './requests.ts';
 import { Route } from './route.ts';
-import { stateLost, Tenancy, type Tenant } from './tenancy.ts';
+import { CANNOT_GO_ON, stateLost, Tenancy, type Tenant } from './tenancy.ts';
 import type { Traits } from '../sql/traits.ts';
 
 const HEAD = 5;
 const [SYNC, FLUSH] = [message('S'), message('H')];
-/**
- * The SQLSTATEs after which a session gets no connection any more: its login is refused, a setting
- * can't be restored, or its state was lost.
- */
-const CANNOT_GO_ON = /^(?:28|3D|22|42|57P01)/;
 const NEEDS_PRIMARY: ServerError = {
   severity: 'ERROR',
   code: '25006',
@@ -42,7 +38,8 @@ type Errand = 'move' | (() => Promise<Result>);
 /** The answer to a cluster statement, whether a statement is refused, or what sends its signal. */
 type Result = Buffer | boolean | (() => void);
 
-export class Session implements Tenant, Reader, Observer {
+export class Session implements ClientSession, Tenant, Reader, Observer {
+  readonly graceMs = 3_000;
   readonly conversation = new Conversation();
   readonly meter: Meter;
   readonly #client: Socket;
@@ -112,6 +109,12 @@ export class Session implements Tenant, Reader, Observer {
     return this.#tenancy.cancel();
   }
 
+  get member(): string | null {
+    return this.backend?.member ?? null;
+  }
+  get activity(): ClientSession['activity'] {
+    return this.isWaiting ? 'waiting' : this.conversation.isBusy ? 'active' : 'idle';
+  }
   get isWaiting(): boolean {
     return this.#gate === 'waiting';
   }

@@ -159,6 +159,13 @@ export class StateTracker {
     if (backend.traces !== null && backend.traces !== this.#traces) removeTraces(backend);
   }
 
+  /** For the end of the session. Returns whether another one may get the connection. */
+  leave(backend: Backend): boolean {
+    backend.state = this.stale === 'no' && backend.traces === null ? this.state : null;
+    // Close a tied session's connection: DISCARD ALL leaves traces, such as the temporary schema.
+    return this.reading === null && this.stale !== 'yes' && this.state.tie === null;
+  }
+
   /**
    * Takes the next step towards `isCurrent`.
    * @param rests whether the client is still idle, so that no lookup runs inside its transaction

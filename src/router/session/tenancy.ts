@@ -5,6 +5,7 @@
 import { parameterStatus, type ServerError } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
+import { CANCELED, isTermination } from '../client-errors.ts';
 import type { Backend, BackendUser } from '../servers/backend.ts';
 import type { Backends } from './backends.ts';
 import type { Conversation } from './conversation.ts';
@@ -21,7 +22,11 @@ export interface Tenant extends BackendUser {
   moved(): void;
 }
 
-const CANCELED = new ClientError('57014', 'canceling statement due to user request');
+/**
+ * The SQLSTATEs after which a session gets no connection any more: its login is refused, a setting
+ * can't be restored, or its state was lost.
+ */
+export const CANNOT_GO_ON = /^(?:28|3D|22|42|57P01)/;
 
 /** Ends a session that has lost what it had in its server process. */
 export const stateLost = (what: string, cause: ServerError | null = null): ClientError =>
@@ -102,7 +107,7 @@ export class Tenancy {
 
   /** Cancels the statement that runs, or waits for a server. */
   async cancel(): Promise<void> {
-    this.#wait?.giveUp(CANCELED);
+    this.#wait?.giveUp(new ClientError(CANCELED.code, CANCELED.message));
     const { backend } = this;
     const { conversation } = this.#tenant;
     if (backend === null || (!conversation.isBusy && !conversation.isUnsynced)) return;
@@ -136,8 +141,7 @@ export class Tenancy {
     const { backend, tracker } = this;
     this.backend = null;
     if (backend !== null) this.#backends.release(backend, false);
-    // After a crash of the postmaster, the code is the same, but the routine is another one.
-    this.#wasTerminated ||= cause?.code === '57P01' && cause.others?.['R'] === 'ProcessInterrupts';
+    this.#wasTerminated ||= isTermination(cause);
     tracker.lost();
     return tracker.unrestorable;
   }
@@ -148,11 +152,8 @@ export class Tenancy {
     this.backend = null;
     if (backend === null) return;
     backend.user = null;
-    const { state, stale, reading } = this.tracker;
-    const isKnown = reading === null && stale !== 'yes' && this.#cancels === 0;
-    backend.state = stale === 'no' && backend.traces === null ? state : null;
-    // Close a tied session's connection: DISCARD ALL leaves traces, such as the temporary schema.
-    this.#backends.release(backend, rests && isKnown && state.tie === null);
+    const isUsable = this.tracker.leave(backend);
+    this.#backends.release(backend, isUsable && rests && this.#cancels === 0);
   }
 
   /**

@@ -6,15 +6,28 @@ import { int32 } from '../../wire/buffer.ts';
 import { cancelRequest } from '../../wire/frontend.ts';
 import { CancelKeys } from '../../wire/cancel.ts';
 import { AccessRules } from '../login/access.ts';
+import type { Administered } from '../admin.ts';
 import type { Table } from '../admin-tables.ts';
 import { Listener, type ListenerOptions } from '../listener.ts';
 import { Logins, type LoginsOptions } from '../login/logins.ts';
 import { Servers, type ServersOptions, type Topology } from '../servers/servers.ts';
+import { RouterSessions, type RouterSessionsOptions } from '../session/sessions.ts';
 import { connectAsPostgres } from './test-server.ts';
 
 export type TestRouterOptions = Partial<
-  ServersOptions & ListenerOptions & Omit<LoginsOptions, 'servers'> & { hba: string[] }
+  ServersOptions &
+    ListenerOptions &
+    RouterSessionsOptions &
+    Omit<LoginsOptions, 'servers'> & { hba: string[] }
 >;
+
+/** The database `pgorbit` of a worker without a supervisor. */
+export const administeredIn = (servers: Servers, listener: () => Listener): Administered => ({
+  tables: { CLIENTS: async () => listener().clients(), SERVERS: async () => servers.table() },
+  pause: () => servers.pause(),
+  resume: async () => servers.resume(),
+  reload: async () => undefined,
+});
 
 export class TestRouter {
   readonly servers: Servers;
@@ -34,9 +47,14 @@ export class TestRouter {
     this.servers.use(topology);
     const cancelKeys = new CancelKeys();
     this.#listener = new Listener({
-      servers: this.servers,
       endpoint: 'write',
-      consistency: 'session',
+      sessions: new RouterSessions({
+        servers: this.servers,
+        endpoint: 'write',
+        consistency: 'session',
+        cancelOwn: (own) => cancelKeys.cancelOwn(own),
+        ...options,
+      }),
       logins: new Logins({
         ...options,
         servers: this.servers,
@@ -44,19 +62,8 @@ export class TestRouter {
       }),
       cancelKeys,
       seats: { enter: async () => true, leave: () => undefined },
-      workers: {
-        cancelOwn: (own) => cancelKeys.cancelOwn(own),
-        cancel: (key) => cancelKeys.cancel(key),
-      },
-      administered: {
-        tables: {
-          CLIENTS: async () => this.#listener.clients(),
-          SERVERS: async () => this.servers.table(),
-        },
-        pause: () => this.servers.pause(),
-        resume: async () => this.servers.resume(),
-        reload: async () => undefined,
-      },
+      workers: cancelKeys,
+      administered: administeredIn(this.servers, () => this.#listener),
       ...options,
     });
   }

@@ -193,6 +193,13 @@ export class Tables {
     return [...this.#byVersion.keys()];
   }
 
+  /** The text of all definitions, for searching it. */
+  get code(): string {
+    const texts = (value: unknown): unknown[] =>
+      typeof value === 'object' ? Object.values(value ?? {}).flatMap(texts) : [value];
+    return texts([...this.#byVersion.values()]).join('\n');
+  }
+
   get relations(): Relation[] {
     return [...this.#byName.values()].flat();
   }

@@ -21,7 +21,7 @@ import { Snapshots } from './snapshot.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { refuseWrongAnswers } from './wrong-answers.ts';
 import { hasLostNode, outcomeUnknown, translate } from './errors.ts';
-import { hasSettingsToPassOn, passOnSettings } from './settings.ts';
+import { hasSettingsToPassOn, liftLimits, passOnSettings } from './settings.ts';
 
 export function citusEngine(options: GateOptions): Engine {
   const gate = new Gate(options);
@@ -70,7 +70,7 @@ class CitusExecutor extends Executor {
     this.#gate = gate;
     this.#snapshots = snapshots;
     // On a datanode, Citus executes prepared statements faster without generic plans.
-    context.transaction.datanodeDefaults = { plan_cache_mode: 'force_custom_plan' };
+    context.transaction.connections.datanodeDefaults = { plan_cache_mode: 'force_custom_plan' };
   }
 
   override explain(error: unknown): unknown {
@@ -90,6 +90,7 @@ class CitusExecutor extends Executor {
       this.#passedOn = this.#writer = null;
       this.#isConsistent = this.view.readsConsistently;
       if (this.#isConsistent) await this.#snapshots.take(transaction, database.tables.datanodes);
+      await liftLimits(transaction, this.view.limits);
     }
     if (writesOnGtm) this.#noteWrite(GTM);
     const { state } = transaction;
@@ -105,7 +106,8 @@ class CitusExecutor extends Executor {
     const isLocal = statement.kind === 'gtm' || readsOnlyCopies(statement);
     const owner = isLocal ? null : view.analyst.route(statement, request);
     const nodes = owner === null ? this.#datanodesFor(request, statement, isLocal) : [owner];
-    if (!this.#gate.isOpen(nodes, transaction.has(GTM))) await this.#gate.pass(nodes);
+    if (!this.#gate.isOpen(nodes, transaction.has(GTM)))
+      await transaction.connections.interrupts.during(this.#gate.pass(nodes));
     const writes = this.#mayWrite(request, statement);
     if (transaction.status !== 'I') {
       await this.prepareTransaction(false);

@@ -14,6 +14,28 @@ const PROPAGATE = 'set local citus.propagate_set_commands';
 export const hasSettingsToPassOn = ({ settings }: SessionState): boolean =>
   Object.keys(settings).some((name) => PASSED_ON.test(name));
 
+/**
+ * Citus's own connections get the time limits of the role and the database. They would end a busy
+ * transaction that leaves one datanode alone for a while, so they are turned off there.
+ * @param limits the session's, which the gtm keeps
+ */
+export async function liftLimits(
+  transaction: Transaction,
+  limits: Partial<Record<string, number>>,
+): Promise<void> {
+  const names = Object.keys(limits).filter((name) => name.includes('transaction'));
+  if (names.length === 0) return;
+  const { backend } = await transaction.on(GTM);
+  const commands = [
+    `${PROPAGATE} = local`,
+    ...names.map((name) => `set local ${name} = 0`),
+    `${PROPAGATE} = none`,
+    ...names.map((name) => `set local ${name} = ${limits[name]}`),
+    `${PROPAGATE} to default`,
+  ];
+  await onAll(commands.map((sql) => backend.run(sql)));
+}
+
 /** Puts these settings in force on all datanodes that the open transaction uses, now or later. */
 export async function passOnSettings(transaction: Transaction): Promise<void> {
   const { backend } = await transaction.on(GTM);

@@ -6,7 +6,7 @@
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Backend, TransactionStatus } from '../../router/servers/backend.ts';
-import { restoreState, NO_STATE, type SessionState } from '../../router/session/session-state.ts';
+import { NO_STATE, type SessionState } from '../../router/session/session-state.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { parseError, type ServerError } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
@@ -16,25 +16,17 @@ import { GTM, isConnectionLost, rolledBack, unknownIfLost } from '../nodes.ts';
 import type { Barrier } from './barrier.ts';
 import { GID_PREFIX, type Commits, type Progress, type Reader } from './commits.ts';
 import { quoteIdent } from '../../engine/quote.ts';
-import { SESSION_NAME } from './deadlocks.ts';
 import type { OutputStyle } from '../execute/exact-text.ts';
+import type { Connections, Nodes } from '../session/connections.ts';
+import type { Interrupts } from '../session/interrupts.ts';
 import type { Line } from '../session/line.ts';
 
 /** Returns the identifier of the transaction whose outcome pgxc_commit(secret) records. */
 export const gidOf = (secret: string): string => GID_PREFIX + hash('sha256', secret);
 
-/** The source of a session's server connections. */
-export interface Nodes {
-  /** Returns a connection that has the given session state, or that of a new connection. */
-  acquire(node: string, state: SessionState): Promise<Backend>;
-  release(node: string, backend: Backend, usable: boolean): void;
-  /** Whether the node has a primary. */
-  isUp(node: string): boolean;
-}
-
 /** What a transaction uses of its coordinator. */
 export interface Surroundings extends Pick<Reader, 'hasCommitted'> {
-  nodes: Nodes;
+  connections: Connections;
   barrier: Barrier;
   /** Null with Citus, which commits distributed transactions itself. */
   commits: Commits | null;
@@ -48,6 +40,8 @@ const READ_ONLY = /read only(?!.*read write)/;
 const ADVISORY_LOCK = `
 select from pg_catalog.pg_lock_status() where locktype operator(pg_catalog.=) 'advisory'
   and pid operator(pg_catalog.=) pg_catalog.pg_backend_pid() limit 1`;
+/** The connections with which a commit is finished must not wait for those of other sessions. */
+const URGENT = { state: NO_STATE, isUrgent: true };
 const RETRY_MS = 50;
 /** SQLSTATE undefined_object: recovery.ts has already finished the prepared transaction. */
 const UNDEFINED_OBJECT = '42704';
@@ -55,14 +49,7 @@ const UNIQUE_VIOLATION = '23505';
 
 export class Transaction {
   status: TransactionStatus = 'I';
-  /** The session's settings on the gtm. Its connections to datanodes get the same settings. */
-  state: SessionState = NO_STATE;
-  /** Default settings for the connections to datanodes. The session's settings override them. */
-  datanodeDefaults: Record<string, string> = {};
-  /** The ID of the session's process on the gtm, which identifies it among all coordinators. */
-  sessionId = '';
-  /** Whether the connection to the gtm has been replaced since the last call of useSession(). */
-  hasNewGtm = false;
+  readonly connections: Connections;
   /** The session's output settings if they lose information (exact-text.ts); otherwise null. */
   inexactStyle: OutputStyle | null = null;
   /** Whether the client has begun the transaction. Otherwise the coordinator has. */
@@ -84,17 +71,15 @@ export class Transaction {
   /** Is called whenever a statement is about to use a node within the transaction. */
   onUse: ((line: Line) => void) | null = null;
   readonly #nodes: Nodes;
+  readonly #interrupts: Interrupts;
   readonly #barrier: Barrier;
   readonly #commits: Commits | null;
   readonly #reader: Reader;
   /** The datanodes that have finished the commits that the current statement has to see. */
   #caughtUp: string[] = [];
-  #isCanceled = false;
   #isLocking = false;
   /** The values of the distribution columns in the rows that it has changed; null if unknown. */
   #writtenKeys: Set<string> | null = new Set();
-  readonly #newLine: (node: string, backend: Backend) => Line;
-  readonly #lines = new Map<string, Line>();
   readonly #joined = new Set<Line>();
   readonly #writers = new Set<Line>();
   /** The nodes on which the client has locked rows or tables explicitly. */
@@ -104,21 +89,30 @@ export class Transaction {
   #defaultModes = '';
   /** The session's settings before the transaction; null if it has not changed them. */
   #stateBefore: SessionState | null = null;
+  /** Whether settings have been applied within the transaction, so that a rollback undoes them. */
+  #hasApplied = false;
   #isCommitting = false;
 
-  constructor(
-    { nodes, barrier, commits, hasCommitted }: Surroundings,
-    newLine: (node: string, backend: Backend) => Line,
-  ) {
+  constructor({ connections, barrier, commits, hasCommitted }: Surroundings) {
     this.#commits = commits;
     this.#reader = { keys: ANY_KEYS, hasCommitted, pause: (ms) => this.pause(ms) };
-    this.#nodes = nodes;
+    this.connections = connections;
+    this.#nodes = connections.nodes;
+    this.#interrupts = connections.interrupts;
     this.#barrier = barrier;
-    this.#newLine = newLine;
   }
 
   get lines(): Iterable<Line> {
-    return this.#lines.values();
+    return this.connections.lines;
+  }
+
+  /** The session's settings, as the datanodes get them. */
+  get state(): SessionState {
+    return this.connections.state;
+  }
+
+  get isCommitting(): boolean {
+    return this.#isCommitting;
   }
 
   get isImplicit(): boolean {
@@ -153,18 +147,17 @@ export class Transaction {
 
   /** Whether the transaction has used the node. */
   has(node: string): boolean {
-    const line = this.#lines.get(node);
+    const line = this.connections.lineTo(node);
     return line !== undefined && this.#joined.has(line);
   }
 
   /** Sets what the gtm has reported about the session. */
-  useSession(id: string, settings: Record<string, string>, defaultModes: string): void {
+  useSession(settings: Record<string, string>, defaultModes: string): void {
     if (this.status === 'I') this.#defaultModes = defaultModes;
-    this.hasNewGtm = false;
-    if (id === this.sessionId && isDeepStrictEqual(settings, this.state.settings)) return;
+    this.connections.hasLostGtm = false;
+    if (isDeepStrictEqual(settings, this.state.settings)) return;
     if (this.status !== 'I') this.#stateBefore ??= this.state;
-    this.sessionId = id;
-    this.state = { settings, tie: null };
+    this.connections.state = { settings, tie: null };
   }
 
   // ------------------------------------------------------------------ statements
@@ -172,7 +165,7 @@ export class Transaction {
   /** To be called before each statement. It will see all commits that have been shown so far. */
   beginStatement(): void {
     this.#caughtUp = [];
-    this.#isCanceled = this.#isLocking = false;
+    this.#isLocking = false;
     this.#reader.keys = ANY_KEYS;
   }
 
@@ -201,7 +194,7 @@ export class Transaction {
   /** @throws ClientError 57014 if the statement has been canceled */
   async pause(ms: number): Promise<void> {
     await sleep(ms);
-    if (this.#isCanceled) throw new ClientError('57014', 'canceling statement due to user request');
+    this.#interrupts.check();
   }
 
   /**
@@ -245,23 +238,14 @@ export class Transaction {
 
   /** Returns a connection to a node, but does not make the node a part of the transaction. */
   async reach(node: string): Promise<Line> {
-    let line = this.#lines.get(node);
+    const { connections } = this;
+    this.#interrupts.check();
+    let line = connections.lineTo(node);
     if (line !== undefined && this.#joined.has(line)) {
       if (line.backend.closed) throw rolledBack();
-    } else if (line === undefined || line.backend.closed || line.backend.retired) {
-      if (line !== undefined) this.#giveUp(line, false);
-      line = this.#newLine(node, await this.#nodes.acquire(node, this.state));
-      this.#lines.set(node, line);
-      if (node === GTM) {
-        const { backend } = line;
-        this.hasNewGtm = true;
-        await restoreState(backend, this.state).catch((error: unknown) => {
-          backend.close();
-          throw error;
-        });
-      }
-    }
-    if (node === GTM || line.backend.state === this.state) return line;
+    } else if (line === undefined || line.backend.closed || line.backend.retired)
+      line = await connections.open(node, this.#joined.size > 0);
+    if (node === GTM || connections.hasSettings(line.backend)) return line;
     // The query that applies the settings would take the snapshot on this datanode alone.
     if (this.#commits !== null && this.#joined.has(line) && this.awaitsSnapshot)
       throw new ClientError(
@@ -269,7 +253,8 @@ export class Transaction {
         'settings cannot change between the LOCK statements that begin a REPEATABLE READ or SERIALIZABLE transaction',
         { hint: 'Run SET before the first LOCK or SET CONSTRAINTS.' },
       );
-    await this.#applyState(line.backend);
+    this.#hasApplied ||= this.#joined.has(line);
+    await connections.applySettings(line.backend);
     return line;
   }
 
@@ -282,26 +267,11 @@ export class Transaction {
     try {
       // In one order, so that sessions cannot deadlock over the last connections.
       for (const node of nodes.toSorted())
-        spares.push({ node, backend: await this.#nodes.acquire(node, this.state) });
+        spares.push({ node, backend: await this.#nodes.acquire(node, { state: NO_STATE }) });
       await work(spares);
     } finally {
       for (const { node, backend } of spares) this.#nodes.release(node, backend, true);
     }
-  }
-
-  async #applyState(backend: Backend): Promise<void> {
-    const { state } = this;
-    const settings = {
-      ...this.datanodeDefaults,
-      ...state.settings,
-      application_name: SESSION_NAME + this.sessionId,
-    };
-    backend.state = null;
-    await Promise.all([
-      backend.run('reset session authorization; reset role; reset all'),
-      restoreState(backend, { ...state, settings }),
-    ]);
-    backend.state = state;
   }
 
   /**
@@ -350,33 +320,9 @@ export class Transaction {
     );
   }
 
-  #giveUp(line: Line, usable: boolean): void {
-    this.#lines.delete(line.node);
-    line.backend.user = null;
-    this.#nodes.release(line.node, line.backend, usable);
-  }
-
   /** Cancels the running statements, unless the transaction is committing. */
-  async cancel(): Promise<void> {
-    if (this.#isCommitting) return;
-    this.#isCanceled = true;
-    const busy = [...this.lines].filter(({ backend }) => !backend.isAnswered);
-    await Promise.all(busy.map(({ backend }) => backend.connection.cancel()));
-  }
-
-  /** Makes the running statement fail, because the client has disconnected. */
-  abandon(): void {
-    this.#isCanceled = true;
-    for (const line of this.lines) {
-      line.backend.resume();
-      if (!this.#isCommitting && !line.backend.isAnswered) line.backend.cut();
-    }
-  }
-
-  /** Releases all connections, because the session has ended. */
-  leave(): void {
-    for (const line of this.lines)
-      this.#giveUp(line, this.status === 'I' && line.node !== GTM && line.backend.isAnswered);
+  cancel(): Promise<void> {
+    return this.#interrupts.raise();
   }
 
   // ------------------------------------------------------------------ beginning and end
@@ -384,6 +330,7 @@ export class Transaction {
   /** @param statement `begin` with the transaction's modes, in lower case */
   begin(statement: string, isExplicit = false): void {
     this.isExplicit = isExplicit;
+    this.#interrupts.allow();
     this.status = 'T';
     this.began = performance.now();
     this.modes = statement.slice('begin '.length);
@@ -431,7 +378,7 @@ export class Transaction {
 
   /** Marks the connections' settings as unknown if a rollback is about to undo changes to them. */
   #forgetStates(): void {
-    if (this.#stateBefore !== null) for (const { backend } of this.#joined) backend.state = null;
+    if (this.#hasApplied) for (const { backend } of this.#joined) backend.state = null;
   }
 
   /**
@@ -502,6 +449,9 @@ export class Transaction {
     const [only] = writers;
     this.#isCommitting = true;
     try {
+      this.#interrupts.check();
+      // No cancel request is on its way, since the statement has not been interrupted.
+      void this.#interrupts.shield();
       // Check nodes that were only read, too, because the transaction may rely on its locks there.
       for (const { backend } of this.#joined)
         if (backend.status === 'E' || (backend.closed && only !== undefined)) throw rolledBack();
@@ -526,6 +476,7 @@ export class Transaction {
           ),
         );
     } catch (error) {
+      await this.#interrupts.shield();
       await this.rollback();
       throw error;
     }
@@ -534,7 +485,7 @@ export class Transaction {
 
   /** Returns the connection to the gtm if it holds advisory locks. */
   async #withAdvisoryLocks(): Promise<Line[]> {
-    const gtm = this.#lines.get(GTM);
+    const gtm = this.connections.lineTo(GTM);
     const held =
       gtm === undefined || gtm.backend.closed ? [] : await gtm.backend.run(ADVISORY_LOCK);
     this.mayHoldAdvisoryLocks = held.length > 0;
@@ -556,9 +507,9 @@ export class Transaction {
   #end(): void {
     this.status = 'I';
     this.modes = this.beforeCommit = '';
-    this.isExplicit = this.#isCommitting = false;
+    this.isExplicit = this.#isCommitting = this.#hasApplied = false;
     // Revert to the earlier settings. The session rereads any committed changes from the gtm.
-    this.state = this.#stateBefore ?? this.state;
+    this.connections.state = this.#stateBefore ?? this.state;
     this.#stateBefore = null;
     this.#joined.clear();
     this.#writers.clear();
@@ -608,7 +559,9 @@ export class Transaction {
   async #decide(secret: string, gtm: Backend, datanodes: readonly Line[]): Promise<void> {
     const begin = this.has(GTM) ? '' : 'begin read write; ';
     try {
-      await gtm.run(`${begin}select pg_catalog.pgxc_commit('${secret}'); commit`);
+      await gtm.run(
+        `${begin}set local statement_timeout = 0; select pg_catalog.pgxc_commit('${secret}'); commit`,
+      );
     } catch (error) {
       await gtm.run('rollback').catch(() => gtm.close());
       // The gtm may have recorded the decision before it stopped. Its new primary then has the
@@ -633,7 +586,7 @@ export class Transaction {
    */
   async #isDecided(secret: string): Promise<boolean> {
     try {
-      const gtm = await this.#nodes.acquire(GTM, this.state);
+      const gtm = await this.#nodes.acquire(GTM, URGENT);
       try {
         const [[commits] = []] = await gtm.run(`select pg_catalog.pgxc_settle('${secret}')`);
         return commits === 't';
@@ -667,7 +620,7 @@ export class Transaction {
         if (error instanceof UpstreamError && error.state === UNDEFINED_OBJECT) break;
         await sleep(RETRY_MS);
         if (!backend.closed) continue;
-        const next = await this.#nodes.acquire(node, this.state).catch(() => null);
+        const next = await this.#nodes.acquire(node, URGENT).catch(() => null);
         // The transaction is committed. When the datanode is back, recovery.ts commits it there.
         if (next === null) return;
         backend = next;

@@ -1,5 +1,7 @@
 /** Executes the statements of one session. This is the part that both sharding engines share. */
 import type { Backend } from '../../router/servers/backend.ts';
+import { PARSED_BYTES, traitsOf } from '../../router/sql/statement.ts';
+import { traitsByWords, type Traits } from '../../router/sql/traits.ts';
 import { commandComplete, emptyQueryResponse, noticeResponse } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import type { Analysis } from '../plan/analysis.ts';
@@ -10,6 +12,7 @@ import { AnswerSoFar } from './old-map.ts';
 import { withValues } from './parameter.ts';
 import type { Prepared, Request } from '../session/request.ts';
 import type { SessionView } from '../session/session-view.ts';
+import { maySignal, runSignaling } from '../session/signals.ts';
 import { controlTransaction, modesIn } from '../session/transaction-control.ts';
 import { GTM, unknownIfLost } from '../nodes.ts';
 
@@ -27,6 +30,18 @@ export type Statement = Exclude<Analysis, { kind: 'transaction' | 'empty' | 'mod
 
 /** Statements that must not be preceded by a query, because that would take a snapshot. */
 const BEFORE_SNAPSHOT = /^\s*(?:set|begin|start|commit|end|rollback|abort)\b/i;
+
+/** Saves the most frequent statements a second search for their shape. */
+const routedTraits = new WeakMap<Analysis, Traits>();
+
+function traitsFor(text: string, analysis: Analysis): Traits {
+  let traits = routedTraits.get(analysis);
+  if (traits === undefined) {
+    traits = text.length > PARSED_BYTES ? traitsByWords(text) : traitsOf(text);
+    if (analysis.kind === 'routed') routedTraits.set(analysis, traits);
+  }
+  return traits;
+}
 
 export abstract class Executor {
   /** The statements that the client has prepared with Parse messages, by name. */
@@ -49,9 +64,17 @@ export abstract class Executor {
     const context = this.context;
     const { transaction } = context;
     transaction.beginStatement();
+    const holding = transaction.connections.hold(transaction.status === 'I');
+    if (holding !== undefined) await holding;
     // This comes first, because refresh() runs a query on the gtm.
     if (transaction.awaitsSnapshot) await this.takeSnapshot(request.text);
-    if (this.view.isStale && transaction.status !== 'E' && !BEFORE_SNAPSHOT.test(request.text))
+    // A statement such as LOCK reads no setting, and must not get a snapshot from refresh().
+    const lacksSettings = !transaction.awaitsSnapshot && this.view.mayLackSettings(request);
+    if (
+      (lacksSettings || this.view.isStale) &&
+      transaction.status !== 'E' &&
+      !BEFORE_SNAPSHOT.test(request.text)
+    )
       await this.view.refresh();
     const analysis = this.view.analyst.analyse(request.text);
     if (analysis.kind === 'transaction') {
@@ -64,7 +87,13 @@ export abstract class Executor {
       return Buffer.concat([request.opening(null), emptyQueryResponse()]);
     transaction.refuseIfFailed();
     this.view.checkReadable(request.text, analysis.kind !== 'gtm');
-    return analysis.kind === 'modes' ? this.#setModes(request) : this.execute(request, analysis);
+    if (analysis.kind === 'modes') return this.#setModes(request);
+    const succeeded = transaction.connections.note(traitsFor(request.text, analysis));
+    const end = await (analysis.kind !== 'routed' && maySignal(request.text)
+      ? this.#signal(request)
+      : this.execute(request, analysis));
+    succeeded?.();
+    return end;
   }
 
   protected abstract execute(request: Request, statement: Statement): Promise<Buffer>;
@@ -86,6 +115,15 @@ export abstract class Executor {
     for (const { backend } of this.context.transaction.lines)
       if (backend.statements.delete(name) && !backend.closed)
         await backend.exchange(Buffer.concat([close('S', name), SYNC]), () => undefined);
+  }
+
+  #signal(request: Request): Promise<Buffer> {
+    return this.context.transaction.within(async () => {
+      await this.prepareTransaction(false);
+      return runSignaling(request, this.context, (listing) =>
+        this.execute(listing, this.view.analyst.analyse(listing.text) as Statement),
+      );
+    });
   }
 
   /** SET TRANSACTION. */
@@ -115,8 +153,7 @@ export abstract class Executor {
 
   /** @param code the source of the called functions; null if the statement changes no setting */
   protected noteSettings({ text, parameters }: Request, code: string | null): void {
-    if (code !== null)
-      this.view.changed([code, text, ...parameters.map(({ value }) => value)].join(' '));
+    if (code !== null) this.view.changed(`${code} ${text}`, parameters);
   }
 
   /** Has a node execute a statement as it is. */

@@ -1,5 +1,6 @@
 /** Reads the messages of a client that has logged in, and sends messages to it. */
 import type { Socket } from 'node:net';
+import type { Totals } from '../../router/session/meter.ts';
 import { MessageSplitter } from '../../wire/buffer.ts';
 import { readFrom, writerOf } from '../../wire/direct-io.ts';
 import type { DetachedSocket } from '../../wire/forward.ts';
@@ -23,23 +24,29 @@ export class ClientStream {
   readonly #unsent: Buffer[] = [];
   /** The message that follows the CopyData messages which take() has returned. */
   #peeked: Message | null = null;
+  readonly #totals: Totals;
   closed = false;
 
   /** @param onDrain is called when the client reads again after write() has returned false */
-  constructor({ socket, received }: DetachedSocket, onDrain: () => void, onClose: () => void) {
+  constructor(
+    { socket, received }: DetachedSocket,
+    totals: Totals,
+    onDrain: () => void,
+    onClose: () => void,
+  ) {
+    this.#totals = totals;
     this.#socket = socket;
     this.#splitter.push(received);
     this.#send = writerOf(socket);
     readFrom(socket, (chunk) => {
+      totals.received += chunk.length;
       this.#splitter.push(chunk);
       if (this.#waiting !== null) this.#deliver();
       else if (this.#splitter.buffered > HELD_BYTES) socket.pause();
     });
     socket.on('drain', onDrain);
     socket.on('close', () => {
-      this.closed = true;
-      this.#waiting?.resolve(null);
-      this.#waiting = null;
+      this.#close();
       onClose();
     });
   }
@@ -85,13 +92,23 @@ export class ClientStream {
   /** Sends all messages that have been written, and then `last`. */
   flush(...last: Buffer[]): void {
     const unsent = this.#unsent.length === 0 ? last : this.#unsent.splice(0).concat(last);
-    if (unsent.length > 0 && this.#socket.writable)
-      this.#send(unsent.length === 1 ? unsent[0]! : Buffer.concat(unsent));
+    if (unsent.length === 0 || !this.#socket.writable) return;
+    const bytes = unsent.length === 1 ? unsent[0]! : Buffer.concat(unsent);
+    this.#totals.sent += bytes.length;
+    this.#send(bytes);
   }
 
   end(bytes: Buffer): void {
     this.flush(bytes);
     this.#socket.destroySoon();
+    // A client that does not read must not keep its session alive.
+    this.#close();
+  }
+
+  #close(): void {
+    this.closed = true;
+    this.#waiting?.resolve(null);
+    this.#waiting = null;
   }
 
   #deliver(): void {

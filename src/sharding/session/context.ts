@@ -4,6 +4,7 @@ import type { Analyst } from '../plan/analysis.ts';
 import type { Barrier } from '../commit/barrier.ts';
 import type { Message } from './client-stream.ts';
 import type { Database } from '../catalog/database.ts';
+import type { Outcome, Signal } from './signals.ts';
 import type { Transaction } from '../commit/transaction.ts';
 
 /** Facts about a DDL statement that let the coordinator reread fewer definitions. */
@@ -36,6 +37,8 @@ export interface Context {
   snapshot?: Snapshot;
   /** Whether the session waits for a lock on any node. It never fails. */
   waitsForLock(): Promise<boolean>;
+  /** Cancels or ends a session of any coordinator. */
+  signal(signal: Signal): Promise<Outcome>;
   /** Returns the analyst for the session's search path and the definitions that it sees. */
   analyst(): Analyst;
   /** Returns the client's next message, for example with COPY data; null if it has disconnected. */

@@ -133,7 +133,12 @@ export class ExtendedProtocol {
 
   async #describe({ text, types }: Prepared): Promise<Description> {
     const { transaction, analyst } = this.#context;
-    const command = analyst().analyse(text).kind === 'cluster' ? readClusterCommand(text) : null;
+    const { kind } = analyst().analyse(text);
+    // Waiting for a connection could deadlock: pgbench blocks its other sessions until it has
+    // prepared BEGIN, and their transactions may hold all connections.
+    if (kind === 'transaction' && types.length === 0)
+      return { parameters: [], columns: [], message: null };
+    const command = kind === 'cluster' ? readClusterCommand(text) : null;
     const sql = command === null ? text : 'sql' in command ? command.sql : '';
     return describe((await transaction.reach(GTM)).backend, sql, types);
   }

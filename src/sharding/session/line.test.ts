@@ -13,7 +13,7 @@ test('withholds CommandComplete from the client even if the connection is lost r
     write: (bytes) => sent.push(bytes) > 0,
     notify: ignore,
     copyIn: ignore,
-  });
+  }, { yield: async () => false, mayBeIdle: ignore, lost: ignore });
   const end = line.pass({ bytes: Buffer.alloc(0), dues: ['query'] });
   line.reply(Buffer.concat([commandComplete('INSERT 0 1'), message('Z', Buffer.from('T'))]));
   line.lost({ error: null, unanswered: 0, partly: false });

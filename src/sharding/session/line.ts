@@ -16,14 +16,21 @@ export class Lost extends Error {
 /** A message that the client expects: ReadyForQuery, ParseComplete or CloseComplete (Backend). */
 export type Due = Parameters<Backend['expect']>[0];
 
-/** What a connection needs from its session. */
-export interface LineOwner {
+/** Where a connection's messages go, and come from. */
+export interface LineClient {
   /** Sends messages to the client. Returns false if the client does not keep up. */
   write(bytes: Buffer): boolean;
   /** Sends messages that belong to no statement, such as notifications, between two statements. */
   notify(bytes: Buffer): void;
   /** Forwards the client's COPY data. */
   copyIn(backend: Backend): void;
+}
+
+/** What decides whether a session keeps a connection. The methods are those of BackendUser. */
+export interface LineHolder {
+  yield(line: Line): Promise<boolean>;
+  mayBeIdle(line: Line): void;
+  lost(line: Line, loss: Loss): void;
 }
 
 /** The length of a ReadyForQuery message. */
@@ -35,16 +42,18 @@ const NOTHING: Buffer = Buffer.alloc(0);
 export class Line implements BackendUser {
   readonly node: string;
   readonly backend: Backend;
-  readonly #owner: LineOwner;
+  readonly #owner: LineClient;
+  readonly #holder: LineHolder;
   #passing: { resolve: (rest: Buffer) => void; reject: (error: unknown) => void } | null = null;
   /** The latest chunk of the answer, not sent yet. After an error, it begins with the error. */
   #held = NOTHING;
   #hasFailed = false;
 
-  constructor(node: string, backend: Backend, owner: LineOwner) {
+  constructor(node: string, backend: Backend, owner: LineClient, holder: LineHolder) {
     this.node = node;
     this.backend = backend;
     this.#owner = owner;
+    this.#holder = holder;
     backend.user = this;
   }
 
@@ -98,6 +107,7 @@ export class Line implements BackendUser {
   }
 
   lost(loss: Loss): void {
+    this.#holder.lost(this, loss);
     // The end of the answer may have arrived together with the server's FATAL error. Its
     // ReadyForQuery must not reach the client, which would take it for the end of the commit.
     if (loss.unanswered === 0 && this.#held.at(-READY_BYTES) === READY) return this.answered();
@@ -111,8 +121,11 @@ export class Line implements BackendUser {
 
   drained(): void {}
 
-  /** A session keeps its connections until it ends. */
-  async yieldBackend(): Promise<boolean> {
-    return false;
+  mayBeIdle(): void {
+    this.#holder.mayBeIdle(this);
+  }
+
+  yieldBackend(): Promise<boolean> {
+    return this.#holder.yield(this);
   }
 }

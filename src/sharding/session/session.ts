@@ -4,7 +4,10 @@
  */
 import type { Backend } from '../../router/servers/backend.ts';
 import { lossError } from '../../router/session/lost-backend.ts';
-import { serverErrorOf } from '../../router/client-errors.ts';
+import { CANCELED, serverErrorOf, TERMINATED, type Farewell } from '../../router/client-errors.ts';
+import type { ClientSession } from '../../router/listener.ts';
+import type { Meter } from '../../router/session/meter.ts';
+import { FUNCTION_CALL } from '../../router/sql/traits.ts';
 import { errorResponse, parameterStatus, type ServerError } from '../../wire/backend.ts';
 import { message } from '../../wire/buffer.ts';
 import type { DetachedSocket } from '../../wire/forward.ts';
@@ -12,21 +15,27 @@ import { ClientError } from '../../wire/server.ts';
 import type { Barrier } from '../commit/barrier.ts';
 import { ClientStream, type Message } from './client-stream.ts';
 import type { Commits } from '../commit/commits.ts';
+import { Connections, type Nodes, type Tenant } from './connections.ts';
 import type { Context } from './context.ts';
 import type { Database } from '../catalog/database.ts';
 import { DEADLOCK, type Waiting } from '../commit/deadlocks.ts';
 import type { Engine, Executor } from '../execute/executor.ts';
 import { ExtendedProtocol, nextStep } from './extended-protocol.ts';
-import { Line, Lost, type LineOwner } from './line.ts';
+import type { Interrupts } from './interrupts.ts';
+import { Lost } from './line.ts';
+import { TimeLimits, type Limit } from './time-limits.ts';
 import { encode, NOTHING, simpleRequest } from './request.ts';
 import { SessionView } from './session-view.ts';
 import { statementsIn } from '../plan/split-statements.ts';
-import { Transaction, type Nodes } from '../commit/transaction.ts';
+import { Transaction } from '../commit/transaction.ts';
 import { GTM, isConnectionLost, rolledBack } from '../nodes.ts';
 import type { DatanodeLock } from '../catalog/datanode-lock.ts';
 
-export interface SessionOptions {
+export interface SessionOptions extends Pick<Context, 'signal'> {
   client: DetachedSocket;
+  meter: Meter;
+  /** The connection with which the session begins. The client knows its parameters. */
+  gtm: Backend;
   nodes: Nodes;
   barrier: Barrier;
   commits: Commits | null;
@@ -39,18 +48,29 @@ export interface SessionOptions {
 
 const ready = (status: string): Buffer => message('Z', Buffer.from(status));
 const READY = { I: ready('I'), T: ready('T'), E: ready('E') };
-const QUERY_CANCELED = '57014';
+/** When the worker is replaced, a client that has just connected has this long for a request. */
+const FIRST_REQUEST_MS = 1_000;
 /** Extended-protocol messages are buffered until Sync or Flush, or until they reach this size. */
 const BATCH_BYTES = 1024 * 1024;
 
-export class Session implements Waiting {
+export class Session implements ClientSession, Waiting {
+  readonly meter: Meter;
+  /** The role with which the client has logged in. */
+  readonly user: string;
   waitsSince: number | null = null;
-  /** Whether the client has sent a message since its login. */
-  hasAsked = false;
+  graceMs = FIRST_REQUEST_MS;
   /** Whether the session is outside a transaction, and has answered all that it has read. */
   #rests = true;
   /** The error with which the session ends as soon as it rests. */
-  #farewell: ClientError | null = null;
+  #farewell: Farewell | null = null;
+  /** Set once nothing more may be executed. The client gets this error after a commit has ended. */
+  #lastError: Farewell | null = null;
+  /** performance.now() when the last statement began, and when the last request was answered. */
+  #statementAt = 0;
+  #answeredAt = performance.now();
+  readonly #connections: Connections;
+  readonly #interrupts: Interrupts;
+  readonly #limits: TimeLimits;
   readonly #client: ClientStream;
   readonly #transaction: Transaction;
   readonly #view: SessionView;
@@ -59,16 +79,18 @@ export class Session implements Waiting {
   readonly #protocol: ExtendedProtocol;
   /** Notifications that have arrived while a statement ran. */
   readonly #notifications: Buffer[] = [];
-  /** Whether the current statement has been canceled to end a deadlock. */
-  #isVictim = false;
   /** Whether the request has read COPY data. If so, a Sync before the data does not count. */
   #hasCopied = false;
   #names = 0;
 
   constructor(options: SessionOptions) {
-    const { client, nodes, barrier, commits, database, datanodeLock, engine } = options;
+    const { client, meter, gtm, nodes, barrier, commits, database, datanodeLock, engine } = options;
     this.#datanodeLock = datanodeLock;
-    const owner: LineOwner = {
+    this.meter = meter;
+    this.user = gtm.login;
+    const owner: Tenant = {
+      meter,
+      end: (error) => this.end(error),
       write: (bytes) => {
         this.#executor.answer.add(bytes);
         return this.#client.write(bytes);
@@ -79,25 +101,39 @@ export class Session implements Waiting {
       },
       copyIn: (backend) => void this.#copyIn(backend),
     };
-    const transaction = new Transaction(
-      { nodes, barrier, commits, hasCommitted: (gids) => database.hasCommitted(gids) },
-      (node, backend) => new Line(node, backend, owner),
-    );
+    const connections = new Connections(nodes, owner, gtm);
+    const hasCommitted = (gids: readonly string[]): Promise<boolean> => database.hasCommitted(gids);
+    const transaction = new Transaction({ connections, barrier, commits, hasCommitted });
+    this.#connections = connections;
+    this.#interrupts = connections.interrupts;
     this.#transaction = transaction;
     this.#client = new ClientStream(
       client,
+      meter.totals,
       () => {
         for (const { backend } of transaction.lines) backend.resume();
       },
-      () => transaction.abandon(),
+      // Like PostgreSQL, the servers finish what the client has asked for, unless it is doomed.
+      () => this.#abandon(transaction.status !== 'I'),
     );
-    const view = new SessionView(database, transaction);
+    this.#limits = new TimeLimits({
+      since: (limit) => this.#since(limit),
+      exceeded: (limit, error) => {
+        if (limit !== 'statement_timeout') this.end(error);
+        else if (this.#interrupts.reason === null) void this.#interrupts.raise(error);
+      },
+      keepAlive: () => {
+        if (!this.#leavesLimitsToGtm) connections.keepAlive();
+      },
+    });
+    const view = new SessionView(database, transaction, this.#limits);
     this.#view = view;
     const context: Context = {
       transaction,
       barrier,
       database,
       waitsForLock: () => options.waitsForLock(this.id),
+      signal: options.signal,
       analyst: () => view.analyst,
       next: () => {
         this.#hasCopied = true;
@@ -107,7 +143,8 @@ export class Session implements Waiting {
       run: async (sql) => void (await this.#executor.run(simpleRequest(sql))),
       definitionsChanged: (change = { renames: true, isLast: false }) =>
         view.definitionsChanged(change),
-      holdDatanodes: () => datanodeLock.take(this),
+      holdDatanodes: () =>
+        this.#interrupts.during(datanodeLock.take(this), () => this.#releaseDatanodes()),
       sessionChanged: () => view.changed(),
       newName: () => `pgorbit_${(this.#names += 1)}`,
     };
@@ -116,8 +153,20 @@ export class Session implements Waiting {
   }
 
   get id(): string {
-    const [line] = this.#transaction.lines;
-    return `${this.#transaction.sessionId} ${line?.backend.login}`;
+    return `${this.gtmPid} ${this.user}`;
+  }
+
+  /** The ID of the session's process on the gtm; 0 if it has none. */
+  get gtmPid(): number {
+    return this.#connections.pid;
+  }
+
+  get member(): string | null {
+    return this.#connections.gtm?.member ?? null;
+  }
+
+  get activity(): ClientSession['activity'] {
+    return this.meter.waited > 0 ? 'waiting' : this.waitsSince === null ? 'idle' : 'active';
   }
 
   /** Serves the client until it disconnects. */
@@ -125,35 +174,91 @@ export class Session implements Waiting {
     try {
       // The client has logged in already, so its session has to survive a failover of the gtm.
       await this.#view.refresh().catch(() => this.#view.refresh());
+      this.#connections.rest();
       await this.#serve();
       this.#client.end(NOTHING);
     } catch (error) {
       this.#client.end(errorResponse({ ...serverErrorOf(error), severity: 'FATAL' }));
     } finally {
-      this.#transaction.leave();
+      this.#limits.use({});
+      this.#connections.leave();
       this.#datanodeLock.release(this);
     }
   }
 
-  /** Reports an error to the client, and ends the session. */
-  end(error: ClientError): void {
-    this.#client.end(error.response('FATAL'));
+  /** Reports an error to the client, and ends the session on all nodes. A commit is finished first. */
+  end(error: Farewell): void {
+    this.#lastError ??= error;
+    if (this.#transaction.isCommitting) return;
+    this.#client.end(errorResponse({ ...this.#lastError, severity: 'FATAL' }));
+    this.#abandon(true);
   }
 
-  endWhenAtRest(error: ClientError): void {
-    if (this.#farewell === null && this.#rests) this.end(error);
+  endWhenAtRest(error: Farewell): void {
     this.#farewell = error;
+    if (this.#rests) this.end(error);
   }
 
-  async breakDeadlock(): Promise<void> {
-    // A second cancel request could reach the next statement.
-    if (this.#isVictim || this.waitsSince === null) return;
-    this.#isVictim = true;
-    await this.cancel();
+  terminate(): void {
+    this.end(TERMINATED);
   }
 
   cancel(): Promise<void> {
-    return this.#transaction.cancel();
+    return this.#interrupts.raise();
+  }
+
+  /** Whether the gtm has canceled a statement of the session since this value of performance.now(). */
+  wasCanceledSince(time: number): boolean {
+    return (this.#connections.gtm?.canceledAt ?? time) > time;
+  }
+
+  async breakDeadlock(): Promise<void> {
+    if (this.#interrupts.reason === null) await this.#interrupts.raise(DEADLOCK);
+  }
+
+  /**
+   * Makes the running statement fail, because nobody is going to read its answer.
+   * @param cancels a server does not notice a closed connection during a statement
+   */
+  #abandon(cancels: boolean): void {
+    if (cancels) void this.#interrupts.raise();
+    else this.#interrupts.endWaits();
+    const mayCut = this.waitsSince !== null && !this.#transaction.isCommitting;
+    for (const { backend } of this.#connections.lines) {
+      backend.resume();
+      if (mayCut && !backend.isAnswered) backend.cut();
+    }
+  }
+
+  /** Only the gtm knows the limits after a SET in a transaction, until the next query reads them. */
+  get #leavesLimitsToGtm(): boolean {
+    return this.waitsSince === null && this.#view.hasUnreadChanges && this.#transaction.has(GTM);
+  }
+
+  #since(limit: Limit): number | null {
+    const { status, began, isCommitting } = this.#transaction;
+    const isBusy = this.waitsSince !== null;
+    if (isCommitting || this.#client.closed || this.#leavesLimitsToGtm) return null;
+    if (limit === 'transaction_timeout' && status !== 'I') return began;
+    if (!limit.startsWith('idle'))
+      return isBusy && this.#statementAt > 0 ? this.#statementAt : null;
+    return !isBusy && (status === 'I') === (limit === 'idle_session_timeout')
+      ? this.#answeredAt
+      : null;
+  }
+
+  /** To be called before each statement, and each other step of a request. */
+  #beginStatement(): void {
+    if (this.#lastError !== null) throw new ClientError(TERMINATED.code, TERMINATED.message);
+    this.#interrupts.allow();
+    this.#interrupts.check();
+    this.#statementAt = performance.now();
+    this.#limits.update();
+  }
+
+  #releaseDatanodes(): void {
+    if (this.#transaction.status !== 'I' && !this.#client.closed) return;
+    this.#datanodeLock.release(this);
   }
 
   async #serve(): Promise<void> {
@@ -167,9 +272,11 @@ export class Session implements Waiting {
       if (next === null || next.type === 'X') return;
       const { type, payload } = next;
       if ('dcf'.includes(type) || (hasFailed && type !== 'S')) continue;
+      while (this.#connections.pending !== null) await this.#connections.pending;
       // The client has been told that its session has ended, so nothing more may be executed.
-      if (this.#rests && this.#farewell !== null) return;
-      this.hasAsked = true;
+      if (this.#lastError !== null) return;
+      this.#connections.wake();
+      this.graceMs = 0;
       this.#rests = false;
       if ('PBDEC'.includes(type)) {
         batch.push(next);
@@ -179,6 +286,7 @@ export class Session implements Waiting {
         throw new ClientError('08P01', `invalid frontend message type ${type.charCodeAt(0)}`);
       let endsRequest = 'QSF'.includes(type);
       this.waitsSince = performance.now();
+      this.meter.asks(endsRequest);
       let end = NOTHING;
       try {
         this.#hasCopied = false;
@@ -194,18 +302,26 @@ export class Session implements Waiting {
         hasFailed = true;
         endsRequest &&= type !== 'S' || !this.#hasCopied;
       }
+      const canceling = this.#interrupts.shield();
+      if (canceling !== undefined) await canceling;
+      this.#interrupts.reason = null;
+      this.#statementAt = 0;
       batch = [];
       bytes = 0;
-      if (this.#transaction.status === 'I') this.#datanodeLock.release(this);
+      this.#releaseDatanodes();
       if (endsRequest && this.#view.hasPendingChanges) end = await this.#afterChanges(end);
       if (this.#notifications.length > 0)
         end = Buffer.concat([end, ...this.#notifications.splice(0)]);
       client.flush(end, endsRequest ? READY[this.#transaction.status] : NOTHING);
       hasFailed &&= !endsRequest;
       this.waitsSince = null;
-      this.#isVictim = false;
       this.#rests = endsRequest && this.#transaction.status === 'I';
-      if (this.#rests && this.#farewell !== null) throw this.#farewell;
+      this.meter.answered(this.#rests);
+      const farewell = this.#lastError ?? (this.#rests ? this.#farewell : null);
+      if (farewell !== null) return this.end(farewell);
+      if (this.#rests) this.#connections.rest();
+      this.#answeredAt = performance.now();
+      this.#limits.update();
     }
   }
 
@@ -214,6 +330,7 @@ export class Session implements Waiting {
     let end = NOTHING;
     for (const statement of statements) {
       this.#client.write(end);
+      this.#beginStatement();
       if (statements.length > 1) await this.#beginImplicitly();
       end = await this.#executor.run(simpleRequest(statement));
     }
@@ -229,6 +346,7 @@ export class Session implements Waiting {
       const step = nextStep(batch, at);
       at += step.length;
       this.#client.write(end);
+      this.#beginStatement();
       if (step.at(-1)!.type === 'E' && (executions > 1 || !isComplete))
         await this.#beginImplicitly();
       end = await this.#protocol.answer(step);
@@ -245,6 +363,9 @@ export class Session implements Waiting {
   /** libpq sends FunctionCall messages for large objects, which are stored on the gtm. */
   async #functionCall(call: Message): Promise<Buffer> {
     this.#transaction.refuseIfFailed();
+    this.#beginStatement();
+    await this.#connections.hold(this.#transaction.status === 'I');
+    this.#connections.note(FUNCTION_CALL);
     await this.#executor.prepareTransaction(true);
     const line = await this.#transaction.on(GTM, true);
     return line.pass({ bytes: encode(call), dues: ['query'] });
@@ -259,7 +380,7 @@ export class Session implements Waiting {
         if (next.type === 'c' || next.type === 'f' || !backend.copiesIn) return;
       }
     } catch {
-      this.end(new ClientError('08P01', 'invalid message during COPY'));
+      this.end({ code: '08P01', message: 'invalid message during COPY' });
     }
   }
 
@@ -282,6 +403,8 @@ export class Session implements Waiting {
   async #failed(error: unknown): Promise<ServerError> {
     const transaction = this.#transaction;
     const { status } = transaction;
+    await this.#interrupts.shield();
+    await this.#connections.pending;
     if (transaction.isImplicit) await transaction.rollback();
     else if (status !== 'I') await transaction.fail();
     if (error instanceof Lost) {
@@ -289,6 +412,7 @@ export class Session implements Waiting {
       return lossError(status === 'I', error.loss.error);
     }
     const report = serverErrorOf(isConnectionLost(error) ? rolledBack() : error);
-    return this.#isVictim && report.code === QUERY_CANCELED ? DEADLOCK : report;
+    const { reason } = this.#interrupts;
+    return report.code === CANCELED.code ? { ...report, ...reason } : report;
   }
 }

@@ -8,10 +8,12 @@ import { SqlSession, type Sql } from '../../engine/sql.ts';
 import { loadParser } from '../../router/sql/statement.ts';
 import { AccessRules } from '../../router/login/access.ts';
 import { Logins } from '../../router/login/logins.ts';
-import { NO_STATE } from '../../router/session/session-state.ts';
+import { Listener } from '../../router/listener.ts';
 import { Servers } from '../../router/servers/servers.ts';
+import { administeredIn } from '../../router/testing/test-router.ts';
 import { connectAsPostgres, FOR_ROUTERS } from '../../router/testing/test-server.ts';
 import { TestPostgres } from '../../wal/testing/postgres.ts';
+import { CancelKeys } from '../../wire/cancel.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
 import { SET_UP_CATALOG, SET_UP_GTM } from '../catalog/catalog.sql.ts';
 import { Coordinator, type CoordinatorOptions } from '../coordinator.ts';
@@ -33,12 +35,15 @@ const SETTINGS = {
 /** Without agents there are no certificates, so the nodes of Citus trust all TCP connections. */
 const CITUS = withCitus({ 'citus.node_conninfo': 'sslmode=disable', max_connections: '150' });
 
-export type CoordinatorChoices = Partial<Pick<CoordinatorOptions, 'isShared' | 'isEventual'>>;
+export type CoordinatorChoices = Partial<
+  Pick<CoordinatorOptions, 'isShared' | 'isEventual' | 'connections'>
+>;
 
 export class TestShards {
   readonly servers = new Map<string, TestPostgres>();
   readonly #pools: Servers[] = [];
   readonly #coordinators: Coordinator[] = [];
+  readonly #listeners: Listener[] = [];
   readonly #verifier = formatVerifier(makeVerifier(PASSWORD));
   readonly #clients: Client[] = [];
   #usesCitus = false;
@@ -100,11 +105,13 @@ export class TestShards {
   async addCoordinator({
     isShared = false,
     isEventual = false,
+    connections = 50,
   }: CoordinatorChoices): Promise<number> {
     const pools = new Map<string, Servers>();
     for (const name of [...this.servers.keys()].sort()) {
       const pool = new Servers({
-        connections: 50,
+        connections: Infinity,
+        unusedMs: 3_000,
         waitMs: 20_000,
         maxLagMs: 10_000,
         probe: connectAsPostgres,
@@ -124,27 +131,27 @@ export class TestShards {
     const gtm = pools.get(GTM)!;
     const coordinator = new Coordinator({
       nodes: pools,
-      logins: new Logins({
-        servers: gtm,
-        access: new AccessRules(['host all stranger all reject'], gtm),
-      }),
-      sessions: 100,
+      connections,
       isShared,
       isEventual,
       citus: this.#usesCitus ? { waitMs: 20_000 } : undefined,
-      connect: (node, database) =>
-        pools.get(node)!.acquire(
-          {
-            key: `control ${database}`,
-            user: 'postgres',
-            connect: (server, signal) => connectAsPostgres(server, signal, database),
-          },
-          { need: 'write', state: NO_STATE, after: null, member: null },
-        ),
+      connect: connectAsPostgres,
+    });
+    const cancelKeys = new CancelKeys();
+    const access = new AccessRules(['host all stranger all reject'], gtm);
+    const listener: Listener = new Listener({
+      sessions: coordinator,
+      endpoint: 'write',
+      logins: new Logins({ servers: gtm, access }),
+      cancelKeys,
+      workers: cancelKeys,
+      seats: { enter: async () => true, leave: () => undefined },
+      administered: administeredIn(gtm, () => listener),
     });
     this.#coordinators.push(coordinator);
-    const server = createServer((socket) => void coordinator.accept(socket)).unref();
-    await once(server.listen(0, '127.0.0.1'), 'listening');
+    this.#listeners.push(listener);
+    const server = createServer((socket) => listener.accept(socket)).unref();
+    await once(server.listen(0, '127.0.0.1', 4096), 'listening');
     return (server.address() as AddressInfo).port;
   }
 
@@ -202,6 +209,7 @@ export class TestShards {
 
   async stop(): Promise<void> {
     await Promise.all(this.#clients.map((client) => client.end().catch(() => undefined)));
+    await Promise.all(this.#listeners.map((listener) => listener.close()));
     await Promise.all(this.#coordinators.map((coordinator) => coordinator.close()));
     await Promise.all(this.#pools.map((pool) => pool.close()));
     await Promise.all([...this.servers.values()].map((server) => server.destroy()));

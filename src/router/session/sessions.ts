@@ -1,0 +1,94 @@
+/** Starts the sessions of one endpoint of a router, with what they need of the group's servers. */
+import { commandComplete } from '../../wire/backend.ts';
+import type { OwnProcess } from '../../wire/cancel.ts';
+import type { ClientConnection } from '../../wire/client.ts';
+import type { ScramKeys } from '../../wire/scram.ts';
+import { ClientError } from '../../wire/server.ts';
+import type { Accepted, Sessions } from '../listener.ts';
+import type { ClientLogin } from '../login/login.ts';
+import type { Servers } from '../servers/servers.ts';
+import { ReadOnlyStatements } from '../sql/read-only.ts';
+import type { Backends, Consistency, Endpoint } from './backends.ts';
+import { NO_STATE } from './session-state.ts';
+import { Session } from './session.ts';
+
+export interface RouterSessionsOptions {
+  servers: Servers;
+  endpoint: Endpoint;
+  consistency: Consistency;
+  /** Signals a session of any worker. */
+  cancelOwn(own: OwnProcess): Promise<boolean>;
+  /** Executes ALTER SYSTEM DMA on behalf of an authenticated user. */
+  carryOut?: ((statement: string, user: string, keys: ScramKeys) => Promise<void>) | undefined;
+}
+
+const KEPT_LOGINS = 1_000;
+const ANY_STATE = { state: NO_STATE, after: null, member: null };
+
+export class RouterSessions implements Sessions {
+  readonly #options: RouterSessionsOptions;
+  /** Caches which statements are read-only, for each Login.key. */
+  readonly #readOnly = new Map<string, ReadOnlyStatements>();
+
+  constructor(options: RouterSessionsOptions) {
+    this.#options = options;
+  }
+
+  async open(login: ClientLogin): Promise<Accepted> {
+    const { endpoint, servers } = this.#options;
+    login.hidesReplicas = endpoint === 'split';
+    const backends = this.#backendsFor(login);
+    const usesPrimary = endpoint === 'write' || (endpoint === 'split' && servers.hasPrimary);
+    const backend = await backends.acquire({ ...ANY_STATE, need: usesPrimary ? 'write' : 'read' });
+    return {
+      parameters: backend.parameters,
+      start: (client, meter) => new Session(client, backends, backend, meter),
+      abandon: () => backends.release(backend, true),
+    };
+  }
+
+  replicate(login: ClientLogin): Promise<ClientConnection> {
+    return this.#options.servers.connectToPrimary(login.plain);
+  }
+
+  #backendsFor(login: ClientLogin): Backends {
+    const { servers, endpoint, consistency, carryOut, cancelOwn } = this.#options;
+    const { user, keys } = login;
+    let readOnly = this.#readOnly.get(login.key);
+    if (readOnly === undefined) {
+      if (this.#readOnly.size >= KEPT_LOGINS) this.#readOnly.clear();
+      readOnly = new ReadOnlyStatements();
+      this.#readOnly.set(login.key, readOnly);
+    }
+    return {
+      endpoint,
+      consistency,
+      readOnly,
+      acquire: (wish) => servers.acquire(login, wish),
+      rests: (backend) => servers.rests(backend),
+      release: (backend, usable) => servers.release(backend, usable),
+      borrow: (need) => async (sql) => {
+        const backend = await servers.acquire(login, { ...ANY_STATE, need });
+        return backend.run(sql).finally(() => servers.release(backend, true));
+      },
+      expectsPrimary: () => servers.expectsPrimary,
+      position: () => servers.position(),
+      isUserDefined: (name) => !servers.builtIn.has(name),
+      requirePassword: () => login.requirePassword(),
+      aim: async (pid, signal, hasOtherRole) => {
+        const rights = hasOtherRole ? null : await login.reach();
+        // A user may always cancel its own statements.
+        const own = { pid, user, ...rights };
+        if (rights === null && signal === 'terminate') return null;
+        if (!(await cancelOwn({ ...own, signal: 'none' }))) return null;
+        return () => void cancelOwn({ ...own, signal }).catch(() => undefined);
+      },
+      carryOut: async (statement) => {
+        if (carryOut === undefined)
+          throw new ClientError('0A000', "this session can't change the cluster");
+        await carryOut(statement, user, keys);
+        return commandComplete('ALTER SYSTEM');
+      },
+    };
+  }
+}

@@ -1,0 +1,107 @@
+/**
+ * Finds the custom settings, such as `app.tenant`, that the datanodes need. PostgreSQL cannot list
+ * them, so they have to be read by name. Usually the name is in the code that sets them. If that code
+ * computes it, the names are taken from the code that may read them. Pure.
+ */
+import type { Tables } from '../catalog/tables.ts';
+import { notSupported } from '../nodes.ts';
+
+const NAME = /[a-z_\u0080-\uffff][\w\u0080-\uffff]*(?:\.[a-z_\u0080-\uffff][\w$\u0080-\uffff]*)+/gi;
+const LITERAL = String.raw`\s*'+[^'\\]+'+\s*(?:::\s*\w+\s*)?[,)]`;
+const SETS_COMPUTED = new RegExp(
+  String.raw`set_config"?\s*\((?!${LITERAL})|\bexecute\b[^]*\bset\b`,
+  'i',
+);
+const READS_COMPUTED = new RegExp(String.raw`current_setting"?\s*\((?!${LITERAL})`, 'i');
+/** A string that a name may consist of, up to a placeholder of format(). */
+const PART = /'(?:set\s+(?:local\s+|session\s+)?)?([\w.$\u0080-\uffff]{1,100})(?=['%])/gi;
+const MOST_NAMES = 20_000;
+
+const partsIn = (code: string): string[] =>
+  [...code.matchAll(PART)].map(([, part]) => part!.toLowerCase());
+
+interface Stored {
+  parts: readonly string[];
+  readsComputed: boolean;
+}
+
+const stored = new WeakMap<Tables, Stored>();
+
+/** Searches the functions, views, policies, defaults and constraints. */
+function storedIn(tables: Tables): Stored {
+  let found = stored.get(tables);
+  if (found === undefined) {
+    const { code } = tables;
+    found = { parts: [...new Set(partsIn(code))], readsComputed: READS_COMPUTED.test(code) };
+    stored.set(tables, found);
+  }
+  return found;
+}
+
+export class SettingNames {
+  /** The names that have a value, and those that have not been tried yet. */
+  readonly names = new Set<string>();
+  /** The words of the calls that have set something under a computed name; null if none has. */
+  #words: Set<string> | null = null;
+  /** What has been tried since the settings last changed. */
+  readonly #tried = new Set<string>();
+  #triedIn: Tables | null = null;
+
+  /**
+   * @param code text that may have changed settings
+   * @param values its parameters
+   */
+  changed(code: string, values: readonly string[]): void {
+    for (const [name] of [code, ...values].join(' ').replaceAll('"', '').matchAll(NAME))
+      this.names.add(name.toLowerCase());
+    this.#tried.clear();
+    this.#triedIn = null;
+    if (!SETS_COMPUTED.test(code)) return;
+    const words = (this.#words ??= new Set());
+    for (const word of partsIn(quoted(code, values))) {
+      words.delete(word);
+      words.add(word);
+    }
+    // The values are among the words, and a long session has ever new ones.
+    for (const word of words) if (words.size > 200) words.delete(word);
+  }
+
+  get areComputed(): boolean {
+    return this.#words !== null;
+  }
+
+  /**
+   * Adds the names that a statement may read, and returns whether any is new.
+   * @throws ClientError if there are too many
+   */
+  guess(text: string, values: readonly string[], tables: Tables): boolean {
+    const { parts, readsComputed } = storedIn(tables);
+    const isComputed = readsComputed || READS_COMPUTED.test(text);
+    const own = isComputed || /current_setting/i.test(text) ? partsIn(quoted(text, values)) : [];
+    if (this.#triedIn === tables && own.length === 0) return false;
+    this.#triedIn = tables;
+    const all = [...new Set([...parts, ...own, ...this.#words!])];
+    const names = all.filter((part) => part.includes('.'));
+    // `app.` and `app.user_` are prefixes, and so is `app` if the dot is added separately.
+    const prefixes = all.includes('.')
+      ? [...names, ...all.map((part) => `${part}.`)]
+      : names.filter((part) => /[._]$/.test(part));
+    if (isComputed && prefixes.length * all.length > MOST_NAMES)
+      throw notSupported(
+        'cannot find out which custom settings the statement reads',
+        'Write the name of the setting as a constant in set_config() or in current_setting().',
+      );
+    if (isComputed) names.push(...prefixes.flatMap((prefix) => all.map((word) => prefix + word)));
+    const fresh = names.filter((name) => !this.#tried.has(name) && name.match(NAME)?.[0] === name);
+    if (this.#tried.size > MOST_NAMES) this.#tried.clear();
+    const { size } = this.names;
+    for (const name of fresh) {
+      this.#tried.add(name);
+      this.names.add(name);
+    }
+    return this.names.size > size;
+  }
+}
+
+const quoted = (code: string, values: readonly string[]): string =>
+  [code, ...values.map((value) => `'${value}'`)].join(' ');
