@@ -1,0 +1,15 @@
+/** What is not demanded of Citus, because docs/guide/citus.md says that it differs. */
+import { OUT_OF_ORDER } from './checks/order.ts';
+import type { Finding } from './history.ts';
+
+export const LEFT_OUT = [
+  'the triggers, and the clean-ups and queues that join or lock across shards: Citus refuses them',
+  'READ COMMITTED: with consistent reads a transaction has one snapshot, and may fail with 40001',
+  `"${OUT_OF_ORDER}" for distributed tables: a query may see only the later of two commits`,
+];
+
+export const isRefused = (workload: string): boolean =>
+  /_clean_up$|^distributed_queue$/.test(workload);
+
+export const isDocumented = (workload: string, { check }: Finding): boolean =>
+  check === 'unexpected 40001' || (check === OUT_OF_ORDER && workload.startsWith('distributed'));
