@@ -47,6 +47,7 @@ export const ERROR_CODES = {
   'postgres-failed': 1,
   'wal-invalid': 1,
   'page-damaged': 1,
+  'rows-inconsistent': 1,
   'state-conflict': 1,
   'state-corrupt': 1,
   'operation-failed': 1,

@@ -47,6 +47,7 @@ const argumentsFor = (folder: string): Record<string, string> => ({
   'add datanode': '',
   'add coordinator': '',
   rebalance: '',
+  verify: '',
   drill: 's1',
   reinit: 'n2',
   'standby reinit': 's1',
