@@ -3,6 +3,7 @@
  * no member can be promoted in their place. Each report that a leader acknowledges renews it.
  */
 import { leaseMs } from '../../decide/group/context.ts';
+import type { GroupSpec } from '../../model/spec.ts';
 import { traitsOf } from '../../model/storage.ts';
 import type { Clock } from '../../system/clock.ts';
 import type { ClusterView } from '../documents.ts';
@@ -31,7 +32,7 @@ export class Lease {
     const { view, host } = this.#options;
     return [...view.groups.values()].some(({ record }) => {
       const holder = record.members[record.primary ?? record.promotion?.candidate ?? ''];
-      const group = view.cluster?.document.spec.groups[record.group];
+      const group = this.#specOf(record.group);
       return holder?.host === host && group !== undefined && traitsOf(group).needsLease;
     });
   }
@@ -57,7 +58,13 @@ export class Lease {
   }
 
   #length(group: string): number {
-    const spec = this.#options.view.cluster?.document.spec.groups[group];
+    const spec = this.#specOf(group);
     return spec === undefined ? 0 : leaseMs(spec);
+  }
+
+  /** A datanode that is being removed keeps its lease until its members are told to stop. */
+  #specOf(group: string): GroupSpec | undefined {
+    const document = this.#options.view.cluster?.document;
+    return document?.spec.groups[group] ?? document?.leaving?.[group];
   }
 }
