@@ -5,6 +5,7 @@ import { failure } from '../src/router/testing/test-router.ts';
 import { isAlive, identify } from '../src/system/proc.ts';
 import { ReplicationClient } from '../src/wire/replication-client.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
+import { readyLine } from '../src/router/ready.ts';
 import { TestCluster } from './support/cluster.ts';
 import { signal } from './support/host.ts';
 import { quorumManifest } from './support/manifest.ts';
@@ -245,6 +246,15 @@ for (const consistency of ['session', 'global'])
       expect(reads.stale).toBe(0);
     },
   );
+
+test('`restart` and `logs` know the router', async () => {
+  const [before] = (await cluster.group()).routers;
+  await cluster.must('restart', 'router');
+  await (await connect('rw')).query('select');
+  const [{ pid } = before!] = (await cluster.group()).routers;
+  expect(pid).not.toBe(before!.pid);
+  expect((await cluster.cli('logs', `router@${before!.host}`)).stdout).toContain(readyLine(pid!));
+});
 
 test('the ro endpoint uses the replica; the router survives its agent, and stops when removed from the manifest', async () => {
   const reader = await connect('ro');

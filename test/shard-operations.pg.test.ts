@@ -102,6 +102,16 @@ groups:
     expect((await readFile(log, 'utf8')).match(/worker \d+ has started/g)).toHaveLength(1);
   });
 
+  test('a coordinator is restarted alone, and its log shows that', async () => {
+    const client = await connect(uris[0]!);
+    await cluster.must('restart', 'co2');
+    await client.query('select from accounts');
+    await client.end();
+    await runAt(uris[1]!, 'select from accounts');
+    const { stdout } = await cluster.cli('logs', 'gtm/co2');
+    expect(stdout.match(/worker \d+ has started/g)).toHaveLength(2);
+  });
+
   test('removing the last datanode is refused', async () => {
     expect(await cluster.cli('remove', 'dn1')).toMatchObject({
       code: 3,
@@ -231,6 +241,7 @@ groups:
       await expect.poll(newestChange, WAIT).toMatchObject({ state: 'done' });
     });
     expect(existsSync(folder)).toBe(false);
+    expect((await cluster.cli('events')).stdout).not.toContain('out of reach');
     expect(await inShop('create table later (id int)', 'select count(*)::int from items')).toEqual([
       [50],
     ]);

@@ -44,6 +44,7 @@ it('lets only administrators make all calls but these', () => {
     'GET /v1/here': 'own-host administrator',
     'GET /v1/events': 'own-host administrator',
     'GET /v1/logs': 'own-host administrator',
+    'GET /v1/router/log': 'own-host administrator',
     'POST /v1/detach': 'own-host administrator',
     'POST /v1/part': 'own-host administrator',
     'GET /v1/site': 'site administrator',

@@ -15,12 +15,23 @@ import * as cluster from './calls/cluster.ts';
 import * as enrolment from './calls/enrolment.ts';
 import * as host from './calls/host.ts';
 import * as maintenance from './calls/maintenance.ts';
+import * as routers from './calls/routers.ts';
 import * as sites from './calls/sites.ts';
 import * as status from './calls/status.ts';
 import type { Call } from './define.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
-const MODULES = [status, change, cluster, maintenance, host, backups, enrolment, sites] as const;
+const MODULES = [
+  status,
+  change,
+  cluster,
+  maintenance,
+  host,
+  routers,
+  backups,
+  enrolment,
+  sites,
+] as const;
 
 type ExportOf<Module> = Module extends unknown ? Module[keyof Module] : never;
 type Defined = ExportOf<(typeof MODULES)[number]>;

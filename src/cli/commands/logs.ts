@@ -1,6 +1,9 @@
 import { sleep } from '../../system/lifecycle.ts';
 import type { Define } from '../command.ts';
 import { chooseMember } from '../../decide/cluster/names.ts';
+import { findRouter } from '../../decide/cluster/routers.ts';
+import type { Cluster } from '../../control/cluster.ts';
+import type { GroupStatus } from '../../model/api.ts';
 import { parseCount } from '../quantities.ts';
 import { withClusterToRead } from '../../control/observe/host-view.ts';
 
@@ -13,33 +16,50 @@ const POLL_MS = 300;
 
 export const define: Define = (command) => {
   command
-    .argument('<member>', 'the member, or group/member')
+    .argument('<member>', 'the member, group/member, a coordinator, or router@HOST')
     .option('-f, --follow', 'keep printing new lines until Ctrl-C')
     .option('-n, --lines <count>', 'begin with this number of lines from the end', '50');
-  command.example('pgorbit logs n1\npgorbit logs n2 -f -n 0');
+  command.example('pgorbit logs n1\npgorbit logs n2 -f -n 0\npgorbit logs co1');
   command.run<Options>(async (context, [wanted = ''], options) => {
     if (options.follow === true) context.out.refuseFollowingAsJson();
-    const lines = parseCount(options.lines ?? '50', '--lines', 0, 1_000_000);
+    const lines = String(parseCount(options.lines ?? '50', '--lines', 0, 1_000_000));
     await withClusterToRead(context, async (cluster) => {
-      const status = await cluster.status();
-      const { group, member } = chooseMember(status.groups, wanted);
-      const whose = { group: group.name, member: member.name };
-      const read = (offset: number) =>
-        cluster.callHost(
-          member.host,
-          'GET /v1/logs',
-          { ...whose, offset: String(offset), lines: String(lines) },
-          { signal: context.signal },
-        );
-      let chunk = await read(-1);
+      const { groups } = await cluster.status();
+      const { whose, read } = logOf(cluster, groups, wanted, context.signal);
+      let chunk = await read({ offset: '-1', lines });
       context.out.text(chunk.text);
       context.out.document({ ...whose, ...chunk });
       while (options.follow === true && !context.signal.aborted) {
         await sleep(POLL_MS, context.signal);
         if (context.signal.aborted) break;
-        chunk = await read(chunk.offset);
+        chunk = await read({ offset: String(chunk.offset), lines });
         context.out.text(chunk.text);
       }
     });
   });
 };
+
+function logOf(cluster: Cluster, groups: GroupStatus[], wanted: string, signal: AbortSignal) {
+  type Part = { offset: string; lines: string };
+  const found = findRouter(groups, wanted);
+  if (found !== null) {
+    const {
+      group,
+      id: router,
+      label,
+      router: { host },
+    } = found;
+    return {
+      whose: { group, member: label },
+      read: (part: Part) =>
+        cluster.callHost(host, 'GET /v1/router/log', { router, ...part }, { signal }),
+    };
+  }
+  const { group, member } = chooseMember(groups, wanted);
+  const whose = { group: group.name, member: member.name };
+  return {
+    whose,
+    read: (part: Part) =>
+      cluster.callHost(member.host, 'GET /v1/logs', { ...whose, ...part }, { signal }),
+  };
+}

@@ -1,13 +1,21 @@
 import { restart } from '../../control/operate/operate.ts';
+import { restartRouter } from '../../control/operate/restart-router.ts';
 import type { Define } from '../command.ts';
 import { printOperated } from '../print/operated.ts';
 
 export const define: Define = (command) => {
   command
-    .argument('[member]', 'the member, or group/member (default: all of the group, replicas first)')
+    .argument(
+      '[member]',
+      'the member, group/member, a coordinator, or router@HOST (default: all of the group, replicas first)',
+    )
     .option('-g, --group <name>', 'the group, where the cluster has several');
-  command.example('pgorbit restart\npgorbit restart n2');
+  command.example('pgorbit restart\npgorbit restart n2\npgorbit restart co1');
   command.run<{ group?: string }>(async (context, [member], { group }) =>
-    printOperated(context, await restart(context, { member, group })),
+    printOperated(
+      context,
+      (await restartRouter(context, { member, group })) ??
+        (await restart(context, { member, group })),
+    ),
   );
 };

@@ -70,6 +70,7 @@ export class RouterRunner {
   #failures = 0;
   /** Whether nothing of a router is left here, and none is wanted. */
   #gone = false;
+  #restarts = false;
 
   constructor(options: RouterRunnerOptions) {
     this.#options = options;
@@ -89,6 +90,12 @@ export class RouterRunner {
   obey(config: RouterConfig | null): void {
     this.#wanted = config;
     if (config !== null) this.#gone = false;
+    this.#bell.ring();
+  }
+
+  /** Has the next round stop the process, and start another one at once. */
+  restart(): void {
+    this.#restarts = true;
     this.#bell.ring();
   }
 
@@ -118,6 +125,10 @@ export class RouterRunner {
       if (this.#process === null && (await exists(dir))) {
         const found = await adoptRouter(this.#options);
         if (found !== null) this.#watch(found, null);
+      }
+      if (this.#restarts) {
+        [this.#restarts, this.#notBefore] = [false, 0];
+        if (this.#process !== null) await this.#change(this.#process, null);
       }
       if (this.#process !== null && (wanted === null || !isDeepStrictEqual(this.#config, wanted))) {
         if (wanted !== null && performance.now() < this.#notBefore) return;

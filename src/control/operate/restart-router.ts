@@ -1,0 +1,37 @@
+/** Restarts a router or a coordinator. The agent of its host does that without the leading agent. */
+import { findRouter } from '../../decide/cluster/routers.ts';
+import { withCluster } from '../cluster.ts';
+import { Deadline, type Control } from '../control.ts';
+import type { Operated, Which } from './operate.ts';
+
+const DEFAULT_TIMEOUT_MS = 60_000;
+const POLL_MS = 100;
+
+/** Returns null if `which` names no router. */
+export async function restartRouter(control: Control, which: Which): Promise<Operated | null> {
+  if (which.member === undefined) return null;
+  const { progress, signal } = control;
+  const wanted = which.group === undefined ? which.member : `${which.group}/${which.member}`;
+  return withCluster(control, async (cluster) => {
+    const found = findRouter((await cluster.status()).groups, wanted);
+    if (found === null) return null;
+    const { group, id, label, router } = found;
+    progress.warn(`the clients of ${label} are cut off`);
+    progress.step(`restart ${label}`);
+    await cluster.callHost(router.host, 'POST /v1/router/restart', { router: id }, { signal });
+    progress.background = `The restart of ${label} continues without this command.`;
+    for (const deadline = new Deadline(control, DEFAULT_TIMEOUT_MS); ;) {
+      const status = await cluster.status();
+      const now = findRouter(status.groups, `${group}/${label}`)?.router;
+      if (now?.pid != null && now.pid !== router.pid && now.error === null) {
+        progress.done();
+        const { primary } = status.groups.find(({ name }) => name === group)!;
+        return { operation: 'restart', group, message: `restarted ${label}`, primary, status };
+      }
+      await deadline.rest(POLL_MS, () => ({
+        message: `${label} accepts no clients: ${now?.error?.message ?? 'it has not restarted yet'}`,
+        hint: `see \`pgorbit logs ${group}/${label}\``,
+      }));
+    }
+  });
+}
