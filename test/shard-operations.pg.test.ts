@@ -479,9 +479,13 @@ function testVerify(isCitus: boolean, underLoad: (work: () => Promise<unknown>) 
         'delete from words a using words b where lower(a.word) = lower(b.word) and a.ctid < b.ctid',
         'create unique index loose on words (word collate blind)',
       ];
-      await behindTheBack('g1', ...index, 'insert into narrow values (1), (2)',
- // An upgrade exempts the indexes that it finds.
- "insert into pgxc_exempt select indrelid, 1, indcollation[0], indclass[0] from pg_index where indexrelid = 'loose'::regclass");
+      await behindTheBack(
+        'g1',
+        ...index,
+        'insert into narrow values (1), (2)',
+        // An upgrade exempts the indexes that it finds.
+        "insert into pgxc_exempt select indrelid, 1, indcollation[0], indclass[0] from pg_index where indexrelid = 'loose'::regclass",
+      );
       await behindTheBack(
         'dn1a',
         ...index,

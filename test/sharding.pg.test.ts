@@ -1,6 +1,6 @@
 /** A sharded cluster: when the primary of a datanode is killed, its replica takes over. */
 import { Client } from 'pg';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { nodeCertificate } from '../src/engine/node-certificate.ts';
 import { describeEngines } from '../src/sharding/testing/engines.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
@@ -8,7 +8,7 @@ import { TestCluster } from './support/cluster.ts';
 import { describeLeftovers } from './support/leftovers.ts';
 import { quorumManifest } from './support/manifest.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
-import { audit, BANK, runAt, Transfers } from './support/transfers.ts';
+import { audit, BANK, connect, runAt, Transfers } from './support/transfers.ts';
 
 /** The permitted errors: serialization_failure and transaction_resolution_unknown. */
 const EXPECTED = new Set(['40001', '08007']);
@@ -61,9 +61,26 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     expect((await cluster.member('n2')).role).toBe('primary');
   });
 
-  longTest('transfers continue after a switchover', async () => {
+  test('CREATE NODE confirms a replica, and ALTER NODE promotes it while transfers continue', async () => {
     await cluster.waitHealthy();
-    await underLoad(() => cluster.must('switchover', '--to', 'n1'));
+    const { port } = await cluster.member('n1');
+    const client = await connect(uri);
+    onTestFinished(() => client.end());
+    const notices: unknown[] = [];
+    client.on('notice', ({ message }) => notices.push(message));
+    await client.query("create node n1 with (type = 'datanode', port = 1, id = 6, content = 1)");
+    expect(notices).toEqual([`node "n1" stays on port ${port}, not 1`]);
+    const promote = 'alter node n1 with(promote)';
+    await expect(runAt(uri, 'begin', promote)).rejects.toMatchObject({ code: '25001' });
+    // A switchover is refused while the agents do not see the replica stream.
+    await underLoad(() =>
+      expect
+        .poll(() => client.query(promote), { timeout: 60_000 })
+        .toMatchObject({ command: 'ALTER' }),
+    );
+    expect((await cluster.member('n1')).role).toBe('primary');
+    await client.query(promote);
+    await client.query('update accounts set balance = balance');
   });
 
   test('coordinators can connect to a database after CONNECT is revoked from PUBLIC', async () => {

@@ -1,5 +1,5 @@
 /** The program of a router's worker, which serves the clients that the supervisor hands to it. */
-import { requestOperation } from '../topology/member-operation.ts';
+import { memberRequest, requestOperation } from '../topology/member-operation.ts';
 import { openProbe, serversOf, UNUSED_MS } from './router.ts';
 import { Servers } from './servers/servers.ts';
 import { operationOf } from './session/cluster-statement.ts';

@@ -45,6 +45,8 @@ export interface CoordinatorOptions {
   ) => Promise<ClientConnection>;
   /** Whether the agents report that a node has no running primary. This may lag by seconds. */
   isDown?: (node: string) => boolean;
+  /** Carries out ALTER NODE with PROMOTE. */
+  switchOver: (login: ClientLogin, group: string, member: string) => Promise<void>;
   /** Whether the cluster has other coordinators, or this one has other workers. */
   isShared: boolean;
   /** Whether queries may see a part of a transaction, so that commits do not wait for them. */
@@ -161,6 +163,7 @@ export class Coordinator implements Sessions {
           database,
           engine,
           datanodeLock: this.#datanodeLock,
+          switchOver: (group, member) => this.#options.switchOver(login, group, member),
         });
         this.#sessions.set(session, pid);
         void session.run().finally(() => {

@@ -9,6 +9,7 @@ import {
 } from '../router/router.ts';
 import { Servers } from '../router/servers/servers.ts';
 import type { Lifecycle } from '../system/lifecycle.ts';
+import { memberRequest, requestOperation } from '../topology/member-operation.ts';
 import type { GroupTopology } from '../topology/topology.ts';
 import { Coordinator } from './coordinator.ts';
 import { GTM } from './nodes.ts';
@@ -21,7 +22,7 @@ export class ShardedRouter implements Service {
   #groups: readonly GroupTopology[] = [];
   readonly #life: Lifecycle;
 
-  constructor({ config, connections }: WorkerStart, life: Lifecycle) {
+  constructor({ config, connections, feed }: WorkerStart, life: Lifecycle) {
     this.#life = life;
     this.#gtm = config.group;
     this.#useNodes(config);
@@ -33,6 +34,12 @@ export class ShardedRouter implements Service {
         const group = this.#groupOf(node);
         const { state = 'unknown' } = group?.members.find(({ role }) => role === 'primary') ?? {};
         return group?.writes !== 'open' || (state !== 'running' && state !== 'unknown');
+      },
+      switchOver: async (login, group, to) => {
+        // A failover may have promoted the member already.
+        if (this.#groups.find(({ name }) => name === group)?.primary === to) return;
+        const request = memberRequest(group, login, { kind: 'switchover', to });
+        await requestOperation(feed, request, life.signal);
       },
       isShared: config.isShared === true || config.workers > 1,
       citus: config.usesCitus && { waitMs: config.waitMs },

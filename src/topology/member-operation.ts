@@ -27,6 +27,18 @@ export interface MemberRequest {
   operation: MemberOperation;
 }
 
+export const memberRequest = (
+  group: string,
+  { user, keys }: { user: string; keys: { clientKey: Buffer; serverKey: Buffer } },
+  operation: MemberOperation,
+): MemberRequest => ({
+  group,
+  user,
+  clientKey: keys.clientKey.toString('base64'),
+  serverKey: keys.serverKey.toString('base64'),
+  operation,
+});
+
 /**
  * Resolves when the agent has carried out the operation.
  * @param path the socket of the topology feed

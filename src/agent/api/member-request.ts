@@ -1,6 +1,7 @@
 /**
- * Carries out operations on members for database superusers, who ask by `ALTER SYSTEM DMA`. The
- * request comes from a router of this host, which has no rights of its own in the cluster.
+ * Carries out operations on members for database superusers, who ask by `ALTER SYSTEM DMA` or
+ * `ALTER NODE`. The request comes from a router of this host, which has no rights of its own in the
+ * cluster.
  */
 import * as z from 'zod';
 import { callFor } from '../../decide/cluster/member-operation.ts';
@@ -93,7 +94,7 @@ async function requireSuperuser(
       });
       connection.destroy();
       if (connection.parameters.get('is_superuser') === 'on') return;
-      throw new PgorbitError('permission', 'must be superuser to execute ALTER SYSTEM DMA');
+      throw new PgorbitError('permission', 'must be superuser to change the members of a group');
     } catch (error) {
       if (error instanceof UpstreamError || (error as PgorbitError).code === 'permission')
         throw error;

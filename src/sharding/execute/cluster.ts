@@ -1,10 +1,11 @@
 /** Executes the statements that only Postgres-XC has, such as CREATE NODE and EXECUTE DIRECT. */
 import { quoteLiteral } from '../../engine/quote.ts';
 import { ClientError } from '../../wire/server.ts';
-import { commandComplete } from '../../wire/backend.ts';
+import { commandComplete, noticeResponse } from '../../wire/backend.ts';
 import type { Context } from '../session/context.ts';
 import { define } from './define.ts';
 import { redistribute } from './redistribute.ts';
+import { planNodeCommand, type KnownNode } from '../plan/node-command.ts';
 import { readClusterCommand, type ClusterCommand } from '../plan/syntax.ts';
 import type { Request } from '../session/request.ts';
 import { fetchRows } from '../session/exchange.ts';
@@ -23,7 +24,7 @@ export async function runClusterCommand(request: Request, context: Context): Pro
       await redistribute(command, context);
       return done('ALTER TABLE');
     case 'node':
-      await confirmNode(command, context);
+      await runNodeCommand(command, context);
       return done(`${command.action} NODE`);
     case 'barrier':
       await createBarrier(command.name, context);
@@ -72,40 +73,46 @@ async function requireSuperuser(statement: string, { transaction }: Context): Pr
   if (isSuperuser !== 'on') throw new ClientError('42501', `must be superuser to use ${statement}`);
 }
 
-/**
- * The manifest defines the nodes. CREATE NODE and ALTER NODE succeed without an effect for those that
- * exist, and for the replicas of datanodes, so that scripts for Postgres-XC continue to work.
- */
-async function confirmNode(
-  { action, name, options }: Extract<ClusterCommand, { kind: 'node' }>,
+/** The coordinators and datanodes, the gtm, and the members of these groups (KnownNode). */
+const NODES = `
+with members as (select * from pgorbit.members)
+select pg_catalog.json_build_object('name', name, 'group', "group", 'role', role, 'port', port,
+  'hosts', pg_catalog.array_remove(array[address, host], null))
+from (
+  select node_name::pg_catalog.text, null::pg_catalog.text, null, node_host, null, node_port
+  from pg_catalog.pgxc_node where node_type operator(pg_catalog.=) 'C'
+  union all select "group", "group", null, address, host, port from members where role operator(pg_catalog.=) 'primary'
+  union all select member, "group", role, address, host, port from members
+) as nodes(name, "group", role, address, host, port)`;
+
+async function knownNodes({ transaction, database }: Context): Promise<KnownNode[]> {
+  const { backend: gtm } = await transaction.reach(GTM);
+  const [[hasViews] = []] = await gtm.run("select pg_catalog.to_regclass('pg_catalog.pgxc_node')");
+  const rows = hasViews === null ? [] : await gtm.run(NODES);
+  const known = rows.map(([json]) => JSON.parse(json!) as KnownNode);
+  // The views lack a group that has no primary, and are missing for a moment in a new database.
+  const others = [GTM, ...database.datanodes]
+    .filter((name) => !known.some((one) => one.name === name))
+    .map((name) => ({ name, group: name, role: null, hosts: [], port: null }));
+  return [...known, ...others];
+}
+
+async function runNodeCommand(
+  command: Extract<ClusterCommand, { kind: 'node' }>,
   context: Context,
 ): Promise<void> {
-  await requireSuperuser(`${action} NODE`, context);
-  const { backend: gtm } = await context.transaction.reach(GTM);
-  const [[hasViews] = []] = await gtm.run("select pg_catalog.to_regclass('pg_catalog.pgxc_node')");
-  const others = async (): Promise<unknown[]> =>
-    (
-      await gtm.run(
-        'select node_name::pg_catalog.text from pg_catalog.pgxc_node union all select member from pgorbit.members',
-      )
-    ).flat();
-  const exists =
-    name === GTM ||
-    context.database.datanodes.includes(name) ||
-    (hasViews !== null && (await others()).includes(name));
-  const useInstead = (what: string, command: string): ClientError =>
-    new ClientError('0A000', `${action} NODE cannot ${what}`, {
-      hint: `Run "pgorbit ${command}".`,
-    });
-  if (!exists && action === 'CREATE')
-    throw useInstead(
-      'start a new node',
-      `add ${/coordinator/i.test(options) ? 'coordinator' : 'datanode'} --name ${name}`,
-    );
-  if (!exists) throw new ClientError('42704', `node "${name}" does not exist`);
-  if (action === 'DROP') throw useInstead('remove a node', `remove ${name}`);
-  if (/\bpromote\b/i.test(options))
-    throw useInstead('promote a replica', `switchover --to ${name}`);
+  const { transaction, database, write } = context;
+  await requireSuperuser(`${command.action} NODE`, context);
+  const nodes = await knownNodes(context);
+  const { notices, promote } = planNodeCommand(command, nodes, database.datanodes);
+  const hint = 'The manifest defines the nodes.';
+  for (const message of notices)
+    write(noticeResponse({ severity: 'NOTICE', code: '00000', message, hint }));
+  if (promote === null) return;
+  // A rollback could not undo the switchover.
+  if (transaction.status !== 'I')
+    throw new ClientError('25001', 'ALTER NODE with PROMOTE cannot run inside a transaction block');
+  await context.switchOver(promote.group, promote.member);
 }
 
 /** Creates a restore point on all nodes while no transaction commits (control/shards/backup.ts). */

@@ -53,6 +53,8 @@ export interface Context {
   sessionChanged(): void;
   /** Call before DDL. Blocks the addition and removal of datanodes until the transaction ends. */
   holdDatanodes(): Promise<void>;
+  /** Has the agents make a member the primary of its group, in the name of the session's user. */
+  switchOver(group: string, member: string): Promise<void>;
   /** Returns a new name for a temporary table. */
   newName(): string;
 }

@@ -44,6 +44,7 @@ export interface SessionOptions extends Pick<Context, 'signal'> {
   database: Database;
   datanodeLock: DatanodeLock;
   engine: Engine;
+  switchOver: Context['switchOver'];
 }
 
 const ready = (status: string): Buffer => message('Z', Buffer.from(status));
@@ -146,6 +147,7 @@ export class Session implements ClientSession, Waiting {
       holdDatanodes: () =>
         this.#interrupts.during(datanodeLock.take(this), () => this.#releaseDatanodes()),
       sessionChanged: () => view.changed(),
+      switchOver: options.switchOver,
       newName: () => `pgorbit_${(this.#names += 1)}`,
     };
     this.#executor = engine.executor(context, view);

@@ -134,6 +134,7 @@ export class TestShards {
       connections,
       isShared,
       isEventual,
+      switchOver: () => Promise.reject(new Error('these servers have no agents')),
       citus: this.#usesCitus ? { waitMs: 20_000 } : undefined,
       connect: connectAsPostgres,
     });
