@@ -2,9 +2,8 @@
 
 /** The scanner is loaded only here, because that takes longer than a statement given with -c. */
 export async function statementsOfScript(text: string): Promise<string[]> {
-  const { loadModule } = await import('libpg-query');
-  const { splitStatements } = await import('../sharding/plan/split-statements.ts');
-  await loadModule();
+  const { loadScanner, splitStatements } = await import('../sharding/plan/split-statements.ts');
+  await loadScanner();
   return splitStatements(text);
 }
 

@@ -1,12 +1,15 @@
 /**
  * Splits SQL into statements, for coordinators and `pgorbit sql`. It uses PostgreSQL's scanner, but
- * not its parser, which refuses the statements of Postgres-XC. libpg-query must have been loaded.
+ * not its parser, which refuses the statements of Postgres-XC.
  */
-import { scanSync, type ScanToken } from 'libpg-query';
+import { loadModule, scanSync, type ScanToken } from 'libpg-query';
 
 /** The scanner needs about 100 bytes for each token, so it gets a long text in pieces. */
 const PIECE_BYTES = 16 * 1024;
 const ROUTINE = /^create (?:or replace )?(?:function|procedure) /;
+
+/** Has to be awaited before a text is split. */
+export const loadScanner = loadModule;
 
 /** Returns the statements of a simple query. A text that has at most one is returned as it is. */
 export function statementsIn(text: string): string[] {
