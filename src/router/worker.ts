@@ -19,16 +19,10 @@ await runWorker(({ config, feed, connections }, supervisor, life) => {
         endpoint,
         consistency,
         cancelOwn: (own) => supervisor.call('cancelOwn', own),
-        carryOut: (statement, user, { clientKey, serverKey }) =>
+        carryOut: (statement, user, keys) =>
           requestOperation(
             feed,
-            {
-              group,
-              user,
-              clientKey: clientKey.toString('base64'),
-              serverKey: serverKey.toString('base64'),
-              operation: operationOf(statement),
-            },
+            memberRequest(group, { user, keys }, operationOf(statement)),
             life.signal,
           ),
       }),
