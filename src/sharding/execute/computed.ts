@@ -4,11 +4,12 @@ import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
 import { familyOf, placeExpression, type Distribution } from '../catalog/distribution.ts';
 import { clausesFor } from '../catalog/placement.ts';
 import { callsIn } from '../catalog/routines.ts';
-import { fullName, METHODS, type Relation, type Tables } from '../catalog/tables.ts';
+import { fullName, METHODS, type Column, type Relation, type Tables } from '../catalog/tables.ts';
 import { GTM, notSupported, onAll } from '../nodes.ts';
 import { functionsIn } from '../plan/inspect.ts';
 import { targetOf } from '../plan/plan.ts';
-import { isTimeFunction } from '../plan/time.ts';
+import { SqlText } from '../plan/sql-text.ts';
+import { mentionsTime } from '../plan/time.ts';
 import { isTime, walk } from '../plan/tree.ts';
 import type { Context } from '../session/context.ts';
 import { withTimesOf } from './planner.ts';
@@ -26,6 +27,7 @@ export const computesValues = (statement: Node): boolean =>
 
 /** Returns a statement for the datanodes in which all existing rows get the same time. */
 export function withOneTime(text: string, statement: Node, context: Context): string {
+  if ('DoStmt' in statement) return withOneTimeInCode(text, context);
   if (!('AlterTableStmt' in statement)) return text;
   const locations = new Set<unknown>();
   walk(computedColumns(statement.AlterTableStmt), (kind, fields) => {
@@ -33,6 +35,36 @@ export function withOneTime(text: string, statement: Node, context: Context): st
     return kind !== 'Constraint' || fields['contype'] === 'CONSTR_DEFAULT';
   });
   return locations.size === 0 ? text : withTimesOf(context, text, (at) => locations.has(at));
+}
+
+function withOneTimeInCode(code: string, context: Context): string {
+  return code.replaceAll(/\balter\s+table\s[^;]*/gi, (alter) => {
+    const sql = new SqlText(alter);
+    const fillsRows = (location: number): boolean => {
+      const words = sql.tokens.slice(0, sql.at(location)).map(({ word }) => word);
+      const clauses = words.filter((word) => /^(?:add|alter|check|default|using)$/.test(word));
+      return /(?:add default|alter using)$/.test(clauses.join(' '));
+    };
+    const timed = withTimesOf(context, alter, fillsRows);
+    if (timed !== alter && !/\$\w*\$/.test(code))
+      throw notSupported('DO needs dollar quotes to fill a column with the current time');
+    return timed;
+  });
+}
+
+/** Undoes withOneTime() for the rows that are inserted later. */
+async function restoreDefaults(
+  table: Relation,
+  added: readonly Column[],
+  { transaction, database }: Context,
+): Promise<void> {
+  for (const { name, default: value } of added) {
+    if (value === null || !mentionsTime(value)) continue;
+    const sql = `alter table ${fullName(table)} alter ${quoteIdent(name)} set default ${value}`;
+    await onAll(
+      database.datanodes.map(async (node) => (await transaction.on(node, true)).backend.run(sql)),
+    );
+  }
 }
 
 /**
@@ -53,32 +85,13 @@ export async function mendComputedValues(
   if (table === null || !('AlterTableStmt' in statement)) return;
   const commands = computedColumns(statement.AlterTableStmt);
   const functions = functionsIn(commands, tables);
-  const added = new Set<unknown>();
-  walk(commands, (kind, { colname }) => void (kind === 'ColumnDef' && added.add(colname)));
-  for (const { name, default: value } of table.columns.filter((one) => added.has(one.name))) {
-    functions.push(...callsIn(value ?? ''));
-    if (!functions.some(isTimeFunction)) continue;
-    // This undoes withOneTime() for later rows.
-    const action = value === null ? 'drop default' : `set default ${value}`;
-    if (value === null || withTimesOf(context, value) !== value)
-      await onDatanodes(
-        `alter table ${fullName(table)} alter ${quoteIdent(name)} ${action}`,
-        context,
-      );
-  }
+  const names = new Set<unknown>();
+  walk(commands, (kind, { colname }) => void (kind === 'ColumnDef' && names.add(colname)));
+  const added = table.columns.filter(({ name }) => names.has(name));
+  functions.push(...added.flatMap((one) => callsIn(one.default ?? '')));
+  await restoreDefaults(table, added, context);
   const changesKey = commands.some(({ name }) => name === table.distribution!.column);
-  await mend(
-    table,
-    functions.filter((name) => !isTimeFunction(name)),
-    changesKey,
-    context,
-  );
-}
-
-async function onDatanodes(sql: string, { transaction, database }: Context): Promise<void> {
-  await onAll(
-    database.datanodes.map(async (node) => (await transaction.on(node, true)).backend.run(sql)),
-  );
+  await mend(table, functions, changesKey, context);
 }
 
 /** The statements that a DO block has executed are not known, but what it has changed is. */
@@ -99,13 +112,10 @@ async function mendAfterCode(code: string, before: Tables, context: Context): Pr
       ({ number }) => !old.columns.some((one) => one.number === number),
     );
     const expressions = [...added.map((one) => one.default ?? ''), ...conversions];
-    const functions = expressions.flatMap((one) => [
-      ...callsIn(one),
-      ...(/\b(?:current_(?:date|time)|localtime)/i.test(one) ? ['now'] : []),
-    ]);
+    await restoreDefaults(table, added, context);
     const changesKey =
       conversions.length > 0 || old.distribution?.family !== table.distribution!.family;
-    await mend(table, functions, changesKey, context);
+    await mend(table, expressions.flatMap(callsIn), changesKey, context);
   }
 }
 

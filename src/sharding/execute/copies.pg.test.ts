@@ -104,6 +104,14 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       ]);
     });
 
+    it('is refused a change of partition while a foreign key references it', async () => {
+      await run(`create table p (id int primary key) partition by list (id) distribute by replication;
+        create table one partition of p for values in (1); create table rest partition of p default;
+        create table c (id int, p int references p on update set null) distribute by modulo (id);
+        insert into p values (1); insert into c values (1, 1)`);
+      expect(await failure(run('update p set id = 2'))).toBe('0A000');
+    });
+
     it('is prepared by its first writer if an earlier release has created it', async () => {
       for (const node of [GTM, 'dn1', 'dn2', 'dn3'])
         await within(cluster.shards.sqlOf(node), (sql) =>
@@ -222,11 +230,12 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       'insert into r values (1)',
       'insert into r values (2, now())',
       'alter table t add since timestamptz default now()',
+      'do $$ begin alter table t add seen timestamptz default now() check (seen <= now()); end $$',
     ])
       await run(sql);
     const [now] = await run('select now()');
-    expect(await run('select at, since from t union select at, at from r')).toEqual([
-      `${now}|${now}`,
+    expect(await run('select at, since, seen from t union select at, at, at from r')).toEqual([
+      `${now}|${now}|${now}`,
     ]);
     expect(await run('select count(*) from fresh')).toEqual(['2']);
     const { rows } = await cluster.client.query(
@@ -236,6 +245,8 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(rows.map(Object.keys)).toEqual([['now', 'current_date', 'localtime']]);
     await run('commit');
     await run('insert into t values (7)');
-    expect(await run('select id from t where since > $1', undefined, [now])).toEqual(['7']);
+    expect(await run('select id from t where since > $1 and seen > $1', undefined, [now])).toEqual([
+      '7',
+    ]);
   });
 });

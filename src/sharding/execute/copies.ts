@@ -179,7 +179,9 @@ class Copies {
       if ((this.#bytes += bytes.length) < BATCH_BYTES) return true;
       const reports = this.#take();
       this.#first.pause();
-      storing = storing.then(() => this.#store(reports)).finally(() => this.#first.resume());
+      storing = storing
+        .then(() => this.#store(reports.map((one) => this.#read(one))))
+        .finally(() => this.#first.resume());
       // The error is thrown below.
       storing.catch(() => undefined);
       return true;
@@ -189,7 +191,7 @@ class Copies {
       throw error;
     });
     await storing;
-    await this.#store(this.#take());
+    const rest = this.#take().map((one) => this.#read(one));
     const { command, count } = parseTag(end);
     // An update that moves a row to another partition is reported as a deletion and an insertion.
     const counted = command === 'DELETE' ? ['DELETE'] : ['INSERT', 'UPDATE'];
@@ -205,6 +207,7 @@ class Copies {
       throw notSupported(
         `a row of replicated table "${this.#table.name}" cannot change its partition, because a foreign key references the table`,
       );
+    await this.#store(rest);
     return end;
   }
 
@@ -234,9 +237,8 @@ class Copies {
     return { operation, table, before, after };
   }
 
-  async #store(reports: readonly Buffer[]): Promise<void> {
+  async #store(changes: readonly RowChange[]): Promise<void> {
     const { transaction, database } = this.#context;
-    const changes = reports.map((one) => this.#read(one));
     const [, ...others] = this.#table.distribution!.nodes;
     // The statement may have waited for a transaction that another copy has not committed yet.
     transaction.catchUpAgain();

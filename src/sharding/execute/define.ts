@@ -102,7 +102,10 @@ async function defineEverywhere(
   const end = await defineOnGtm(gtm, sql, kind, clause, context);
   if (remote !== null) {
     const lines = await onAll(database.datanodes.map((node) => transaction.on(node, writes)));
-    await onAll(lines.map(({ backend }) => backend.run(remote)));
+    // The gtm has checked the body, which may name temporary relations.
+    const unchecked =
+      kind === 'CreateFunctionStmt' ? 'set local check_function_bodies = off; ' : '';
+    await onAll(lines.map(({ backend }) => backend.run(unchecked + remote)));
     if (MAY_NEED_TRIGGERS.test(kind)) await addTriggers(context);
   }
   const computes = remote !== null && computesValues(statement);

@@ -80,7 +80,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       ],
       [
         'a temporary view',
-        'create temp view v as table t; create function f() returns int8 language plpgsql as $$ begin return count(*) from v; end $$',
+        'create temp view v as table t; create function f() returns int8 language sql as $$ select count(*) from v $$',
         'select f()',
       ],
       [
@@ -167,7 +167,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       expect(await run('select id, next(n) from t where n > 0')).toEqual(['11|2']);
       expect(await run('select count(*) from child')).toEqual(['0']);
       await run('declare held cursor with hold for select next() from generate_series(1, 2)');
-      expect(await run('fetch all from held')).toEqual(['3', '4']);
+      expect(await run('fetch all from held')).toEqual(['4', '5']);
     });
 
     it('is refused for a table of an earlier release, once the agent has guarded it', async () => {

@@ -155,7 +155,7 @@ function statementFor(
 }
 
 /** Whether the action of a foreign key may store other values in each copy. */
-export const isComputed = ({ computesRows }: Relation, changed: readonly Column[]): boolean =>
+const isComputed = ({ computesRows }: Relation, changed: readonly Column[]): boolean =>
   computesRows || changed.some((one) => one.default?.includes('(') === true && !isIdentity(one));
 
 /** Without a primary key, each reported row gets another of the stored rows that have the same text. */
