@@ -73,11 +73,11 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     const promote = 'alter node n1 with(promote)';
     await expect(runAt(uri, 'begin', promote)).rejects.toMatchObject({ code: '25001' });
     // A switchover is refused while the agents do not see the replica stream.
-    await underLoad(() =>
-      expect
+    await underLoad(async () => {
+      await expect
         .poll(() => client.query(promote), { timeout: 60_000 })
-        .toMatchObject({ command: 'ALTER' }),
-    );
+        .toHaveProperty('command', 'ALTER');
+    });
     expect((await cluster.member('n1')).role).toBe('primary');
     await client.query(promote);
     await client.query('update accounts set balance = balance');
