@@ -89,6 +89,25 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await expect.poll(() => runAt(uri, sql)).toEqual([[true]]);
   });
 
+  longTest('a coordinator that keeps all clients waiting is not healthy', async () => {
+    const admin = await connect(Object.assign(new URL(uri), { pathname: 'pgorbit' }).href);
+    onTestFinished(() => admin.end());
+    const reason = async (): Promise<unknown> =>
+      (await cluster.status()).groups.find(({ name }) => name === 'gtm')!.reason;
+    await admin.query('pause');
+    await expect.poll(reason).toMatch(/accepts no clients/);
+    for (let i = 0; i < 3; i += 1) expect(await reason()).toMatch(/accepts no clients/);
+    await admin.query('resume');
+    await cluster.waitHealthy();
+  });
+
+  longTest('the workers of one coordinator see no transfer partly', async () => {
+    await cluster.up(manifest.replace('router: { rw', 'router: { workers: 2, rw'));
+    const admin = Object.assign(new URL(uri), { pathname: 'pgorbit' }).href;
+    await expect.poll(() => runAt(admin, 'show workers')).toHaveLength(2);
+    await underLoad(async () => undefined);
+  });
+
   longTest(
     'an ordinary user reaches all datanodes, even after the passwords of the cluster have changed',
     async () => {

@@ -245,6 +245,7 @@ export class Transaction {
       if (line.backend.closed) throw rolledBack();
     } else if (line === undefined || line.backend.closed || line.backend.retired)
       line = await connections.open(node, this.#joined.size > 0);
+    line.isOffered = false;
     if (node === GTM || connections.hasSettings(line.backend)) return line;
     // The query that applies the settings would take the snapshot on this datanode alone.
     if (this.#commits !== null && this.#joined.has(line) && this.awaitsSnapshot)

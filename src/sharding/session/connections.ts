@@ -272,8 +272,12 @@ export class Connections implements LineHolder {
   }
 
   #offer(): void {
-    for (const { node, backend } of this.lines)
-      if (this.#rests && !backend.closed) this.nodes.rests(node, backend);
+    for (const line of this.lines) {
+      if (!this.#rests || line.isOffered || line.backend.closed) continue;
+      // The gtm's pool has to hear of each rest, because others may be waiting.
+      line.isOffered = line.node !== GTM;
+      this.nodes.rests(line.node, line.backend);
+    }
   }
 
   /** Uses a pause of the client to read what a crash would lose. */

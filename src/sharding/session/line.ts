@@ -42,6 +42,8 @@ const NOTHING: Buffer = Buffer.alloc(0);
 export class Line implements BackendUser {
   readonly node: string;
   readonly backend: Backend;
+  /** Whether the pool knows that it may ask for the connection, and it has not been used since. */
+  isOffered = false;
   readonly #owner: LineClient;
   readonly #holder: LineHolder;
   #passing: { resolve: (rest: Buffer) => void; reject: (error: unknown) => void } | null = null;
@@ -126,6 +128,7 @@ export class Line implements BackendUser {
   }
 
   yieldBackend(): Promise<boolean> {
+    this.isOffered = false;
     return this.#holder.yield(this);
   }
 }

@@ -19,7 +19,8 @@ import { MAP_SETTING } from '../catalog/datanode.sql.ts';
 
 /**
  * pg_settings has neither custom settings, such as `app.tenant`, nor the role, so they are read by
- * name. The role comes last, because other settings may need the privileges of the login role.
+ * name, but not an extension's, which the session may not be allowed to set.
+ * The role comes last, because other settings may need the privileges of the login role.
  * A time zone from the client's login is included for citus/settings.ts, and the time limits wherever
  * they come from, since the gtm's configuration counts for the whole session.
  */
@@ -36,6 +37,7 @@ from (
   union all
   select name, pg_catalog.current_setting(name, true)
   from pg_catalog.unnest(array[${[...custom, 'session_authorization', 'role'].map(quoteLiteral).join(', ')}]) as name
+  where 'NO_SHOW_ALL' operator(pg_catalog.=) any (pg_catalog.pg_settings_get_flags(name))
 ) as settings where setting is not null`;
 
 const valuesOf = (parameters: Request['parameters']): string[] =>

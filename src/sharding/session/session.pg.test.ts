@@ -327,8 +327,15 @@ describeEngines(suiteVersions(18), (engine, version) => {
       "create view few as select * from t where id <= current_setting('app.most', true)::int",
     );
     await session.query("select put(reverse('tsom'), '5')");
+    await session.query('grant select on few to bob');
     await finish(await crowd(CONNECTIONS - 1));
     expect(await value(session, 'select count(*)::int from few')).toBe(5);
+    // Only a superuser could give the datanodes the setting of an extension.
+    const other = await connect();
+    await other.query(
+      "select put('most', '6'), current_setting('plpgsql.variable_conflict', true)",
+    );
+    expect(await value(other, 'select count(*)::int from few')).toBe(6);
   });
 
   it('refuses to use datanodes while array_nulls is off', async () => {

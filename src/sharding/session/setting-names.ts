@@ -92,7 +92,10 @@ export class SettingNames {
         'Write the name of the setting as a constant in set_config() or in current_setting().',
       );
     if (isComputed) names.push(...prefixes.flatMap((prefix) => all.map((word) => prefix + word)));
-    const fresh = names.filter((name) => !this.#tried.has(name) && name.match(NAME)?.[0] === name);
+    // The functions of Citus name its hidden settings, which are no custom ones.
+    const fresh = names
+      .filter((name) => !name.startsWith('citus.'))
+      .filter((name) => !this.#tried.has(name) && name.match(NAME)?.[0] === name);
     if (this.#tried.size > MOST_NAMES) this.#tried.clear();
     const { size } = this.names;
     for (const name of fresh) {
