@@ -18,12 +18,15 @@ export const REPORT = '00C01';
 const PLPGSQL = 'language plpgsql set search_path = pg_catalog, pg_temp';
 const IS_FIRST = `current_setting('${COPY_SETTING}', true) = 'first'`;
 
-/** INFO reaches the client whatever client_min_messages is. The settings make the text exact. */
+/**
+ * INFO reaches the client whatever client_min_messages is. The settings make the text exact. A role
+ * that may read the rows anyway needs no proof, which takes longer to check.
+ */
 const REPORTS = `
 create or replace function pg_catalog.pgxc_report_row() returns trigger ${PLPGSQL}
 set datestyle = iso set intervalstyle = postgres set extra_float_digits = 3 as $$
 begin
-  if pgxc_is_coordinator() then
+  if tg_nargs = 0 and has_table_privilege(tg_relid, 'select') and not row_security_active(tg_relid) or pgxc_is_coordinator() then
     raise info using errcode = '${REPORT}', message = coalesce(tg_argv[0], tg_op), schema = tg_table_schema, table = tg_table_name,
       detail = format('%s', old), hint = format('%s', new);
   end if;
@@ -77,25 +80,20 @@ begin
 end $$;
 
 -- Begins a change of the first of the tables, which cascades to the others. Tables of an earlier
--- release are prepared by their first writer. Returns whether users have triggers on the tables.
-create or replace function pg_catalog.pgxc_begin_change(tables oid[], is_alone bool) returns bool
+-- release are prepared by their first writer.
+create or replace function pg_catalog.pgxc_begin_change(tables oid[], is_alone bool, out has_triggers bool, out was_prepared bool)
 ${PLPGSQL} set plan_cache_mode = force_generic_plan as $$
 declare
   lock_key int8 := coalesce(pg_partition_root(tables[1])::oid, tables[1]);
-  has_triggers bool;
-  is_unprepared bool;
 begin
-  select count(*) > 0, bool_or(${LACKS_CONDITION}) or exists (select from pg_class c where ${LACKS_REPORTS})
-  into has_triggers, is_unprepared from pg_trigger where ${OF_USERS};
-  if is_alone or is_unprepared then
-    perform pg_advisory_xact_lock(lock_key);
-  else
+  select count(*) > 0, bool_or(${LACKS_CONDITION}) is not true and not exists (select from pg_class c where ${LACKS_REPORTS})
+  into has_triggers, was_prepared from pg_trigger where ${OF_USERS};
+  if was_prepared and not is_alone then
     perform pg_advisory_xact_lock_shared(lock_key);
+  else
+    perform pg_advisory_xact_lock(lock_key);
+    perform pgxc_prepare_copies(tables) where not was_prepared;
   end if;
-  if is_unprepared then
-    perform pgxc_prepare_copies(tables);
-  end if;
-  return has_triggers;
 end $$;`;
 
 /** For each database of a datanode, after SET_UP_PROOFS. */

@@ -20,25 +20,18 @@ const FOREIGN_KEY = String.raw`(SELECT 1 FROM (\(SELECT|ONLY "|")|SELECT fk\."|(
 /** DDL within DO, which runs on every node. Building an index consults the planner. */
 const DDL = String.raw`(create|alter|reindex|cluster|analyze)\M`;
 
-/** The context has more than the line of this function only if something has called the statement. */
-const checkCaller = (result: string): string => `
-declare
-  context pg_catalog.text;
-begin
-  get diagnostics context = pg_context;
-  if pg_catalog.strpos(context, E'\\n') operator(pg_catalog.>) 0 then
-    context := pg_catalog.pgxc_refuse_code();
-  end if;
-  return ${result};
-end`;
+const IS_ARMED = `(select lanname = 'plpgsql' from pg_proc p join pg_language l on l.oid = prolang where p.oid = 'pgxc_check_caller'::regproc)`;
 
 /**
- * A table on a datanode has a statistics object on the expression pgxc_check_scan(). The planner
+ * A table on a datanode has a statistics object on the expression pgxc_check_caller(). The planner
  * evaluates it whenever it plans a scan of the table (get_relation_statistics() in plancat.c), as it is
- * declared immutable. INSERT and TRUNCATE scan nothing, and have a trigger instead.
+ * declared immutable. INSERT and TRUNCATE scan nothing, and have it as the condition of a trigger.
+ *
+ * The check takes about 15 µs. Until a database has a function or runs a DO block, nothing can call a
+ * statement, and a built-in function that returns false stands in for it.
  */
 const CHECKS = String.raw`
-create or replace function pg_catalog.pgxc_refuse_code() returns text stable parallel safe security definer
+create or replace function pg_catalog.pgxc_refuse_code() returns bool stable parallel safe security definer
 ${PLPGSQL} set lc_messages = 'C' as $$
 declare
   context text;
@@ -50,14 +43,31 @@ begin
     raise assert_failure using message = 'a function, trigger or DO block cannot use distributed tables',
       detail = '${GUARD_DETAIL}', hint = 'Send its statements to the coordinator one by one.';
   end if;
-  return null;
+  return false;
 end $$;
 
-create or replace function pg_catalog.pgxc_check_scan() returns bool immutable parallel safe
-language plpgsql as $$ ${checkCaller('true')} $$;
+create or replace function pg_catalog.pgxc_arm_guards() returns void security definer
+${PLPGSQL} set session_replication_role = replica as $$
+begin
+  if ${IS_ARMED} then
+    return;
+  end if;
+  lock pgxc_secret in share update exclusive mode;
+  -- The context has more than the line of this function only if something has called the statement.
+  create or replace function pg_catalog.pgxc_check_caller() returns bool immutable parallel safe language plpgsql as $check$
+  declare
+    context pg_catalog.text;
+  begin
+    get diagnostics context = pg_context;
+    return pg_catalog.strpos(context, E'\n') operator(pg_catalog.>) 0 and pg_catalog.pgxc_refuse_code();
+  end $check$;
+end $$;
 
-create or replace function pg_catalog.pgxc_check_write() returns trigger
-language plpgsql as $$ ${checkCaller('null')} $$;
+do $$ begin
+  if to_regproc('pgxc_check_caller') is null then
+    create function pg_catalog.pgxc_check_caller() returns bool immutable parallel safe language internal as 'pg_is_in_recovery';
+  end if;
+end $$;
 
 create or replace function pg_catalog.pgxc_refuse_key() returns trigger ${PLPGSQL} as $$
 begin
@@ -80,14 +90,15 @@ declare
   one record;
 begin
   for one in select relkind from pg_class c where oid = relation and ${NEEDS_GUARDS} and not ${HAS_GUARDS} loop
-    execute format('create statistics pg_catalog.pgxc_code_%1$s on (pgxc_check_scan()) from %2$s;
+    execute format('create statistics pg_catalog.pgxc_code_%1$s on (pgxc_check_caller()) from %2$s;
       alter statistics pg_catalog.pgxc_code_%1$s set statistics 0', relation::oid, relation);
     continue when one.relkind = 'm';
-    execute format('create or replace trigger pgxc_code before insert or truncate on %s execute function pgxc_check_write()', relation);
+    execute format('create or replace trigger pgxc_code before insert or truncate on %s
+      when (pgxc_check_caller()) execute function pgxc_refuse_key()', relation);
   end loop;
   -- CREATE TABLE LIKE copies the guard of the other table.
   for one in select stxnamespace::regnamespace as schema, stxname from pg_statistic_ext where stxrelid = relation
-    and stxnamespace <> 'pg_catalog'::regnamespace and pg_get_statisticsobjdef_expressions(oid) = '{pgxc_check_scan()}'
+    and stxnamespace <> 'pg_catalog'::regnamespace and pg_get_statisticsobjdef_expressions(oid) = '{pgxc_check_caller()}'
   loop
     execute format('drop statistics %s.%I', one.schema, one.stxname);
   end loop;
@@ -100,10 +111,12 @@ begin
 end $$;
 revoke all on function pg_catalog.pgxc_guard_table from public;
 
--- The planner would make the query of such a function a part of the caller's, unless it has a setting.
+-- The planner would make the query of a set-returning function in SQL a part of the caller's, unless it has a setting.
 create or replace function pg_catalog.pgxc_guard_functions() returns void
 ${PLPGSQL} set session_replication_role = replica as $$
 begin
+  perform pgxc_arm_guards() from pg_proc
+    where oid >= ${FIRST_USER_OID} and pronamespace::regnamespace::text not in ('pg_catalog', 'pgorbit') limit 1;
   execute (select coalesce(string_agg(format('alter function %s set pgorbit.inlined = off', oid::regprocedure), '; '), '')
     from pg_proc p where oid >= ${FIRST_USER_OID} and proretset and proconfig is null
       and prolang = (select oid from pg_language where lanname = 'sql') and ${isNoMember('p')});
@@ -113,7 +126,7 @@ select pg_catalog.pgxc_guard_functions();
 
 create or replace function pg_catalog.pgxc_guard_new_objects() returns event_trigger security definer ${PLPGSQL} as $$
 begin
-  if tg_tag ~ 'FUNCTION|ROUTINE' then
+  if tg_tag ~ 'FUNCTION|ROUTINE|PROCEDURE' then
     perform pgxc_guard_functions();
   end if;
   perform pgxc_guard_table(relation) from (
@@ -126,7 +139,7 @@ do $$ begin
   if not exists (select from pg_event_trigger where evtname = 'pgxc_guard_new_objects') then
     create event trigger pgxc_guard_new_objects on ddl_command_end
       when tag in ('CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO', 'CREATE MATERIALIZED VIEW', 'CREATE SCHEMA', 'ALTER TABLE',
-        'CREATE TRIGGER', 'CREATE FUNCTION', 'ALTER FUNCTION', 'ALTER ROUTINE')
+        'CREATE TRIGGER', 'CREATE FUNCTION', 'CREATE PROCEDURE', 'ALTER FUNCTION', 'ALTER ROUTINE')
       execute function pgxc_guard_new_objects();
     alter event trigger pgxc_guard_new_objects enable always;
   end if;

@@ -2,6 +2,7 @@
 import { cstring, message } from '../../wire/buffer.ts';
 import type { Backend, Hear } from '../../router/servers/backend.ts';
 import { commandComplete } from '../../wire/backend.ts';
+import { query } from '../../wire/frontend.ts';
 import { ClientError } from '../../wire/server.ts';
 import type { Context } from '../session/context.ts';
 import {
@@ -71,17 +72,19 @@ export async function runDirectly(
   writes: boolean,
 ): Promise<Buffer> {
   const { backend } = await transaction.on(node, writes);
-  const messages = [
-    parse('', text, types),
-    bind('', '', formats, parameters),
-    DESCRIBE,
-    execute(''),
-    SYNC,
-  ];
+  // A simple query costs the server less, but has no NoData message.
+  const isSimple = parameters.length === 0 && formats.length === 0;
+  const messages = isSimple
+    ? [query(text)]
+    : [parse('', text, types), bind('', '', formats, parameters), DESCRIBE, execute(''), SYNC];
+  let isDescribed = false;
   const fetch = (hear: Hear): Promise<void> =>
     backend.exchange(Buffer.concat(messages), (type, bytes) => {
-      if (type === 'T' || type === 'n') write(opening(type === 'T' ? bytes : null));
-      else hear(type, bytes);
+      if (!isDescribed && 'TnC'.includes(type)) {
+        isDescribed = true;
+        write(opening(type === 'T' ? bytes : null));
+      }
+      hear(type, bytes);
     });
   return relay(backend, fetch, write);
 }

@@ -104,6 +104,19 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       ]);
     });
 
+    it('has equal copies after writers have waited for CREATE TRIGGER', async () => {
+      const [one, many] = [await cluster.session(), await cluster.session()];
+      await run(STAMP);
+      await run('update r set n = 1 where id = 1', one);
+      await run(`begin; ${stamped('r')}`);
+      const updated = run('update r set n = 2 where id = 1', one);
+      await cluster.untilBlocked();
+      const inserted = failure(run('insert into r select generate_series(10, 1100)', many));
+      await run('commit');
+      await Promise.all([updated, inserted]);
+      expect(await cluster.versionsOf('r')).toBe(1);
+    });
+
     it('is refused a change of partition while a foreign key references it', async () => {
       await run(`create table p (id int primary key) partition by list (id) distribute by replication;
         create table one partition of p for values in (1); create table rest partition of p default;

@@ -9,7 +9,8 @@ import { parseDataRow, parseError } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
 import { COPY_SETTING, REPORT } from '../catalog/copies.sql.ts';
-import { fullName, isReplicated, type Relation } from '../catalog/tables.ts';
+import { COMPUTES_ROWS } from '../catalog/definitions.sql.ts';
+import { fullName, isReplicated, type Relation, type Tables } from '../catalog/tables.ts';
 import { notSupported, onAll } from '../nodes.ts';
 import { fieldsOf, statementsFor, type Applying, type RowChange } from '../plan/row-changes.ts';
 import type { Context } from '../session/context.ts';
@@ -29,27 +30,58 @@ const oidsOf = (tables: readonly Relation[]): string =>
 const hasCopies = (table: Relation): boolean =>
   isReplicated(table) && table.distribution!.nodes.length > 1;
 
-/** Takes the lock that writers share on the first copy (pgxc_begin_change()). */
+/** The lock that writers share on the first copy, as in pgxc_begin_change(). */
+function lockOf(table: Relation, isExclusive: boolean): string {
+  const key = `coalesce(pg_catalog.pg_partition_root(${oidOf(table)}), ${oidOf(table)})::pg_catalog.int8`;
+  return `select pg_catalog.pg_advisory_xact_lock${isExclusive ? '' : '_shared'}(${key})`;
+}
+
 export async function lockCopies(
   table: Relation,
   isExclusive: boolean,
   { transaction }: Context,
 ): Promise<void> {
-  const key = `coalesce(pg_catalog.pg_partition_root(${oidOf(table)}), ${oidOf(table)})::pg_catalog.int8`;
   const { backend } = await transaction.on(table.distribution!.nodes[0]!);
-  await backend.run(
-    `select pg_catalog.pg_advisory_xact_lock${isExclusive ? '' : '_shared'}(${key})`,
-  );
+  await backend.run(lockOf(table, isExclusive));
 }
 
-/** Prepares for a statement that all copies execute, and that none reports. */
-async function useEachCopy(table: Relation, isExclusive: boolean, context: Context): Promise<void> {
+/**
+ * Runs a statement that all copies execute, and that none reports.
+ * @param changed the tables that must have no triggers that compute rows
+ */
+async function onEachCopy(
+  changed: readonly Relation[],
+  isExclusive: boolean,
+  context: Context,
+  run: () => Promise<Buffer>,
+): Promise<Buffer> {
+  const [table] = changed as [Relation];
   await lockCopies(table, isExclusive, context);
-  await onAll(
-    table.distribution!.nodes.map(async (node) =>
-      (await context.transaction.on(node, true)).backend.run(`set local ${COPY_SETTING} = ''`),
-    ),
+  const lines = await onAll(
+    table.distribution!.nodes.map((node) => context.transaction.on(node, true)),
   );
+  await onAll(lines.map(({ backend }) => backend.run(`set local ${COPY_SETTING} = ''`)));
+  const end = await run();
+  // The statement may have waited for CREATE TRIGGER.
+  const found = await lines[0]!.backend.run(
+    `select from pg_catalog.pg_trigger where tgrelid = any (${oidsOf(changed)}) and tgenabled <> 'D' and ${COMPUTES_ROWS}`,
+  );
+  if (found.length > 0) throw copiesDiffer(table);
+  return end;
+}
+
+/** What a datanode has confirmed on a connection, for as long as the role and the definitions stay. */
+const confirmed = new WeakMap<
+  Backend,
+  { state: unknown; tables: Tables; facts: Map<string, boolean> }
+>();
+
+function factsOf(backend: Backend, { analyst }: Context): Map<string, boolean> {
+  const [{ state }, { tables }] = [backend, analyst()];
+  let known = confirmed.get(backend);
+  if (known?.state !== state || known?.tables !== tables)
+    confirmed.set(backend, (known = { state, tables, facts: new Map() }));
+  return known.facts;
 }
 
 /**
@@ -73,17 +105,16 @@ export async function changeTable(
   const { tables } = context.analyst();
   const changed = tables.changedWith(table).filter(hasCopies);
   const computed = changed.find(({ computesRows }) => computesRows);
-  if (writing === 'complete' && !tables.familyOf(table).some(({ computesRows }) => computesRows)) {
-    await useEachCopy(table, false, context);
-    return write(table, context, false);
-  }
+  const family = tables.familyOf(table);
+  if (writing === 'complete' && !family.some(({ computesRows }) => computesRows))
+    return onEachCopy(family, false, context, () => write(table, context, false));
   const { nodes } = table.distribution!;
   const unseen = changed.find(
     (one) =>
       one.computesRows &&
       !(
         one.distribution!.nodes.includes(nodes[0]!) &&
-        (one.primaryKey.length > 0 || tables.familyOf(table).includes(one))
+        (one.primaryKey.length > 0 || family.includes(one))
       ),
   );
   if (writing === 'change' && unseen !== undefined)
@@ -94,8 +125,7 @@ export async function changeTable(
   const copies = await Copies.begin(table, changed, writing === 'change', context);
   if (copies === null) {
     if (computed !== undefined) throw cannotReport(computed);
-    await useEachCopy(table, true, context);
-    return write(table, context, true);
+    return onEachCopy(changed, true, context, () => write(table, context, true));
   }
   const first = { ...table, distribution: { ...table.distribution!, nodes: nodes.slice(0, 1) } };
   return copies.follow((inner) => write(first, inner, false));
@@ -118,6 +148,8 @@ class Copies {
   readonly #changed: readonly Relation[];
   readonly #first: Backend;
   readonly #hasTriggers: boolean;
+  /** The statements that precede the client's on the first copy. */
+  #opening: Promise<unknown> = Promise.resolve();
   readonly #context: Context;
   #reports: Buffer[] = [];
   #bytes = 0;
@@ -155,6 +187,15 @@ class Copies {
     const family = table.isPartitioned ? [table] : context.analyst().tables.familyOf(table);
     // Two writers could choose the same one of several equal rows in another copy.
     const isAlone = changesRows && family.some((one) => one.primaryKey.length === 0);
+    const settings = `${proof}; set local ${COPY_SETTING} = 'first'`;
+    const [facts, key] = [factsOf(backend, context), `${table.oid} ${changesRows}`];
+    if (facts.has(key)) {
+      const copies = new Copies(changed, backend, facts.get(key)!, context);
+      copies.#opening = backend.run(`${settings}; ${lockOf(table, isAlone)}`);
+      // follow() throws the error.
+      copies.#opening.catch(() => undefined);
+      return copies;
+    }
     const canFind = !changesRows
       ? ['true']
       : primaryKey.length === 0
@@ -163,11 +204,13 @@ class Copies {
             (name) =>
               `pg_catalog.has_column_privilege(${oidOf(table)}, ${quoteLiteral(name)}, 'select')`,
           );
-    const [[hasTriggers] = []] = await backend.run(
-      `${proof}; set local ${COPY_SETTING} = 'first';
-      select pg_catalog.pgxc_begin_change(${oidsOf(changed)}, ${isAlone}) where ${canFind.join(' and ')}`,
+    const [[hasTriggers, wasPrepared] = []] = await backend.run(
+      `${settings}; select * from pg_catalog.pgxc_begin_change(${oidsOf(changed)}, ${isAlone}) where ${canFind.join(' and ')}`,
     );
-    return hasTriggers == null ? null : new Copies(changed, backend, hasTriggers === 't', context);
+    if (hasTriggers == null) return null;
+    // What this statement has prepared may still be rolled back.
+    if (wasPrepared === 't') facts.set(key, hasTriggers === 't');
+    return new Copies(changed, backend, hasTriggers === 't', context);
   }
 
   /** Runs a statement on the first copy, and repeats its changes in the others. */
@@ -188,6 +231,7 @@ class Copies {
     };
     const end = await run({ ...this.#context, write }).catch(async (error: unknown) => {
       await Promise.allSettled([storing]);
+      await this.#opening;
       throw error;
     });
     await storing;
@@ -196,7 +240,10 @@ class Copies {
     // An update that moves a row to another partition is reported as a deletion and an insertion.
     const counted = command === 'DELETE' ? ['DELETE'] : ['INSERT', 'UPDATE'];
     const reported = counted.reduce((sum, one) => sum + (this.#counts.get(one) ?? 0), 0);
-    if (reported !== count) throw copiesDiffer(this.#table);
+    if (reported !== count) {
+      confirmed.delete(this.#first);
+      throw copiesDiffer(this.#table);
+    }
     const { tables } = this.#context.analyst();
     const isReferenced = (one: Relation): boolean => tables.referencing(one).length > 0;
     if (
@@ -254,17 +301,20 @@ class Copies {
           );
         if (statements.length === 0) return;
         const { backend } = await transaction.on(node, true);
-        if (this.#hasTriggers) {
-          const proof = await database.proofs.for(node, backend);
-          if (proof === null) throw cannotReport(this.#table);
-          await backend.run(
-            `${proof}; set local ${COPY_SETTING} = 'other'; select pg_catalog.pgxc_prepare_copies(${oidsOf(this.#changed.filter(isThere))})`,
-          );
-        }
-        await exactly(transaction, [backend], async () => {
+        const proof = await database.proofs.for(node, backend);
+        if (proof === null && this.#hasTriggers) throw cannotReport(this.#table);
+        const prepare = this.#hasTriggers
+          ? `select pg_catalog.pgxc_prepare_copies(${oidsOf(this.#changed.filter(isThere))})`
+          : '';
+        const applyAll = async (): Promise<void> => {
           for (const one of statements)
             if ((await apply(backend, one)) !== one.rows) throw copiesDiffer(this.#table);
-        });
+        };
+        // The settings are needed even without triggers: the statement may have waited for CREATE TRIGGER.
+        await onAll([
+          backend.run(`${proof ?? ''}; set local ${COPY_SETTING} = 'other'; ${prepare}`),
+          exactly(transaction, [backend], applyAll),
+        ]);
       }),
     );
   }

@@ -102,6 +102,13 @@ async function defineEverywhere(
   const end = await defineOnGtm(gtm, sql, kind, clause, context);
   if (remote !== null) {
     const lines = await onAll(database.datanodes.map((node) => transaction.on(node, writes)));
+    if (kind === 'DoStmt')
+      await onAll(
+        lines.map(async ({ node, backend }) => {
+          if ((await database.proofs.for(node, backend)) !== null)
+            await backend.run('select pg_catalog.pgxc_arm_guards()');
+        }),
+      );
     // The gtm has checked the body, which may name temporary relations.
     const unchecked =
       kind === 'CreateFunctionStmt' ? 'set local check_function_bodies = off; ' : '';

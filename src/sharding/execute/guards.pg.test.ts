@@ -21,6 +21,13 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   const cluster = new RulesCluster(version);
   const { run } = cluster;
 
+  it('refuses a DO block with DDL that reads a table, in a database without functions', async () => {
+    await run('create table Äpfel (id int); insert into Äpfel values (1)');
+    const code =
+      'do $$ begin if exists (select from Äpfel) then create table made (); end if; end $$';
+    expect(await failure(run(code))).toBe(REFUSED);
+  });
+
   describe('stored code', () => {
     beforeEach(async () => {
       await run(`create table t (id int primary key, n bigint); create table log (n int);

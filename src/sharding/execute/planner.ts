@@ -28,7 +28,7 @@ function timesOf(transaction: Transaction): Times {
   const { began } = transaction;
   let known = beginnings.get(transaction);
   if (known?.began !== began) beginnings.set(transaction, (known = { began, time: timeAt(began) }));
-  return { transaction: known.time, statement: timeAt(now) };
+  return { transaction: known.time, statement: () => timeAt(now) };
 }
 
 /**

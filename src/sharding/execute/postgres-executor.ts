@@ -89,18 +89,18 @@ class PostgresExecutor extends Executor {
     transaction.limitStatement(() => keysOf(pins, request));
     if (analysis.locksRows) transaction.noteLocking();
     // A transaction of one statement on one node has one time anyway.
-    const run = (): Promise<Buffer> =>
-      isAlone || analysis.time === null
-        ? this.forward(node, forwarded, writes)
-        : this.#withTime(node, forwarded, writes);
+    const hasTime = !isAlone && analysis.time !== null;
     // Outside a transaction block, the datanode would commit without the barrier. With REPEATABLE
     // READ, it could also take its snapshot before rows that are being moved have arrived.
     const needsCommit = writes && (!context.barrier.isOff || transaction.mayHoldAdvisoryLocks);
     const needsBarrier = needsCommit || transaction.isIsolatedByDefault;
-    if (!runsCode && !(isAlone && needsBarrier)) return run();
+    if (!runsCode && !(isAlone && needsBarrier))
+      return this.#onDatanode(node, forwarded, writes, hasTime);
     return transaction.within(async (isNew) => {
       if (isNew) await beginIsolated(context, [node]);
-      return runsCode ? guarded(context, run) : run();
+      return runsCode
+        ? guarded(context, () => this.#onDatanode(node, forwarded, writes, hasTime))
+        : this.#onDatanode(node, forwarded, writes, hasTime);
     });
   }
 
@@ -122,7 +122,8 @@ class PostgresExecutor extends Executor {
     );
   }
 
-  #withTime(node: string, request: Request, writes: boolean): Promise<Buffer> {
+  #onDatanode(node: string, request: Request, writes: boolean, hasTime: boolean): Promise<Buffer> {
+    if (!hasTime) return this.forward(node, request, writes);
     const timed = { ...request, text: withTimesOf(this.context, request.text) };
     return canRunDirectly(request)
       ? runDirectly(node, timed, this.context, writes)

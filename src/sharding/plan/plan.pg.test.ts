@@ -23,7 +23,7 @@ import { showPlan } from './show.ts';
 import { withTimes } from './time.ts';
 
 const folder = fileURLToPath(new URL('testdata', import.meta.url));
-const TIMES = { transaction: '2030-01-01', statement: '2030-01-02' };
+const TIMES = { transaction: '2030-01-01', statement: () => '2030-01-02' };
 
 let server: TestPostgres;
 let gtm: Client;

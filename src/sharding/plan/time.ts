@@ -10,7 +10,7 @@ import { isTime, parseStatement, walk, type Fields } from './tree.ts';
 /** Values of the type timestamptz, as text. */
 export interface Times {
   transaction: string;
-  statement: string;
+  statement(): string;
 }
 
 /** The type of each keyword's value. */
@@ -21,12 +21,13 @@ const KEYWORDS = new Map([
   ['current_time', 'timetz'],
   ['localtime', 'time'],
 ]);
-const FUNCTION = /^(?:now|(?:transaction|statement)_timestamp)$/;
+const FUNCTIONS = ['now', 'transaction_timestamp', 'statement_timestamp'];
+const NAMES = new Set([...FUNCTIONS, ...KEYWORDS.keys()]);
 const ANY =
   /\b(?:now|(?:transaction|statement|current)_timestamp|current_(?:date|time)|localtime)/i;
 
 /** @param name a function as functionsIn() returns it */
-export const isTimeFunction = (name: string): boolean => FUNCTION.test(name);
+export const isTimeFunction = (name: string): boolean => FUNCTIONS.includes(name);
 
 /** Whether an expression may call now() or a relative. */
 export const mentionsTime = (expression: string): boolean => ANY.test(expression);
@@ -42,6 +43,7 @@ interface Call {
 /** @param isUsers whether a user has a function of this name, which the search path may prefer */
 function callsIn(sql: SqlText, isUsers: (name: string) => boolean): Call[] {
   return sql.tokens.flatMap(({ word: name }, at): Call[] => {
+    if (!NAMES.has(name)) return [];
     const isQualified = sql.word(at - 1) === '.';
     const hasArguments = sql.word(at + 1) === '(';
     const type = KEYWORDS.get(name);
@@ -50,7 +52,7 @@ function callsIn(sql: SqlText, isUsers: (name: string) => boolean): Call[] {
       const to = at + (hasArguments ? 4 : 1);
       return [{ name, from: at, to, type: type + sql.slice(at + 1, to) }];
     }
-    if (!FUNCTION.test(name) || !hasArguments || sql.word(at + 2) !== ')') return [];
+    if (!hasArguments || sql.word(at + 2) !== ')') return [];
     if (isQualified ? sql.word(at - 2) !== 'pg_catalog' : isUsers(name)) return [];
     return [{ name, from: isQualified ? at - 2 : at, to: at + 3, type: 'timestamptz' }];
   });
@@ -92,8 +94,8 @@ export function withTimes(
   const naming = hasColumns ? namingCalls(parseStatement(text)) : null;
   return sql.with(
     calls.map(({ name, from, to, type }) => {
-      const time = name === 'statement_timestamp' ? times.statement : times.transaction;
-      const value = `cast('${time}'::pg_catalog.timestamptz as pg_catalog.${type})`;
+      const time = name === 'statement_timestamp' ? times.statement() : times.transaction;
+      const value = `cast('${time}'${type === 'timestamptz' ? '' : '::pg_catalog.timestamptz'} as pg_catalog.${type})`;
       const isWhole = naming?.get(sql.tokens[from]!.start);
       if (isWhole === undefined) return sql.replacement(from, to, value);
       const named = `${value} as ${quoteIdent(name)}`;
