@@ -19,7 +19,7 @@ import { runCitusCommand } from './distribute.ts';
 import { Gate, type GateOptions } from './gate.ts';
 import { Snapshots } from './snapshot.ts';
 import { SqlText } from '../plan/sql-text.ts';
-import { refuseWrongAnswers } from './wrong-answers.ts';
+import { refuseWrongAnswers, refuseWrongDefinitions } from './wrong-answers.ts';
 import { hasLostNode, outcomeUnknown, translate } from './errors.ts';
 import { hasSettingsToPassOn, liftLimits, passOnSettings } from './settings.ts';
 
@@ -209,6 +209,7 @@ class CitusExecutor extends Executor {
     const { context, view } = this;
     const { text } = request;
     const { kind } = statement;
+    if (kind === 'define' || kind === 'maintain') await refuseWrongDefinitions(text, context);
     if (kind === 'routed') return this.forward(GTM, request, true);
     if (kind === 'define' || kind === 'cluster' || placesRows(text))
       view.announceAtEnd(/\b(?:rename|schema)\b/i.test(text));

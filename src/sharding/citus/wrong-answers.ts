@@ -1,7 +1,11 @@
 /** Refuses statements to which Citus 13 and 14 are known to give wrong answers without an error. */
-import type { Node, ResTarget, SelectStmt } from 'libpg-query';
-import { inspect, type Scope } from '../plan/inspect.ts';
-import { notSupported } from '../nodes.ts';
+import type { IndexElem, Node, ResTarget, SelectStmt } from 'libpg-query';
+import { fullName, isReplicated } from '../catalog/tables.ts';
+import { computedColumns } from '../execute/computed.ts';
+import { targetOf } from '../plan/plan.ts';
+import type { Context } from '../session/context.ts';
+import { functionsIn, inspect, type Scope } from '../plan/inspect.ts';
+import { GTM, notSupported } from '../nodes.ts';
 import { isKey, levelOf, sourceOf } from '../plan/pins.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { refuseSeenChanges } from '../plan/steps.ts';
@@ -54,4 +58,40 @@ function refuseNullGroups(select: SelectStmt, relations: Uses['relations']): voi
         'Compute the join in WITH name AS MATERIALIZED (...), and group its result.',
       );
   }
+}
+
+/**
+ * Refuses DDL after which a unique index would hold only within each shard, or the copies of a
+ * replicated table would differ.
+ * @throws ClientError 0A000
+ */
+export async function refuseWrongDefinitions(text: string, context: Context): Promise<void> {
+  if (!/\b(?:unique|alter)\b/i.test(text)) return;
+  const scope = context.analyst();
+  const statement = parseStatement(text);
+  const table = targetOf(statement, scope);
+  if (table === null) return;
+  if ('IndexStmt' in statement && statement.IndexStmt.unique === true)
+    for (const one of statement.IndexStmt.indexParams ?? []) {
+      const { name, collation, opclass } = (one as { IndexElem: IndexElem }).IndexElem;
+      const isUsual =
+        /^(?:|C|POSIX|default)$/.test(lastName(collation)) &&
+        /^(?:|(?:int[248]|uuid|(?:text|varchar)(?:_pattern)?)_ops)$/.test(lastName(opclass));
+      if (name === table.distribution!.column && !isUsual)
+        throw notSupported(
+          `a unique index cannot have another collation or operator class for distribution column "${name}"`,
+          'Citus would enforce it only within each shard.',
+        );
+    }
+  if (!('AlterTableStmt' in statement) || !isReplicated(table)) return;
+  const name = functionsIn(computedColumns(statement.AlterTableStmt), scope.tables).find(
+    (one) => !scope.tables.routines.isPortable(one),
+  );
+  if (name === undefined) return;
+  const { backend: gtm } = await context.transaction.on(GTM);
+  if ((await gtm.run(`select from ${fullName(table)} limit 1`)).length > 0)
+    throw notSupported(
+      `Citus would call ${name} for each copy of replicated table "${table.name}"`,
+      'Add the column without a default, then set the default, and update the rows with constants.',
+    );
 }

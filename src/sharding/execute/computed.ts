@@ -15,7 +15,7 @@ import type { Context } from '../session/context.ts';
 import { withTimesOf } from './planner.ts';
 
 /** Returns the parts of an ALTER TABLE with which each datanode computes values for its rows. */
-const computedColumns = ({ cmds = [] }: AlterTableStmt): AlterTableCmd[] =>
+export const computedColumns = ({ cmds = [] }: AlterTableStmt): AlterTableCmd[] =>
   cmds
     .map((one) => (one as { AlterTableCmd: AlterTableCmd }).AlterTableCmd)
     .filter(({ subtype }) => subtype === 'AT_AddColumn' || subtype === 'AT_AlterColumnType');

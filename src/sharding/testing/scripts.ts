@@ -118,7 +118,11 @@ table t; table s; select id, label from r
 ? insert into t values (1) on conflict (id) do update set id = 1000
 update r set label = left(random()::text, 4) -- Citus refuses
 ? with gone as (delete from t returning id) select count(*) from t
-? alter table t add n serial`,
+? alter table t add n serial
+alter table r add drawn float8 default random() -- Citus refuses
+create table words (w text) distribute by hash (w)
+? create unique index on words (w bpchar_ops)
+create unique index on words (w text_pattern_ops)`,
 
   'temporary objects': `${TABLES}
 create temp table x as select id, v from t where v < 2
