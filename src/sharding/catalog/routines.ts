@@ -65,6 +65,20 @@ export function callsIn(code: string): string[] {
   ]);
 }
 
+/** Stands among the functions of a statement for code that uses temporary relations, and so needs the gtm. */
+export const TEMPORARY = 'pg_temp';
+
+/** Whether source code may name a relation: in any letter case, quoted or not, and truncated or not. */
+function namesRelation(code: string, name: string): boolean {
+  const from = code.search(BEFORE_TABLE);
+  if (from < 0) return false;
+  const plain = (text: string): string => text.replaceAll(/["']/g, '').toLowerCase();
+  const letters = plain(name).replaceAll(/[^\p{L}\p{N}_]/gu, '[^]');
+  const end = Buffer.byteLength(name) < 60 ? String.raw`(?!\w)` : '';
+  const pattern = new RegExp(String.raw`(?<!\w|(?<!pg_temp)\.)${letters}${end}`, 'u');
+  return [plain(code.slice(from)), code.slice(from).toLowerCase()].some((one) => pattern.test(one));
+}
+
 export class Routines {
   readonly #builtIn: BuiltIn;
   readonly #byName = new Map<string, Routine[]>();
@@ -117,6 +131,17 @@ export class Routines {
   /** Whether a function of this name can execute SQL. */
   isCode(name: string): boolean {
     return this.named(name).some(({ body }) => body !== '');
+  }
+
+  /**
+   * Returns one of the relations that these functions may name.
+   * @param names null means all functions
+   */
+  firstNamed(relations: readonly string[], names: Iterable<string> | null): string | undefined {
+    const routines = this.reachedFrom(names ?? this.#byName.keys()).flatMap((one) =>
+      this.named(one),
+    );
+    return relations.find((name) => routines.some(({ body }) => namesRelation(body, name)));
   }
 
   get hasCode(): boolean {

@@ -177,6 +177,17 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       expect(await run('fetch all from held')).toEqual(['4', '5']);
     });
 
+    it('that uses a temporary table runs on the gtm, or is refused', async () => {
+      await run(`create temp table "My Rows" as select 5 as n;
+        create function f() returns int immutable language plpgsql
+        as $$ begin return n from "My Rows"; exception when others then return -1; end $$`);
+      await run('insert into t values (10, f())');
+      expect(await run('select n, f() from t where id = 10 and n = f()')).toEqual(['5|5']);
+      expect(await failure(run('update t set n = f() where id = 1'))).toBe(REFUSED);
+      await run('alter table t add check (f() <> 0)');
+      expect(await failure(run('insert into t values (11)'))).toBe(REFUSED);
+    });
+
     it('is refused for a table of an earlier release, once the agent has guarded it', async () => {
       await run(hidden('f() returns bigint', COUNT));
       const drop = `do $$ begin execute 'drop statistics pg_catalog.pgxc_code_' || 'public.t'::regclass::oid; end $$`;

@@ -1,5 +1,6 @@
 /** Plans an UPDATE or DELETE that may affect rows of several datanodes. */
 import type { DeleteStmt, RangeVar, UpdateStmt } from 'libpg-query';
+import { TEMPORARY } from '../catalog/routines.ts';
 import { isReplicated, type Relation, type Tables } from '../catalog/tables.ts';
 import { GTM, notSupported } from '../nodes.ts';
 import { gather } from './gather.ts';
@@ -28,6 +29,8 @@ export function checkFunctions(names: string[], mustAgree: boolean, { routines }
     (one) =>
       (one !== 'to_regclass' && routines.needGtm([one])) || (mustAgree && routines.isVolatile(one)),
   );
+  if (name === TEMPORARY)
+    throw notSupported('a function that runs on datanodes cannot use temporary relations');
   if (name !== undefined)
     throw notSupported(
       `the statement cannot call ${name} because its result may differ between datanodes`,

@@ -6,6 +6,7 @@ import type { ColumnRef, FuncCall, Node, RangeVar, SelectStmt } from 'libpg-quer
 import { quoteIdent } from '../../engine/quote.ts';
 import { placeholder, type Part, type Planner, type WithParts } from './planner.ts';
 import { deparseExpression, NotFaithful } from './deparse.ts';
+import { TEMPORARY } from '../catalog/routines.ts';
 import { nodesWithAllRows } from '../catalog/distribution.ts';
 import { CHANGES, functionsIn, inspect } from './inspect.ts';
 import { GTM, notSupported } from '../nodes.ts';
@@ -35,7 +36,7 @@ export function gather(
   const rewrite = (text: string, view: Relation | null): string => {
     const sql = new SqlText(text);
     const tree = parseStatement(text);
-    const { relations } = inspect(tree, scope);
+    const { relations, functions } = inspect(tree, scope);
     const asOwner = view !== null && view.oid !== '' && !view.options.includes('security_invoker');
     const needsOwner = (one: Relation): boolean =>
       asOwner && one.kind === 'table' && one.definition === null;
@@ -66,7 +67,8 @@ export function gather(
       const { distribution } = relation;
       const list = distribution === null ? ['*'] : columns.map(({ name }) => quoteIdent(name));
       const from = `from ${node.inh ? '' : 'only '}${fullName(relation)}`;
-      const where = canPushDown && filters.get(node)?.join(' and ');
+      const where =
+        canPushDown && !functions.includes(TEMPORARY) && filters.get(node)?.join(' and ');
       const typed = columns.map(({ name, type }) => `${quoteIdent(name)}::${type}`);
       const all = `select ${typed.join(', ') || 'null::pg_catalog.text'} ${from}`;
       const at = placeholder(parts.length);

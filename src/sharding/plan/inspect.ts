@@ -5,7 +5,7 @@
 import type { Node, RangeVar, ResTarget, TypeCast, UpdateStmt } from 'libpg-query';
 import { ClientError } from '../../wire/server.ts';
 import { notSupported } from '../nodes.ts';
-import { callsIn, COMMENT } from '../catalog/routines.ts';
+import { callsIn, COMMENT, TEMPORARY } from '../catalog/routines.ts';
 import { isTimeFunction } from './time.ts';
 import { scatter } from './scatter.ts';
 import type { Relation, SearchPath, Tables } from '../catalog/tables.ts';
@@ -78,9 +78,11 @@ export function inspect(tree: unknown, scope: Scope, views: readonly string[] = 
     relations.set(node, placeView(relation, query, inner, tables));
   }
   const targets: Relation[] = [];
+  const called: string[] = [];
   walk([tree], (kind, fields) => {
     // Any name counts, because `t.f` can be a call, too.
-    if (kind === 'String') runsCode ||= tables.routines.isCode(String(fields['sval']));
+    if (kind === 'String' && tables.routines.isCode(String(fields['sval'])))
+      called.push(String(fields['sval']));
     const isChange = CHANGES.has(kind) || (kind === 'CopyStmt' && fields['is_from'] === true);
     const target = isChange ? relations.get(fields['relation'] as RangeVar) : undefined;
     if (target === undefined) return;
@@ -90,9 +92,45 @@ export function inspect(tree: unknown, scope: Scope, views: readonly string[] = 
     functions.push(...checkAssignments(fields, target));
   });
   tables.routines.check(functions);
+  runsCode ||= called.length > 0;
+  if (runsCode && usesTemporary([...called, ...functions], [...relations.values()], targets, scope))
+    functions.push(TEMPORARY);
   const isLocal =
     unknown.length === 0 && [...relations.values()].every(({ kind }) => kind === 'local');
   return { relations, unknown, functions, targets, isLocal, runsCode };
+}
+
+/**
+ * Whether stored code names one of the session's temporary relations. On a datanode it would not find
+ * it, and an exception handler could hide that.
+ * @throws ClientError if that code has to run on datanodes
+ */
+function usesTemporary(
+  called: readonly string[],
+  relations: readonly Relation[],
+  targets: readonly Relation[],
+  { tables, path }: Scope,
+): boolean {
+  const { routines } = tables;
+  const temporary = [...path.temporary.keys()];
+  if (temporary.length === 0) return false;
+  const changed = targets.flatMap((one) => (one.kind === 'table' ? tables.changedWith(one) : []));
+  const onDatanodes = [
+    ...changed.flatMap(({ triggers, checks }) => [...triggers, ...checks.flatMap(callsIn)]),
+    ...relations.flatMap(({ kind, policies }) =>
+      kind === 'table' ? policies.flatMap(callsIn) : [],
+    ),
+  ];
+  const name = routines.firstNamed(temporary, onDatanodes);
+  if (name !== undefined)
+    throw notSupported(
+      `a trigger, constraint or policy of a distributed table cannot use temporary relation "${name}"`,
+    );
+  const defaults = changed.flatMap(({ columns }) =>
+    columns.flatMap((one) => callsIn(one.default ?? '')),
+  );
+  const others = tables.hasImplicitCode ? null : [...called, ...defaults];
+  return routines.firstNamed(temporary, others) !== undefined;
 }
 
 /**

@@ -3,6 +3,7 @@
  * value: execute/statement.ts runs it, and show.ts prints it.
  */
 import type { InsertStmt, Node, RangeVar, ResTarget, UpdateStmt } from 'libpg-query';
+import { TEMPORARY } from '../catalog/routines.ts';
 import type { Relation } from '../catalog/tables.ts';
 import { notSupported } from '../nodes.ts';
 import { checkFunctions, planChange, type ChangePlan } from './change.ts';
@@ -47,7 +48,8 @@ export async function planStatement(original: string, planner: Planner): Promise
     planWithQueries(text, statement, scope);
   if (steps !== null) return steps;
   if (target !== null && !('InsertStmt' in statement)) return planChange(text, planner);
-  const relations = [...inspect(statement, scope).relations.values()];
+  const found = inspect(statement, scope);
+  const relations = [...found.relations.values()];
   const isData = ({ kind, schema, name }: Relation): boolean =>
     kind === 'local' && (!NO_SHARED_DATA.test(schema) || name.startsWith('pg_largeobject'));
   const readsDatanodes = relations.some(({ kind }) => kind !== 'local');
@@ -58,7 +60,7 @@ export async function planStatement(original: string, planner: Planner): Promise
       kind: 'insert',
       text,
       target,
-      readsTables: relations.length > 1,
+      readsTables: relations.length > 1 || found.functions.includes(TEMPORARY),
       ...clauses,
       readsGtm,
     };
