@@ -2,8 +2,9 @@
  * Scripts whose statements have to give the same results on a sharded cluster as on one server.
  * Each line is one request. A line that begins with `!` has to fail on both, and one that begins
  * with `?` is run only on the cluster, which has to refuse it. `<<` is followed by parameters.
- * A comment at the end of a line says where Citus differs from the default engine. One line
- * is skipped there: with Citus, the reader of a view needs privileges on its tables.
+ * A comment at the end of a line says where Citus differs from the default engine. Some lines
+ * are skipped there: with Citus, the reader of a view needs privileges on its tables, and a permanent
+ * object that depends on a temporary one is left to Citus.
  */
 import type { ShardingSettings } from '../../model/spec.ts';
 
@@ -133,6 +134,8 @@ delete from t using x where x.id = t.id and x.v = 3
 create view mixed as select w, name from x join t using (id)
 table mixed
 select * into kept from x
+? create function lasting() returns int8 language sql return (select count(*) from x) -- Citus skips
+? create policy lasting on t using (id in (select id from x)) -- Citus skips
 drop table x, r cascade
 table kept`,
 
