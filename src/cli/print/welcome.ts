@@ -32,7 +32,8 @@ export function renderWelcome({ status, took, uris, hidden }: Welcome, style: St
     );
   if (hidden) lines.push('', '`pgorbit uri` prints them with the password.');
   const [group, ...others] = clientGroups(status.groups);
-  const replica = group?.members.find((member) => member.role === 'replica')?.name ?? 'n2';
+  const members = [group?.members ?? [], ...status.groups.map((one) => one.members)].flat();
+  const replica = members.find((member) => member.role === 'replica')?.name ?? 'n2';
   const ofIt = follows === null ? '' : ` --cluster ${status.cluster}`;
   const inIt = `${ofIt}${group === undefined || others.length === 0 ? '' : ` --group ${group.name}`}`;
   const tries: [string, string][] = [

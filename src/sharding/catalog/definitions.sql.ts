@@ -108,7 +108,7 @@ select json_build_object(
       left join pg_attrdef on adrelid = attrelid and adnum = attnum
       where attrelid = c.oid and attnum > 0 and not attisdropped order by attnum),
     'primaryKey', array(select attname from pg_constraint join pg_attribute
-      on attrelid = conrelid and attnum = any (conkey) where conrelid = c.oid and contype = 'p'),
+      on attrelid = conrelid and attnum = any (conkey) where conrelid = c.oid and contype = 'p' and not condeferrable),
     'definition', case when relkind = 'v' then pg_get_viewdef(c.oid) end,
     'options', array(select option_name from pg_options_to_table(reloptions)
       where case when starts_with(option_name, 'security_') then option_value::bool end),

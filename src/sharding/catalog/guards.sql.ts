@@ -135,6 +135,12 @@ begin
   ) as changed(relation);
 end $$;
 
+-- Within the script of an extension, a function that does not belong to it cannot be replaced.
+create or replace function pg_catalog.pgxc_guard_extension() returns event_trigger ${PLPGSQL} as $$
+begin
+  perform pgxc_arm_guards();
+end $$;
+
 do $$ begin
   if not exists (select from pg_event_trigger where evtname = 'pgxc_guard_new_objects') then
     create event trigger pgxc_guard_new_objects on ddl_command_end
@@ -142,6 +148,9 @@ do $$ begin
         'CREATE TRIGGER', 'CREATE FUNCTION', 'CREATE PROCEDURE', 'ALTER FUNCTION', 'ALTER ROUTINE')
       execute function pgxc_guard_new_objects();
     alter event trigger pgxc_guard_new_objects enable always;
+    create event trigger pgxc_guard_extension on ddl_command_start
+      when tag in ('CREATE EXTENSION', 'ALTER EXTENSION') execute function pgxc_guard_extension();
+    alter event trigger pgxc_guard_extension enable always;
   end if;
 end $$;`;
 

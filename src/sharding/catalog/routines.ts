@@ -34,7 +34,7 @@ export function readBuiltIn(document: string): BuiltIn {
 
 /** Built-in functions whose results depend on sequences, on the session or on the server. */
 const NEEDS_GTM =
-  /^(?:nextval|currval|lastval|setval|set_config|txid_.*|lo_.*|loread|lowrite|has_.*|to_reg.*|format_type|\w+_description|version|inet_(?:client|server)_.*|pgxc_.*|pg_(?!typeof|size_pretty|column_|collation_for|sleep|input_|lsn).*)$/;
+  /^(?:nextval|currval|lastval|setval|set_config|txid_.*|lo_.*|loread|lowrite|has_.*|to_reg.*|ts_rewrite|format_type|\w+_description|version|inet_(?:client|server)_.*|pgxc_.*|pg_(?!typeof|size_pretty|column_|collation_for|sleep|input_|lsn).*)$/;
 /** Built-in functions that execute a query which they get as a string. */
 const RUNS_QUERIES = /^(?:(?:query|table|schema|database)_to_xml.*|ts_stat|crosstab\d?|connectby)$/;
 /** Built-in functions that are not immutable only because they depend on the session's settings. */
@@ -46,6 +46,7 @@ export const DEFINES = /\b(?:create|alter|drop|grant|revoke)(?:\s|\/\*|--)/i;
 const DYNAMIC_SQL = /\b(?:execute\b(?!\s+(?:function|procedure|on)\b)|spi_exec)/i;
 const NOTIFIES = /(?<![.\w"])notify(?:\s*"[^"]+"|\s+[\p{L}_][\p{L}\p{N}_$]*)\s*(?:[;,']|$)/iu;
 export const COMMENT = /--.*|\/\*[^]*?\*\//g;
+const FIELD = /\b(?:new|old)\.(?:\w+|"[^"]+")/gi;
 const WORD = /"([^"\n]+)"|[\p{L}_][\p{L}\p{N}_$]*/gu;
 const CALL = new RegExp(String.raw`(?:${WORD.source})(?=\s*\()`, 'gu');
 
@@ -130,7 +131,7 @@ export class Routines {
 
   /** Whether a function of this name can execute SQL. */
   isCode(name: string): boolean {
-    return this.named(name).some(({ body }) => body !== '');
+    return name === 'ts_rewrite' || this.named(name).some(({ body }) => body !== '');
   }
 
   /**
@@ -164,20 +165,24 @@ export class Routines {
   mentionsTables(code: string): boolean {
     const from = code.search(BEFORE_TABLE);
     return (
-      DYNAMIC_SQL.test(code) || (from >= 0 && wordsIn(code.slice(from)).some(this.#isDistributed))
+      DYNAMIC_SQL.test(code) ||
+      (from >= 0 && wordsIn(code.slice(from).replaceAll(FIELD, '')).some(this.#isDistributed))
     );
   }
 
   /** @throws ClientError if one of the functions may use distributed tables or execute DDL */
   check(names: Iterable<string>): void {
-    const name = this.reachedFrom(names).find(
-      (one) =>
+    const name = this.reachedFrom(names).find((one) => {
+      const all = this.named(one);
+      const searched = all.filter(({ usesNoTables }) => !usesNoTables);
+      // Of several functions with one name, the guards refuse those that use tables, but not DDL.
+      return (
         RUNS_QUERIES.test(one) ||
-        this.named(one).some(
-          ({ body, usesNoTables }) =>
-            !usesNoTables && (DEFINES.test(body) || this.mentionsTables(body)),
-        ),
-    );
+        searched.some(({ body }) => DEFINES.test(body) || DYNAMIC_SQL.test(body)) ||
+        (all.length > 0 &&
+          searched.filter(({ body }) => this.mentionsTables(body)).length === all.length)
+      );
+    });
     if (name === undefined) return;
     throw new ClientError(
       '0A000',

@@ -33,6 +33,7 @@ export interface Relation {
   /** Null if the relation is not on the datanodes. */
   distribution: Distribution | null;
   columns: readonly Column[];
+  /** Empty if it is deferrable, because it then does not always identify a row. */
   primaryKey: readonly string[];
   /** The query of a view. All names in it are qualified, except those of temporary relations. */
   definition: string | null;

@@ -85,7 +85,7 @@ class HeldAnswer {
   }
 
   send(): void {
-    if (this.#held?.length) this.#write(Buffer.concat(this.#held));
+    for (const message of this.#held ?? []) this.#write(message);
     this.#held = null;
   }
 

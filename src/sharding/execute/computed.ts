@@ -14,6 +14,10 @@ import { isTime, walk } from '../plan/tree.ts';
 import type { Context } from '../session/context.ts';
 import { withTimesOf } from './planner.ts';
 
+/** Each datanode reads these literals from its own clock, as if they were calls. */
+const clockIn = (text: string): string[] =>
+  /'\s*(?:now|today|tomorrow|yesterday)\b/i.test(text) ? ['now'] : [];
+
 /** Returns the parts of an ALTER TABLE with which each datanode computes values for its rows. */
 export const computedColumns = ({ cmds = [] }: AlterTableStmt): AlterTableCmd[] =>
   cmds
@@ -91,7 +95,7 @@ export async function mendComputedValues(
   functions.push(...added.flatMap((one) => callsIn(one.default ?? '')));
   await restoreDefaults(table, added, context);
   const changesKey = commands.some(({ name }) => name === table.distribution!.column);
-  await mend(table, functions, changesKey, context);
+  await mend(table, [...functions, ...clockIn(text)], changesKey, context);
 }
 
 /** The statements that a DO block has executed are not known, but what it has changed is. */
@@ -115,7 +119,7 @@ async function mendAfterCode(code: string, before: Tables, context: Context): Pr
     await restoreDefaults(table, added, context);
     const changesKey =
       conversions.length > 0 || old.distribution?.family !== table.distribution!.family;
-    await mend(table, expressions.flatMap(callsIn), changesKey, context);
+    await mend(table, [...expressions.flatMap(callsIn), ...clockIn(code)], changesKey, context);
   }
 }
 

@@ -117,6 +117,20 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       expect(await cluster.versionsOf('r')).toBe(1);
     });
 
+    it('has equal copies with a deferred key, and with the literal now', async () => {
+      await run(
+        "create table p (id int primary key deferrable initially deferred, v text) distribute by replication; insert into p values (1, 'a'), (2, 'b')",
+      );
+      await run(
+        "begin; update p set id = 2 where v = 'a'; update p set id = 1 where v = 'b'; commit",
+      );
+      await run("alter table p add at timestamptz default 'now'");
+      expect([await cluster.versionsOf('p'), await run('select v from p order by id')]).toEqual([
+        1,
+        ['b', 'a'],
+      ]);
+    });
+
     it('is refused a change of partition while a foreign key references it', async () => {
       await run(`create table p (id int primary key) partition by list (id) distribute by replication;
         create table one partition of p for values in (1); create table rest partition of p default;
@@ -225,6 +239,8 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       const correlated =
         'delete from jobs j where exists (select from jobs where rank = j.id for update skip locked)';
       expect(await failure(run(correlated))).toBe('0A000');
+      const byPlace = `delete from jobs where ctid = (select ctid ${NEXT} 1 for update skip locked)`;
+      expect(await failure(run(byPlace))).toBe('0A000');
     });
   });
 

@@ -1,11 +1,14 @@
 /** Tests what a sharded cluster has to refuse, or to get right although no datanode could alone. */
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { failure } from '../../router/testing/test-router.ts';
 import { suiteVersions } from '../../wal/testing/postgres.ts';
 import { SET_UP_CATALOG } from '../catalog/catalog.sql.ts';
 import { guardOldTables } from '../catalog/guards.sql.ts';
 import { within } from '../catalog/servers.ts';
 import { GTM } from '../nodes.ts';
+import { RawSession } from '../../router/testing/raw-session.ts';
+import { query } from '../../wire/frontend.ts';
+import { bind, execute, parse, SYNC } from '../session/exchange.ts';
 import { RulesCluster } from '../testing/rules-cluster.ts';
 
 const REFUSED = '0A000';
@@ -20,6 +23,19 @@ const NOCASE =
 describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
   const cluster = new RulesCluster(version);
   const { run } = cluster;
+
+  it('creates an extension in a database without functions', async () => {
+    await cluster.shards.createDatabase('fresh');
+    const fresh = await cluster.session({ database: 'fresh' });
+    await run(
+      "create table t (id int, a tsquery, b tsquery); insert into t values (1, 'a', 'b')",
+      fresh,
+    );
+    expect(await failure(run("select ts_rewrite('a', 'select a, b from t')", fresh))).toBe(REFUSED);
+    expect(
+      await run("create extension citext; select 'a'::citext = 'A' from t where id = 1", fresh),
+    ).toEqual(['t']);
+  });
 
   it('refuses a DO block with DDL that reads a table, in a database without functions', async () => {
     await run('create table Äpfel (id int); insert into Äpfel values (1)');
@@ -175,6 +191,14 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       expect(await run('select count(*) from child')).toEqual(['0']);
       await run('declare held cursor with hold for select next() from generate_series(1, 2)');
       expect(await run('fetch all from held')).toEqual(['4', '5']);
+    });
+
+    it('runs although a field or another function has the name of something that it may not use', async () => {
+      await run(`create table n (); create function stamp(int) returns int8 language sql as 'select count(*) from t';
+        create function stamp() returns trigger language plpgsql as 'begin select 7 into new.n; return new; end';
+        create trigger stamp before insert on t for each row execute function stamp()`);
+      expect(await run('insert into t values (10) returning t.n')).toEqual(['7']);
+      expect(await failure(run('select stamp(1)'))).toBe(REFUSED);
     });
 
     it('that uses a temporary table runs on the gtm, or is refused', async () => {
@@ -366,15 +390,45 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     expect(await run('select s::english from t order by 1')).toEqual(['a', 'B', 'c', 'D']);
   });
 
+  it("sends the gtm's OIDs in binary values, and the rows of RETURNING in portions", async () => {
+    await run(
+      "create type e as enum ('a'); create table t (id int, list e[]); create table bare (id int)",
+    );
+    await run(
+      "insert into t select i, '{a}' from generate_series(1, 3) i; insert into bare values (1)",
+    );
+    const raw = await RawSession.open(cluster.shards.port, { password: 'secret' });
+    onTestFinished(() => raw.end());
+    const binary = (sql: string) => raw.ask(parse('', sql), bind('', '', [1]), execute(''), SYNC);
+    const array = /\(.*\)/s.exec(await binary("select '{a}'::e[]"))![0];
+    for (const sql of [
+      'select list from t where id = 1',
+      "select array['a'::e] from bare where id = 1",
+      'update t set list = list where id < 2 returning list',
+    ])
+      expect(await binary(sql), sql).toContain(array);
+    await raw.ask(query('begin'));
+    const first = await raw.ask(
+      parse('', 'delete from t returning 0'),
+      bind('p', ''),
+      execute('p', 2),
+      SYNC,
+    );
+    expect([first, await raw.ask(execute('p', 2), SYNC)]).toEqual([
+      '1 2 (0) (0) s [T]',
+      expect.stringMatching(/^\(0\) \w/),
+    ]);
+  });
+
   it('groups by a primary key although a column cannot be compared', async () => {
     await run(
       `create table posts (id int primary key, body json); create table likes (id int, post int)`,
     );
-    const query =
+    const sql =
       'select p.*, count(l.id) from posts p left join likes l on l.post = p.id group by p.id';
-    expect(await run(query)).toEqual([]);
+    expect(await run(sql)).toEqual([]);
     await run("insert into posts values (1, '{}'); insert into likes values (1, 1), (2, 1)");
-    expect(await run(query)).toEqual(['1|{}|2']);
+    expect(await run(sql)).toEqual(['1|{}|2']);
   });
 
   it('counts the rows that a trigger has not skipped', async () => {

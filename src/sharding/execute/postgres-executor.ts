@@ -6,6 +6,8 @@ import { OWN_STATEMENT } from '../catalog/proofs.ts';
 import { mentionsTime } from '../plan/time.ts';
 import { changeTable } from './copies.ts';
 import { asRefusal, guarded } from './guards.ts';
+import { needsOidsOfGtm, throughGtm } from './through-gtm.ts';
+import type { Context } from '../session/context.ts';
 import { withTimesOf } from './planner.ts';
 import { keysOf, type Effects } from '../plan/analysis.ts';
 import { runDirectly, runOn } from './answers.ts';
@@ -13,10 +15,10 @@ import { citusCallIn, runCitusCall } from './citus-functions.ts';
 import { runClusterCommand } from './cluster.ts';
 import { copy } from './copy.ts';
 import { define } from './define.ts';
-import { describe } from '../session/exchange.ts';
+import { describe, type Wanted } from '../session/exchange.ts';
 import { Executor, type Engine, type Statement } from './executor.ts';
 import { explain } from './explain.ts';
-import { functionsIn, inspect } from '../plan/inspect.ts';
+import { CHANGES, functionsIn, inspect } from '../plan/inspect.ts';
 import { maintain } from './maintain.ts';
 import { isOldMap } from './old-map.ts';
 import { literal } from './parameter.ts';
@@ -25,8 +27,8 @@ import { prepareQuery } from './select.ts';
 import { beginIsolated, takesSnapshot } from '../commit/snapshot.ts';
 import { replaceParameters, SqlText } from '../plan/sql-text.ts';
 import { runStatement } from './statement.ts';
-import { GTM, notSupported } from '../nodes.ts';
-import { isHeldCursor, locksRows, parseStatement } from '../plan/tree.ts';
+import { GTM, notSupported, unknownIfLost } from '../nodes.ts';
+import { isHeldCursor, kindOf, locksRows, parseStatement } from '../plan/tree.ts';
 
 const ROUTING_ATTEMPTS = 5;
 
@@ -123,10 +125,23 @@ class PostgresExecutor extends Executor {
   }
 
   #onDatanode(node: string, request: Request, writes: boolean, hasTime: boolean): Promise<Buffer> {
+    const { context } = this;
+    const timed = hasTime ? { ...request, text: withTimesOf(context, request.text) } : request;
+    if (request.messagesFor === null && request.formats.includes(1))
+      return this.described(timed, async (text, description) => {
+        const run = (wanted: Wanted, inner: Context): Promise<Buffer> => {
+          const answer = runOn(node, text, wanted, inner, writes);
+          return writes && context.transaction.status === 'I'
+            ? answer.catch(unknownIfLost)
+            : answer;
+        };
+        return (await needsOidsOfGtm(description, request, context))
+          ? throughGtm(description, request, context, run)
+          : run(request, context);
+      });
     if (!hasTime) return this.forward(node, request, writes);
-    const timed = { ...request, text: withTimesOf(this.context, request.text) };
     return canRunDirectly(request)
-      ? runDirectly(node, timed, this.context, writes)
+      ? runDirectly(node, timed, context, writes)
       : this.forward(node, { ...timed, messagesFor: null }, writes);
   }
 
@@ -183,12 +198,21 @@ class PostgresExecutor extends Executor {
       return transaction.within(async (isNew) => {
         await beginIsolated(context);
         if (/\bset_config\b/i.test(text)) this.noteSettings(request, '');
-        const run = (): Promise<Buffer> => {
+        const run = async (): Promise<Buffer> => {
           if ('ExplainStmt' in statement)
             return explain(text, statement.ExplainStmt, request, context);
           if ('DeclareCursorStmt' in statement)
             return this.#declare(text, request, isNew, runsCode && isHeldCursor(statement));
-          return runStatement(text, request, context, { description, isNew });
+          const execute = (wanted: Wanted, inner: Context): Promise<Buffer> =>
+            runStatement(text, wanted, inner, { description, isNew });
+          // The rows of RETURNING come from several datanodes, so none of them can keep a portal.
+          const returnsChanges = CHANGES.has(kindOf(statement)) && description.columns.length > 0;
+          const needsGtm =
+            returnsChanges &&
+            (request.maxRows > 0 || (await needsOidsOfGtm(description, request, context)));
+          return needsGtm
+            ? throughGtm(description, request, context, execute)
+            : execute(request, context);
         };
         return runsCode ? guarded(context, run) : run();
       });

@@ -2,16 +2,25 @@
 import {
   parseSync,
   type A_Const,
+  type ColumnRef,
   type ExecuteStmt,
   type InsertStmt,
   type Node,
   type TransactionStmt,
+  type TypeCast,
 } from 'libpg-query';
 import { literalsIn, shapeOf, traitsOf } from '../../router/sql/statement.ts';
 import { ClientError } from '../../wire/server.ts';
 import { citusCallIn } from '../execute/citus-functions.ts';
 import { keyText, nodeOf } from '../catalog/distribution.ts';
-import { CHANGES, checkDefinition, inspect, nodesWithCopies, type Inspection } from './inspect.ts';
+import {
+  CHANGES,
+  checkDefinition,
+  functionsIn,
+  inspect,
+  nodesWithCopies,
+  type Inspection,
+} from './inspect.ts';
 import { notSupported } from '../nodes.ts';
 import { keyParameter } from '../execute/parameter.ts';
 import { constantOf, pinsOf, type Key, type KeyOf, type Pin } from './pins.ts';
@@ -22,7 +31,7 @@ import { readClusterCommand } from './syntax.ts';
 import { copiesOf, lockedBy } from './locked.ts';
 import { isTimeFunction, mentionsTime } from './time.ts';
 import { isReplicated, type Relation, type SearchPath, type Tables } from '../catalog/tables.ts';
-import { isHeldCursor, kindOf, lastName, locksRows, walk, type Fields } from './tree.ts';
+import { isHeldCursor, kindOf, lastName, locksRows, nameOf, walk, type Fields } from './tree.ts';
 
 /** What a statement that uses rows may do beside that. */
 export interface Effects {
@@ -282,7 +291,9 @@ export class Analyst {
     const returnsRows =
       !CHANGES.has(kindOf(statement)) || 'returningClause' in Object.values(statement)[0]!;
     const hasUserTypes =
-      returnsRows && all.some(({ columns }) => columns.some(({ hasUserType }) => hasUserType));
+      returnsRows &&
+      (all.some(({ columns }) => columns.some(({ hasUserType }) => hasUserType)) ||
+        this.#computesUserTypes(statement, relations));
     if (targets.some(isReplicated))
       return hasUserTypes ? null : this.#onFirstCopy(statement, found, effects);
     const pins =
@@ -309,6 +320,24 @@ export class Analyst {
       locksCopies: locksCopies && 'SelectStmt' in statement,
       hasUserTypes,
     };
+  }
+
+  /** Whether a cast, a function or a whole row may give the result a type that is not built in. */
+  #computesUserTypes(statement: Node, relations: Inspection['relations']): boolean {
+    const { whereClause: _, selectStmt: __, ...rest } = Object.values(statement)[0] as Fields;
+    const aliases = new Set(
+      [...relations.keys()].map(({ alias, relname }) => alias?.aliasname ?? relname),
+    );
+    let found = functionsIn(rest, this.tables).some(
+      (name) => this.tables.routines.named(name).length > 0,
+    );
+    walk(rest, (kind, fields) => {
+      const names = (fields as TypeCast).typeName?.names ?? (fields as ColumnRef).fields ?? [];
+      if (kind === 'TypeCast')
+        found ||= nameOf(names[0]) !== 'pg_catalog' && !USUAL_TYPES.test(lastName(names));
+      if (kind === 'ColumnRef') found ||= names.length === 1 && aliases.has(lastName(names));
+    });
+    return found;
   }
 
   /** Whether a subquery locks rows of a replicated table. */
@@ -399,6 +428,8 @@ function effectsOf(statement: Node, { runsCode, functions, targets }: Inspection
   };
 }
 
+/** Built-in types for which the grammar has no keyword. */
+const USUAL_TYPES = /^(?:text|int[248]|float[48]|bool|uuid|jsonb?|bytea|date|timestamptz)$/;
 const TRANSACTION_SETTINGS = /^(?:TRANSACTION SNAPSHOT|transaction_(?:isolation|read_only))$/;
 const DDL_STATEMENT =
   /(?<=(?:;|\b(?:begin|then|else))\s*)\b(?:create|alter|drop|grant|revoke)\s[^;]*/gi;

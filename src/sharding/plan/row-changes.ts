@@ -156,7 +156,7 @@ function statementFor(
 
 /** Whether the action of a foreign key may store other values in each copy. */
 const isComputed = ({ computesRows }: Relation, changed: readonly Column[]): boolean =>
-  computesRows || changed.some((one) => one.default?.includes('(') === true && !isIdentity(one));
+  computesRows || changed.some((one) => /\(|time|date/.test(one.default ?? '') && !isIdentity(one));
 
 /** Without a primary key, each reported row gets another of the stored rows that have the same text. */
 function matched(relation: string, own: string[], source: string, old: string[]): string {

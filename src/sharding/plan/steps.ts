@@ -5,7 +5,7 @@ import { notSupported } from '../nodes.ts';
 import { CHANGES, inspect, type Scope } from './inspect.ts';
 import { placeholder } from './planner.ts';
 import { SqlText } from './sql-text.ts';
-import { kindOf, parseStatement } from './tree.ts';
+import { kindOf, lastName, parseStatement, walk, type Fields } from './tree.ts';
 
 /** A statement with a placeholder for the result of each step. The rest is planned afterwards. */
 export interface StepsPlan {
@@ -30,6 +30,23 @@ const withQueriesOf = (statement: Node): CommonTableExpr[] =>
   ((Object.values(statement)[0] as { withClause?: WithClause }).withClause?.ctes ?? []).map(
     (one) => (one as { CommonTableExpr: CommonTableExpr }).CommonTableExpr,
   );
+
+function outputOf(query: Node): unknown {
+  const { returningClause, targetList } = Object.values(query)[0] as Fields;
+  return 'SelectStmt' in query ? targetList : returningClause;
+}
+
+/** On another datanode, the same value belongs to another row. */
+function refuseSystemColumns(output: unknown, ...names: string[]): void {
+  walk([output], (kind, { fields }) => {
+    const name = kind === 'ColumnRef' ? lastName(fields as Node[]) : '';
+    if (names.includes(name))
+      throw notSupported(
+        `system column "${name}" is not supported in a query whose rows are copied between nodes`,
+        'Identify the rows by their primary key.',
+      );
+  });
+}
 
 /** Refuses a statement that would see its WITH queries' changes, which PostgreSQL would hide. */
 export function refuseSeenChanges(sql: SqlText, statement: Node, scope: Scope): void {
@@ -77,6 +94,7 @@ export function planWithQueries(text: string, statement: Node, scope: Scope): St
         'this data-modifying WITH query is not supported for distributed tables',
         'WITH must be neither recursive nor nested.',
       );
+    if (!inspect(ctequery, scope).isLocal) refuseSystemColumns(outputOf(ctequery!), 'ctid');
     const open = sql.find(sql.find(sql.at(location), 'as'), '(');
     const close = sql.find(open, ')');
     const step: Step = {
@@ -119,6 +137,7 @@ export function planLockingSubquery(text: string, statement: Node, scope: Scope)
     const select = parseStatement(query) as { SelectStmt?: SelectStmt };
     const own = inspect(select, scope);
     if (own.isLocal) continue;
+    refuseSystemColumns(select, 'ctid', 'tableoid', 'xmin');
     const { relations, targets } = inspect(statement, scope);
     const outside = [...relations.keys()].filter(
       ({ location }) => sql.at(location) < open || sql.at(location) > close,

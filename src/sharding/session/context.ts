@@ -43,7 +43,10 @@ export interface Context {
   analyst(): Analyst;
   /** Returns the client's next message, for example with COPY data; null if it has disconnected. */
   next(): Promise<Message | null>;
-  /** Sends messages to the client. Returns false if the client does not keep up. */
+  /**
+   * Sends messages to the client. A row or a notice needs a call of its own, since steps intercept
+   * them. Returns false if the client does not keep up.
+   */
   write(bytes: Buffer): boolean;
   /** Executes a statement that returns no rows, as if the client had sent it. */
   run(sql: string): Promise<void>;
