@@ -55,7 +55,8 @@ function logOf(cluster: Cluster, groups: GroupStatus[], wanted: string, signal: 
         cluster.callHost(host, 'GET /v1/router/log', { router, ...part }, { signal }),
     };
   }
-  const { group, member } = chooseMember(groups, wanted);
+  const coordinators = groups.flatMap(({ routers }) => routers.flatMap(({ name }) => name ?? []));
+  const { group, member } = chooseMember(groups, wanted, coordinators);
   const whose = { group: group.name, member: member.name };
   return {
     whose,

@@ -76,6 +76,9 @@ describe('choosing a member or group', () => {
     expect(codeOf(() => chooseMember(groups, 'n1'))).toBe('usage');
     expect(codeOf(() => chooseMember(groups, 'n9'))).toBe('no-such-member');
     expect(codeOf(() => chooseMember(groups, 'b/n2'))).toBe('no-such-member');
+    expect(() => chooseMember(groups, 'co9', ['co1'])).toThrow(
+      expect.objectContaining({ hint: expect.stringMatching(/; the coordinators: co1$/) }),
+    );
   });
 
   it('takes the only group, and requires a name if there are several', () => {

@@ -155,10 +155,14 @@ export function chooseClientGroup<G extends Pick<GroupStatus, 'name' | 'sharding
   return groupAmong(among, wanted);
 }
 
-/** Finds a member by `name` or `group/name`. Throws `no-such-member`, or `usage` if ambiguous. */
+/**
+ * Finds a member by `name` or `group/name`. Throws `no-such-member`, or `usage` if ambiguous.
+ * @param coordinators are named in the hint, for commands that take them too
+ */
 export function chooseMember<G extends { name: string; members: readonly { name: string }[] }>(
   groups: readonly G[],
   wanted: string,
+  coordinators: readonly string[] = [],
 ): { group: G; member: G['members'][number] } {
   const [first, second] = wanted.split('/', 2) as [string, string | undefined];
   const found = groups
@@ -175,8 +179,9 @@ export function chooseMember<G extends { name: string; members: readonly { name:
         groups.length > 1 ? `${group.name}/${member.name}` : member.name,
       ),
     );
+    const others = coordinators.length > 0 ? `; the coordinators: ${coordinators.join(', ')}` : '';
     throw new PgorbitError('no-such-member', `there is no member ${JSON.stringify(wanted)}`, {
-      hint: all.length > 0 ? `the members are: ${all.join(', ')}` : 'see `pgorbit status`',
+      hint: all.length > 0 ? `the members are: ${all.join(', ')}${others}` : 'see `pgorbit status`',
     });
   }
   if (more.length > 0)
