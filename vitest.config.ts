@@ -33,20 +33,28 @@ const SLOW =
 const UPGRADES = 'test/{earlier-releases,replace-agents}.pg.test.ts';
 
 /**
- * Files that only vary the faults of other tests, and take long. They run with PGORBIT_TESTS=all, or
- * if they are named.
+ * Files that vary the faults or the setup of other tests, and take long. They run with
+ * PGORBIT_TESTS=all, or if they are named.
  */
 const LONG = [
   'src/backup/s3/incremental',
   'src/engine/rewind/cases',
   'src/engine/rewind/refuse',
   'test/bad-input',
+  'test/change',
   'test/changed-servers',
   'test/detach-killed',
   'test/hosts',
   'test/interrupted',
+  'test/lost-hosts',
   'test/majority-lost',
   'test/mishaps',
+  'test/ordinary-user',
+  'test/production',
+  'test/repair',
+  'test/router-hosts',
+  'test/stall',
+  'test/standby',
   'test/tablespace',
 ]
   .map((name) => `${name}.pg.test.ts`)
