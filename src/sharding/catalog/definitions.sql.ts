@@ -97,6 +97,8 @@ select json_build_object(
       select json_build_object(
         'name', attname, 'number', attnum,
         'type', case typtype when 'd' then pgxc_type_of_copy(atttypid, atttypmod) else format_type(atttypid, atttypmod) end,
+        'lostDomain', case when typtype = 'd' then
+          case when pgxc_type_of_copy(atttypid, atttypmod) <> format_type(atttypid, atttypmod) then typname end end,
         'baseType', format_type(coalesce(nullif(typbasetype, 0), atttypid), -1),
         'hasUserType', atttypid >= ${FIRST_USER_OID},
         'collation', case when attcollation not in (0, 100) then attcollation::regcollation end,

@@ -11,6 +11,8 @@ export interface Column {
   number: number;
   /** The type as it is written in SQL, such as `character varying(20)`. */
   type: string;
+  /** The name of its domain, if `type` is the base type because old rows may violate the domain. */
+  lostDomain?: string | null;
   /** The type without its length, or the base type of a domain. A cast to it truncates nothing. */
   baseType: string;
   /** Whether the type is not built in. Such a type has a different OID on each node. */

@@ -297,6 +297,10 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
         'create table u as select id, m from t; alter domain d add check (value > 5) not valid',
       );
       expect(await run('select count(distinct m) from u')).toEqual(['2']);
+      for (const value of ['m::d', 'd(m)', 'pg_typeof(m)'])
+        expect(await failure(run(`select ${value}, rank() over (order by id) from u`))).toBe(
+          REFUSED,
+        );
     });
 
     it('choose another distribution for an index that is built concurrently', async () => {

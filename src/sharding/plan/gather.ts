@@ -2,7 +2,7 @@
  * Rewrites a statement so that it reads copies of the distributed tables. Each copy has only the
  * columns that the statement uses, and only the rows that satisfy the conditions on this table.
  */
-import type { ColumnRef, FuncCall, Node, RangeVar, SelectStmt } from 'libpg-query';
+import type { ColumnRef, FuncCall, Node, RangeVar, SelectStmt, TypeCast } from 'libpg-query';
 import { quoteIdent } from '../../engine/quote.ts';
 import { placeholder, type Part, type Planner, type WithParts } from './planner.ts';
 import { deparseExpression, NotFaithful } from './deparse.ts';
@@ -64,6 +64,7 @@ export function gather(
         continue;
       }
       const columns = columnsOf(relation);
+      checkDomains([statement, text], columns);
       const { distribution } = relation;
       const list = distribution === null ? ['*'] : columns.map(({ name }) => quoteIdent(name));
       const from = `from ${node.inh ? '' : 'only '}${fullName(relation)}`;
@@ -123,6 +124,23 @@ function checkCopies(tree: Node, copied: Relations): void {
       refuse('a nested INSERT, UPDATE or DELETE');
     const name = kind === 'ColumnRef' ? lastName((fields as ColumnRef).fields) : '';
     if (SYSTEM_COLUMNS.has(name)) refuse(`system column "${name}"`);
+  });
+}
+
+/** On a copy that lacks its domain, a cast to the domain would check old rows, unlike on the table. */
+function checkDomains(queries: readonly string[], columns: readonly Column[]): void {
+  const lost = columns.flatMap(({ lostDomain }) => lostDomain ?? []);
+  if (lost.length === 0) return;
+  walk(queries.map(parseStatement), (kind, fields) => {
+    const isCast = kind === 'TypeCast';
+    const name = lastName(
+      isCast ? (fields as TypeCast).typeName?.names : (fields as FuncCall).funcname,
+    );
+    if (lost.includes(name) || (!isCast && name === 'pg_typeof'))
+      throw notSupported(
+        'the statement depends on the domain of a copied column, which has a constraint that is NOT VALID',
+        'Validate the constraint, or drop it.',
+      );
   });
 }
 
