@@ -17,7 +17,7 @@ const HINTS: readonly [RegExp, string][] = [
   ],
   [
     /^database .* is being accessed/,
-    'The nodes of Citus have sessions in every database. Use DROP DATABASE with FORCE.',
+    'The nodes of Citus have sessions in every database. Use DROP DATABASE with FORCE, and repeat it if one of them does not end in time.',
   ],
   [
     /is not permitted to log in/,
