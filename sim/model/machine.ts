@@ -49,6 +49,9 @@ export function machineOf(agent: ModelAgent): Machine {
     },
     openData: (_, path) => dataDirectoryOf(agent, path),
     reach: async (path) => path,
+    disownClone: async () => [],
+    attachments: null as never,
+    clearLock: async () => undefined,
 
     pid: agent.pid,
     lockOwner: async (name, pid, term) => ({

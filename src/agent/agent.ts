@@ -24,7 +24,7 @@ import type { Identity } from './identity/ca.ts';
 import { Seal } from './identity/seal.ts';
 import { HostMembers } from './host/members.ts';
 import { carryOutRequest } from './api/member-request.ts';
-import { reclaimWal } from './host/reclaim.ts';
+import { lookAfterVolumes } from './host/volume-upkeep.ts';
 import { Reporter } from './status/reporter.ts';
 import type { RpcClient } from './rpc/client.ts';
 import { startRpcServer, type CallContext, type RpcServer } from './rpc/server.ts';
@@ -64,6 +64,7 @@ import type { AddressKeeper } from './host/address-keeper.ts';
 import { addressKeeperOf } from './host/use-addresses.ts';
 import { listenAddresses } from '../system/addresses.ts';
 import { FRESH_MS } from '../decide/group/context.ts';
+import { HostImages } from './host/images.ts';
 
 /** How long an agent that has replaced another one may take to find a leading agent. */
 const TAKE_OVER_MS = 10_000;
@@ -79,14 +80,7 @@ const ROTATE_EVERY_MS = 60_000;
 const COUNTS_EVERY_MS = 5_000;
 /** The log is rotated at this size, in bytes. One older file is kept. */
 const AGENT_LOG_LIMIT = 8 * 1024 * 1024;
-const SPACE_EVERY_MS = 5_000;
 const CERTIFICATE_EVERY_MS = 5_000;
-const SHARE_WAL_EVERY_MS = 60_000;
-/**
- * The read rate of reclaimWal() in the background, in bytes per second. It is limited so that the
- * servers are not slowed down.
- */
-const SHARE_WAL_RATE = 32 * 1024 * 1024;
 
 export interface AgentOptions {
   home: string;
@@ -115,6 +109,7 @@ export class Agent {
   readonly transport: AgentStreams;
   readonly view: ClusterView;
   readonly volumes: HostVolumes;
+  readonly images: HostImages;
   readonly members: HostMembers;
   readonly services: Services;
   readonly decider: Decider;
@@ -240,12 +235,10 @@ export class Agent {
       now,
       ca: () => this.credentials.identity.ca,
       serverCertificate: () => this.#serverCertificate.current,
+      clientOf: (host: string) => this.clientOf(host),
     };
-    this.#addresses = addressKeeperOf(
-      this,
-      () => this.#caughtUp,
-      () => this.#server,
-    );
+    const current = (): boolean => this.#caughtUp;
+    this.#addresses = addressKeeperOf(this, current, () => this.#server);
     this.#gate = new SiteGate({
       ...common,
       clusterId: config.clusterId,
@@ -281,6 +274,7 @@ export class Agent {
       ...common,
       background: (what, work) => this.#life.run(what, work),
     });
+    this.images = new HostImages({ ...common, volumes: this.volumes, current });
     this.members = new HostMembers({
       ...common,
       volumes: this.volumes,
@@ -438,8 +432,7 @@ export class Agent {
     this.#life.every(ENGINE_EVERY_MS, 'looking for a new PostgreSQL release', async () =>
       this.members.watchEngine(),
     );
-    this.#everyAsLeader(SPACE_EVERY_MS, 'watching volumes', () => this.volumes.watch());
-    this.#everyAsLeader(SHARE_WAL_EVERY_MS, 'sharing WAL', () => this.#shareWal());
+    lookAfterVolumes(this, this.#life, (...task) => this.#everyAsLeader(...task));
     this.#everyAsLeader(VOTERS_EVERY_MS, "sharing the authority's key", () =>
       this.enrolment.shareAuthority(),
     );
@@ -527,6 +520,8 @@ export class Agent {
     await this.members.stop(halt);
     // Stop the services last, so that the WAL that a primary writes at shutdown is archived.
     for (const service of Object.values(this.services)) await service.stop(halt);
+    if (halt) await this.images.halt();
+    await this.volumes.close();
     await this.account.close();
     this.#unwatch();
     this.view.close();
@@ -679,11 +674,5 @@ export class Agent {
       },
       bell,
     );
-  }
-
-  async #shareWal(): Promise<void> {
-    for (const volume of Object.keys(this.view.cluster?.document.spec.volumes ?? {})) {
-      await reclaimWal(this, volume, SHARE_WAL_RATE, this.#life.signal);
-    }
   }
 }

@@ -28,6 +28,8 @@ export const MARKER = format({
     cluster: text,
     group: text,
     member: text,
+    /** Beside an image on a storage host: the host of the member. */
+    host: optional(text),
     /** The number of the member's data directory: each new one increments it. */
     incarnation: number,
     /** During a rewind, the previous incarnation. `incarnation` is 0 until it is complete. */

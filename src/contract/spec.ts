@@ -115,6 +115,7 @@ export const clusterSpec = objectOf<ClusterSpec>({
   volumes: map(
     objectOf({
       name: text,
+      host: optional(text),
       path: text,
       driver: oneOf('btrfs', 'reflink', 'copy', 'auto'),
       size: numberOrNull,

@@ -141,6 +141,7 @@ export const volumeStatus = objectOf<VolumeStatus>({
   name: text,
   driver: word(),
   why: text,
+  host: optional(text),
   path: text,
   bytes: objectOf({ total: number, free: number, shared: number, logical: number }),
   members: list(objectOf({ name: text, exclusive: number, logical: number })),

@@ -2,19 +2,21 @@
  * Checks where data are stored: the volumes of groups, and the members' own volumes and folders.
  */
 import { relative } from 'node:path';
-import type { GroupSpec, MemberSpec } from '../model/spec.ts';
+import type { ClusterSpec, GroupSpec, MemberSpec, VolumeSpec } from '../model/spec.ts';
 import { type Problem, inKey, inValue, type Problems } from './problem.ts';
 import { membersOf, type CheckInput, type GroupInput } from './check-input.ts';
 import { suggest } from './words.ts';
 
 export function* checkVolumes({ spec, isValid }: CheckInput): Problems {
-  const byPath = new Map<string, string>();
+  const earlier: VolumeSpec[] = [];
   for (const volume of Object.values(spec.volumes)) {
     const path = ['volumes', volume.name, 'path'];
     if (!isValid(...path)) continue;
-    const other = byPath.get(volume.path);
-    if (other === undefined) byPath.set(volume.path, volume.name);
-    else
+    const other = earlier.find(
+      (one) => one.path === volume.path && mayBeOn(spec, one, volume.host),
+    )?.name;
+    earlier.push(volume);
+    if (other !== undefined)
       yield inValue(
         path,
         `volume \`${other}\` uses the same folder`,
@@ -68,6 +70,12 @@ export function* checkOwnStorage({ spec, group, isValid }: GroupInput): Problems
         );
       else if (!volumes.includes(member.volume))
         yield unknownVolume([...at, 'volume'], member.volume, volumes);
+      else if (spec.volumes[member.volume]?.host !== undefined)
+        yield inValue(
+          [...at, 'volume'],
+          `volume \`${member.volume}\` has a \`host\`, but a standby keeps its data on its own machine`,
+          '`path: FOLDER`, or a volume without `host`',
+        );
     }
     if (member.path === null || !isValid(...at, 'path')) continue;
     if (member.volume !== null)
@@ -103,7 +111,9 @@ export function* checkFolders({ spec, isValid }: CheckInput): Problems {
     const at = [...path, 'path'];
     if (folder === null || host === undefined || !isValid(...at)) continue;
     const overlaps = (other: string): boolean => holds(other, folder) || holds(folder, other);
-    const volume = Object.values(spec.volumes).find((one) => overlaps(one.path));
+    const volume = Object.values(spec.volumes).find(
+      (one) => overlaps(one.path) && mayBeOn(spec, one, member.host),
+    );
     if (volume !== undefined) {
       yield inValue(
         at,
@@ -123,6 +133,12 @@ export function* checkFolders({ spec, isValid }: CheckInput): Problems {
       'a folder that no other member uses',
     );
   }
+}
+
+/** False if the volume's folder is on another machine than the host, as far as addresses tell. */
+function mayBeOn({ hosts }: ClusterSpec, volume: VolumeSpec, host: string | undefined): boolean {
+  const [one, other] = [volume.host, host].map((name) => hosts[name ?? '']?.address);
+  return one === undefined || other === undefined || machineOf(one) === machineOf(other);
 }
 
 const holds = (outer: string, inner: string): boolean =>

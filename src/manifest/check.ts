@@ -129,6 +129,11 @@ function* checkHosts({ spec, raw, isValid }: CheckInput): Problems {
       );
     else if (!hosts.includes(member.host)) yield noSuchHost(member.host, hosts, [...path, 'host']);
   }
+  for (const { name, host } of Object.values(spec.volumes)) {
+    const path = ['volumes', name, 'host'];
+    if (host !== undefined && !hosts.includes(host) && isValid(...path))
+      yield noSuchHost(host, hosts, path);
+  }
 }
 
 const noSuchHost = (name: string, hosts: string[], path: string[]): Problem =>

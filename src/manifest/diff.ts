@@ -155,6 +155,10 @@ function volumeChanges(b: VolumeSpec, a: VolumeSpec): Change[] {
     instead: `restore \`driver: ${b.driver}\`, or add another volume with the new driver`,
   };
   const changes = [
+    ...compare('host', b.host ?? 'none', a.host ?? 'none', {
+      reason: `the data of the members are ${b.host === undefined ? 'in folders, not in images' : `on ${b.host}`}`,
+      instead: `${b.host === undefined ? 'omit `host`' : `restore \`host: ${b.host}\``}; to move the data, set up a standby site on the new volume, and switch over to it`,
+    }),
     ...compare('path', b.path, a.path, {
       reason: 'the data of the members are in the old folder',
       instead: 'restore the old path, or add another volume with the new path',
@@ -439,5 +443,5 @@ function fieldsOf(kind: Change['kind'], name: string, group: string | null = nul
 const memberDetail = (m: MemberSpec): string =>
   `${m.role} on ${m.host}${m.port === null ? '' : `, port ${m.port}`}${m.volume === null ? '' : `, volume ${m.volume}`}${m.path === null ? '' : `, ${m.path}`}`;
 const volumeDetail = (v: VolumeSpec): string =>
-  `${v.path}, driver ${v.driver}${v.size === null ? '' : `, ${formatSize(v.size)}`}`;
+  `${v.path}${v.host === undefined ? '' : ` on ${v.host}`}, driver ${v.driver}${v.size === null ? '' : `, ${formatSize(v.size)}`}`;
 const percent = (share: number): string => `${Number((share * 100).toFixed(4))}%`;

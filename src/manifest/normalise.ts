@@ -89,9 +89,10 @@ function host(name: string, value: unknown): HostSpec {
 
 function volume(name: string, value: unknown, baseDir: string): VolumeSpec {
   const full = mapping(value);
-  const size = text(full['size']);
+  const [storedOn, size] = [text(full['host']), text(full['size'])];
   return {
     name,
+    ...(storedOn !== undefined && { host: storedOn }),
     path: resolve(baseDir, text(value) ?? text(full['path']) ?? ''),
     driver: (text(full['driver']) as DriverName | 'auto' | undefined) ?? VOLUME.driver,
     size: size === undefined ? VOLUME.size : parseSize(size),

@@ -150,7 +150,12 @@ const volumePath = path(
   'a folder',
   'The folder, absolute or relative to the manifest. It is created if it does not exist.',
 );
-const Volume = shortOrMapping(volumePath, 'a folder, or `{ path, driver, size }`', {
+const Volume = shortOrMapping(volumePath, 'a folder, or `{ host, path, driver, size }`', {
+  host: name('host')
+    .describe(
+      'The host that stores the volume and exports it over the network. The members may then be on any host. Default: all members are on one machine, and use the folder directly.',
+    )
+    .optional(),
   path: volumePath,
   driver: z
     .enum(['auto', 'btrfs', 'reflink', 'copy'], { error: 'a driver' })

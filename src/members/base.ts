@@ -13,6 +13,7 @@ import type { Place } from './place.ts';
 import { openStorage } from './storage/open.ts';
 import type { MemberStorage } from './storage/storage.ts';
 import { type AddressBook } from '../system/addresses.ts';
+import type { StorageHost } from '../model/images.ts';
 
 export interface MemberEnvironment {
   machine: Machine;
@@ -20,6 +21,8 @@ export interface MemberEnvironment {
   account: Account;
   /** The file system on this host that contains the member's folder. */
   volume: Volume;
+  /** Present if the member is on a network volume. */
+  storageHost?: StorageHost;
   secrets: SecretsDocument;
   log: Log;
   tell: (event: EventDraft) => void;
@@ -81,6 +84,8 @@ export interface Orders {
    * it may accept writes.
    */
   leaves?: true;
+  /** Present while the whole cluster is stopped. */
+  isClusterStopped?: true;
   /** Present while the group is paused. */
   pause?: Pause | undefined;
 }
@@ -99,7 +104,7 @@ export interface MemberTls {
 
 export type BaseEnvironment = Pick<
   MemberEnvironment,
-  'machine' | 'account' | 'volume' | 'secrets' | 'log' | 'tell'
+  'machine' | 'account' | 'volume' | 'storageHost' | 'secrets' | 'log' | 'tell'
 >;
 
 export class MemberBase<E extends BaseEnvironment = BaseEnvironment> {
@@ -110,7 +115,7 @@ export class MemberBase<E extends BaseEnvironment = BaseEnvironment> {
 
   constructor(place: Place, environment: E, orders: Orders) {
     this.place = place;
-    this.storage = openStorage(place, environment);
+    this.storage = openStorage(place, environment, () => this.#orders);
     this.#environment = environment;
     this.#orders = orders;
   }

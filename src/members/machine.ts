@@ -20,9 +20,18 @@ import type { OsUser } from '../system/os-user.ts';
 import { identify } from '../system/proc.ts';
 import { reach } from '../system/reach.ts';
 import { makeSocketFolder } from '../system/socket-folder.ts';
+import { disownClone } from '../volume/data-folder.ts';
+import { ATTACHMENTS } from '../volume/network/attachment.ts';
 import { readFenced, setFenced } from '../volume/fencemark.ts';
 import { judgeLock, surroundings } from '../volume/lock-owner.ts';
-import { acquireLock, lockOwner, readLock, releaseLock, transferLock } from '../volume/lock.ts';
+import {
+  acquireLock,
+  clearLock,
+  lockOwner,
+  readLock,
+  releaseLock,
+  transferLock,
+} from '../volume/lock.ts';
 import { MARKER_FILE, readMarker, writeMarker } from '../volume/marker.ts';
 import { readSpace } from '../volume/space.ts';
 import { LoggerClient } from '../wal/logger/client.ts';
@@ -73,6 +82,9 @@ export const MACHINE = {
   openData: openDataDirectory,
   /** The path at which PostgreSQL's user reaches a folder of the agent. */
   reach,
+  disownClone,
+  /** The images of a network volume. */
+  attachments: ATTACHMENTS,
 
   // ------------------------------------------------------------------ its lock
 
@@ -87,6 +99,7 @@ export const MACHINE = {
   acquireLock,
   transferLock,
   releaseLock,
+  clearLock,
   /** The process that uses the folder, or null if there is none that can still be alive. */
   async userOf(dir: string): Promise<LockOwner | null> {
     const owner = await readLock(dir);

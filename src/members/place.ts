@@ -1,12 +1,13 @@
 /** Where a member's files are on its host, and which cluster and group the member belongs to. */
 import { join } from 'node:path';
-import type { Storage } from '../model/spec.ts';
+import type { StorageKind } from '../model/storage.ts';
 import { memberDir, volumeMemberDir } from '../system/home.ts';
 import { PgorbitError } from '../system/errors.ts';
 import type { Machine } from './machine.ts';
 import { socketFolder } from '../system/socket-folder.ts';
 import { readMarker } from '../volume/marker.ts';
 import type { Marker } from '../contract/member-files.ts';
+import { attachmentsDir, memberDirIn } from '../volume/network/attachment.ts';
 
 export interface Place {
   cluster: string;
@@ -17,15 +18,15 @@ export interface Place {
   /** The home folder, with the log, the socket and small state files. It is never on the volume. */
   homeDir: string;
   /**
-   * The member's own folder: on the shared volume, or on local storage, by default in homeDir. Its
-   * subfolder `data` is PGDATA.
+   * The member's own folder: on the shared volume, in its attached image, or on local storage, by
+   * default in homeDir. Its subfolder `data` is PGDATA.
    */
   dir: string;
   dataDir: string;
   socketDir: string;
   logFile: string;
   /** The kind of this member's storage. A standby or a logger has local storage in any group. */
-  storage: Storage;
+  storage: StorageKind;
   /** Returns the name of a member's cgroup. */
   cgroupOf: (member: string) => string;
 }
@@ -35,6 +36,8 @@ export interface PlaceInput {
   home: string;
   /** The path of the shared volume, as seen by PostgreSQL's user; null on local storage. */
   volume: string | null;
+  /** Whether the volume is on a storage host, so that its path means nothing here. */
+  isNetwork?: boolean;
   /** The member's folder on local storage. Null for the default, a folder in homeDir. */
   own?: string | null;
   cluster: string;
@@ -47,10 +50,12 @@ export interface PlaceInput {
 export function placeOf(input: PlaceInput): Place {
   const { cluster, clusterId, group, member, host, volume } = input;
   const homeDir = memberDir(input.home, cluster, host, group, member);
-  const dir =
-    volume === null
-      ? (input.own ?? join(homeDir, 'storage'))
-      : volumeMemberDir(volume, cluster, group, member);
+  const storage = volume === null ? 'local' : input.isNetwork === true ? 'network' : 'shared';
+  const dir = {
+    local: input.own ?? join(homeDir, 'storage'),
+    shared: volumeMemberDir(volume ?? '', cluster, group, member),
+    network: memberDirIn(join(attachmentsDir(cluster, clusterId, host), `${group}_${member}`)),
+  }[storage];
   return {
     cluster,
     clusterId,
@@ -59,7 +64,7 @@ export function placeOf(input: PlaceInput): Place {
     host,
     homeDir,
     dir,
-    storage: volume === null ? 'local' : 'shared',
+    storage,
     dataDir: join(dir, 'data'),
     socketDir: socketFolder(join(homeDir, 'socket')),
     logFile: join(homeDir, 'log', 'postgresql.log'),

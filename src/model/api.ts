@@ -186,6 +186,8 @@ export interface VolumeStatus {
   driver: DriverName;
   /** Why this driver was chosen. */
   why: string;
+  /** The storage host of a network volume; absent for other volumes. */
+  host?: string;
   path: string;
   bytes: { total: number; free: number; shared: number; logical: number };
   members: { name: string; exclusive: number; logical: number }[];

@@ -83,6 +83,8 @@ export interface MemberReport {
   term: number;
   /** Whether the agent has looked for data under the current goal and found none. */
   empty: boolean;
+  /** Present while the member's image can't be attached, so that nothing is known of its data. */
+  unattached?: true;
   /** The value of `MemberRecord.restarts` that the running postgres was started for. */
   restarts: number;
   state: MemberState;

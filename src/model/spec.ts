@@ -30,6 +30,8 @@ export interface HostSpec {
 
 export interface VolumeSpec {
   name: string;
+  /** The host that stores the volume and exports it. Absent if all members can reach `path`. */
+  host?: string;
   /** An absolute path. */
   path: string;
   driver: DriverName | 'auto';

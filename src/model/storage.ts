@@ -4,6 +4,9 @@
  */
 import type { Storage } from './spec.ts';
 
+/** A member's storage. A group on a network volume has `shared`, which has the same properties. */
+export type StorageKind = Storage | 'network';
+
 export interface StorageTraits {
   /** Whether the data of the primary and the replicas belong to the group's volume. */
   onVolume: boolean;
@@ -18,10 +21,11 @@ export interface StorageTraits {
   rewinds: boolean;
 }
 
-const TRAITS: Readonly<Record<Storage, StorageTraits>> = {
+const TRAITS: Readonly<Record<StorageKind, StorageTraits>> = {
   local: { onVolume: false, needsLease: true, readsLeftWal: false, rewinds: true },
   shared: { onVolume: true, needsLease: false, readsLeftWal: true, rewinds: false },
+  network: { onVolume: true, needsLease: false, readsLeftWal: true, rewinds: false },
 };
 
 /** The properties of the storage of a group, or of a member's place. */
-export const traitsOf = ({ storage }: { storage: Storage }): StorageTraits => TRAITS[storage];
+export const traitsOf = ({ storage }: { storage: StorageKind }): StorageTraits => TRAITS[storage];

@@ -15,7 +15,7 @@ export interface CommandResult {
 
 const MAX_OUTPUT = 256 * 1024 * 1024;
 
-function searchPath(): string {
+export function searchPath(): string {
   return [process.env['PATH'], '/usr/local/sbin', '/usr/sbin', '/sbin', '/usr/bin', '/bin']
     .filter(Boolean)
     .join(delimiter);

@@ -4,12 +4,15 @@
  * account can neither change these files nor replace `data`. The contents of `data` belong to
  * PostgreSQL's account, and only that account reads or writes them.
  */
-import { chmod, chown, mkdir, readdir, rmdir, unlink } from 'node:fs/promises';
+import { chmod, chown, mkdir, readdir, rm, rmdir, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Account } from '../system/account.ts';
+import { syncFolder } from '../system/durable.ts';
 import { errnoOf } from '../system/errors.ts';
 import { reach } from '../system/reach.ts';
-import { emptyData } from './folder-tasks.ts';
+import { isOwnEntry } from './exclusion.ts';
+import { dropSourcesOwn, emptyData } from './folder-tasks.ts';
+import { MARKER_FILE } from './marker.ts';
 
 const DATA = 'data';
 
@@ -46,4 +49,15 @@ export async function deleteMemberFolder(dir: string, account: Account): Promise
     }
   }
   await rmdir(dir);
+}
+
+/**
+ * Deletes what concerns only the source from an atomic clone of a member's folder, except the marker.
+ * @returns the tablespaces that are links, and so were not cloned
+ */
+export async function disownClone(dir: string, account: Account): Promise<string[]> {
+  for (const name of await readdir(dir))
+    if (isOwnEntry(name) && name !== MARKER_FILE) await rm(join(dir, name), { force: true });
+  await syncFolder(dir);
+  return account.run(dropSourcesOwn, { data: await dataIn(dir, account) });
 }

@@ -2,16 +2,15 @@
  * The driver `btrfs`: a member's folder is a subvolume, and a clone is a snapshot, which is atomic
  * and takes no longer for a large folder.
  */
-import { readdir, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Account } from '../system/account.ts';
-import { syncFolder } from '../system/durable.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { complaint, run } from './command.ts';
-import { dataIn, deleteMemberFolder } from './data-folder.ts';
+import { dataIn, deleteMemberFolder, disownClone } from './data-folder.ts';
 import type { Driver } from './driver.ts';
-import { isOwnEntry } from './exclusion.ts';
-import { checkSource, dropSourcesOwn } from './folder-tasks.ts';
+import { checkSource } from './folder-tasks.ts';
+import { MARKER_FILE } from './marker.ts';
 
 export const btrfsDriver = (account: Account): Driver => ({
   name: 'btrfs',
@@ -25,13 +24,9 @@ export const btrfsDriver = (account: Account): Driver => ({
   async cloneFolder(source, target, { signal, onProgress }) {
     signal?.throwIfAborted();
     await account.run(checkSource, { data: await dataIn(source, account) });
-    const snapped = await run('btrfs', ['subvolume', 'snapshot', source, target]);
-    if (snapped.code !== 0)
-      throw failed(`could not create a snapshot of ${source}`, complaint(snapped));
-    for (const name of await readdir(target))
-      if (isOwnEntry(name)) await rm(join(target, name), { force: true });
-    await syncFolder(target);
-    await account.run(dropSourcesOwn, { data: await dataIn(target, account) });
+    await snapshot(source, target);
+    await disownClone(target, account);
+    await rm(join(target, MARKER_FILE), { force: true });
     signal?.throwIfAborted();
     onProgress?.(1, 1);
     return { copiedBytes: 0, notes: [] };
@@ -47,6 +42,12 @@ export const btrfsDriver = (account: Account): Driver => ({
     if (deleted.code !== 0) await deleteMemberFolder(path, account);
   },
 });
+
+export async function snapshot(source: string, target: string): Promise<void> {
+  const snapped = await run('btrfs', ['subvolume', 'snapshot', source, target]);
+  if (snapped.code !== 0)
+    throw failed(`could not create a snapshot of ${source}`, complaint(snapped));
+}
 
 function failed(what: string, why: string): PgorbitError {
   if (/no space|quota/i.test(why)) {

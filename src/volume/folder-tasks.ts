@@ -42,6 +42,10 @@ export const dropSourcesOwn = task('drop-sources-own', async ({ data }: { data: 
   }
   for (const name of SNAPSHOT_DROPS.files) await rm(join(data, name), { force: true });
   for (const folder of changed) await syncFolder(folder);
+  const tablespaces = join(data, 'pg_tblspc');
+  return (await readdir(tablespaces, { withFileTypes: true }).catch(ifMissing([])))
+    .filter((entry) => entry.isSymbolicLink())
+    .map(({ name }) => name);
 });
 
 export const ownTablespacesTask = task(

@@ -169,6 +169,15 @@ export async function growImage(imageFile: string, size: number): Promise<ImageR
   return grown;
 }
 
+export const notAnImage = (path: string): PgorbitError =>
+  new PgorbitError(
+    'not-ours',
+    `${path} can't be grown, because it is not an image volume that pgorbit created`,
+    {
+      hint: "grow the file system with the machine's own tools; pgorbit sees the new size by itself",
+    },
+  );
+
 export async function isMounted(record: ImageRecord): Promise<boolean> {
   const loops = await loopsOf(record.image);
   return (await listMounts()).some(

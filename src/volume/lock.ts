@@ -14,7 +14,7 @@
 import { randomBytes } from 'node:crypto';
 import { link, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { errnoOf, PgorbitError } from '../system/errors.ts';
+import { errnoOf, ifMissing, PgorbitError } from '../system/errors.ts';
 import { readText } from '../system/durable.ts';
 import { isOneMachineOnly } from './filesystem.ts';
 import { judgeLock, ownerOf, sameOwner, surroundings, type Surroundings } from './lock-owner.ts';
@@ -73,6 +73,12 @@ export async function transferLock(dir: string, from: LockOwner, to: LockOwner):
 export async function releaseLock(dir: string, owner: LockOwner): Promise<boolean> {
   const held = await current(dir);
   return held.owner !== null && sameOwner(held.owner, owner) && advance(dir, held.generation, null);
+}
+
+/** Frees the lock, whoever holds it. The caller knows that no other process can reach the folder. */
+export async function clearLock(dir: string): Promise<void> {
+  for (const generation of (await generations(dir).catch(ifMissing([]))).toReversed())
+    await rm(join(dir, `lock.${generation}`), { force: true });
 }
 
 export function lockedError(dir: string, owner: LockOwner): PgorbitError {

@@ -39,6 +39,8 @@ it('lets only administrators make all calls but these', () => {
     'POST /v1/notice': everybody,
     'POST /v1/login': everybody,
     'GET /v1/ping': 'host own-host administrator',
+    'POST /v1/images': 'host own-host',
+    'POST /v1/images/look': 'host own-host',
     'POST /v1/announce': 'host own-host',
     'POST /v1/certificate': 'host own-host administrator',
     'GET /v1/here': 'own-host administrator',

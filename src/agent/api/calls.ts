@@ -14,6 +14,7 @@ import * as change from './calls/change.ts';
 import * as cluster from './calls/cluster.ts';
 import * as enrolment from './calls/enrolment.ts';
 import * as host from './calls/host.ts';
+import * as images from './calls/images.ts';
 import * as maintenance from './calls/maintenance.ts';
 import * as routers from './calls/routers.ts';
 import * as sites from './calls/sites.ts';
@@ -27,6 +28,7 @@ const MODULES = [
   cluster,
   maintenance,
   host,
+  images,
   routers,
   backups,
   enrolment,

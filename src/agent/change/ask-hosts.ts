@@ -16,8 +16,8 @@ const CALL = { onBehalfOf: ADMIN, connectMs: 3_000 };
 const CHECK_MS = 40_000;
 
 /**
- * The hosts on which the change can fail: those that get a member or a port, and those whose members get other
- * settings, another volume or another engine. No host can prevent a removal. Pure.
+ * The hosts on which the change can fail: those that get a member, an image or a port, and those
+ * whose members get other settings, another volume or another engine. No host can prevent a removal. Pure.
  */
 export function hostsToCheck(
   before: ClusterSpec,
@@ -32,7 +32,14 @@ export function hostsToCheck(
   );
   const members = changed.flatMap((group) => Object.values(group.members));
   const added = [...newMembers(before, after), ...newRouterPorts(before, after)];
-  return [...new Set([...added, ...members].map(({ host }) => host))];
+  const stores = Object.values(after.volumes).flatMap(({ name, host }) =>
+    host !== undefined &&
+    (changes.some((change) => change.kind === 'volume' && change.name === name) ||
+      newMembers(before, after).some(({ group }) => after.groups[group]?.volume === name))
+      ? { host }
+      : [],
+  );
+  return [...new Set([...added, ...members, ...stores].map(({ host }) => host))];
 }
 
 /**

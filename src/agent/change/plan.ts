@@ -94,10 +94,13 @@ function manifestOf(
   return { ...edited, manifest: text, spec: settledSpec(document, text, baseDir) };
 }
 
-/** The command line creates images, and records them on its machine for `destroy`. */
+/**
+ * The command line creates images, and records them on its machine for `destroy`. Only a storage
+ * host creates its own.
+ */
 function refuseImages(before: ClusterSpec | null, after: ClusterSpec): void {
-  for (const { name, size } of Object.values(after.volumes))
-    if (size !== null && size !== before?.volumes[name]?.size)
+  for (const { name, host, size } of Object.values(after.volumes))
+    if (host === undefined && size !== null && size !== before?.volumes[name]?.size)
       throw new PgorbitError(
         'usage',
         `the agents cannot create or grow the image of volume ${name}`,

@@ -9,7 +9,7 @@ import { postgresOsUser, requireUserName } from '../../system/os-user.ts';
 import { PgorbitError, toReport, type ErrorReport, hasCode } from '../../system/errors.ts';
 import type { HostCheck } from '../../model/api.ts';
 import type { ClusterSpec, VolumeSpec } from '../../model/spec.ts';
-import { volumeOf } from '../../decide/group/on-volume.ts';
+import { storageHostOf, volumeOf } from '../../decide/group/on-volume.ts';
 import { volumeFacts } from '../../volume/facts.ts';
 import { isMounted, requireRoom } from '../../volume/image.ts';
 import { imageFileOf, readImageRecord } from '../../volume/image-record.ts';
@@ -22,6 +22,8 @@ import { chooseImageFs, imageObstacle } from './image.ts';
 import { judgeMemory, memoryFacts } from './memory.ts';
 import { placeIn } from '../host/storage.ts';
 import { FIRST_AGENT_PORT, newMembers, newRouterPorts } from '../../decide/cluster/ports.ts';
+import { volumeMemberDir } from '../../system/home.ts';
+import { requireMeansTo } from '../../volume/network/needs.ts';
 
 export interface CheckInput {
   home: string;
@@ -152,6 +154,8 @@ async function checkMember(
   const group = after.groups[member.group];
   const wanted = group?.members[member.member];
   if (group === undefined || wanted === undefined) return;
+  // The storage host checks the member's folder.
+  if (storageHostOf(after, group, wanted) !== undefined) return requireMeansTo('attach');
   const { dir } = placeIn(home, clusterId ?? '', after, group, wanted);
   // A new cluster has no id yet, so any existing marker file belongs to another cluster.
   await readOwnMarker(dir, { clusterId: clusterId ?? '', group: group.name, member: wanted.name });
@@ -168,10 +172,21 @@ async function checkMember(
 }
 
 async function checkVolume(
-  { before, after, mountedLater }: CheckInput,
+  { before, after, mountedLater, clusterId }: CheckInput,
   volume: VolumeSpec,
   notes: string[],
 ): Promise<void> {
+  const added = newMembers(before, after).filter(({ group, member }) => {
+    const spec = after.groups[group]!;
+    return volumeOf(spec, spec.members[member]!) === volume.name;
+  });
+  if (volume.host !== undefined) {
+    await requireMeansTo('export');
+    for (const { group, member } of added) {
+      const dir = volumeMemberDir(volume.path, after.cluster, group, member);
+      await readOwnMarker(dir, { clusterId: clusterId ?? '', group, member });
+    }
+  }
   if (mountedLater.includes(volume.path)) {
     const image = await readImageRecord(imageFileOf(volume.path));
     // An image volume that an earlier `up` has mounted can be checked already.
@@ -188,11 +203,7 @@ async function checkVolume(
   }
   const opened = await openVolume(there, volume.driver, await postgresAccount());
   notes.push(`volume ${volume.name}: driver ${opened.driver}, because ${opened.why}`);
-  const grows = newMembers(before, after).some(({ group, member }) => {
-    const spec = after.groups[group]!;
-    return volumeOf(spec, spec.members[member]!) === volume.name;
-  });
-  if (!grows) return;
+  if (added.length === 0) return;
   const { level, sentence } = judgeSpace(await readSpace(there));
   if (level === 'refuse' || level === 'critical') {
     throw new PgorbitError(

@@ -26,7 +26,9 @@ export async function checkOwnHost(
         .map((member) => volumeOf(group, member)),
     ),
   );
-  const volumes = Object.values(after.volumes).filter(({ name }) => used.has(name));
+  const volumes = Object.values(after.volumes).filter((volume) =>
+    volume.host === undefined ? used.has(volume.name) : volume.host === host,
+  );
   return checkMachine({
     home,
     clusterId,
@@ -37,8 +39,10 @@ export async function checkOwnHost(
     neighbours: await readdir(clusterDir(home, cluster)),
     running: [host],
     volumes,
-    // `pgorbit up` checks and creates images.
-    mountedLater: volumes.filter(({ size }) => size !== null).map(({ path }) => path),
+    // `pgorbit up` checks and creates images, except those of a storage host.
+    mountedLater: volumes
+      .filter((one) => one.size !== null && one.host === undefined)
+      .map(({ path }) => path),
   });
 }
 

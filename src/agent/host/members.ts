@@ -39,6 +39,10 @@ import { isLocal } from '../../wire/remote-tls.ts';
 import type { HostOptions } from './services.ts';
 import { knownIps } from '../../system/addresses.ts';
 import { otherReplicas } from '../../members/ports.ts';
+import type { StorageHost } from '../../model/images.ts';
+import { attachmentOf } from '../../volume/network/attachment.ts';
+import type { RpcClient } from '../rpc/client.ts';
+import { storageHostAt } from './storage-host.ts';
 
 /** How long a call waits for the runner of a member, because the agent may just have started. */
 const BEGIN_MS = 10_000;
@@ -46,6 +50,7 @@ const BEGIN_POLL_MS = 50;
 
 export interface HostMembersOptions extends HostOptions {
   volumes: HostVolumes;
+  clientOf: (host: string) => RpcClient;
   /** Called when a member's report has changed. */
   onReport: () => void;
   /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
@@ -276,6 +281,7 @@ export class HostMembers {
       term: record.term,
       record: member,
       pause: pauseOf(record, member.name),
+      ...(stopped && { isClusterStopped: true }),
       spec: group,
       systemIdentifier: record.systemIdentifier,
       ...resolved([
@@ -302,11 +308,11 @@ export class HostMembers {
     }
     const { account, view, log, tell, onReport } = this.#options;
     if (view.cluster === null || view.secrets === null) return;
-    const { place, volume } = await this.#settle(spec, view.cluster.document.id, group, member);
+    const { place, ...storage } = await this.#settle(spec, view.cluster.document.id, group, member);
     const environment = {
       machine: MACHINE,
       account,
-      volume,
+      ...storage,
       secrets: view.secrets,
       log: log.child({ member: member.name }),
       tell,
@@ -544,7 +550,7 @@ export class HostMembers {
     clusterId: string,
     group: GroupSpec,
     member: MemberRecord,
-  ): Promise<{ place: Place; volume: Volume }> {
+  ): Promise<{ place: Place; volume: Volume; storageHost?: StorageHost }> {
     const { home, host, volumes } = this.#options;
     const input = {
       home,
@@ -556,6 +562,12 @@ export class HostMembers {
     };
     const wanted = group.members[member.name];
     const name = volumeOf(group, member);
+    const { host: storedOn, path = null } = spec.volumes[name ?? ''] ?? {};
+    if (storedOn !== undefined) {
+      const place = placeOf({ ...input, volume: path, isNetwork: true });
+      const volume = await volumes.openFolder(attachmentOf(place.dir));
+      return { place, volume, storageHost: storageHostAt(storedOn, this.#options.clientOf) };
+    }
     if (name !== null) {
       const volume = await volumes.open(name);
       if (wanted?.volume == null)

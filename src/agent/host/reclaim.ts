@@ -28,9 +28,11 @@ export async function reclaimWal(
   bytesPerSecond: number | null,
   signal: AbortSignal,
 ): Promise<Reclaimed> {
-  const volume = await input.volumes.open(volumeName);
   const total: Reclaimed = { segments: 0, freed: 0 };
   const document = input.view.cluster?.document;
+  // A storage host does not look into its images.
+  if (document?.spec.volumes[volumeName]?.host !== undefined) return total;
+  const volume = await input.volumes.open(volumeName);
   for (const { record } of input.view.groups.values()) {
     const group = document?.spec.groups[record.group];
     if (document === undefined || group?.volume !== volumeName || record.primary === null) continue;

@@ -1,6 +1,6 @@
 /** Determines where a member's data are stored. Pure. */
 import type { ClusterSpec, GroupSpec, MemberSpec, VolumeSpec } from '../../model/spec.ts';
-import { volumeOf } from '../../decide/group/on-volume.ts';
+import { storageHostOf, volumeOf } from '../../decide/group/on-volume.ts';
 import { type Place, placeOf } from '../../members/place.ts';
 import { volumeMemberDir } from '../../system/home.ts';
 
@@ -11,11 +11,15 @@ import { volumeMemberDir } from '../../system/home.ts';
 export interface Storage {
   volume: string | null;
   own: string | null;
+  /** Whether `volume` is a path on a storage host. */
+  isNetwork?: true;
 }
 
 export function storageOf(spec: ClusterSpec, group: GroupSpec, member: MemberSpec): Storage {
   const volume = spec.volumes[volumeOf(group, member) ?? '']?.path;
   if (volume === undefined) return { volume: null, own: member.path };
+  if (storageHostOf(spec, group, member) !== undefined)
+    return { volume, own: null, isNetwork: true };
   return member.volume === null
     ? { volume, own: null }
     : { volume: null, own: volumeMemberDir(volume, spec.cluster, group.name, member.name) };
@@ -49,8 +53,8 @@ export function ownFolders(spec: ClusterSpec): string[] {
 }
 
 /**
- * Returns the volumes that are used by members on this machine, and the volumes that no member
- * uses.
+ * Returns the network volumes that this machine stores, the other volumes that its members use, and
+ * those that no member uses.
  */
 export function volumesHere(spec: ClusterSpec, remote: readonly string[]): VolumeSpec[] {
   const members = Object.values(spec.groups).flatMap((group) =>
@@ -60,6 +64,7 @@ export function volumesHere(spec: ClusterSpec, remote: readonly string[]): Volum
     })),
   );
   return Object.values(spec.volumes).filter((volume) => {
+    if (volume.host !== undefined) return !remote.includes(volume.host);
     const users = members.filter((member) => member.volume === volume.name);
     return users.length === 0 || users.some((member) => !remote.includes(member.host));
   });

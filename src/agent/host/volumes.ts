@@ -1,6 +1,7 @@
 /**
  * The volumes of this host's members. Each volume is opened once, measured from time to time, and
- * watched for free space.
+ * watched for free space: by the leading agent, or by the storage host of a network volume, which the
+ * leading agent asks.
  */
 import { mkdir } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -11,9 +12,9 @@ import { volumeOf } from '../../decide/group/on-volume.ts';
 import { volumeMemberDir } from '../../system/home.ts';
 import { sleep, type Lifecycle } from '../../system/lifecycle.ts';
 import type { EventDraft } from '../../system/event.ts';
-import type { Account } from '../../system/account.ts';
+import { openAccount, type Account } from '../../system/account.ts';
 import type { Log } from '../../system/log.ts';
-import { mountImage } from '../../volume/image.ts';
+import { createImage, growImage, mountImage, notAnImage } from '../../volume/image.ts';
 import { imageFileOf, readImageRecord } from '../../volume/image-record.ts';
 import {
   ensureBallast,
@@ -23,6 +24,14 @@ import {
   type SpaceLevel,
 } from '../../volume/space.ts';
 import { openVolume, type Volume } from '../../volume/volume.ts';
+import type { ImageRecord } from '../../contract/member-files.ts';
+import type { VolumeSpec } from '../../model/spec.ts';
+import type { OsUser } from '../../system/os-user.ts';
+import { checkMounted, type CheckReport } from '../../volume/check.ts';
+import { volumeFacts } from '../../volume/facts.ts';
+import { chooseImageFs } from '../checks/image.ts';
+import { ADMIN } from '../identity/ca.ts';
+import type { RpcClient } from '../rpc/client.ts';
 
 /** The largest fraction of time spent on measuring a volume, which reads every file's extents. */
 const MEASURE_SHARE = 0.02;
@@ -41,6 +50,10 @@ const GLANCE_MS = 300;
 /** A member with fewer unshared bytes than this is never recloned to save space. */
 const NOT_WORTH_IT = 256 * 1024 * 1024;
 
+const ROOT: OsUser = { name: 'root', uid: 0, gid: 0 };
+const ASK_MS = 3_000;
+const MEASURE_MS = 600_000;
+
 interface Measured {
   status: VolumeStatus;
   at: number;
@@ -52,6 +65,8 @@ interface Measured {
 export interface HostVolumesOptions {
   /** The operating-system account that owns the members' data. */
   account: Account;
+  host: string;
+  clientOf: (host: string) => RpcClient;
   view: ClusterView;
   tell: (event: EventDraft) => void;
   log: Log;
@@ -65,6 +80,8 @@ export class HostVolumes {
   readonly #measured = new Map<string, Measured>();
   readonly #measuring = new Map<string, Promise<VolumeStatus>>();
   readonly #levels = new Map<string, SpaceLevel>();
+  /** Only the agent's account may read images. Their extents must not fill the agent's heap. */
+  readonly #imageReader = openAccount(process.getuid?.() === 0 ? ROOT : null);
 
   constructor(options: HostVolumesOptions) {
     this.#options = options;
@@ -76,20 +93,61 @@ export class HostVolumes {
    * @throws `no-such-volume`, and the errors of openVolume() and mountImage()
    */
   async open(name: string): Promise<Volume> {
-    const spec = this.#options.view.cluster?.document.spec.volumes[name];
-    if (spec === undefined)
-      throw new PgorbitError('no-such-volume', `the manifest has no volume ${name}`);
+    const spec = this.#specOf(name);
+    if (this.#storedElsewhere(name) !== null)
+      throw new PgorbitError('usage', `volume ${name} is stored on host ${spec.host}`);
     const open =
       this.#open.get(name) ??
       (async () => {
-        if (await this.#hasImage(spec.path)) await mountImage(imageFileOf(spec.path));
-        else await mkdir(spec.path, { recursive: true, mode: 0o755 });
-        return openVolume(spec.path, spec.driver, this.#options.account);
+        const { path: mountPoint, size, driver, host } = spec;
+        const imageFile = imageFileOf(mountPoint);
+        if (await this.#hasImage(mountPoint)) await mountImage(imageFile);
+        else if (host !== undefined && size !== null) {
+          // The command line creates only the images of its own machine.
+          const fs = chooseImageFs(driver, await volumeFacts());
+          await createImage({ imageFile, mountPoint, size, fs });
+        } else await mkdir(mountPoint, { recursive: true, mode: 0o755 });
+        const account = host === undefined ? this.#options.account : this.#imageReader;
+        return openVolume(mountPoint, driver, account);
       })();
     this.#open.set(name, open);
     // Forget a failed attempt, so that the next call tries again.
     open.catch(() => this.#open.delete(name));
     return open;
+  }
+
+  /** Has the volume opened again at its next use, when another file system may be mounted there. */
+  forget(name: string): void {
+    this.#open.delete(name);
+  }
+
+  close(): Promise<void> {
+    return this.#imageReader.close();
+  }
+
+  #specOf(name: string): VolumeSpec {
+    const spec = this.#options.view.cluster?.document.spec.volumes[name];
+    if (spec !== undefined) return spec;
+    throw new PgorbitError('no-such-volume', `the manifest has no volume ${name}`);
+  }
+
+  /** The storage host of a network volume, unless that is this host. */
+  #storedElsewhere(name: string): string | null {
+    const { host = null } = this.#specOf(name);
+    return host === this.#options.host ? null : host;
+  }
+
+  async check(name: string): Promise<CheckReport> {
+    return checkMounted((await this.open(name)).path);
+  }
+
+  /** @throws `not-ours` unless the volume is an image, and the errors of growImage() */
+  async grow(name: string, size: number): Promise<ImageRecord> {
+    const { path } = await this.open(name);
+    if (!(await this.#hasImage(path))) throw notAnImage(path);
+    const record = await growImage(imageFileOf(path), size);
+    this.#measured.delete(name);
+    return record;
   }
 
   /**
@@ -118,7 +176,33 @@ export class HostVolumes {
     return measuring;
   }
 
+  /** The last measurement. */
+  measured(name: string): VolumeStatus | null {
+    return this.#measured.get(name)?.status ?? null;
+  }
+
+  /** Gets the status of a volume from its storage host. */
+  async #fetch(
+    host: string,
+    name: string,
+    fresh: boolean,
+    timeoutMs: number,
+  ): Promise<VolumeStatus | null> {
+    const { status } = await this.#options
+      .clientOf(host)
+      .call(
+        'POST /v1/stored-volume/usage',
+        { volume: name, fresh },
+        { onBehalfOf: ADMIN, connectMs: ASK_MS, timeoutMs },
+      );
+    if (status !== null) this.#measured.set(name, { status, at: 0, tookMs: 0, room: 0 });
+    return status;
+  }
+
   async #measure(name: string): Promise<VolumeStatus> {
+    const elsewhere = this.#storedElsewhere(name);
+    if (elsewhere !== null) return (await this.#fetch(elsewhere, name, true, MEASURE_MS))!;
+    const { host } = this.#specOf(name);
     const volume = await this.open(name);
     const started = this.#options.now();
     const usage = await volume.usage(
@@ -133,6 +217,7 @@ export class HostVolumes {
       name,
       driver: volume.driver,
       why: volume.why,
+      ...(host !== undefined && { host }),
       path: volume.path,
       bytes: { total: usage.total, free: usage.free, shared: usage.shared, logical: usage.logical },
       members: usage.members.map(({ name: member, exclusive, logical }) => ({
@@ -183,10 +268,18 @@ export class HostVolumes {
   /**
    * Checks the free space of every volume, and measures the volumes whose last measurement is too
    * old.
+   * @param which `stored` for the network volumes of this host only
    */
-  async watch(): Promise<void> {
+  async watch(which: 'all' | 'stored' = 'all'): Promise<void> {
     for (const name of this.#names()) {
       try {
+        if (which === 'stored' && this.#specOf(name).host !== this.#options.host) continue;
+        const elsewhere = this.#storedElsewhere(name);
+        if (elsewhere !== null) {
+          await this.#fetch(elsewhere, name, this.#hasChanged(name), ASK_MS);
+          continue;
+        }
+        if (which === 'stored') await this.#growAsWanted(name);
         const room = await this.#watchSpace(name);
         const last = this.#measured.get(name);
         const unchanged = last !== undefined && Math.abs(last.room - room) < UNCHANGED;
@@ -200,6 +293,12 @@ export class HostVolumes {
         this.#options.log.warn({ err: error, volume: name }, 'could not inspect the volume');
       }
     }
+  }
+
+  async #growAsWanted(name: string): Promise<void> {
+    const { path, size } = this.#specOf(name);
+    const image = await readImageRecord(imageFileOf(path));
+    if (image?.state === 'ready' && size !== null && size > image.size) await this.grow(name, size);
   }
 
   /** @returns the free bytes, including the ballast */

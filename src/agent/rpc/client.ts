@@ -57,6 +57,8 @@ const IDLE_MS = 30_000;
 const REPEATABLE: ReadonlySet<string> = new Set<CallName>([
   'POST /v1/port',
   'POST /v1/volume/usage',
+  'POST /v1/stored-volume/usage',
+  'POST /v1/images/look',
 ]);
 
 const STALE: ReadonlySet<string> = new Set(['ECONNRESET', 'EPIPE']);

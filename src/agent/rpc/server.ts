@@ -33,6 +33,8 @@ export interface CallContext {
   via: string | null;
   /** The certificate shown on the connection; null for a guest. */
   certificate: PresentedCertificate | null;
+  /** The IP address at which a direct call with a certificate has arrived. */
+  localAddress?: string | undefined;
   /**
    * Aborts when the caller disconnects or the server closes. A long poll then returns the data that
    * it has, or throws.
@@ -339,7 +341,9 @@ function contextFor(
   if (trust.isRevoked(shown)) return null;
   const certificate = { fingerprint: shown.fingerprint, expires: shown.expires };
   const passedOn = request.headers[CALLER_HEADER];
-  if (passedOn === undefined) return { caller: shown.name, via: null, certificate, signal };
+  const { localAddress } = socket;
+  if (passedOn === undefined)
+    return { caller: shown.name, via: null, certificate, localAddress, signal };
   const caller = decoded(String(passedOn));
   // Only a control host may forward calls, and not on behalf of a host. It is trusted to name the
   // caller because it has the authority's key, and could issue that caller's certificate anyway.

@@ -43,6 +43,7 @@ import { nameTroubles, withNames } from './names.ts';
 import { byPreference, CONNECT_TIMEOUT } from '../../decide/cluster/routers.ts';
 import { stallOf } from '../../decide/group/stall.ts';
 import { STALL_PROBLEMS } from '../../model/stall.ts';
+import { STORAGE_SILENT } from '../../model/images.ts';
 
 export interface StatusInput {
   cluster: string;
@@ -379,6 +380,9 @@ function health(look: Look): Health {
   const primary = members.find((member) => member.name === record.primary);
   if (primary?.stoppedSince !== undefined)
     return { state: 'down', reason: `the primary ${primary.name} is stopped on request` };
+  const silent = primary?.problems.find(({ code }) => code === STORAGE_SILENT);
+  if (silent !== undefined)
+    return { state: 'down', reason: `${record.primary}: ${silent.message}` };
   const stall = stallOf(record, (name) => look.reports.get(name) ?? null, [...look.reports.keys()]);
   if (stall !== null)
     return { state: 'down', reason: `${record.primary}: ${STALL_PROBLEMS[stall.cause].message}` };

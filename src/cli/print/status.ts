@@ -249,7 +249,7 @@ export function renderVolume(volume: VolumeStatus, style: Style): string {
   const { bytes } = volume;
   const used = bytes.total - bytes.free;
   const lines = [
-    `Volume ${style.bold(volume.name)}: ${volume.path}\n`,
+    `Volume ${style.bold(volume.name)}: ${volume.path}${volume.host === undefined ? '' : ` on ${volume.host}`}\n`,
     `  driver ${volume.driver}: ${volume.why}\n`,
     `  ${formatBytes(used)} of ${formatBytes(bytes.total)} used, ${formatBytes(bytes.free)} free\n`,
     `  ${formatBytes(bytes.logical)} of data for its members, in ${formatBytes(physical(volume))} on disk: ${formatBytes(bytes.shared)} shared, the rest each member's own\n`,

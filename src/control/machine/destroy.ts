@@ -102,7 +102,9 @@ export async function destroyCluster(control: Control, cluster: string): Promise
   progress.step('remove data directories');
   const volumes = [
     ...new Set([
-      ...Object.values(spec?.volumes ?? {}).map((volume) => volume.path),
+      ...Object.values(spec?.volumes ?? {})
+        .filter(({ host }) => !file.remote.some((agent) => agent.host === host))
+        .map((volume) => volume.path),
       ...made.images.map((image) => image.path),
     ]),
   ];

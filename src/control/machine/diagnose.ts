@@ -26,6 +26,7 @@ import { formatBytes } from '../units.ts';
 import { SUPPORTED } from '../../model/versions.ts';
 import { citusIn, howToInstallCitus } from '../../engine/citus.ts';
 import { checkNames } from './diagnose-names.ts';
+import { obstacleTo } from '../../volume/network/needs.ts';
 
 const GB = 1024 ** 3;
 const MB = 1024 ** 2;
@@ -54,6 +55,7 @@ export async function diagnose(control: Control): Promise<Finding[]> {
     ['cgroup v2', cgroup],
     ['copy on write', () => clones(home)],
     ['image volumes', images],
+    ['network volumes', networkVolumes],
     ['memory', memory],
     ['/dev/shm', shm],
     ['disk', () => disk(home)],
@@ -197,6 +199,15 @@ async function images(): Promise<Result> {
   if (obstacle !== null) return { state: 'warn', found: obstacle.message, mend: obstacle.hint };
   const both = facts.btrfsProgs && facts.kernelBtrfs && facts.xfsProgs && facts.kernelXfs;
   return { state: 'ok', found: `loop devices, ${both ? 'btrfs and xfs' : fs}` };
+}
+
+async function networkVolumes(): Promise<Result> {
+  const obstacles = [await obstacleTo('export'), await obstacleTo('attach')].filter(
+    (one) => one !== null,
+  );
+  if (obstacles.length === 0) return { state: 'ok', found: 'nbdkit, nbdfuse, FUSE and XFS' };
+  const found = obstacles.map(({ message }) => message).join('; ');
+  return { state: 'warn', found, mend: [...new Set(obstacles.map(({ hint }) => hint))].join('; ') };
 }
 
 async function memory(): Promise<Result> {

@@ -86,13 +86,16 @@ function foldersOf(
   for (const group of Object.values(spec?.groups ?? {})) {
     const members = Object.values(group.members).filter((member) => member.host === host);
     for (const member of members) {
-      const path = spec?.volumes[volumeOf(group, member) ?? '']?.path ?? member.path;
-      if (path !== null) needs.add(path);
+      const volume = spec?.volumes[volumeOf(group, member) ?? ''];
+      const path = volume?.path ?? member.path;
+      if (path !== null && volume?.host === undefined) needs.add(path);
     }
     const { archive } = group;
     if (archive?.to.startsWith('/') && (archive.hosts?.includes(host) ?? members.length > 0))
       wants.add(archive.to);
   }
+  for (const volume of Object.values(spec?.volumes ?? {}))
+    if (volume.host === host) needs.add(volume.path);
   return { needs: [...needs], wants: [...wants] };
 }
 

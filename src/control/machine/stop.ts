@@ -22,6 +22,8 @@ import { CONTROL_HOSTS } from '../../model/agents.ts';
 import type { ClusterFile } from '../../contract/home.ts';
 import { names } from './files.ts';
 import { refuseOnFormerHost } from './whole-cluster.ts';
+import { ATTACHMENTS, attachmentsDir, memberDirIn } from '../../volume/network/attachment.ts';
+import { exportsDir, killExporters } from '../../volume/network/exporter.ts';
 
 const POLL_MS = 50;
 /** The shutdown checkpoint writes all dirty pages, which takes minutes on a slow disk. */
@@ -72,7 +74,11 @@ export async function stopCluster(
       cluster.close();
     }
   }
-  await stopStrays(control, file, spec, deadline);
+  const attachments = await attachmentsOf(file);
+  await stopStrays(control, file, spec, deadline, attachments);
+  for (const folder of attachments) await ATTACHMENTS.forget(folder);
+  for (const { host } of file.agents)
+    killExporters(exportsDir(agentDir(control.home, file.cluster, host)));
   await stopStrayServices(control, file);
 }
 
@@ -171,9 +177,13 @@ async function stopStrays(
   file: ClusterFile,
   spec: ClusterSpec | null,
   deadline: Deadline,
+  attachments: readonly string[],
 ): Promise<void> {
   const account = await postgresAccount();
-  for (const dataDir of await dataDirs(control, file, spec)) {
+  const attached = attachments
+    .filter((folder) => ATTACHMENTS.stateOf(folder).is === 'working')
+    .map((folder) => join(memberDirIn(folder), 'data'));
+  for (const dataDir of [...(await dataDirs(control, file, spec)), ...attached]) {
     const logger = await adoptLogger(dataDir, account);
     if (logger !== null) {
       control.progress.note(
@@ -196,6 +206,16 @@ async function stopStrays(
         { hint: 'wait, and run the command again; --timeout waits longer' },
       );
   }
+}
+
+/** The folders of the images that this machine's hosts have attached. */
+async function attachmentsOf({ agents, cluster, clusterId }: ClusterFile): Promise<string[]> {
+  const found: string[] = [];
+  for (const { host } of agents) {
+    const top = attachmentsDir(cluster, clusterId, host);
+    found.push(...(await names(top)).map((name) => join(top, name)));
+  }
+  return found;
 }
 
 /** Stops archivers and routers that have no running agent. */
@@ -231,7 +251,9 @@ async function dataDirs(
 ): Promise<string[]> {
   const dirs = (
     await Promise.all(
-      Object.values(spec?.volumes ?? {}).map((volume) => memberDirs(volume.path, file.cluster)),
+      Object.values(spec?.volumes ?? {})
+        .filter(({ host }) => host === undefined)
+        .map((volume) => memberDirs(volume.path, file.cluster)),
     )
   ).flat();
   const local = (await Promise.all((spec === null ? [] : ownFolders(spec)).map(ownDirs))).flat();

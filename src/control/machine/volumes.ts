@@ -2,9 +2,9 @@
 import { postgresAccount } from '../../system/account.ts';
 import { lstat, mkdir } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { ClusterSpec } from '../../model/spec.ts';
+import type { ClusterSpec, VolumeSpec } from '../../model/spec.ts';
 import { volumeFacts } from '../../volume/facts.ts';
-import { createImage, growImage } from '../../volume/image.ts';
+import { createImage, growImage, notAnImage } from '../../volume/image.ts';
 import { imageFileOf, type ImageFs, readImageRecord } from '../../volume/image-record.ts';
 import { checkImage, checkMounted, type CheckReport } from '../../volume/check.ts';
 import { openVolume } from '../../volume/volume.ts';
@@ -22,6 +22,8 @@ import type { ImageRecord } from '../../contract/member-files.ts';
 
 /** Measuring a large volume takes long, because the extents of every file are read. */
 const MEASURE_MS = 600_000;
+/** A check reads the whole volume. */
+const CHECK_MS = 24 * 3_600_000;
 /** The time to clone one replica, in addition to the time for its clients to disconnect. */
 const CLONE_MS = 120_000;
 
@@ -174,23 +176,28 @@ export function reclaimVolumes(
   });
 }
 
-/** Grows an image volume while it is in use. Throws `not-ours` for any other volume. */
+/**
+ * Grows an image volume while it is in use, on this machine or on a storage host of the cluster.
+ * Throws `not-ours` for any other volume.
+ */
 export async function growVolume(
-  { progress }: Control,
+  control: Control,
   path: string,
   size: number,
 ): Promise<ImageRecord> {
+  const { progress, signal } = control;
   const image = await findImage(path);
-  if (image === null)
-    throw new PgorbitError(
-      'not-ours',
-      `${path} can't be grown, because it is not an image volume that pgorbit created`,
-      {
-        hint: "grow the file system with the machine's own tools; pgorbit sees the new size by itself",
-      },
+  const stored = image === null ? await storedAt(control, path) : undefined;
+  progress.step(`grow ${image ?? path} to ${formatBytes(size)}`);
+  const record = await (async () => {
+    if (image !== null) return growImage(image, size);
+    if (stored?.host === undefined) throw notAnImage(path);
+    const { host, name: volume } = stored;
+    const options = { timeoutMs: MEASURE_MS, signal };
+    return withCluster(control, (cluster) =>
+      cluster.callHost(host, 'POST /v1/stored-volume/grow', { volume, size }, options),
     );
-  progress.step(`grow ${image} to ${formatBytes(size)}`);
-  const record = await growImage(image, size);
+  })();
   progress.done();
   return record;
 }
@@ -200,24 +207,54 @@ export async function checkVolumes(
   control: Control,
   path: string | undefined,
 ): Promise<({ path: string } & CheckReport)[]> {
-  const paths =
+  const volumes =
     path === undefined
-      ? await withCluster(control, async (cluster) =>
-          Object.values((await cluster.document()).spec.volumes).map((volume) => volume.path),
-        )
-      : [path];
+      ? await volumesOf(control)
+      : [((await findImage(path)) === null ? await storedAt(control, path) : null) ?? { path }];
   const reports: ({ path: string } & CheckReport)[] = [];
-  for (const each of paths) {
-    control.progress.step(`check ${each}`);
-    const image = await findImage(each);
-    const report =
-      image === null
-        ? await checkMounted((await openVolume(each, 'auto', await postgresAccount())).path)
-        : await checkImage(image);
+  for (const volume of volumes) {
+    control.progress.step(`check ${volume.path}`);
+    reports.push({ path: volume.path, ...(await checkVolume(control, volume)) });
     control.progress.done();
-    reports.push({ path: each, ...report });
   }
   return reports;
+}
+
+async function checkVolume(
+  control: Control,
+  { name, host, path }: Pick<VolumeSpec, 'path'> & Partial<VolumeSpec>,
+): Promise<CheckReport> {
+  const { timeoutMs = CHECK_MS, signal } = control;
+  if (name !== undefined && host !== undefined)
+    return withCluster(control, (cluster) =>
+      cluster.callHost(
+        host,
+        'POST /v1/stored-volume/check',
+        { volume: name },
+        { timeoutMs, signal },
+      ),
+    );
+  const image = await findImage(path);
+  return image === null
+    ? checkMounted((await openVolume(path, 'auto', await postgresAccount())).path)
+    : checkImage(image);
+}
+
+const volumesOf = (control: Control): Promise<VolumeSpec[]> =>
+  withCluster(control, async (cluster) => Object.values((await cluster.document()).spec.volumes));
+
+/** The network volume with this path, if a cluster answers that has one. */
+async function storedAt(control: Control, path: string): Promise<VolumeSpec | undefined> {
+  const volumes = await volumesOf(control).catch((error: unknown) => {
+    if (error instanceof PgorbitError) return [];
+    throw error;
+  });
+  const found = volumes.filter((volume) => volume.host !== undefined && volume.path === path);
+  if (found.length > 1)
+    throw new PgorbitError('usage', `${found.map(({ host }) => host).join(' and ')} have ${path}`, {
+      hint: 'run the command on the storage host that you mean',
+    });
+  return found[0];
 }
 
 /**

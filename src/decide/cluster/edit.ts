@@ -19,7 +19,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { unhealthy } from './health.ts';
 import { chooseGroup, chooseMember, nextHost, nextName, planScale, primaryOf } from './names.ts';
 import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
-import { refuseHostWithMembers } from './hosts.ts';
+import { refuseHostWithMembers, refuseStorageHost } from './hosts.ts';
 import { answers, refuseLosing, withNewMachine, withoutReferences } from './lost-hosts.ts';
 import { coordinatorsOf } from '../../manifest/routers.ts';
 import { withCoordinator, withDatanode, withoutNodes } from './shards.ts';
@@ -55,6 +55,7 @@ export function editCluster(edit: ClusterEdit, current: Current): Edited & { tex
     return { ...nothing, text: edited };
   }
   if (edit.kind === 'remove-host') {
+    refuseStorageHost(spec, edit.name);
     if (edit.force === true && !answers(status, edit.name))
       return { ...nothing, text: withoutLostHost(edit.name, current), removed: [edit.name] };
     refuseHostWithMembers(spec, status, edit.name);

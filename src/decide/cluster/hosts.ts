@@ -55,3 +55,12 @@ export function refuseHostWithMembers(
       hint: '`pgorbit destroy` removes the cluster as a whole',
     });
 }
+
+/** Throws `unsafe` if the host stores a network volume. */
+export function refuseStorageHost({ volumes }: ClusterSpec, host: string): void {
+  const stored = Object.values(volumes).find((volume) => volume.host === host);
+  if (stored !== undefined)
+    throw new PgorbitError('unsafe', `host ${host} stores volume ${stored.name}`, {
+      hint: `if its machine is lost, mount its disks at ${stored.path} on another one, and run \`pgorbit host replace ${host}\`; if the disks are lost too, promote a standby or restore a backup`,
+    });
+}

@@ -18,7 +18,7 @@ export function nextName(spec: ClusterSpec, taken: readonly string[] = []): stri
 
 /**
  * The host with the fewest members of the group, then the fewest members overall, then the first in
- * the manifest.
+ * the manifest. A storage host without members comes last.
  */
 export function nextHost(
   spec: ClusterSpec,
@@ -34,14 +34,23 @@ export function nextHost(
   const here = [...Object.values(group.members).map((member) => member.host), ...added];
   const count = (hosts: readonly string[], name: string): number =>
     hosts.filter((host) => host === name).length;
+  const stores = (name: string): boolean =>
+    Object.values(spec.volumes).some(({ host }) => host === name);
   const ranked = Object.keys(spec.hosts)
     .map((name, order) => ({
       name,
       order,
+      onlyStores: Number(stores(name) && !everywhere.includes(name)),
       here: count(here, name),
       everywhere: count(everywhere, name),
     }))
-    .sort((a, b) => a.here - b.here || a.everywhere - b.everywhere || a.order - b.order);
+    .sort(
+      (a, b) =>
+        a.onlyStores - b.onlyStores ||
+        a.here - b.here ||
+        a.everywhere - b.everywhere ||
+        a.order - b.order,
+    );
   const best = ranked[0];
   if (best === undefined)
     throw new PgorbitError('no-such-host', `cluster ${spec.cluster} has no host`);

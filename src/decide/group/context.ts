@@ -6,6 +6,7 @@ import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/r
 import type { ArchiveReport, MemberProblem, MemberReport } from '../../model/report.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import type { SiteView } from './site-view.ts';
+import { STORAGE_SILENT } from '../../model/images.ts';
 
 /** A member's report and the time at which it arrived. */
 export interface Seen {
@@ -200,7 +201,8 @@ export function isElectable(context: Context, name: string): boolean {
     report.incarnation === member.incarnation &&
     report.pid !== null &&
     report.ready &&
-    report.inRecovery === true
+    report.inRecovery === true &&
+    problemOf(context, name, STORAGE_SILENT) === undefined
   );
 }
 

@@ -181,6 +181,8 @@ export function primaryDown(context: Context): boolean {
     report !== null &&
     (report.empty ||
       (compares && report.incarnation > 0 && report.incarnation < primary.incarnation));
+  // Its host can't reach its data, but another host may.
+  const isAway = report?.unattached === true;
   // The voters can promise while the last processes of a crashed primary are being killed, because
   // elect() waits for the end of these processes.
   const mayBeginElection = !traitsOf(spec).readsLeftWal && report?.cleanStop === false;
@@ -188,7 +190,7 @@ export function primaryDown(context: Context): boolean {
     report === null ||
     (report.pid !== null && !mayBeginElection) ||
     asked ||
-    (report.incarnation !== primary.incarnation && !gone) ||
+    (report.incarnation !== primary.incarnation && !gone && !isAway) ||
     report.goalTerm !== record.term
   )
     return false;
@@ -199,7 +201,7 @@ export function primaryDown(context: Context): boolean {
   )
     return false;
   // A requested restart is in progress until the report shows that it was attempted.
-  const refuses = gone || (compares && report.verified === false);
+  const refuses = gone || isAway || (compares && report.verified === false);
   if (report.restarts < primary.restarts && report.failures === 0 && !refuses) return false;
   const next = candidates(context)[0];
   // During `election_delay` the primary is restarted in place.
@@ -216,13 +218,13 @@ export function primaryDown(context: Context): boolean {
       level: 'warning',
       kind: 'primary-lost',
       member: primary.name,
-      message: `the primary ${primary.name} ${gone ? 'has lost its data' : 'crashed'}; promoting ${next} in term ${context.record.term}`,
+      message: `the primary ${primary.name} ${gone ? 'has lost its data' : isAway ? 'has lost its storage' : 'crashed'}; promoting ${next} in term ${context.record.term}`,
     });
     if (interrupted !== null)
       finish(context, false, `canceled because the primary ${primary.name} crashed`);
     return true;
   }
-  if (gone || report.pid !== null) return false;
+  if (gone || isAway || report.pid !== null) return false;
   // Restart it in place. Wait longer after each failure, so that a broken primary is not restarted
   // in a tight loop.
   const patience = Math.min(30_000, report.failures * 2_000);
@@ -316,7 +318,10 @@ export function promotionFailed(context: Context): boolean {
     pauseOver &&
     tried &&
     ((report.pid === null &&
-      (report.state === 'failed' || report.empty || report.error?.code === 'unsafe')) ||
+      (report.state === 'failed' ||
+        report.empty ||
+        report.unattached ||
+        report.error?.code === 'unsafe')) ||
       report.failures >= FAILURES_BEFORE_NEXT);
   if (!slow && !broken) return false;
   const why = broken

@@ -3,7 +3,7 @@
  * voters can't reach it. It is replaced only if that loses no commit, and another member can do
  * better.
  */
-import { candidates, isStopped, type Context } from './context.ts';
+import { candidates, isStopped, problemOf, type Context } from './context.ts';
 import { finish } from './finish.ts';
 import { HEARD_MS, startPromotion } from './promotion.ts';
 import { acknowledgementsOf } from './quorum.ts';
@@ -12,6 +12,7 @@ import type { GroupRecord } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { stallTimeoutOf, type Stall } from '../../model/stall.ts';
 import { traitsOf } from '../../model/storage.ts';
+import { STORAGE_SILENT } from '../../model/images.ts';
 
 /** This many failovers in a row wait for `stall_timeout`. Each further one waits twice as long. */
 const PROMPT_FAILOVERS = 2;
@@ -96,7 +97,9 @@ function successorOf(
   const { spec } = context;
   if (!losesNothing(context))
     return { why: 'without `commit: quorum`, a failover could lose commits' };
-  if (cause === 'disk' && traitsOf(spec).onVolume)
+  // The storage host may be silent only to the primary. No member to which it is can be a candidate.
+  const mayBeCutOff = problemOf(context, primary, STORAGE_SILENT) !== undefined;
+  if (cause === 'disk' && traitsOf(spec).onVolume && !mayBeCutOff)
     return { why: 'the other members have the same disk' };
   const isSound = (name: string): boolean => {
     const member = context.record.members[name];

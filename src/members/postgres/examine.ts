@@ -50,7 +50,9 @@ interface Readings {
 export async function examine(member: Member): Promise<Examined> {
   const { server, observer, configurator, memory } = member;
   memory.forgetOutdated();
-  const holding: Holding = memory.removed ? { kind: 'nothing' } : await member.folder.holding();
+  const absence = memory.removed ? null : await member.storage.open(member.asUser);
+  const holding: Holding =
+    memory.removed || absence !== null ? { kind: 'nothing' } : await member.folder.holding();
   const looked = await adoptOrSweep(member, holding);
   const { postmaster } = server;
   const found = await read(member, holding, looked);
@@ -71,10 +73,11 @@ export async function examine(member: Member): Promise<Examined> {
     found.process === 'ready' && found.data !== null && (await configurator.isInForce(goal));
   await checkAccounts(member);
   observer.updateProblems(found.data, found.runtime, found.free);
-  const nothingLeft = holding.kind === 'nothing' && found.process === 'none';
+  const nothingLeft = absence === null && holding.kind === 'nothing' && found.process === 'none';
   const aside = goal.kind === 'remove' && !memory.removed && (await member.storage.hasAside());
   if (goal.kind === 'remove' && nothingLeft && !aside) memory.noteRemoval();
-  return factsOf(member, found, { configured, aside, observation });
+  const facts = factsOf(member, found, { configured, aside, observation });
+  return absence === null ? facts : { ...facts, absence };
 }
 
 /**

@@ -103,7 +103,11 @@ it.each([
   const member = {
     place,
     environment: { machine },
-    storage: openStorage(place, { ...environment, machine: machine as unknown as Machine }),
+    storage: openStorage(
+      place,
+      { ...environment, machine: machine as unknown as Machine },
+      () => member.orders,
+    ),
     data: { newestTimeline: async () => timeline },
     now: () => 0,
     nowDoing: () => undefined,

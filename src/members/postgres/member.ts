@@ -7,6 +7,7 @@ import type { DataDirectory } from '../../engine/data-directory.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { MemberBase, type MemberEnvironment, type Orders } from '../base.ts';
 import type { Place } from '../place.ts';
+import type { User } from '../storage/storage.ts';
 import type { PostgresClient } from './client.ts';
 import { Configurator } from './configurator.ts';
 import { Connections } from './connections.ts';
@@ -28,6 +29,13 @@ export class Member extends MemberBase<MemberEnvironment> {
   readonly accounts: OwnAccounts;
   readonly memory: StepMemory;
   readonly copies = new Copies(this);
+  /** The server, as the member's storage sees it. */
+  readonly asUser: User = {
+    runs: () => this.server.postmaster !== null,
+    ended: async () => this.server.postmaster?.exited,
+    isCurrent: () => this.environment.current(),
+    wake: () => this.environment.wake(),
+  };
   #doing: string | null = null;
 
   constructor(place: Place, environment: MemberEnvironment, orders: Orders) {
@@ -85,6 +93,7 @@ export class Member extends MemberBase<MemberEnvironment> {
   /** Stops watching the server, and leaves it running. */
   async release(): Promise<void> {
     this.server.release();
+    this.storage.release();
     await this.connections.close();
   }
 }

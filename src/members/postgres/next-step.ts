@@ -6,9 +6,12 @@
 import type { ErrorReport } from '../../system/errors.ts';
 import type { Goal, MemberRecord, PromisedPosition, WalPosition } from '../../model/record.ts';
 import { unknownGoal } from '../../contract/release.ts';
+import type { Absence } from '../storage/storage.ts';
 
 /** The state of the member's data directory and of its server. */
 export interface Facts {
+  /** Present while the member's storage is not attached. Nothing is known about its data then. */
+  absence?: Absence;
   /**
    * The data directory, if it is complete and belongs to this member; otherwise null. `debris` then
    * says whether there are other files.
@@ -156,6 +159,8 @@ export function nextStep(input: StepInput): Step {
   )
     return { do: 'stop', mode: 'immediate' };
   if (areStale(input)) return waiting;
+  if (facts.absence !== undefined && goal.kind !== 'stop')
+    return { ...waiting, ...(facts.absence.error && { error: facts.absence.error }) };
   switch (goal.kind) {
     case 'create':
       return create(input);

@@ -77,10 +77,8 @@ export async function perform(
       };
       if (orders.record.reinit !== undefined) await replaceDamagedRuntime(member);
       const cloner = member.storage.clonerOf(orders.goal.base ?? orders.goal.upstream);
-      const times =
-        cloner === null
-          ? await attachByCopy(member, order, signal)
-          : await attach(member, cloner, order, signal);
+      const cloned = cloner === null ? null : await attach(member, cloner, order, signal);
+      const times = cloned ?? (await attachByCopy(member, order, signal));
       return { ...times, at: member.now() };
     }
     case 'rewind':

@@ -42,7 +42,8 @@ export function reportOf(input: ReportInput): MemberReport {
     host: place.host,
     incarnation: facts?.data?.incarnation ?? 0,
     term: facts?.data?.term ?? 0,
-    empty: facts !== null && facts.current && facts.data === null,
+    empty: facts !== null && facts.current && facts.data === null && !facts.absence,
+    ...(facts?.absence?.error && { unattached: true }),
     restarts: facts?.startedFor ?? 0,
     state: stateOf(input),
     step: input.doing,
@@ -100,7 +101,7 @@ function stateOf({
   // The agent has not gathered any facts yet.
   if (facts === null) return 'starting';
   if (goal.kind === 'remove')
-    return facts.data === null && !facts.debris && !facts.aside && pid === null
+    return facts.data === null && !facts.debris && !facts.aside && !facts.absence && pid === null
       ? 'removed'
       : 'removing';
   // The last step has failed and will be repeated.

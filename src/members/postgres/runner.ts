@@ -73,8 +73,13 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   async halt(): Promise<void> {
     this.halted = true;
     this.breakOff();
-    await this.member.server.adopt();
-    await stopServer(this.member, 'fast');
+    const { server, storage } = this.member;
+    try {
+      await server.adopt();
+      await stopServer(this.member, 'fast');
+    } finally {
+      await storage.close();
+    }
   }
 
   report(): MemberReport {
@@ -104,7 +109,11 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       pendingRestart: member.observer.settings.value?.pendingRestart ?? [],
       reloads: this.facts?.reloads ?? null,
       check: member.copies.check,
-      problems: [...this.#watch.addTo(member.observer.problems.present), ...this.kept],
+      problems: [
+        ...member.storage.problems,
+        ...this.#watch.addTo(member.observer.problems.present),
+        ...this.kept,
+      ],
       history: member.observer.history,
     });
     if (stall !== null) report.stall = stall;
@@ -188,6 +197,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     if (isProven || !member.server.failsInReplay || goal.kind !== 'follow') this.#forgetFailures();
     else this.error = null;
     if (isProven) await member.storage.dropAside();
+    if (goal.kind === 'stop' && member.orders.isClusterStopped) await member.storage.close();
     if (goal.kind === 'follow') return this.#following(goal);
     this.arrived();
     if (goal.kind !== 'primary') return IDLE_MS;

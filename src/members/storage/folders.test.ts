@@ -28,6 +28,7 @@ const environment = {
     moveMember: rename,
   } as unknown as Volume,
 };
+const open = (place: Place) => openStorage(place, environment, () => ({}) as Orders);
 
 /** Creates complete data for n1 on the shared volume, and returns n1's paths on `host`. */
 const placed = (host: string): Promise<Place> => createData(placeOn(root, 'n1', host));
@@ -37,24 +38,22 @@ describe('remove', () => {
     const place = await placed('h1');
     const other = await lockOwner('h2', identify(process.pid)!, 2);
     await acquireLock(place.dir, other);
-    await expect(openStorage(place, environment).remove()).rejects.toEqual(
-      errorWith('locked', 'host h2'),
-    );
+    await expect(open(place).remove()).rejects.toEqual(errorWith('locked', 'host h2'));
     expect(existsSync(place.dataDir)).toBe(true);
     await releaseLock(place.dir, other);
-    await openStorage(place, environment).remove();
+    await open(place).remove();
     expect(existsSync(place.dir)).toBe(false);
   });
 
   it("ignores this host's own lock, and that of a dead process", async () => {
     const place = await placed('h1');
     await acquireLock(place.dir, await lockOwner('h1', identify(process.pid)!, 2));
-    await openStorage(place, environment).remove();
+    await open(place).remove();
     expect(existsSync(place.dir)).toBe(false);
     await placed('h1');
     const me = identify(process.pid)!;
     await acquireLock(place.dir, await lockOwner('h2', { ...me, startTime: '1' }, 2));
-    await openStorage(place, environment).remove();
+    await open(place).remove();
     expect(existsSync(place.dir)).toBe(false);
   });
 });

@@ -1,27 +1,49 @@
-/** The operations that are the same for all kinds of storage whose folders are on this host. */
+/**
+ * What the kinds of storage have in common. Data that are set aside are known by a suffix to the name
+ * of the member's folder. By default they lie beside it on this host.
+ */
 import { basename, dirname, join } from 'node:path';
 import type { MemberRecord } from '../../model/record.ts';
-import { ifMissing } from '../../system/errors.ts';
+import { ifMissing, PgorbitError } from '../../system/errors.ts';
 import { lockedError } from '../../volume/lock.ts';
-import type { SpaceFacts } from '../../volume/space.ts';
-import type { MemberEnvironment } from '../base.ts';
+import { judgeSpace, type SpaceFacts } from '../../volume/space.ts';
+import type { MemberEnvironment, Orders } from '../base.ts';
 import { holdingOf, type Place } from '../place.ts';
 import type { Marker } from '../../contract/member-files.ts';
+import type { MemberProblem } from '../../model/report.ts';
+import { acceptingLoss, type Absence, type Predecessor, type User } from './storage.ts';
 
-export type StorageEnvironment = Pick<MemberEnvironment, 'machine' | 'account' | 'volume'>;
+export type StorageEnvironment = Pick<
+  MemberEnvironment,
+  'machine' | 'account' | 'volume' | 'storageHost'
+>;
 
 /** Data are set aside as `<member>.aside-<incarnation>`. */
-const ASIDE = '.aside-';
+export const ASIDE = '.aside-';
 /** Data that only a person may delete are set aside as `<member>.aside-kept-<number>`. */
 const KEPT = `${ASIDE}kept-`;
 
 export abstract class Folders {
   protected readonly place: Place;
   protected readonly environment: StorageEnvironment;
+  protected readonly orders: () => Orders;
 
-  constructor(place: Place, environment: StorageEnvironment) {
+  constructor(place: Place, environment: StorageEnvironment, orders: () => Orders) {
     this.place = place;
     this.environment = environment;
+    this.orders = orders;
+  }
+
+  async open(_user: User): Promise<Absence | null> {
+    return null;
+  }
+
+  async close(): Promise<void> {}
+
+  release(): void {}
+
+  get problems(): MemberProblem[] {
+    return [];
   }
 
   create(marker: Marker): Promise<void> {
@@ -41,48 +63,29 @@ export abstract class Folders {
   }
 
   async setAside(kept?: MemberRecord['kept']): Promise<void> {
-    const { place } = this;
-    const { machine, volume } = this.environment;
-    const holding = await holdingOf(place, machine);
+    const holding = await holdingOf(this.place, this.environment.machine);
     if (holding.kind === 'nothing') return;
     const incarnation =
       holding.kind === 'debris' ? 0 : (holding.marker.rewinding ?? holding.marker.incarnation);
     if (incarnation === 0) return this.discard();
-    if (kept !== undefined && incarnation <= kept.incarnation) {
-      const taken = new Set(await this.kept());
-      let { number } = kept;
-      while (taken.has(`${place.dir}${KEPT}${number}`)) number += 1;
-      return volume.moveMember(place.dir, `${place.dir}${KEPT}${number}`);
-    }
-    const aside = `${place.dir}${ASIDE}${incarnation}`;
-    await volume.removeMember(aside);
-    await volume.moveMember(place.dir, aside);
+    if (kept === undefined || incarnation > kept.incarnation)
+      return this.moveAside(`${ASIDE}${incarnation}`, true);
+    const taken = new Set(await this.asides());
+    let { number } = kept;
+    while (taken.has(`${KEPT}${number}`)) number += 1;
+    return this.moveAside(`${KEPT}${number}`, false);
   }
 
   async hasAside(): Promise<boolean> {
-    return (await this.#asides()).length > 0;
+    return (await this.asides()).length > 0;
   }
 
   async kept(): Promise<string[]> {
-    return (await this.#asides()).filter((dir) => this.#isKept(dir));
+    return (await this.asides()).filter(isKept).map((suffix) => this.pathOf(suffix));
   }
 
   async dropAside(): Promise<void> {
-    await this.#drop((await this.#asides()).filter((dir) => !this.#isKept(dir)));
-  }
-
-  #isKept(dir: string): boolean {
-    return basename(dir).startsWith(`${basename(this.place.dir)}${KEPT}`);
-  }
-
-  async #drop(dirs: string[]): Promise<void> {
-    const { place } = this;
-    const { machine, volume } = this.environment;
-    for (const dir of dirs) {
-      const marker = await machine.readMarker(dir);
-      if (marker?.clusterId === place.clusterId && marker.member === place.member)
-        await volume.removeMember(dir);
-    }
+    for (const suffix of await this.asides()) if (!isKept(suffix)) await this.drop(suffix);
   }
 
   async remove(): Promise<void> {
@@ -92,14 +95,70 @@ export abstract class Folders {
     const user = holding.kind === 'data' ? await machine.userOf(dir) : null;
     if (user !== null && user.host !== host) throw lockedError(dir, user);
     await this.discard();
-    await this.#drop(await this.#asides());
+    for (const suffix of await this.asides()) await this.drop(suffix);
   }
 
-  async #asides(): Promise<string[]> {
-    const parent = dirname(this.place.dir);
-    const prefix = `${basename(this.place.dir)}${ASIDE}`;
-    return (await this.environment.machine.list(parent))
-      .filter((name) => name.startsWith(prefix))
-      .map((name) => join(parent, name));
+  protected async asides(): Promise<string[]> {
+    const own = basename(this.place.dir);
+    return (await this.environment.machine.list(dirname(this.place.dir)))
+      .filter((name) => name.startsWith(`${own}${ASIDE}`))
+      .map((name) => name.slice(own.length));
+  }
+
+  protected pathOf(suffix: string): string {
+    return `${this.place.dir}${suffix}`;
+  }
+
+  /** @param replace whether data that already have this suffix are deleted */
+  protected async moveAside(suffix: string, replace: boolean): Promise<void> {
+    const { volume } = this.environment;
+    if (replace) await volume.removeMember(this.pathOf(suffix));
+    await volume.moveMember(this.place.dir, this.pathOf(suffix));
+  }
+
+  protected async drop(suffix: string): Promise<void> {
+    const { place } = this;
+    const { machine, volume } = this.environment;
+    const marker = await machine.readMarker(this.pathOf(suffix));
+    if (marker?.clusterId === place.clusterId && marker.member === place.member)
+      await volume.removeMember(this.pathOf(suffix));
+  }
+
+  /** The fenced member whose folder this host finds at `dir`. */
+  protected leftIn(dir: string, how: string): Predecessor {
+    const { machine, account } = this.environment;
+    const dataDir = join(dir, 'data');
+    const data = machine.openData(account, dataDir);
+    return {
+      how,
+      marker: () => machine.readMarker(dir),
+      hasLeftRecovery: async () =>
+        !(await data.look({ written: null, quorum: false })).standbySignal,
+      leftWal: (successor, signal) => data.leftWal(successor, signal),
+      offerWal: async () =>
+        machine.openRestore(
+          this.place.homeDir,
+          join(await machine.reach(dataDir, account.user), 'pg_wal'),
+        ),
+    };
   }
 }
+
+const isKept = (suffix: string): boolean => suffix.startsWith(KEPT);
+
+/** @throws `volume-full` */
+export function requireRoomIn(volume: string, space: SpaceFacts): void {
+  const { level, sentence } = judgeSpace(space);
+  if (level === 'refuse' || level === 'critical')
+    throw new PgorbitError(
+      'volume-full',
+      `the volume ${volume} has no room for another member: ${sentence}`,
+      { hint: 'pgorbit volume reclaim, or pgorbit volume grow' },
+    );
+}
+
+export const missingData = (predecessor: string, where: string, candidate: string): PgorbitError =>
+  new PgorbitError(
+    'fence-failed',
+    `the data of ${predecessor} are not ${where}: what it acknowledged can't be read. Mount the volume or restore that folder, or go on without it: ${acceptingLoss(candidate)}`,
+  );

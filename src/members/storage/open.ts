@@ -1,17 +1,17 @@
 /** A new kind of storage needs a row here and one in model/storage.ts. */
-import type { Storage } from '../../model/spec.ts';
-import type { Place } from '../place.ts';
-import type { StorageEnvironment } from './folders.ts';
+import type { StorageKind } from '../../model/storage.ts';
+import type { Folders } from './folders.ts';
 import { LocalStorage } from './local.ts';
+import { NetworkStorage } from './network.ts';
 import { SharedStorage } from './shared.ts';
 import type { MemberStorage } from './storage.ts';
 
-type Implementation = new (place: Place, environment: StorageEnvironment) => MemberStorage;
+type Arguments = ConstructorParameters<typeof Folders>;
 
-const KINDS: Readonly<Record<Storage, Implementation>> = {
+const KINDS: Readonly<Record<StorageKind, new (...of: Arguments) => MemberStorage>> = {
   local: LocalStorage,
   shared: SharedStorage,
+  network: NetworkStorage,
 };
 
-export const openStorage = (place: Place, environment: StorageEnvironment): MemberStorage =>
-  new KINDS[place.storage](place, environment);
+export const openStorage = (...of: Arguments): MemberStorage => new KINDS[of[0].storage](...of);

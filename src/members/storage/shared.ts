@@ -5,9 +5,8 @@
 import { dirname, join } from 'node:path';
 import type { Endpoint } from '../../model/record.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { judgeSpace } from '../../volume/space.ts';
-import { Folders } from './folders.ts';
-import { acceptingLoss, type Cloner, type MemberStorage, type Predecessor } from './storage.ts';
+import { Folders, missingData, requireRoomIn } from './folders.ts';
+import type { Cloner, MemberStorage, Predecessor } from './storage.ts';
 
 export class SharedStorage extends Folders implements MemberStorage {
   clonerOf(source: Endpoint): Cloner | null {
@@ -15,15 +14,8 @@ export class SharedStorage extends Folders implements MemberStorage {
     const { machine, volume } = this.environment;
     return {
       atomic: volume.atomicClone,
-      async requireRoom() {
-        const { level, sentence } = judgeSpace(await machine.readSpace(volume.path));
-        if (level === 'refuse' || level === 'critical')
-          throw new PgorbitError(
-            'volume-full',
-            `the volume ${volume.path} has no room for another member: ${sentence}`,
-            { hint: 'pgorbit volume reclaim, or pgorbit volume grow' },
-          );
-      },
+      takesTablespaces: true,
+      requireRoom: async () => requireRoomIn(volume.path, await machine.readSpace(volume.path)),
       clone: (marker, signal) =>
         volume.cloneMember(this.#dirOf(source.member), this.place.dir, { signal, marker }),
     };
@@ -40,10 +32,7 @@ export class SharedStorage extends Folders implements MemberStorage {
     const marker = await machine.readMarker(dir);
     const gone = marker === null && mayBeMissing;
     if (!gone && (marker?.clusterId !== place.clusterId || marker.member !== name))
-      throw new PgorbitError(
-        'fence-failed',
-        `the data of ${name} are not at ${dir}: what it acknowledged can't be read. Mount the volume or restore that folder, or go on without it: ${acceptingLoss(place.member)}`,
-      );
+      throw missingData(name, `at ${dir}`, place.member);
     // A folder that does not exist can't be marked, and no server can start there.
     if (!gone) await machine.setFenced(dir, term);
     const cgroup = place.cgroupOf(name);
@@ -58,28 +47,10 @@ export class SharedStorage extends Folders implements MemberStorage {
         { hint: 'stop it there first; then run the promotion again' },
       );
     const processes = killed === 1 ? 'process' : 'processes';
-    return this.#leftIn(
+    return this.leftIn(
       dir,
       how === 'nothing-ran' ? 'it was down' : `${killed} ${processes} killed`,
     );
-  }
-
-  #leftIn(dir: string, how: string): Predecessor {
-    const { machine, account } = this.environment;
-    const dataDir = join(dir, 'data');
-    const data = machine.openData(account, dataDir);
-    return {
-      how,
-      marker: () => machine.readMarker(dir),
-      hasLeftRecovery: async () =>
-        !(await data.look({ written: null, quorum: false })).standbySignal,
-      leftWal: (successor, signal) => data.leftWal(successor, signal),
-      offerWal: async () =>
-        machine.openRestore(
-          this.place.homeDir,
-          join(await machine.reach(dataDir, account.user), 'pg_wal'),
-        ),
-    };
   }
 
   #dirOf(member: string): string {

@@ -7,8 +7,37 @@ import type { LeftWal, Successor } from '../../engine/left-wal.ts';
 import type { Endpoint, MemberRecord } from '../../model/record.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
 import type { Marker } from '../../contract/member-files.ts';
+import type { MemberProblem } from '../../model/report.ts';
+import type { ErrorReport } from '../../system/errors.ts';
+
+/** The member's server, for storage that can be lost while it runs. */
+export interface User {
+  runs(): boolean;
+  /** Resolves when the exit of a killed server has been noticed. */
+  ended(): Promise<void>;
+  /** See MemberEnvironment.current. */
+  isCurrent(): boolean;
+  /** Publishes the report, and starts the next round of the member's loop. */
+  wake(): void;
+}
+
+/** Nothing is known about the member's folder. `error` is null if the goal does not need it. */
+export interface Absence {
+  error: ErrorReport | null;
+}
 
 export interface MemberStorage {
+  /**
+   * Makes the member's folder available on this host, at the beginning of each round. If it has been
+   * lost, the server is killed.
+   * @returns null if `Place.dir` shows what the member has
+   */
+  open(user: User): Promise<Absence | null>;
+  /** Undoes open(). The server has stopped. */
+  close(): Promise<void>;
+  /** Stops watching the storage, which remains available. */
+  release(): void;
+  readonly problems: MemberProblem[];
   /**
    * Creates the member's folder, which never exists without this marker.
    * @throws `unsafe` if it exists
@@ -59,11 +88,13 @@ export interface MemberStorage {
 export interface Cloner {
   /** Whether the source's data directory is cloned as of one moment. */
   readonly atomic: boolean;
+  /** Whether tablespaces outside the source's data directory can be copied with it. */
+  readonly takesTablespaces: boolean;
   /** @throws `volume-full` if there is no room for another member */
   requireRoom(): Promise<void>;
   /**
    * Creates the member's folder as a clone. The folder appears only when it is complete.
-   * @returns sentences for the user, and the tablespaces that had to be copied separately
+   * @returns sentences for the user, and the tablespaces that are outside the source's folder
    */
   clone(marker: Marker, signal: AbortSignal): Promise<{ notes: string[]; tablespaces: string[] }>;
 }

@@ -28,12 +28,13 @@ export interface AttachTimes {
   clone: number;
 }
 
+/** @returns null if the source can't be cloned, so that the member needs a base backup */
 export async function attach(
   member: Member,
   cloner: Cloner,
   order: AttachOrder,
   signal: AbortSignal,
-): Promise<AttachTimes> {
+): Promise<AttachTimes | null> {
   const { place } = member;
   await cloner.requireRoom();
   await member.folder.prepareHome();
@@ -43,9 +44,11 @@ export async function attach(
   try {
     if (order.goal.base === undefined) await server.makeSlot(order.goal.slot);
     else await makeSlotOn(member, order.goal.upstream, order.goal.slot);
+    const isWhole = !(await server.hasTablespacesOutside());
+    if (!isWhole && !cloner.takesTablespaces) return null;
     member.nowDoing(`waiting for a ${order.checkpoint} checkpoint of ${source.member}`);
     // Tablespaces outside the data directory are copied after the snapshot, so not atomically.
-    const atomic = cloner.atomic && !(await server.hasTablespacesOutside());
+    const atomic = cloner.atomic && isWhole;
     const clone = async (): Promise<number> => {
       const from = member.now();
       member.nowDoing(`cloning ${source.member}`);

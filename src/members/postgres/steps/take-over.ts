@@ -7,7 +7,7 @@
  */
 import type { LeftWal, Successor } from '../../../engine/left-wal.ts';
 import { allEnded } from '../../../system/all-ended.ts';
-import { PgorbitError, toReport } from '../../../system/errors.ts';
+import { hasCode, PgorbitError, toReport } from '../../../system/errors.ts';
 import { formatLsn, parseLsn } from '../../../system/lsn.ts';
 import type { Goal } from '../../../model/record.ts';
 import { acceptingLoss, type Predecessor } from '../../storage/storage.ts';
@@ -144,7 +144,8 @@ async function replayAll(
   await member.sql().resumeReplay();
   const successor = await asSuccessor(member);
   const left = await predecessor.leftWal(successor, signal).catch((error: unknown): LeftWal => {
-    if (signal.aborted) throw error;
+    // Storage that is out of reach says nothing about the WAL.
+    if (signal.aborted || hasCode(error, 'host-unreachable')) throw error;
     return { end: null, doubt: toReport(error).message };
   });
   if (left.doubt !== null && ifUnreadable === 'fail') {

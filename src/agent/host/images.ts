@@ -1,0 +1,139 @@
+/** The images that this host stores for the members of network volumes. */
+import { randomUUID } from 'node:crypto';
+import { join } from 'node:path';
+import { storageHostOf } from '../../decide/group/on-volume.ts';
+import type { ImageAnswer, ImageOwner, ImageRequest, ImageState } from '../../model/images.ts';
+import { exists } from '../../system/durable.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { agentDir, volumeMemberDir } from '../../system/home.ts';
+import { endIdleExporters, exportsDir } from '../../volume/network/exporter.ts';
+import { ImageKeeper, type Roster } from '../../volume/network/keeper.ts';
+import { openShelf } from '../../volume/network/shelf.ts';
+import { readSpace } from '../../volume/space.ts';
+import type { Volume } from '../../volume/volume.ts';
+import { findPort } from './ports.ts';
+import type { HostOptions } from './services.ts';
+import type { HostVolumes } from './volumes.ts';
+
+/** The port that is registered for NBD. Each exporter takes the first free one from there on. */
+const FIRST_PORT = 10_809;
+const BIND_MS = 2_000;
+const HALT_MS = 120_000;
+
+export interface HostImagesOptions extends Pick<HostOptions, 'home' | 'cluster' | 'host' | 'view'> {
+  volumes: HostVolumes;
+  /** Whether the agent's documents are at least as new as before it was started. */
+  current: () => boolean;
+}
+
+interface Kept {
+  volume: Volume;
+  keeper: ImageKeeper;
+}
+
+export class HostImages {
+  readonly #options: HostImagesOptions;
+  readonly #kept = new Map<string, Kept>();
+  /** When each port was last given to an exporter, which may not be listening yet. */
+  readonly #handedOut = new Map<number, number>();
+
+  constructor(options: HostImagesOptions) {
+    this.#options = options;
+  }
+
+  async look(caller: string, { group, member }: ImageOwner): Promise<ImageState> {
+    const { volume, keeper } = await this.#open(group);
+    return {
+      ...(await keeper.look(caller, member)),
+      dir: volumeMemberDir(volume.path, this.#options.cluster, group, member),
+      clones: volume.driver !== 'copy',
+      space: await readSpace(volume.path),
+    };
+  }
+
+  async serve(caller: string, request: ImageRequest, address: string): Promise<ImageAnswer> {
+    const { keeper } = await this.#open(request.group);
+    const granted = await keeper.serve(caller, request, address);
+    return { ...(await this.look(caller, request)), export: granted };
+  }
+
+  async tidyUp(): Promise<void> {
+    for (const group of this.#options.view.groups.keys()) {
+      const kept = await this.#open(group).catch(() => null);
+      await kept?.keeper.tidyUp();
+    }
+  }
+
+  /**
+   * Called when the agent stops together with its members. The members of other hosts keep their
+   * exporters; if the whole cluster is stopped, this waits for them to shut down.
+   */
+  halt(): Promise<void> {
+    const { view, home, cluster, host } = this.#options;
+    const isStopped = view.cluster?.document.stopped === true;
+    return endIdleExporters(exportsDir(agentDir(home, cluster, host)), isStopped ? HALT_MS : 0);
+  }
+
+  async #open(group: string): Promise<Kept> {
+    const { view, host, home, cluster, volumes, current } = this.#options;
+    const document = view.cluster?.document;
+    if (document === undefined || !current() || view.obstacle(group) !== null)
+      throw new PgorbitError(
+        'host-unreachable',
+        'its agent does not know the state of the cluster',
+      );
+    const spec = document.spec.groups[group] ?? document.leaving?.[group];
+    if (spec?.volume == null || document.spec.volumes[spec.volume]?.host !== host)
+      throw new PgorbitError('permission', `host ${host} stores no images of group ${group}`);
+    const volume = await volumes.open(spec.volume);
+    const hasImages = Object.values(view.groups.get(group)?.record.members ?? {}).some(
+      (member) => member.joined && storageHostOf(document.spec, spec, member) !== undefined,
+    );
+    // An empty mount point must not make the members believe that their data are lost.
+    if (hasImages && !(await exists(join(volume.path, cluster, group)))) {
+      volumes.forget(spec.volume);
+      throw new PgorbitError(
+        'volume-failed',
+        `${volume.path} contains no images of group ${group}`,
+        {
+          hint: "mount the volume's file system there",
+        },
+      );
+    }
+    let kept = this.#kept.get(group);
+    if (kept?.volume !== volume) {
+      const shelf = openShelf({
+        volume,
+        owner: { cluster, clusterId: document.id, group },
+        exports: join(exportsDir(agentDir(home, cluster, host)), group),
+        freePort: (address) => this.#freePort(address),
+      });
+      const roster = (): Roster => this.#rosterOf(group);
+      kept = { volume, keeper: new ImageKeeper({ shelf, roster, run: randomUUID() }) };
+      this.#kept.set(group, kept);
+    }
+    return kept;
+  }
+
+  #rosterOf(group: string): Roster {
+    const { groups, cluster } = this.#options.view;
+    const record = groups.get(group)?.record;
+    return {
+      term: record?.term ?? 0,
+      hostOf: (member) => record?.members[member]?.host,
+      has: (host) => cluster === null || Object.hasOwn(cluster.document.spec.hosts, host),
+    };
+  }
+
+  async #freePort(address: string): Promise<number> {
+    const recent = (): number[] =>
+      [...this.#handedOut].flatMap(([port, at]) => (performance.now() - at < BIND_MS ? port : []));
+    for (;;) {
+      const port = await findPort({ address, from: FIRST_PORT, except: recent(), exactly: false });
+      if (port === null) throw new PgorbitError('port-in-use', `${address} has no free port`);
+      if (recent().includes(port)) continue;
+      this.#handedOut.set(port, performance.now());
+      return port;
+    }
+  }
+}

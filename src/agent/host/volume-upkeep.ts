@@ -1,0 +1,29 @@
+/** The periodic work on volumes. */
+import type { Lifecycle } from '../../system/lifecycle.ts';
+import type { Agent } from '../agent.ts';
+import { reclaimWal } from './reclaim.ts';
+
+const SPACE_EVERY_MS = 5_000;
+const SHARE_WAL_EVERY_MS = 60_000;
+/**
+ * The read rate of reclaimWal() in the background, in bytes per second. It is limited so that the
+ * servers are not slowed down.
+ */
+const SHARE_WAL_RATE = 32 * 1024 * 1024;
+
+/** @param everyAsLeader repeats a task while this agent is the leading agent */
+export function lookAfterVolumes(
+  agent: Agent,
+  life: Lifecycle,
+  everyAsLeader: (ms: number, what: string, work: () => Promise<void>) => void,
+): void {
+  everyAsLeader(SPACE_EVERY_MS, 'watching volumes', () => agent.volumes.watch());
+  life.every(SPACE_EVERY_MS, 'watching the volumes of a storage host', async () => {
+    await agent.volumes.watch('stored');
+    await agent.images.tidyUp();
+  });
+  everyAsLeader(SHARE_WAL_EVERY_MS, 'sharing WAL', async () => {
+    for (const volume of Object.keys(agent.view.cluster?.document.spec.volumes ?? {}))
+      await reclaimWal(agent, volume, SHARE_WAL_RATE, life.signal);
+  });
+}

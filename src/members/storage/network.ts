@@ -1,0 +1,312 @@
+/**
+ * A volume on another host. The member's folder is inside a disk image, which that host stores and
+ * exports (volume/network). A server can acknowledge a commit only while it has the export.
+ */
+import { basename, dirname, join } from 'node:path';
+import type { Marker } from '../../contract/member-files.ts';
+import {
+  STORAGE_SILENT,
+  type ImageExport,
+  type ImageOrder,
+  type ImageState,
+  type StorageHost,
+} from '../../model/images.ts';
+import type { Endpoint } from '../../model/record.ts';
+import type { MemberProblem } from '../../model/report.ts';
+import { stallTimeoutOf } from '../../model/stall.ts';
+import { hasCode, PgorbitError, toReport, type ErrorReport } from '../../system/errors.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { attachmentOf, memberDirIn } from '../../volume/network/attachment.ts';
+import type { SpaceFacts } from '../../volume/space.ts';
+import { ASIDE, Folders, missingData, requireRoomIn } from './folders.ts';
+import type { Absence, Cloner, MemberStorage, Predecessor, User } from './storage.ts';
+
+/** How often the state of the attachment is read, and how often the storage host is asked. */
+const WATCH_MS = 250;
+const LOOK_MS = 5_000;
+/** How long a fence waits for the agent of the storage host, which may just be restarting. */
+const FENCE_MS = 5_000;
+
+export class NetworkStorage extends Folders implements MemberStorage {
+  readonly #folder = attachmentOf(this.place.dir);
+  /** The storage host's last answer, and when it was last asked for one. */
+  #known: ImageState | null = null;
+  #askedAt = -Infinity;
+  #patienceMs: number | null = null;
+  #silent: MemberProblem | null = null;
+  #unwatch: (() => void) | null = null;
+  /** Why the image is not attached, although it should be. */
+  #lost: ErrorReport | null = null;
+  /** False once it is certain that no image of a predecessor is attached. */
+  #mayHaveViews = true;
+
+  get #host(): StorageHost {
+    const { storageHost } = this.environment;
+    if (storageHost === undefined) throw new Error(`${this.place.member} has no storage host`);
+    return storageHost;
+  }
+
+  override get problems(): MemberProblem[] {
+    return this.#silent === null ? [] : [this.#silent];
+  }
+
+  override async open(user: User): Promise<Absence | null> {
+    const { attachments } = this.environment.machine;
+    const { goal, spec } = this.orders();
+    if (goal.kind !== 'promote') await this.#dropViews();
+    this.#watch(user);
+    const state = attachments.stateOf(this.#folder);
+    if (state.is !== 'none') {
+      // A switchover revokes the export of a stopped server, which must not start on a dead disk.
+      const mayStart = !user.runs() && goal.kind !== 'stop';
+      if (state.is === 'ended' || !(await attachments.works(this.#folder, mayStart)))
+        return this.#giveUp(user, state.is === 'ended' ? state.why : 'its file system has failed');
+      if (this.#patienceMs !== stallTimeoutOf(spec))
+        await attachments.setPatience(this.#folder, (this.#patienceMs = stallTimeoutOf(spec)));
+      return null;
+    }
+    // Somebody may have deleted the attachment's files.
+    if (user.runs()) return this.#giveUp(user, 'its attachment is gone');
+    if (goal.kind === 'remove') return null;
+    // A predecessor must leave its image to the candidate that reads it.
+    if (goal.kind === 'stop' || !user.isCurrent()) return { error: null };
+    try {
+      await this.#attach();
+      this.#lost = null;
+      return null;
+    } catch (error) {
+      return { error: (this.#lost = toReport(error)) };
+    }
+  }
+
+  /** Ends the server together with its attachment. What it has cached can't be trusted any more. */
+  async #giveUp(user: User, why: string): Promise<Absence> {
+    const ran = user.runs();
+    await this.environment.machine.attachments.detach(this.#folder);
+    await user.ended();
+    user.wake();
+    if (!ran && this.#silent === null) return { error: this.#lost };
+    this.#silent = null;
+    this.#lost = {
+      code: 'host-unreachable',
+      message: `lost its image on the storage host ${this.#host.name}: ${why}`,
+      hint: 'it is attached again as soon as possible',
+    };
+    return { error: this.#lost };
+  }
+
+  /** The member's loop may itself be waiting for the image, so this has a timer of its own. */
+  #watch(user: User): void {
+    const { clock, attachments } = this.environment.machine;
+    const look = (): void => {
+      this.#unwatch = clock.after(WATCH_MS, look);
+      const { is } = attachments.stateOf(this.#folder);
+      if (is === 'ended') return user.wake();
+      if ((is === 'silent') === (this.#silent !== null)) return;
+      this.#silent =
+        is === 'silent'
+          ? {
+              code: STORAGE_SILENT,
+              level: 'warning',
+              message: `the storage host ${this.#host.name} does not answer, so nothing can be written`,
+              hint: `look at ${this.#host.name} and the network; the member continues when it answers`,
+              since: new Date().toISOString(),
+            }
+          : null;
+      user.wake();
+    };
+    this.#unwatch ??= clock.after(WATCH_MS, look);
+  }
+
+  override release(): void {
+    this.#unwatch?.();
+    this.#unwatch = null;
+  }
+
+  override async close(): Promise<void> {
+    await this.#dropViews();
+    await this.environment.machine.attachments.detach(this.#folder);
+  }
+
+  /** Attaches the member's image, if it has one. */
+  async #attach(): Promise<void> {
+    const known = await this.#look();
+    if (!known.suffixes.includes('')) return;
+    const granted = await this.#ask({ do: 'export' }, known);
+    if (granted === null) return;
+    await this.#mount(this.#folder, granted);
+    // No other machine has the export, whatever process the lock names.
+    await this.environment.machine.clearLock(this.place.dir);
+  }
+
+  #mount(folder: string, granted: ImageExport): Promise<void> {
+    const { machine, account } = this.environment;
+    return machine.attachments.attach({
+      folder,
+      export: granted,
+      patienceMs: stallTimeoutOf(this.orders().spec),
+      user: account.user,
+      logFile: join(dirname(this.place.logFile), 'image.log'),
+    });
+  }
+
+  async #look(): Promise<ImageState> {
+    const { group, member } = this.place;
+    this.#askedAt = this.environment.machine.clock.now();
+    return (this.#known = await this.#host.look({ group, member }));
+  }
+
+  async #ask(
+    order: ImageOrder,
+    known?: ImageState,
+    { term = this.orders().term, signal }: { term?: number; signal?: AbortSignal } = {},
+  ): Promise<ImageExport | null> {
+    const { group, member } = this.place;
+    const { ticket } = known ?? (await this.#look());
+    const answer = await this.#host.ask({ group, member, term, ticket, order }, signal);
+    this.#known = answer;
+    return answer.export;
+  }
+
+  /** Gives the member a new image. One that had no data of the member is set aside. */
+  async #replace(order: ImageOrder, signal?: AbortSignal): Promise<void> {
+    if ((await this.#look()).suffixes.includes('')) await this.moveAside(`${ASIDE}0`, true);
+    await this.#ask(order, undefined, signal && { signal });
+    await this.#attach();
+  }
+
+  override async create(marker: Marker): Promise<void> {
+    await this.#replace({ do: 'create' });
+    await super.create(marker);
+  }
+
+  override async discard(): Promise<void> {
+    await this.environment.machine.attachments.detach(this.#folder);
+    await this.#ask({ do: 'delete', suffix: '' });
+  }
+
+  clonerOf(source: Endpoint): Cloner | null {
+    if (source.site !== undefined || this.#known?.clones === false) return null;
+    const { machine, account } = this.environment;
+    return {
+      atomic: true,
+      takesTablespaces: false,
+      requireRoom: async () =>
+        requireRoomIn(`on the storage host ${this.#host.name}`, (await this.#look()).space),
+      clone: async (marker, signal) => {
+        await this.#replace({ do: 'clone', source: source.member }, signal);
+        // Until this is written, the source's marker shows that the clone is unfinished.
+        const tablespaces = await machine.disownClone(this.place.dir, account);
+        await machine.writeMarker(this.place.dir, marker);
+        return { notes: [], tablespaces };
+      },
+    };
+  }
+
+  /** The storage host revokes the predecessor's export. The predecessor's host takes no part. */
+  async fence(name: string, term: number, mayBeMissing: boolean): Promise<Predecessor> {
+    const { place } = this;
+    const { machine } = this.environment;
+    const folder = `${this.#folder}.${name}`;
+    const dir = memberDirIn(folder);
+    this.#mayHaveViews = true;
+    await machine.attachments.detach(folder);
+    const granted = await this.#revoke(name, term);
+    let isAttached = granted !== null;
+    if (granted !== null)
+      await this.#mount(folder, granted).catch((error: unknown) => {
+        if (!mayBeMissing || !hasCode(error, 'volume-failed')) throw error;
+        isAttached = false;
+      });
+    /** A file that can't be read because the connection has ended must not count as missing. */
+    const checked = <T>(reading: Promise<T>): Promise<T> =>
+      reading.finally(async () => {
+        if (isAttached && !(await machine.attachments.works(folder, true)))
+          throw new PgorbitError(
+            'host-unreachable',
+            `lost the image of ${name} on the storage host ${this.#host.name} while reading it`,
+          );
+      });
+    const left = this.leftIn(dir, 'its export was revoked');
+    const marker = await checked(left.marker());
+    const gone = marker === null && mayBeMissing;
+    if (!gone && (marker?.clusterId !== place.clusterId || marker.member !== name))
+      throw missingData(name, `on the storage host ${this.#host.name}`, place.member);
+    return {
+      ...left,
+      marker: async () => marker,
+      hasLeftRecovery: () => checked(left.hasLeftRecovery()),
+      leftWal: (successor, signal) => checked(left.leftWal(successor, signal)),
+    };
+  }
+
+  async #revoke(predecessor: string, term: number): Promise<ImageExport | null> {
+    const { clock } = this.environment.machine;
+    for (const end = clock.now() + FENCE_MS; ; await sleep(WATCH_MS, undefined, clock)) {
+      try {
+        return await this.#ask({ do: 'fence', predecessor }, undefined, { term });
+      } catch (error) {
+        if (hasCode(error, 'host-unreachable') && clock.now() < end) continue;
+        const { message, hint } = toReport(error);
+        throw new PgorbitError('fence-failed', `could not fence ${predecessor}: ${message}`, {
+          hint,
+          cause: error,
+        });
+      }
+    }
+  }
+
+  async #dropViews(): Promise<void> {
+    if (!this.#mayHaveViews) return;
+    const { list, attachments } = this.environment.machine;
+    const parent = dirname(this.#folder);
+    for (const name of await list(parent))
+      if (name.startsWith(`${basename(this.#folder)}.`))
+        await attachments.forget(join(parent, name));
+    this.#mayHaveViews = false;
+  }
+
+  /** The space of the volume, as of a few seconds ago. The image itself is much larger. */
+  override async usage(): Promise<SpaceFacts | null> {
+    return this.#lately()?.space ?? null;
+  }
+
+  /** The last answer. Asks for a new one from time to time, but never waits for it. */
+  #lately(): ImageState | null {
+    if (this.environment.machine.clock.now() - this.#askedAt > LOOK_MS)
+      void this.#look().catch(() => undefined);
+    return this.#known;
+  }
+
+  override async hasAside(): Promise<boolean> {
+    return (await this.#look()).suffixes.length > 0;
+  }
+
+  override async remove(): Promise<void> {
+    await this.close();
+    for (const suffix of (await this.#look()).suffixes) await this.#ask({ do: 'delete', suffix });
+    await this.environment.machine.attachments.forget(this.#folder);
+  }
+
+  protected override async asides(): Promise<string[]> {
+    return this.#lately()?.suffixes.filter((suffix) => suffix !== '') ?? [];
+  }
+
+  protected override pathOf(suffix: string): string {
+    return `${this.#host.name}:${this.#known?.dir ?? this.place.member}${suffix}`;
+  }
+
+  protected override async moveAside(suffix: string, replace: boolean): Promise<void> {
+    await this.environment.machine.attachments.detach(this.#folder);
+    if (replace) await this.#ask({ do: 'delete', suffix });
+    await this.#ask({ do: 'set-aside', suffix });
+  }
+
+  /** A storage host that does not answer must not make a working member fail. */
+  protected override async drop(suffix: string): Promise<void> {
+    await this.#ask({ do: 'delete', suffix }).catch((error: unknown) => {
+      if (!hasCode(error, 'host-unreachable') && !hasCode(error, 'fenced')) throw error;
+      this.#known &&= { ...this.#known, suffixes: [] };
+    });
+  }
+}

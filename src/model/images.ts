@@ -1,0 +1,68 @@
+/**
+ * What the host of a member and the storage host of a network volume say to each other. The storage
+ * host keeps a disk image for each member, and exports it by NBD.
+ */
+
+/** What a member's host may ask for. Except for `clone` and `fence`, it concerns the own images. */
+export type ImageOrder =
+  /** Creates the member's image, with an empty file system. */
+  | { do: 'create' }
+  /** Creates the member's image as a clone of another member's. */
+  | { do: 'clone'; source: string }
+  /** Exports the member's image with a new key. All earlier keys become invalid. */
+  | { do: 'export' }
+  /** Revokes the export of another member for good, and exports a throwaway view of its image. */
+  | { do: 'fence'; predecessor: string }
+  /** Renames the member's image. */
+  | { do: 'set-aside'; suffix: string }
+  /** Deletes an image. The empty suffix stands for the one in use. */
+  | { do: 'delete'; suffix: string };
+
+export interface ImageOwner {
+  group: string;
+  member: string;
+}
+
+export interface ImageRequest extends ImageOwner {
+  /** The term of the orders that the member acts on. */
+  term: number;
+  /** `ImageState.ticket` of the last look. A request that arrives after a later one is refused. */
+  ticket: string;
+  order: ImageOrder;
+}
+
+export interface ImageState {
+  /** Changes with each request of the member, and when the storage host's agent is restarted. */
+  ticket: string;
+  /** The member's folder on the storage host. */
+  dir: string;
+  /** What follows `dir` in the names of the member's images; empty for the one in use. */
+  suffixes: string[];
+  /** Whether the volume can clone an image. */
+  clones: boolean;
+  space: { total: number; free: number; ballast: number };
+}
+
+/** Where an image is exported, and the pre-shared TLS key that opens it. */
+export interface ImageExport {
+  address: string;
+  port: number;
+  key: string;
+}
+
+export interface ImageAnswer extends ImageState {
+  /** For `export` and `fence`; null if there is no such image. */
+  export: ImageExport | null;
+}
+
+/** The storage host, as the host of a member sees it. */
+export interface StorageHost {
+  readonly name: string;
+  /** @throws `host-unreachable` */
+  look(owner: ImageOwner): Promise<ImageState>;
+  /** @throws `host-unreachable`, `fenced`, `locked`, `permission`, `volume-full`, and others */
+  ask(request: ImageRequest, signal?: AbortSignal): Promise<ImageAnswer>;
+}
+
+/** The problem of a member whose storage host has stopped answering. */
+export const STORAGE_SILENT = 'storage-silent';

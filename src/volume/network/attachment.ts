@@ -1,0 +1,273 @@
+/**
+ * An image that is attached to this machine. Like a server, it outlives the agent. Its folder is in
+ * memory, and disappears with a reboot as the mount does:
+ *
+ *     mount/                 the image's file system
+ *     key, patience          for the client (client-script.ts): the TLS key, and a limit in seconds
+ *     pid, device, silent, why    from the client
+ */
+import { existsSync, readFileSync, readlinkSync } from 'node:fs';
+import { chmod, lstat, mkdir, open, readdir, rm, rmdir, stat, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import type { ImageExport } from '../../model/images.ts';
+import { KILL_WITHIN_MS, notKilled } from '../../system/cgroup.ts';
+import { errnoOf, ifMissing, PgorbitError } from '../../system/errors.ts';
+import { readTail, replaceFile } from '../../system/files.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import type { OsUser } from '../../system/os-user.ts';
+import {
+  allPids,
+  commandOf,
+  identify,
+  isAlive,
+  runsProgram,
+  sendSignal,
+} from '../../system/proc.ts';
+import { launch } from '../../system/watched-process.ts';
+import { run, searchPath, which } from '../command.ts';
+import { listMounts, mustRun } from '../loop.ts';
+import { CLIENT_SCRIPT, SILENT_S } from './client-script.ts';
+import { KEY_NAME } from './exporter.ts';
+import { requireMeansTo } from './needs.ts';
+
+const TOP = '/run/pgorbit/images';
+const CLIENT_NAME = 'pgorbit-attach';
+const CONNECT_MS = 5_000;
+/**
+ * Clones have the UUID of their source. Freed blocks are discarded, which returns them to the
+ * volume. Another machine has written the files, so they get no privileges here.
+ */
+const MOUNT_OPTIONS = 'noatime,nouuid,discard,nosuid,nodev,noexec';
+
+/** The folder in which each attachment of a host has a subfolder. */
+export const attachmentsDir = (cluster: string, clusterId: string, host: string): string =>
+  join(TOP, `${cluster}-${clusterId.slice(0, 8)}-${host}`);
+
+/**
+ * The member's folder is not the mount point itself, so that nothing can be written there while the
+ * image is not mounted.
+ */
+export const memberDirIn = (attachment: string): string => join(attachment, 'mount', 'member');
+export const attachmentOf = (memberDir: string): string => dirname(dirname(memberDir));
+
+export interface AttachOptions {
+  folder: string;
+  export: ImageExport;
+  /** How long the storage host may be silent before the client ends. */
+  patienceMs: number;
+  /** PostgreSQL's account, which may have another number here than on other hosts. */
+  user: OsUser | null;
+  logFile: string;
+}
+
+/** `ended`: the client is gone, or the file system has failed, and only detach() helps. */
+export type AttachmentState = { is: 'none' | 'working' | 'silent' } | { is: 'ended'; why: string };
+
+export const ATTACHMENTS = {
+  /** @throws `host-unreachable` if the connection fails, `volume-failed` if the mount does */
+  async attach(options: AttachOptions): Promise<void> {
+    const { folder } = options;
+    await requireMeansTo('attach');
+    await ATTACHMENTS.detach(folder);
+    try {
+      const device = await connect(options);
+      const args = ['-t', 'xfs', '-o', MOUNT_OPTIONS, device, join(folder, 'mount')];
+      await mustRun('could not mount the image', 'mount', args)
+        .then(() => adaptOwner(options))
+        .catch(async (error: unknown) => {
+          throw (await readsFrom(device)) ? error : lost(options, 'the connection has ended');
+        });
+      await writeFile(join(folder, 'complete'), '');
+    } catch (error) {
+      await ATTACHMENTS.detach(folder);
+      throw error;
+    }
+  },
+
+  /** Does not touch the image, and so never waits for the storage host. */
+  stateOf(folder: string): AttachmentState {
+    if (noted(folder, 'pid') === null) return { is: 'none' };
+    if (clientOf(folder) === null || noted(folder, 'complete') === null)
+      return { is: 'ended', why: noted(folder, 'why') ?? 'its NBD client was killed' };
+    return { is: existsSync(join(folder, 'silent')) ? 'silent' : 'working' };
+  },
+
+  /**
+   * Whether the file system is still mounted, and has not failed.
+   * @param reading whether the storage host must also answer a request
+   */
+  async works(folder: string, reading: boolean): Promise<boolean> {
+    const device = noted(folder, 'device');
+    if (device === null || (reading && !(await readsFrom(device)))) return false;
+    try {
+      return (await stat(join(folder, 'mount'))).dev === (await stat(device)).rdev;
+    } catch {
+      return false;
+    }
+  },
+
+  /** The other members must have time to notice the silence, so that none of them is promoted. */
+  async setPatience(folder: string, ms: number): Promise<void> {
+    await replaceFile(
+      join(folder, 'patience'),
+      `${Math.max(SILENT_S + 2, Math.ceil(ms / 1000))}\n`,
+    );
+  },
+
+  /** Kills the servers that use the image, and unmounts it. Does nothing if it is not attached. */
+  async detach(folder: string): Promise<void> {
+    const mount = join(folder, 'mount');
+    const isMounted = (await listMounts()).some(({ mountPoint }) => mountPoint === mount);
+    const isOrderly = ATTACHMENTS.stateOf(folder).is === 'working';
+    // A server that waits for the disk can't exit before the client has.
+    if (!isOrderly) await endClient(folder);
+    await killServersIn(mount);
+    if (isMounted) {
+      // The kernel flushes the file system, unless some process still has a file open in it.
+      const args = ['--lazy', '--no-canonicalize', mount];
+      await mustRun(`could not unmount ${mount}`, 'umount', args);
+    }
+    await endClient(folder);
+    // This also unmounts the copies that other mount namespaces have inherited.
+    await rmdir(mount).catch(ifMissing(undefined));
+    for (const name of await readdir(folder).catch(ifMissing([])))
+      await (name === 'fuse' ? rmdir(join(folder, name)) : rm(join(folder, name), { force: true }));
+  },
+
+  /** Detaches the image, and removes its folder. */
+  async forget(folder: string): Promise<void> {
+    await ATTACHMENTS.detach(folder);
+    for (const empty of [folder, dirname(folder)])
+      await rmdir(empty).catch((error: unknown) => {
+        if (errnoOf(error) !== 'ENOENT' && errnoOf(error) !== 'ENOTEMPTY') throw error;
+      });
+  },
+};
+
+/** Starts the client. @returns its loop device */
+async function connect(options: AttachOptions): Promise<string> {
+  const { folder, export: from, logFile } = options;
+  for (const name of ['fuse', 'mount']) await mkdir(join(folder, name), { recursive: true });
+  // PostgreSQL's account must reach its data, whatever the umask is.
+  for (let dir = folder; dir !== '/run'; dir = dirname(dir)) await chmod(dir, 0o755);
+  await writeFile(join(folder, 'key'), `${KEY_NAME}:${from.key}\n`, { mode: 0o600 });
+  await ATTACHMENTS.setPatience(folder, options.patienceMs);
+  await mkdir(dirname(logFile), { recursive: true });
+  const log = await open(logFile, 'a', 0o640);
+  try {
+    const logFrom = (await log.stat()).size;
+    const { id } = await launch({
+      command: [
+        'unshare',
+        '--mount',
+        '--propagation=slave',
+        'sh',
+        '-c',
+        CLIENT_SCRIPT,
+        CLIENT_NAME,
+        folder,
+        from.address,
+        String(from.port),
+        ...(await needlessMounts()),
+      ],
+      user: null,
+      cgroup: null,
+      log: log.fd,
+      environment: { PATH: searchPath() },
+    });
+    for (const end = performance.now() + CONNECT_MS; ; await sleep(3)) {
+      const device = noted(folder, 'device');
+      if (device !== null) return device;
+      if (!isAlive(id)) {
+        const [said] = (await readTail(logFile, logFrom)).split('\n');
+        throw lost(options, said || (noted(folder, 'why') ?? 'the client has exited'));
+      }
+      if (performance.now() < end) continue;
+      sendSignal(-id.pid, 'SIGKILL');
+      throw lost(options, `no answer within ${CONNECT_MS / 1000} s`);
+    }
+  } finally {
+    await log.close();
+  }
+}
+
+const lost = ({ export: { address, port } }: AttachOptions, why: string): PgorbitError =>
+  new PgorbitError(
+    'host-unreachable',
+    `could not attach the image from ${address}:${port}: ${why}`,
+    {
+      hint: 'the storage host must admit this host to its TCP ports from 10809 upwards',
+    },
+  );
+
+/** The mounts of images, which the client's mount namespace would keep in use. */
+async function needlessMounts(): Promise<string[]> {
+  const programs = await Promise.all(['nbdfuse', 'nbdkit', 'sh'].map((name) => which(name)));
+  const isNeeded = (point: string): boolean =>
+    point === '/' || [TOP, ...programs].some((path) => path?.startsWith(`${point}/`));
+  return (await listMounts())
+    .filter(({ source, mountPoint }) => source.startsWith('/dev/loop') && !isNeeded(mountPoint))
+    .map(({ mountPoint }) => mountPoint)
+    .toReversed();
+}
+
+/** chown(1) follows no links, and changes the folder itself last. No server uses the image yet. */
+async function adaptOwner({ folder, user }: AttachOptions): Promise<void> {
+  const data = join(memberDirIn(folder), 'data');
+  const found = await lstat(data).catch(ifMissing(null));
+  if (user === null || found === null || (found.uid === user.uid && found.gid === user.gid)) return;
+  const args = ['--recursive', '--no-dereference', `+${user.uid}:+${user.gid}`, data];
+  await mustRun(`could not give the data to ${user.name}`, 'chown', args);
+}
+
+async function readsFrom(device: string): Promise<boolean> {
+  const args = [`if=${device}`, 'of=/dev/null', 'bs=4096', 'count=1', 'iflag=direct'];
+  return (await run('dd', args)).code === 0;
+}
+
+/** The folder is in memory. Node's few threads for files may all be waiting for the image. */
+function noted(folder: string, name: string): string | null {
+  try {
+    return readFileSync(join(folder, name), 'utf8').trim();
+  } catch (error) {
+    return ifMissing(null)(error);
+  }
+}
+
+/** The process ID of the client's script, which is also that of its process group. */
+function clientOf(folder: string): number | null {
+  const pid = Number(noted(folder, 'pid'));
+  const [name, argument] = commandOf(pid).slice(3);
+  return name === CLIENT_NAME && argument === folder ? pid : null;
+}
+
+async function endClient(folder: string): Promise<void> {
+  const pid = clientOf(folder);
+  const id = pid === null ? null : identify(pid);
+  if (id !== null) sendSignal(-id.pid, 'SIGKILL');
+  await untilNone(folder, () => (id !== null && isAlive(id) ? [id.pid] : []));
+}
+
+/** The link is compared as text, because a file system that has failed answers no stat(2). */
+function killServersIn(mount: string): Promise<void> {
+  const isIn = (pid: number): boolean => {
+    try {
+      return readlinkSync(`/proc/${pid}/cwd`).startsWith(`${mount}/`);
+    } catch {
+      return false;
+    }
+  };
+  return untilNone(mount, () =>
+    allPids().filter(
+      (pid) => runsProgram(pid, 'postgres') && isIn(pid) && sendSignal(pid, 'SIGKILL'),
+    ),
+  );
+}
+
+async function untilNone(where: string, left: () => number[]): Promise<void> {
+  const end = performance.now() + KILL_WITHIN_MS;
+  for (let pids = left(); pids.length > 0; pids = left()) {
+    if (performance.now() > end) throw notKilled(pids, where);
+    await sleep(5);
+  }
+}

@@ -1,0 +1,59 @@
+/**
+ * The NBD client of an attachment: nbdfuse shows the export as a file, and a loop device makes that
+ * a disk. nbdkit stands between nbdfuse and the network, because Debian 12's nbdfuse reads no keys.
+ *
+ * The client never reconnects. The storage host may have lost writes that were not flushed, and a
+ * later flush would not report that.
+ *
+ * A process that waits for the disk can't be killed, not even an agent. Therefore the script, not
+ * the agent, ends the client when the storage host stays silent. All such waits then end with EIO.
+ *
+ * The script has its own mount namespace. If nbdfuse were the last process of a container, the
+ * kernel would otherwise unmount the disk on its behalf, and wait for nbdfuse forever.
+ *
+ * Arguments: the attachment's folder, the address, the port, and mounts to let go of.
+ */
+import { KEY_NAME } from './exporter.ts';
+
+/** After this many seconds without an answer, the script creates the file `silent`. */
+export const SILENT_S = 3;
+
+export const CLIENT_SCRIPT = `
+cd "$1" || exit
+folder=$1 address=$2 port=$3
+shift 3
+echo $$ >pid
+end() { [ -e why ] || echo "$1" >why; kill -KILL 0; }
+{ echo -900 >/proc/self/oom_score_adj; [ $# = 0 ] || umount --lazy --no-canonicalize "$@"; } 2>/dev/null
+nbdfuse --pidfile ready fuse/disk --command nbdkit --single nbd hostname="$address" port="$port" \\
+  tls=require tls-username=${KEY_NAME} tls-psk="$folder/key" &
+until [ -s ready ]; do
+  kill -0 $! 2>/dev/null || end 'the connection failed'
+  sleep 0.005
+done
+device=$(losetup --find --show --direct-io=on fuse/disk) || end 'there is no loop device'
+# The kernel frees the device when both this script and the mount have closed it.
+exec 9<"$device"
+losetup --detach "$device"
+echo "$device" >device.new && mv device.new device
+
+quiet=0 before=
+trap quiet=0 USR1
+(
+  while dd if=fuse/disk of=/dev/null bs=4096 count=1 iflag=direct status=none && kill -USR1 $$; do
+    sleep 0.5
+  done
+  end 'the connection has ended'
+) &
+while :; do
+  sleep 1
+  # The probe may wait behind other requests, whose completion also shows that the host answers.
+  read -r reads _ _ _ writes _ <"/sys/block/\${device#/dev/}/stat"
+  [ "$reads $writes" = "$before" ] || quiet=0
+  before="$reads $writes"
+  read -r patience <patience
+  [ $quiet -lt "$patience" ] || end "it has not answered for $quiet s"
+  if [ $quiet -ge ${SILENT_S} ]; then : >silent; elif [ -e silent ]; then rm silent; fi
+  quiet=$((quiet + 1))
+done
+`;

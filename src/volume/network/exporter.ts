@@ -1,0 +1,137 @@
+/**
+ * An exporter is one nbdkit process that serves one image to the one client that has its key. It
+ * refuses all connections while that client is connected, and exits when it disconnects. (Debian 12's
+ * filter `ip` can't read addresses.)
+ *
+ * It outlives the agent, which finds it again by its command line. It holds flock(2) on
+ * the image. That lock is released only when its last thread has left the kernel, so whoever gets
+ * the lock knows that no earlier write can still arrive.
+ */
+import { randomBytes } from 'node:crypto';
+import { mkdir, open, readFile, rm, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import type { ImageExport } from '../../model/images.ts';
+import { exists } from '../../system/durable.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { readTail } from '../../system/files.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { allPids, commandOf, isAlive, runsProgram, sendSignal } from '../../system/proc.ts';
+import { rotateLog } from '../../system/rotate.ts';
+import { launch } from '../../system/watched-process.ts';
+import { run, searchPath } from '../command.ts';
+
+/** The name under which the pre-shared key is filed. */
+export const KEY_NAME = 'pgorbit';
+const KEY_OPTION = '--tls-psk=';
+const START_MS = 10_000;
+const RELEASE_S = 5;
+const IDLE_MS = 5_000;
+
+/** The folder with the keys and logs of an agent's exporters. Each has a subfolder GROUP/MEMBER. */
+export const exportsDir = (agentDir: string): string => join(agentDir, 'exports');
+
+export interface ExporterOptions {
+  /** The exporter's own folder. */
+  folder: string;
+  image: string;
+  /** If true, the client's writes go to a temporary file, and the image stays as it is. */
+  isView: boolean;
+  address: string;
+  port: number;
+}
+
+/** Resolves when the exporter listens. @throws `volume-failed` */
+export async function startExporter(options: ExporterOptions): Promise<ImageExport> {
+  const { folder, image, isView, address, port } = options;
+  const [keyFile, ready] = [join(folder, 'key'), join(folder, 'pid')];
+  const logFile = join(folder, 'nbdkit.log');
+  const key = randomBytes(32).toString('hex');
+  await mkdir(folder, { recursive: true, mode: 0o700 });
+  await Promise.all([rm(ready, { force: true }), rotateLog(logFile)]);
+  await writeFile(keyFile, `${KEY_NAME}:${key}\n`, { mode: 0o600 });
+  const log = await open(logFile, 'a', 0o600);
+  try {
+    const logFrom = (await log.stat()).size;
+    const { id } = await launch({
+      command: [
+        'flock',
+        '--verbose',
+        '--nonblock',
+        '--no-fork',
+        image,
+        'nbdkit',
+        '--foreground',
+        `--pidfile=${ready}`,
+        `--ipaddr=${address}`,
+        `--port=${port}`,
+        '--tls=require',
+        `${KEY_OPTION}${keyFile}`,
+        '--filter=limit',
+        '--filter=exitlast',
+        ...(isView ? ['--filter=cow'] : []),
+        'file',
+        `file=${image}`,
+        'limit=1',
+      ],
+      user: null,
+      cgroup: null,
+      log: log.fd,
+      // A view's temporary file is as large as the image, which not every file system allows.
+      environment: { PATH: searchPath(), TMPDIR: dirname(image) },
+    });
+    const end = performance.now() + START_MS;
+    while (!(await exists(ready))) {
+      if (isAlive(id) && performance.now() < end) {
+        await sleep(3);
+        continue;
+      }
+      if (isAlive(id)) sendSignal(id.pid, 'SIGKILL');
+      const said = (await readTail(logFile, logFrom)).trim().split('\n').at(-1);
+      throw new PgorbitError('volume-failed', `nbdkit did not export ${image}: ${said}`, {
+        hint: `see ${logFile}`,
+      });
+    }
+    return { address, port, key };
+  } finally {
+    await log.close();
+  }
+}
+
+/** The process IDs of the exporters whose folder is `folder`, or is inside it. */
+const exportersIn = (folder: string): number[] =>
+  allPids().filter(
+    (pid) =>
+      runsProgram(pid, 'nbdkit') &&
+      commandOf(pid).some((word) => word.startsWith(`${KEY_OPTION}${folder}/`)),
+  );
+
+/** A killed exporter loses nothing that it has confirmed: its writes are in this machine's cache. */
+export function killExporters(folder: string): void {
+  for (const pid of exportersIn(folder)) sendSignal(pid, 'SIGKILL');
+}
+
+/**
+ * Kills the exporters whose clients are gone without having disconnected. A client that lives reads
+ * twice a second.
+ * @param waitMs how long to wait for the others to exit
+ */
+export async function endIdleExporters(folder: string, waitMs: number): Promise<void> {
+  const end = performance.now() + waitMs;
+  const readsOf = async (pid: number): Promise<string | undefined> =>
+    /^rchar: (\d+)/.exec(await readFile(`/proc/${pid}/io`, 'latin1').catch(() => ''))?.[1];
+  do {
+    const before = new Map<number, string | undefined>();
+    for (const pid of exportersIn(folder)) before.set(pid, await readsOf(pid));
+    for (let left = IDLE_MS; left > 0; left -= 100) {
+      if (exportersIn(folder).length === 0) return;
+      await sleep(100);
+    }
+    for (const pid of exportersIn(folder))
+      if ((await readsOf(pid)) === before.get(pid)) sendSignal(pid, 'SIGKILL');
+  } while (performance.now() < end);
+}
+
+/** Whether no process holds the image's lock, after a few seconds at the latest. */
+export async function isReleased(image: string): Promise<boolean> {
+  return (await run('flock', ['--wait', String(RELEASE_S), image, 'true'])).code === 0;
+}

@@ -1,0 +1,178 @@
+/**
+ * The rules by which a storage host hands out the images of a group:
+ *
+ * - An image has at most one exporter, and each exporter has a new key. So at most one machine can
+ *   write to an image, and no machine regains access without asking.
+ * - A fence is stored before the exporter is killed. No request of an earlier term is served again.
+ * - Requests are carried out one after the other, and never after a later one of the same member.
+ */
+import type { ImageExport, ImageOrder, ImageRequest } from '../../model/images.ts';
+import { PgorbitError } from '../../system/errors.ts';
+
+/** The images of one group. An image's name is that of its member, with a suffix if set aside. */
+export interface Shelf {
+  names(): Promise<string[]>;
+  /** The host for which the image was created. @throws `not-ours` */
+  hostOf(name: string): Promise<string | undefined>;
+  /** The highest term of a fence, or 0. */
+  fencedTerm(): Promise<number>;
+  markFenced(name: string, term: number): Promise<void>;
+  /** @param source the image to clone; null for an empty file system */
+  create(name: string, host: string, source: string | null): Promise<void>;
+  /**
+   * Ends the image's exporter, and flushes what it has written.
+   * @throws `locked` if something may still write to the image
+   */
+  revoke(name: string): Promise<void>;
+  export(name: string, address: string, isView: boolean): Promise<ImageExport>;
+  move(from: string, to: string): Promise<void>;
+  delete(name: string): Promise<void>;
+}
+
+/** What the storage host's copy of the cluster's state says about the group. */
+export interface Roster {
+  term: number;
+  /** The host of a member; undefined if the group has no such member. */
+  hostOf(member: string): string | undefined;
+  /** Whether the manifest has this host. */
+  has(host: string): boolean;
+}
+
+export interface KeeperOptions {
+  shelf: Shelf;
+  roster: () => Roster;
+  /** Distinguishes this keeper from those of earlier agent processes. */
+  run: string;
+}
+
+/** Members' names contain no dot, and suffixes begin with one. */
+const memberOf = (name: string): string => name.split('.')[0]!;
+
+/** Whether two tickets come from the same agent process. */
+export const isSameRun = (a: string, b: string): boolean => a.split(' ')[0] === b.split(' ')[0];
+
+export class ImageKeeper {
+  readonly #options: KeeperOptions;
+  readonly #served = new Map<string, number>();
+  #last: Promise<unknown> = Promise.resolve();
+
+  constructor(options: KeeperOptions) {
+    this.#options = options;
+  }
+
+  /** @throws `permission` */
+  async look(host: string, member: string): Promise<{ ticket: string; suffixes: string[] }> {
+    this.#authorize(host, member);
+    const ticket = this.#ticketOf(member);
+    const suffixes: string[] = [];
+    for (const name of await this.#options.shelf.names())
+      if (memberOf(name) === member && !(await this.#isOrphan(name)))
+        suffixes.push(name.slice(member.length));
+    return { ticket, suffixes };
+  }
+
+  /**
+   * @param address where the request has arrived, and so where an exporter has to listen
+   * @throws `permission`, `fenced`, `state-conflict`, and the errors of the shelf
+   */
+  serve(host: string, request: ImageRequest, address: string): Promise<ImageExport | null> {
+    const { member, term, ticket, order } = request;
+    return this.#inTurn(async () => {
+      this.#authorize(host, member);
+      if (ticket !== this.#ticketOf(member))
+        throw new PgorbitError('state-conflict', `a request for the image of ${member} came late`);
+      this.#served.set(member, (this.#served.get(member) ?? 0) + 1);
+      const { shelf, roster } = this.#options;
+      const newest = Math.max(await shelf.fencedTerm(), roster().term);
+      if (term < newest)
+        throw new PgorbitError(
+          'fenced',
+          `${member} asks for its storage in term ${term}, but term ${newest} has begun`,
+          { hint: 'it continues when its agent has heard from the leading agent' },
+        );
+      await this.#deleteOrphans();
+      return this.#carryOut(order, { host, member, term, address });
+    });
+  }
+
+  /** Deletes the images of members that have left together with their hosts. */
+  tidyUp(): Promise<void> {
+    return this.#inTurn(() => this.#deleteOrphans());
+  }
+
+  async #carryOut(
+    order: ImageOrder,
+    {
+      host,
+      member,
+      term,
+      address,
+    }: { host: string; member: string; term: number; address: string },
+  ): Promise<ImageExport | null> {
+    const { shelf } = this.#options;
+    const names = await shelf.names();
+    switch (order.do) {
+      case 'create':
+        await shelf.create(member, host, null);
+        return null;
+      case 'clone':
+        if (!names.includes(order.source))
+          throw new PgorbitError('volume-failed', `${order.source} has no image to clone`);
+        await shelf.create(member, host, order.source);
+        return null;
+      case 'export':
+        if (!names.includes(member)) return null;
+        await shelf.revoke(member);
+        return shelf.export(member, address, false);
+      case 'fence':
+        if (!names.includes(order.predecessor)) return null;
+        await shelf.markFenced(order.predecessor, term);
+        await shelf.revoke(order.predecessor);
+        return shelf.export(order.predecessor, address, true);
+      case 'set-aside':
+        await shelf.revoke(member);
+        await shelf.move(member, member + order.suffix);
+        return null;
+      case 'delete':
+        if (names.includes(member + order.suffix)) await this.#delete(member + order.suffix);
+        return null;
+    }
+  }
+
+  async #delete(name: string): Promise<void> {
+    await this.#options.shelf.revoke(name);
+    await this.#options.shelf.delete(name);
+  }
+
+  async #deleteOrphans(): Promise<void> {
+    for (const name of await this.#options.shelf.names())
+      if (await this.#isOrphan(name)) await this.#delete(name);
+  }
+
+  /** A host that is still in the cluster deletes its members' images itself. */
+  async #isOrphan(name: string): Promise<boolean> {
+    const madeFor = await this.#options.shelf.hostOf(name);
+    if (madeFor === undefined) return false;
+    const roster = this.#options.roster();
+    const host = roster.hostOf(memberOf(name));
+    return host === undefined ? !roster.has(madeFor) : host !== madeFor;
+  }
+
+  #authorize(host: string, member: string): void {
+    if (this.#options.roster().hostOf(member) !== host)
+      throw new PgorbitError(
+        'permission',
+        `host ${host} may not attach the image of ${member}, which is not one of its members`,
+      );
+  }
+
+  #ticketOf(member: string): string {
+    return `${this.#options.run} ${this.#served.get(member) ?? 0}`;
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#last.then(work);
+    this.#last = result.catch(() => undefined);
+    return result;
+  }
+}

@@ -1,0 +1,61 @@
+/** What a host needs to store the images of a network volume, and to attach them. */
+import { exists } from '../../system/durable.ts';
+import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
+import { run, which } from '../command.ts';
+import { volumeFacts } from '../facts.ts';
+
+/** The programs of each side, with their Debian packages. */
+const PROGRAMS = {
+  export: { nbdkit: 'nbdkit', 'mkfs.xfs': 'xfsprogs', flock: 'util-linux' },
+  attach: { nbdkit: 'nbdkit', nbdfuse: 'libnbd-bin', losetup: 'mount', unshare: 'util-linux' },
+};
+
+export type Side = keyof typeof PROGRAMS;
+
+/** In earlier versions, the filter `cow` needs gigabytes of memory for a large image. */
+const OLDEST_NBDKIT = '1.32';
+
+/** Why this machine can't export or attach images, or null. */
+export async function obstacleTo(side: Side): Promise<ErrorReport | null> {
+  const what = `${side === 'export' ? 'storing' : 'attaching'} a network volume`;
+  const missing = new Map<string, string>();
+  for (const [program, owner] of Object.entries(PROGRAMS[side]))
+    if ((await which(program)) === null) missing.set(program, owner);
+  if (missing.size > 0)
+    return {
+      code: 'program-missing',
+      message: `${what} needs ${[...missing.keys()].join(' and ')}, which ${missing.size === 1 ? 'is' : 'are'} not installed`,
+      hint: `apt-get install ${[...new Set(missing.values())].join(' ')}`,
+    };
+  const version = /\d+\.\d+\S*/.exec((await run('nbdkit', ['--version'])).stdout)?.[0] ?? '0';
+  if (version.localeCompare(OLDEST_NBDKIT, 'en', { numeric: true }) < 0)
+    return {
+      code: 'program-missing',
+      message: `${what} needs nbdkit ${OLDEST_NBDKIT} or later, but ${version} is installed`,
+      hint: 'use a newer distribution, such as Debian 12, Ubuntu 24.04 or RHEL 9',
+    };
+  if (side === 'export') return null;
+  const { root, loop, kernelXfs } = await volumeFacts();
+  if (!root)
+    return {
+      code: 'permission',
+      message: `${what} needs root, because it mounts a file system`,
+      hint: "run this host's agent as root",
+    };
+  const modules = Object.entries({ fuse: await exists('/dev/fuse'), loop, xfs: kernelXfs })
+    .filter(([, present]) => !present)
+    .map(([name]) => name);
+  return modules.length === 0
+    ? null
+    : {
+        code: 'volume-failed',
+        message: `${what} needs ${modules.join(' and ')} in the kernel`,
+        hint: `modprobe -a ${modules.join(' ')}; in a container, start it with --privileged`,
+      };
+}
+
+/** Throws the result of obstacleTo(). */
+export async function requireMeansTo(side: Side): Promise<void> {
+  const obstacle = await obstacleTo(side);
+  if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
+}
