@@ -1,7 +1,8 @@
 /**
  * Measures how long it takes to add a replica under a TPC-B load, alternating between pg_basebackup
  * and `pgorbit add replica` (an "attach") on the same volume. It uses several sizes on btrfs and
- * XFS, and measures again after many pages have changed.
+ * XFS, and measures again after many pages have changed. The volume is a folder of the members'
+ * machine, or a network volume, whose TPC-B throughput is compared as well.
  */
 import { tmpdir } from 'node:os';
 import { sleep } from '../src/system/lifecycle.ts';
@@ -12,11 +13,13 @@ import { makeTestVolume } from '../test/support/volume.ts';
 import { attachTimes } from './lib/attached.ts';
 import { baseBackup } from './lib/base-backup.ts';
 import type { Bench, BenchContext, Row } from './lib/bench.ts';
+import { compareTps } from './lib/network-tps.ts';
 import { dataBytes, initialise, startLoad, VERSION } from './lib/pgbench.ts';
 import { exclusiveOf, freeBytes, occupied, usage } from './lib/space.ts';
 import { median, ratio, seconds, significant } from './lib/stats.ts';
 
 type Fs = 'btrfs' | 'xfs';
+type Where = 'local' | 'network';
 
 const GB = 1024 ** 3;
 /** Free disk space that must remain besides the image. */
@@ -33,7 +36,9 @@ export const bench: Bench = {
       context.only.scales?.split(',').map(Number) ?? (context.quick ? [10] : [10, 100, 400]);
     const kinds = (context.only.fs?.split(',') ??
       (context.quick ? ['btrfs'] : ['btrfs', 'xfs'])) as Fs[];
+    const places = (context.only.volumes?.split(',') ?? ['local', 'network']) as Where[];
     const rows: Row[] = [];
+    const throughput: Record<string, number | null> = {};
     for (const fs of kinds) {
       for (const scale of scales) {
         const size = volumeSize(scale);
@@ -44,10 +49,11 @@ export const bench: Bench = {
           );
           continue;
         }
-        rows.push(...(await measure(context, fs, scale, size)));
+        for (const where of places) rows.push(...(await measure(context, fs, where, scale, size)));
       }
+      if (places.includes('network')) Object.assign(throughput, await compareTps(context, fs));
     }
-    return { rows, ratios: ratiosOf(rows) };
+    return { rows, ratios: { ...ratiosOf(rows), ...throughput } };
   },
 };
 
@@ -65,7 +71,13 @@ interface Setting {
   about: Row;
 }
 
-async function measure(context: BenchContext, fs: Fs, scale: number, size: number): Promise<Row[]> {
+async function measure(
+  context: BenchContext,
+  fs: Fs,
+  where: Where,
+  scale: number,
+  size: number,
+): Promise<Row[]> {
   const { say, quick } = context;
   const volume = await makeTestVolume({ fs, size });
   const cluster = await TestCluster.open({ volumes: [volume.path] });
@@ -76,13 +88,13 @@ async function measure(context: BenchContext, fs: Fs, scale: number, size: numbe
         firstPort: cluster.firstPort,
         version: VERSION,
         replicas: 0,
-        hosts: 2,
+        ...(where === 'network' ? { hosts: 3, storedOn: 'h3' } : { hosts: 2 }),
         recloneAbove: 0,
         settings: { shared_buffers: '256MB', max_wal_size: '2GB' },
       }),
     );
     const uri = await cluster.uri();
-    say(`${fs}, scale ${scale}: a ${size / GB} GB volume; creating the tables`);
+    say(`${fs}, scale ${scale}: a ${where} volume of ${size / GB} GB; creating the tables`);
     await initialise(uri, scale);
     await onPrimary(uri, 'checkpoint');
     const bytes = await onPrimary(uri, 'select sum(pg_database_size(oid)) from pg_database');
@@ -91,7 +103,7 @@ async function measure(context: BenchContext, fs: Fs, scale: number, size: numbe
       cluster,
       volume: volume.path,
       uri,
-      about: { fs, scale, dataBytes: bytes },
+      about: { fs, volume: where, scale, dataBytes: bytes },
     };
     const load = startLoad(uri, { forSeconds: LONGEST_S });
     const rows: Row[] = [];
@@ -194,19 +206,20 @@ async function onPrimary(uri: string, sql: string): Promise<number> {
 }
 
 /**
- * For each file system, scale and state: how much faster the attach is than pg_basebackup, the
+ * For each kind of volume, scale and state: how much faster the attach is than pg_basebackup, the
  * duration of its clone step, and how much space it took as a fraction of the data.
  */
 function ratiosOf(rows: readonly Row[]): Record<string, number | null> {
   const found: Record<string, number | null> = {};
-  for (const { fs, scale, state } of rows) {
-    const key = `${fs}_${scale}_${state}`;
+  for (const { fs, volume, scale, state } of rows) {
+    const key = `${volume === 'network' ? 'network_' : ''}${fs}_${scale}_${state}`;
     const of = (way: string, column: string): number | null =>
       median(
         rows
           .filter(
             (row) =>
               row['fs'] === fs &&
+              row['volume'] === volume &&
               row['scale'] === scale &&
               row['state'] === state &&
               row['way'] === way,

@@ -1,7 +1,7 @@
 /**
  * Runs one benchmark: `npm run bench -- NAME [--json] [--quick] [--scales 10,100] [--fs btrfs,xfs]
  * [--rounds N] [--groups shared,quorum] [--receivers standby,standby_tls]
- * [--steps switchover]`.
+ * [--steps switchover] [--volumes local,network]`.
  */
 import { parseArgs } from 'node:util';
 import { ensureBuilt } from '../test/support/built.ts';
@@ -31,6 +31,7 @@ const { values, positionals } = parseArgs({
     quick: { type: 'boolean', default: false },
     scales: { type: 'string' },
     fs: { type: 'string' },
+    volumes: { type: 'string' },
     rounds: { type: 'string' },
     groups: { type: 'string' },
     receivers: { type: 'string' },
@@ -49,7 +50,7 @@ async function main(): Promise<number> {
   const load = BENCHES[name];
   if (load === undefined || positionals.length > 1) {
     console.error(
-      `usage: npm run bench -- NAME [--json] [--quick] [--scales N,N] [--fs btrfs,xfs] [--rounds N] [--groups shared,quorum] [--receivers standby,standby_tls] [--steps switchover]\nNAME is one of: ${Object.keys(BENCHES).join(', ')}`,
+      `usage: npm run bench -- NAME [--json] [--quick] [--scales N,N] [--fs btrfs,xfs] [--rounds N] [--groups shared,quorum] [--receivers standby,standby_tls] [--steps switchover] [--volumes local,network]\nNAME is one of: ${Object.keys(BENCHES).join(', ')}`,
     );
     return 2;
   }
@@ -61,16 +62,8 @@ async function main(): Promise<number> {
   const machine = machineFacts();
   say(`${name}: ${bench.summary}`);
   try {
-    const { scales, fs, rounds, groups, receivers, steps } = values;
-    const only = {
-      ...(scales === undefined ? {} : { scales }),
-      ...(fs === undefined ? {} : { fs }),
-      ...(rounds === undefined ? {} : { rounds }),
-      ...(groups === undefined ? {} : { groups }),
-      ...(receivers === undefined ? {} : { receivers }),
-      ...(steps === undefined ? {} : { steps }),
-    };
-    const result = await bench.run({ quick: values.quick, only, say });
+    const { json: _, quick, ...only } = values;
+    const result = await bench.run({ quick, only, say });
     const document: BenchDocument = { bench: name, machine, ...result };
     if (values.json) console.log(JSON.stringify(document, null, 2));
     else

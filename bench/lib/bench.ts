@@ -8,10 +8,12 @@ export interface BenchContext {
   /** The benchmark should finish within a minute. */
   quick: boolean;
   /**
-   * Restricts the benchmark to some sizes, file systems, rounds, kinds of groups, receivers of WAL
-   * or steps. An omitted option restricts nothing.
+   * Restricts the benchmark to some sizes, file systems, kinds of volumes, rounds, kinds of groups,
+   * receivers of WAL or steps. An omitted option restricts nothing.
    */
-  only: Partial<Record<'scales' | 'fs' | 'rounds' | 'groups' | 'receivers' | 'steps', string>>;
+  only: Partial<
+    Record<'scales' | 'fs' | 'volumes' | 'rounds' | 'groups' | 'receivers' | 'steps', string>
+  >;
   /** Prints a line about the progress to standard error. */
   say: (text: string) => void;
 }

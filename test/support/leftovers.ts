@@ -6,12 +6,14 @@
 import { postgresAccount } from '../../src/system/account.ts';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { runningAgent } from '../../src/agent/process/pid-file.ts';
 import { findCgroup, ownCgroup, unifiedMount } from '../../src/system/cgroup.ts';
 import { adoptPostgres } from '../../src/engine/postmaster.ts';
 import { allPids, identify, isAlive, sendSignal, type ProcessId } from '../../src/system/proc.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
+import { ATTACHMENTS, attachmentsDir } from '../../src/volume/network/attachment.ts';
+import { exportersIn, killExporters } from '../../src/volume/network/exporter.ts';
 import { runProgram } from './program.ts';
 import { quit } from '../../src/engine/testing/quit.ts';
 
@@ -21,6 +23,9 @@ export interface Leftovers {
   /** Mount points, the innermost first. */
   mounts: string[];
   loops: string[];
+  /** The folders of attached images, and the exporters of images. */
+  attachments: string[];
+  exporters: number[];
   /** Names below pgorbit's top cgroup. */
   cgroups: string[];
 }
@@ -35,6 +40,8 @@ export function describeLeftovers(left: Leftovers): string {
     ...left.postmasters.map(({ dataDir, id }) => `postmaster ${id.pid} in ${dataDir}`),
     ...left.mounts.map((mount) => `mount ${mount}`),
     ...left.loops.map((loop) => `loop device ${loop}`),
+    ...left.attachments.map((folder) => `attachment ${folder}`),
+    ...left.exporters.map((pid) => `exporter ${pid}`),
     ...left.cgroups.map((name) => `cgroup ${name}`),
   ].join(', ');
 }
@@ -57,6 +64,8 @@ export async function findLeftovers(
     postmasters,
     mounts: await mountsOf(folder, loops),
     loops,
+    attachments: attachmentsOf(folder),
+    exporters: exportersIn(folder),
     cgroups: await cgroupsOf(folder),
   };
 }
@@ -79,6 +88,9 @@ export async function clearLeftovers(
     await cgroup?.remove();
   }
   for (const { id } of await findPostmasters([folder, ...volumes])) await kill(id, 'postmaster');
+  for (const attachment of attachmentsOf(folder)) await ATTACHMENTS.forget(attachment);
+  killExporters(folder);
+  while (exportersIn(folder).length > 0) await sleep(10);
   const loops = loopsBelow(folder);
   for (const mount of await mountsOf(folder, loops)) await unmount(mount);
   for (const loop of loops) await detach(loop, folder);
@@ -262,12 +274,29 @@ async function cgroupsOf(folder: string): Promise<string[]> {
   } catch {
     return [];
   }
-  const prefixes = filesNamed(folder, 'cluster.json', 4).map((file) => {
-    const { cluster, clusterId } = JSON.parse(readFileSync(file, 'utf8')) as {
-      cluster: string;
-      clusterId: string;
-    };
-    return `${cluster}-${clusterId.slice(0, 8)}-`;
-  });
+  const prefixes = clustersIn(folder).map(
+    ({ cluster, clusterId }) => `${cluster}-${clusterId.slice(0, 8)}-`,
+  );
   return present.filter((name) => prefixes.some((prefix) => name.startsWith(prefix)));
+}
+
+const clustersIn = (folder: string): { cluster: string; clusterId: string }[] =>
+  filesNamed(folder, 'cluster.json', 4).map(
+    (file) => JSON.parse(readFileSync(file, 'utf8')) as { cluster: string; clusterId: string },
+  );
+
+const attachmentsOf = (folder: string): string[] =>
+  clustersIn(folder).flatMap(({ cluster, clusterId }) => {
+    const prefix = attachmentsDir(cluster, clusterId, '');
+    return entriesOf(dirname(prefix))
+      .filter((host) => host.startsWith(prefix))
+      .flatMap(entriesOf);
+  });
+
+function entriesOf(folder: string): string[] {
+  try {
+    return readdirSync(folder).map((name) => join(folder, name));
+  } catch {
+    return []; // Nothing is attached.
+  }
 }

@@ -20,6 +20,8 @@ export interface ManifestOptions extends CommonOptions {
   driver?: 'auto' | 'btrfs' | 'reflink' | 'copy';
   /** The `size` of the volume in the manifest. Without it, the folder is used as it is. */
   size?: string;
+  /** The storage host, if the volume is a network volume. */
+  storedOn?: string;
   /** The number of replicas. The default is 2. */
   replicas?: number;
   /** The number of hosts. The default is one per member, but at most 3. */
@@ -51,7 +53,7 @@ export function sharedManifest(options: ManifestOptions): string {
       ...(options.recloneAbove === undefined ? [] : [`    reclone_above: ${options.recloneAbove}`]),
       ...(options.checkpoint === undefined ? [] : [`    checkpoint: ${options.checkpoint}`]),
     ],
-    `volumes:\n  main: { path: ${JSON.stringify(options.volume)}, driver: ${options.driver ?? 'auto'}${options.size === undefined ? '' : `, size: ${options.size}`} }`,
+    `volumes:\n  main: { ${options.storedOn === undefined ? '' : `host: ${options.storedOn}, `}path: ${JSON.stringify(options.volume)}, driver: ${options.driver ?? 'auto'}${options.size === undefined ? '' : `, size: ${options.size}`} }`,
   );
 }
 

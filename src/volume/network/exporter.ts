@@ -98,7 +98,7 @@ export async function startExporter(options: ExporterOptions): Promise<ImageExpo
 }
 
 /** The process IDs of the exporters whose folder is `folder`, or is inside it. */
-const exportersIn = (folder: string): number[] =>
+export const exportersIn = (folder: string): number[] =>
   allPids().filter(
     (pid) =>
       runsProgram(pid, 'nbdkit') &&
