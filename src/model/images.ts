@@ -43,10 +43,11 @@ export interface ImageState {
   space: { total: number; free: number; ballast: number };
 }
 
-/** Where an image is exported, and the pre-shared TLS key that opens it. */
+/** Where an image is exported. */
 export interface ImageExport {
   address: string;
   port: number;
+  /** A private key and its self-signed certificate, as PEM. Both ends accept only this one. */
   key: string;
 }
 

@@ -23,7 +23,7 @@ import { judgeMemory, memoryFacts } from './memory.ts';
 import { placeIn } from '../host/storage.ts';
 import { FIRST_AGENT_PORT, newMembers, newRouterPorts } from '../../decide/cluster/ports.ts';
 import { volumeMemberDir } from '../../system/home.ts';
-import { requireMeansTo } from '../../volume/network/needs.ts';
+import { obstacleTo, type Side } from '../../volume/network/needs.ts';
 
 export interface CheckInput {
   home: string;
@@ -144,6 +144,11 @@ async function requireFree(what: string, address: string, port: number): Promise
   if (!(await isPortFree(address, port))) throw inUse(what, address, port);
 }
 
+async function refuseObstacle(side: Side): Promise<void> {
+  const obstacle = await obstacleTo(side);
+  if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
+}
+
 async function checkMember(
   input: CheckInput,
   member: { group: string; member: string; host: string; address: string; port: number | null },
@@ -155,7 +160,7 @@ async function checkMember(
   const wanted = group?.members[member.member];
   if (group === undefined || wanted === undefined) return;
   // The storage host checks the member's folder.
-  if (storageHostOf(after, group, wanted) !== undefined) return requireMeansTo('attach');
+  if (storageHostOf(after, group, wanted) !== undefined) return refuseObstacle('attach');
   const { dir } = placeIn(home, clusterId ?? '', after, group, wanted);
   // A new cluster has no id yet, so any existing marker file belongs to another cluster.
   await readOwnMarker(dir, { clusterId: clusterId ?? '', group: group.name, member: wanted.name });
@@ -181,7 +186,7 @@ async function checkVolume(
     return volumeOf(spec, spec.members[member]!) === volume.name;
   });
   if (volume.host !== undefined) {
-    await requireMeansTo('export');
+    await refuseObstacle('export');
     for (const { group, member } of added) {
       const dir = volumeMemberDir(volume.path, after.cluster, group, member);
       await readOwnMarker(dir, { clusterId: clusterId ?? '', group, member });

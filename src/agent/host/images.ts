@@ -2,7 +2,13 @@
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { storageHostOf } from '../../decide/group/on-volume.ts';
-import type { ImageAnswer, ImageOwner, ImageRequest, ImageState } from '../../model/images.ts';
+import type {
+  ImageAnswer,
+  ImageExport,
+  ImageOwner,
+  ImageRequest,
+  ImageState,
+} from '../../model/images.ts';
 import { exists } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir, volumeMemberDir } from '../../system/home.ts';
@@ -11,6 +17,7 @@ import { ImageKeeper, type Roster } from '../../volume/network/keeper.ts';
 import { openShelf } from '../../volume/network/shelf.ts';
 import { readSpace } from '../../volume/space.ts';
 import type { Volume } from '../../volume/volume.ts';
+import { issueExportKey } from '../identity/export-key.ts';
 import { findPort } from './ports.ts';
 import type { HostOptions } from './services.ts';
 import type { HostVolumes } from './volumes.ts';
@@ -36,6 +43,7 @@ export class HostImages {
   readonly #kept = new Map<string, Kept>();
   /** When each port was last given to an exporter, which may not be listening yet. */
   readonly #handedOut = new Map<number, number>();
+  readonly #nextKeys = new Map<string, Promise<string>>();
 
   constructor(options: HostImagesOptions) {
     this.#options = options;
@@ -106,7 +114,7 @@ export class HostImages {
         volume,
         owner: { cluster, clusterId: document.id, group },
         exports: join(exportsDir(agentDir(home, cluster, host)), group),
-        freePort: (address) => this.#freePort(address),
+        newExport: (address) => this.#newExport(address),
       });
       const roster = (): Roster => this.#rosterOf(group);
       kept = { volume, keeper: new ImageKeeper({ shelf, roster, run: randomUUID() }) };
@@ -123,6 +131,20 @@ export class HostImages {
       hostOf: (member) => record?.members[member]?.host,
       has: (host) => cluster === null || Object.hasOwn(cluster.document.spec.hosts, host),
     };
+  }
+
+  async #newExport(address: string): Promise<ImageExport> {
+    const key = await this.#takeKey(address);
+    return { address, port: await this.#freePort(address), key };
+  }
+
+  /** The next key is made in advance, because clients wait during a failover. */
+  async #takeKey(address: string): Promise<string> {
+    const taken = this.#nextKeys.get(address) ?? issueExportKey(address);
+    const next = taken.then(() => issueExportKey(address));
+    next.catch(() => this.#nextKeys.delete(address));
+    this.#nextKeys.set(address, next);
+    return taken;
   }
 
   async #freePort(address: string): Promise<number> {

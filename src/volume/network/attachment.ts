@@ -3,11 +3,12 @@
  * memory, and disappears with a reboot as the mount does:
  *
  *     mount/                 the image's file system
- *     key, patience          for the client (client-script.ts): the TLS key, and a limit in seconds
+ *     etc/, patience         for the client (client-script.ts): the TLS key, and a limit in seconds
  *     pid, device, silent, why    from the client
  */
 import { existsSync, readFileSync, readlinkSync } from 'node:fs';
 import { chmod, lstat, mkdir, open, readdir, rm, rmdir, stat, writeFile } from 'node:fs/promises';
+import { isIPv6 } from 'node:net';
 import { dirname, join } from 'node:path';
 import type { ImageExport } from '../../model/images.ts';
 import { KILL_WITHIN_MS, notKilled } from '../../system/cgroup.ts';
@@ -27,7 +28,7 @@ import { launch } from '../../system/watched-process.ts';
 import { run, searchPath, which } from '../command.ts';
 import { listMounts, mustRun } from '../loop.ts';
 import { CLIENT_SCRIPT, SILENT_S } from './client-script.ts';
-import { KEY_NAME } from './exporter.ts';
+import { writeKey } from './exporter.ts';
 import { requireMeansTo } from './needs.ts';
 
 const TOP = '/run/pgorbit/images';
@@ -131,7 +132,7 @@ export const ATTACHMENTS = {
     // This also unmounts the copies that other mount namespaces have inherited.
     await rmdir(mount).catch(ifMissing(undefined));
     for (const name of await readdir(folder).catch(ifMissing([])))
-      await (name === 'fuse' ? rmdir(join(folder, name)) : rm(join(folder, name), { force: true }));
+      await rm(join(folder, name), { recursive: true, force: true });
   },
 
   /** Detaches the image, and removes its folder. */
@@ -150,7 +151,7 @@ async function connect(options: AttachOptions): Promise<string> {
   for (const name of ['fuse', 'mount']) await mkdir(join(folder, name), { recursive: true });
   // PostgreSQL's account must reach its data, whatever the umask is.
   for (let dir = folder; dir !== '/run'; dir = dirname(dir)) await chmod(dir, 0o755);
-  await writeFile(join(folder, 'key'), `${KEY_NAME}:${from.key}\n`, { mode: 0o600 });
+  await writeKey(join(folder, 'etc', 'pki', 'libnbd'), 'client', from.key);
   await ATTACHMENTS.setPatience(folder, options.patienceMs);
   await mkdir(dirname(logFile), { recursive: true });
   const log = await open(logFile, 'a', 0o640);
@@ -166,8 +167,7 @@ async function connect(options: AttachOptions): Promise<string> {
         CLIENT_SCRIPT,
         CLIENT_NAME,
         folder,
-        from.address,
-        String(from.port),
+        `nbds://${isIPv6(from.address) ? `[${from.address}]` : from.address}:${from.port}`,
         ...(await needlessMounts()),
       ],
       user: null,
@@ -202,7 +202,7 @@ const lost = ({ export: { address, port } }: AttachOptions, why: string): Pgorbi
 
 /** The mounts of images, which the client's mount namespace would keep in use. */
 async function needlessMounts(): Promise<string[]> {
-  const programs = await Promise.all(['nbdfuse', 'nbdkit', 'sh'].map((name) => which(name)));
+  const programs = await Promise.all(['nbdfuse', 'sh'].map((name) => which(name)));
   const isNeeded = (point: string): boolean =>
     point === '/' || [TOP, ...programs].some((path) => path?.startsWith(`${point}/`));
   return (await listMounts())

@@ -1,6 +1,6 @@
 /**
  * The NBD client of an attachment: nbdfuse shows the export as a file, and a loop device makes that
- * a disk. nbdkit stands between nbdfuse and the network, because Debian 12's nbdfuse reads no keys.
+ * a disk.
  *
  * The client never reconnects. The storage host may have lost writes that were not flushed, and a
  * later flush would not report that.
@@ -9,28 +9,32 @@
  * the agent, ends the client when the storage host stays silent. All such waits then end with EIO.
  *
  * The script has its own mount namespace. If nbdfuse were the last process of a container, the
- * kernel would otherwise unmount the disk on its behalf, and wait for nbdfuse forever.
+ * kernel would otherwise unmount the disk on its behalf, and wait for nbdfuse forever. The
+ * namespace also lets nbdfuse find this export's key in /etc/pki, the only place where Debian 12's
+ * version looks.
  *
- * Arguments: the attachment's folder, the address, the port, and mounts to let go of.
+ * Arguments: the attachment's folder, the export's URI, and mounts to let go of.
  */
-import { KEY_NAME } from './exporter.ts';
 
 /** After this many seconds without an answer, the script creates the file `silent`. */
 export const SILENT_S = 3;
 
 export const CLIENT_SCRIPT = `
 cd "$1" || exit
-folder=$1 address=$2 port=$3
-shift 3
+uri=$2
+shift 2
 echo $$ >pid
 end() { [ -e why ] || echo "$1" >why; kill -KILL 0; }
 { echo -900 >/proc/self/oom_score_adj; [ $# = 0 ] || umount --lazy --no-canonicalize "$@"; } 2>/dev/null
-nbdfuse --pidfile ready fuse/disk --command nbdkit --single nbd hostname="$address" port="$port" \\
-  tls=require tls-username=${KEY_NAME} tls-psk="$folder/key" &
+hidden=/etc
+[ ! -d /etc/pki ] || hidden=/etc/pki
+mount --bind ".$hidden" $hidden || end 'the key could not be mounted'
+nbdfuse --connections 1 --pidfile ready fuse/disk "$uri" &
 until [ -s ready ]; do
   kill -0 $! 2>/dev/null || end 'the connection failed'
   sleep 0.005
 done
+umount --lazy $hidden
 device=$(losetup --find --show --direct-io=on fuse/disk) || end 'there is no loop device'
 # The kernel frees the device when both this script and the mount have closed it.
 exec 9<"$device"

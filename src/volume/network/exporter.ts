@@ -7,7 +7,6 @@
  * the image. That lock is released only when its last thread has left the kernel, so whoever gets
  * the lock knows that no earlier write can still arrive.
  */
-import { randomBytes } from 'node:crypto';
 import { mkdir, open, readFile, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { ImageExport } from '../../model/images.ts';
@@ -20,9 +19,7 @@ import { rotateLog } from '../../system/rotate.ts';
 import { launch } from '../../system/watched-process.ts';
 import { run, searchPath } from '../command.ts';
 
-/** The name under which the pre-shared key is filed. */
-export const KEY_NAME = 'pgorbit';
-const KEY_OPTION = '--tls-psk=';
+const KEY_OPTION = '--tls-certificates=';
 const START_MS = 10_000;
 const RELEASE_S = 5;
 const IDLE_MS = 5_000;
@@ -30,25 +27,28 @@ const IDLE_MS = 5_000;
 /** The folder with the keys and logs of an agent's exporters. Each has a subfolder GROUP/MEMBER. */
 export const exportsDir = (agentDir: string): string => join(agentDir, 'exports');
 
-export interface ExporterOptions {
+export interface ExporterOptions extends ImageExport {
   /** The exporter's own folder. */
   folder: string;
   image: string;
   /** If true, the client's writes go to a temporary file, and the image stays as it is. */
   isView: boolean;
-  address: string;
-  port: number;
+}
+
+/** Stores the key of an export under the names at which nbdkit or libnbd looks for it. */
+export async function writeKey(dir: string, end: 'server' | 'client', key: string): Promise<void> {
+  await mkdir(dir, { recursive: true, mode: 0o700 });
+  for (const name of ['ca-cert', `${end}-cert`, `${end}-key`])
+    await writeFile(join(dir, `${name}.pem`), key, { mode: 0o600 });
 }
 
 /** Resolves when the exporter listens. @throws `volume-failed` */
 export async function startExporter(options: ExporterOptions): Promise<ImageExport> {
-  const { folder, image, isView, address, port } = options;
-  const [keyFile, ready] = [join(folder, 'key'), join(folder, 'pid')];
+  const { folder, image, isView, address, port, key } = options;
+  const [keys, ready] = [join(folder, 'tls'), join(folder, 'pid')];
   const logFile = join(folder, 'nbdkit.log');
-  const key = randomBytes(32).toString('hex');
-  await mkdir(folder, { recursive: true, mode: 0o700 });
+  await writeKey(keys, 'server', key);
   await Promise.all([rm(ready, { force: true }), rotateLog(logFile)]);
-  await writeFile(keyFile, `${KEY_NAME}:${key}\n`, { mode: 0o600 });
   const log = await open(logFile, 'a', 0o600);
   try {
     const logFrom = (await log.stat()).size;
@@ -65,7 +65,8 @@ export async function startExporter(options: ExporterOptions): Promise<ImageExpo
         `--ipaddr=${address}`,
         `--port=${port}`,
         '--tls=require',
-        `${KEY_OPTION}${keyFile}`,
+        '--tls-verify-peer',
+        `${KEY_OPTION}${keys}`,
         '--filter=limit',
         '--filter=exitlast',
         ...(isView ? ['--filter=cow'] : []),

@@ -7,7 +7,7 @@ import { volumeFacts } from '../facts.ts';
 /** The programs of each side, with their Debian packages. */
 const PROGRAMS = {
   export: { nbdkit: 'nbdkit', 'mkfs.xfs': 'xfsprogs', flock: 'util-linux' },
-  attach: { nbdkit: 'nbdkit', nbdfuse: 'libnbd-bin', losetup: 'mount', unshare: 'util-linux' },
+  attach: { nbdfuse: 'libnbd-bin', losetup: 'mount', unshare: 'util-linux' },
 };
 
 export type Side = keyof typeof PROGRAMS;
@@ -27,14 +27,7 @@ export async function obstacleTo(side: Side): Promise<ErrorReport | null> {
       message: `${what} needs ${[...missing.keys()].join(' and ')}, which ${missing.size === 1 ? 'is' : 'are'} not installed`,
       hint: `apt-get install ${[...new Set(missing.values())].join(' ')}`,
     };
-  const version = /\d+\.\d+\S*/.exec((await run('nbdkit', ['--version'])).stdout)?.[0] ?? '0';
-  if (version.localeCompare(OLDEST_NBDKIT, 'en', { numeric: true }) < 0)
-    return {
-      code: 'program-missing',
-      message: `${what} needs nbdkit ${OLDEST_NBDKIT} or later, but ${version} is installed`,
-      hint: 'use a newer distribution, such as Debian 12, Ubuntu 24.04 or RHEL 9',
-    };
-  if (side === 'export') return null;
+  if (side === 'export') return nbdkitTooOld(what);
   const { root, loop, kernelXfs } = await volumeFacts();
   if (!root)
     return {
@@ -54,8 +47,21 @@ export async function obstacleTo(side: Side): Promise<ErrorReport | null> {
       };
 }
 
-/** Throws the result of obstacleTo(). */
+async function nbdkitTooOld(what: string): Promise<ErrorReport | null> {
+  const version = /\d+\.\d+\S*/.exec((await run('nbdkit', ['--version'])).stdout)?.[0] ?? '0';
+  if (version.localeCompare(OLDEST_NBDKIT, 'en', { numeric: true }) >= 0) return null;
+  return {
+    code: 'program-missing',
+    message: `${what} needs nbdkit ${OLDEST_NBDKIT} or later, but ${version} is installed`,
+    hint: 'use a newer distribution, such as Debian 12, Ubuntu 24.04 or RHEL 9',
+  };
+}
+
+const able = new Set<Side>();
+
+/** Throws the result of obstacleTo(). A success is remembered, because failovers wait for this. */
 export async function requireMeansTo(side: Side): Promise<void> {
-  const obstacle = await obstacleTo(side);
+  const obstacle = able.has(side) ? null : await obstacleTo(side);
   if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
+  able.add(side);
 }

@@ -9,6 +9,7 @@ import { constants } from 'node:fs';
 import { chmod, copyFile, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Marker } from '../../contract/member-files.ts';
+import type { ImageExport } from '../../model/images.ts';
 import { openAccount } from '../../system/account.ts';
 import { exists, withFile } from '../../system/durable.ts';
 import { errnoOf, ifMissing, PgorbitError } from '../../system/errors.ts';
@@ -36,10 +37,11 @@ export interface ShelfOptions {
   owner: Pick<Marker, 'cluster' | 'clusterId' | 'group'>;
   /** The folder in which each of the group's exporters has a subfolder. */
   exports: string;
-  freePort: (address: string) => Promise<number>;
+  /** A free port, and a key that has never been used. */
+  newExport: (address: string) => Promise<ImageExport>;
 }
 
-export function openShelf({ volume, owner, exports, freePort }: ShelfOptions): Shelf {
+export function openShelf({ volume, owner, exports, newExport }: ShelfOptions): Shelf {
   const top = join(volume.path, owner.cluster, owner.group);
   const dirOf = (name: string): string => join(top, name);
   const imageOf = (name: string): string => join(top, name, IMAGE_FILE);
@@ -134,8 +136,8 @@ export function openShelf({ volume, owner, exports, freePort }: ShelfOptions): S
         });
       const space = await readSpace(volume.path);
       if (space.free < LEAST_FREE) throw full(volume.path, null);
-      const [folder, port] = [join(exports, name), await freePort(address)];
-      return startExporter({ folder, image, isView, address, port });
+      const folder = join(exports, name);
+      return startExporter({ folder, image, isView, ...(await newExport(address)) });
     },
     move: (from, to) => moveFolder(dirOf(from), dirOf(to)),
     async delete(name) {
