@@ -7,6 +7,20 @@ import { mustRun, runProgram, type Ended } from '../../test/support/program.ts';
 
 const RELEASE_MS = 30_000;
 
+/**
+ * If the loop device $1 has the file $0, detaches it, and those of the further devices whose files
+ * are on it. While a device is open, it can't be freed and given to somebody else.
+ */
+const DETACH = `exec 8<"/dev/$1"
+[ "$(cat "/sys/block/$1/loop/backing_file")" = "$0" ] || exit
+losetup --detach "/dev/$1"
+number=$(cat "/sys/block/$1/dev")
+shift
+for name; do
+  { [ $(losetup --noheadings --output BACK-MAJ:MIN "/dev/$name") = "$number" ] &&
+    losetup --detach "/dev/$name"; } 9<"/dev/$name"
+done`;
+
 export class Disk {
   /** Where the disk is mounted outside of its machine. */
   readonly path: string;
@@ -26,9 +40,16 @@ export class Disk {
 
   async mount(): Promise<void> {
     await mkdir(this.path, { recursive: true });
-    // What has reached the image survives a power cut of the machine. Barriers would only make this
-    // computer flush its own disk.
-    await mustRun('mount', ['-o', 'loop,nobarrier,noinit_itable', this.#image, this.path]);
+    // `mount -o loop` would examine all loop devices, and wait for those of a frozen machine.
+    const device = (await mustRun('losetup', ['--find', '--show', this.#image])).stdout.trim();
+    try {
+      // What has reached the image survives a power cut of the machine. Barriers would only make
+      // this computer flush its own disk.
+      await mustRun('mount', ['-t', 'ext4', '-o', 'nobarrier,noinit_itable', device, this.path]);
+    } finally {
+      // The kernel frees the device when it is no longer mounted.
+      await mustRun('losetup', ['--detach', device]);
+    }
   }
 
   /**
@@ -62,10 +83,20 @@ export class Disk {
       await rmdir(this.path);
     }
     const end = performance.now() + RELEASE_MS;
-    while (readdirSync('/sys/block').some((name) => this.#backs(`/sys/block/${name}`))) {
+    for (let own = this.#device(); own !== undefined; own = this.#device()) {
       if (performance.now() > end) throw new Error(`a file on ${this.#image} is still open`);
+      // Loop devices outlive the machine that has set them up. Those on the file of an NBD client
+      // end with it, and are not examined, because they would wait for a client that is stopped.
+      const images = readdirSync('/sys/block').filter(
+        (name) => name !== own && backingFile(`/sys/block/${name}`)?.endsWith('.img'),
+      );
+      await runProgram('sh', ['-c', DETACH, this.#image, own, ...images]);
       await sleep(20);
     }
+  }
+
+  #device(): string | undefined {
+    return readdirSync('/sys/block').find((name) => this.#backs(`/sys/block/${name}`));
   }
 
   /** Copies the image, which must be frozen or not mounted. */
@@ -106,10 +137,14 @@ export class Disk {
 
   /** Whether the image is behind the block device with this folder in sysfs. */
   #backs(device: string): boolean {
-    try {
-      return readFileSync(join(device, 'loop', 'backing_file'), 'utf8').trimEnd() === this.#image;
-    } catch {
-      return false; // It is not a loop device, or not in use.
-    }
+    return backingFile(device) === this.#image;
+  }
+}
+
+function backingFile(device: string): string | null {
+  try {
+    return readFileSync(join(device, 'loop', 'backing_file'), 'utf8').trimEnd();
+  } catch {
+    return null; // It is not a loop device, or not in use.
   }
 }

@@ -50,6 +50,17 @@ describe.skipIf(reason !== null)(`a lab${reason === null ? '' : ` (skipped: ${re
     expect(await sh(a, 'cat flushed changed; find /tmp /run -maxdepth 1 -name x')).toBe('old\nold');
   });
 
+  test('does the same to a file system in an image on the disk, and frees its device', async () => {
+    const mount = 'mount $(losetup --find --show inner.img) inner';
+    await sh(a, `mkdir inner; fallocate -l 8M inner.img; mkfs.ext4 -q inner.img; sync . inner.img`);
+    await sh(a, `${mount}; cd inner; echo old >flushed; echo old >changed; sync flushed changed .`);
+    await sh(a, 'echo new | dd of=inner/changed conv=notrunc status=none');
+    // This fails while a loop device keeps the disk in use.
+    await a.powerCut();
+    await a.boot();
+    expect(await sh(a, `${mount}; cat inner/flushed inner/changed`)).toBe('old\nold');
+  });
+
   test('reverts and wipes a disk', async () => {
     await sh(a, 'echo before >file');
     await a.snapshot();
@@ -121,7 +132,9 @@ describe.skipIf(reason !== null)(`a lab${reason === null ? '' : ` (skipped: ${re
       await creator.stop(signal);
       if (signal === 'SIGKILL') await (await Lab.create({ machines: [] })).destroy();
       await expect.poll(() => existsSync(folder)).toBe(false);
-      expect((await runProgram('losetup', ['--all'])).stdout).not.toContain(folder);
+      expect(
+        (await runProgram('sh', ['-c', 'cat /sys/block/*/loop/backing_file'])).stdout,
+      ).not.toContain(folder);
       await expect.poll(() => processes.filter((pid) => existsSync(`/proc/${pid}`))).toEqual([]);
     },
   );

@@ -29,6 +29,8 @@ export interface Traffic {
   from: readonly { address: string }[];
   to: readonly { address: string }[];
   port?: number;
+  /** A range of TCP ports whose connections are left out. */
+  except?: readonly [number, number];
 }
 
 /** A network namespace with an address. It shares everything else with this computer. */
@@ -90,6 +92,12 @@ abstract class Namespace {
     await this.administer(['ip', '-batch', '-'], commands);
   }
 
+  /** Limits what an interface sends, in Mbit/s; null ends the limit. Not every kernel has netem. */
+  async limit(device: string, rate: number | null): Promise<void> {
+    const queue = rate === null ? 'pfifo' : `tbf rate ${rate}mbit burst 128kb latency 100ms`;
+    await this.administer(['tc', '-batch', '-'], [`qdisc replace dev ${device} root ${queue}`]);
+  }
+
   protected async administer(command: readonly string[], lines: readonly string[]): Promise<void> {
     const [file, ...args] = this.command(command);
     await mustRun(file, args, { input: `${lines.join('\n')}\n` });
@@ -130,10 +138,14 @@ export class Switch extends Namespace {
     await this.#nft(
       `add table ${table}`,
       `add chain ${table} passing { type filter hook forward priority 0; }`,
-      ...traffic.map(
-        ({ from, to, port }) =>
-          `add rule ${table} passing ip saddr ${set(from)} ip daddr ${set(to)} ${port === undefined ? '' : `tcp dport ${port} `}drop`,
-      ),
+      ...traffic.flatMap(({ from, to, port, except }) => {
+        const rule = `add rule ${table} passing ip saddr ${set(from)} ip daddr ${set(to)}`;
+        const spared = except ? ['sport', 'dport'].map((end) => `${end} ${except.join('-')}`) : [];
+        return [
+          ...spared.map((ports) => `${rule} tcp ${ports} accept`),
+          `${rule} ${port === undefined ? '' : `tcp dport ${port} `}drop`,
+        ];
+      }),
     );
     return () => this.#nft(`add table ${table}`, `delete table ${table}`);
   }
@@ -172,6 +184,12 @@ export class Place extends Namespace {
   /** Plugs the cable in or pulls it out. Senders get errors when nobody answers their ARP requests. */
   setPlugged(plugged: boolean): Promise<void> {
     return this.#switch.ip(`link set ${this.#port} ${plugged ? 'up' : 'down'}`);
+  }
+
+  /** Limits both directions to this many Mbit/s, until the next boot; null ends the limit. */
+  async setRate(rate: number | null): Promise<void> {
+    await this.limit('eth0', rate);
+    await this.#switch.limit(this.#port, rate);
   }
 
   /** Takes the cable away, so that not even the end of a connection is announced. */
