@@ -17,7 +17,16 @@ import { ChaosHost, describeEnd } from './host.ts';
 import { upAndJoin } from './machines/join.ts';
 import type { Lab } from './machines/lab.ts';
 import type { SessionOptions } from './session.ts';
-import { AGENT_PORT, CLUSTER, manifestOf, OPS, topologyOf, type Topology } from './topologies.ts';
+import {
+  AGENT_PORT,
+  CLUSTER,
+  manifestOf,
+  OPS,
+  STORAGE,
+  STORED_AT,
+  topologyOf,
+  type Topology,
+} from './topologies.ts';
 
 const LOOK_MS = 250;
 const CALL_MS = 2_000;
@@ -65,12 +74,13 @@ export class ChaosCluster {
   /** @throws Error with the output of the CLI */
   async up(): Promise<void> {
     const { topology, hosts } = this;
-    const { version, shared } = this.#order;
+    const { version, shared, driver } = this.#order;
     const addresses = Object.fromEntries(
       hosts.map((host) => [host.name, topology.names ? host.machine.hostname : host.address]),
     );
     const manifest = join(this.lab.shared, 'manifest.yaml');
-    const volume = shared?.volume ?? null;
+    const stored = { host: STORAGE, path: STORED_AT, size: '2GB', driver };
+    const volume = topology.storage === 'network' ? stored : (shared?.volume ?? null);
     await writeFile(manifest, manifestOf({ topology, version, addresses, volume }));
     await upAndJoin(Object.fromEntries(hosts.map((host) => [host.name, host.computer])), manifest);
 
@@ -126,7 +136,7 @@ export class ChaosCluster {
       .filter((name) => !group.members.some((member) => member.name === name))
       .map((name) => `${name} is missing`);
     const mute =
-      this.topology.storage === 'shared'
+      this.topology.storage !== 'local'
         ? []
         : group.members
             .filter((member) => !member.voter)

@@ -29,7 +29,7 @@ done`;
 const LIST_FILES = `find . -name base -prune -o \\( -name '*.log*' -o -name 'events.jsonl*' \\) -type f \\
   -exec cp --parents -t "$0" {} + -o -path '*wal/0*' -fls "$0/wal.txt"`;
 
-type Damage = 'off' | 'stopped' | 'frozen' | 'full' | 'unplugged' | 'blank';
+type Damage = 'off' | 'stopped' | 'frozen' | 'full' | 'unplugged' | 'slow' | 'blank';
 
 export class ChaosHost {
   readonly computer: Computer;
@@ -80,6 +80,16 @@ export class ChaosHost {
   /** The postmasters and the loggers. */
   members(): number[] {
     return [...this.postmasters(), ...this.#running(/\/logger\/main\.js /)];
+  }
+
+  /** The NBD servers for the image of a member. */
+  exporters(member: string): number[] {
+    return this.#running(new RegExp(`^nbdkit .*/exports/main/${member}/`));
+  }
+
+  /** The processes of the NBD clients, in two lists: the scripts, and nbdfuse. */
+  nbdClients(): number[][] {
+    return [/^sh -c .* pgorbit-attach /s, /^nbdfuse /].map((command) => this.#running(command));
   }
 
   /**
@@ -136,6 +146,16 @@ export class ChaosHost {
       });
     };
     return this.#suffer('unplugged', set('down'), set('up'));
+  }
+
+  /** @param rate in Mbit/s */
+  slowDown(rate: number): Promise<Undo> {
+    const set = (to: number | null) => async (): Promise<void> => {
+      await this.computer.place.setRate(to).catch((error: unknown) => {
+        if (this.isOn) throw error;
+      });
+    };
+    return this.#suffer('slow', set(rate), set(null));
   }
 
   fillDisk(): Promise<Undo> {

@@ -13,7 +13,7 @@ import { sweepStale } from '../test/support/stale.ts';
 import { makeTestVolume } from '../test/support/volume.ts';
 import { makeHomes } from './computer.ts';
 import { FAULT_KINDS } from './faults/plan.ts';
-import { Lab, whyNoLab } from './machines/lab.ts';
+import { Lab, whyNoLab, whyNoNetworkVolume } from './machines/lab.ts';
 import type { Undo } from './machines/network.ts';
 import { argumentsFor, readOptions, USAGE, type Options } from './options.ts';
 import { noResult, type RoundOrder, type RoundResult } from './round.ts';
@@ -53,7 +53,8 @@ async function main(): Promise<number> {
     console.error(`${(error as Error).message}\n${USAGE}`);
     return 2;
   }
-  const reason = await whyNoLab();
+  const hasNetwork = options.series.some(({ topology }) => topology === 'network');
+  const reason = (await whyNoLab()) ?? (hasNetwork ? await whyNoNetworkVolume() : null);
   if (reason !== null) {
     const nothing = { skipped: reason, rounds: [], passed: 0, failed: 0, acknowledged: 0 };
     console.log(options.json ? JSON.stringify(nothing) : `skipped: ${reason}`);
@@ -90,7 +91,8 @@ async function runSeries(series: Series, onRound: (round: Played) => void): Prom
     givenUp = hopeless;
   };
   while (rounds.length > 0 && !givenUp && !interrupted) {
-    say(`${topology}, PostgreSQL ${version}, seeds from ${rounds[0]?.seed}`);
+    const volume = topology === 'network' ? ` (${series.driver})` : '';
+    say(`${topology}${volume}, PostgreSQL ${version}, seeds from ${rounds[0]?.seed}`);
     await runSession({ ...series, rounds: [...rounds] }, hear).catch((error: Error) => {
       if (interrupted) return;
       // After the last round, it is the cleanup that has failed.
@@ -110,6 +112,7 @@ async function runSession(series: Series, onRound: (news: RoundNews) => void): P
     const lab = await Lab.create({
       machines: shared === null ? [...hosts, OPS] : [OPS],
       clients: shared === null ? [NEAR, FAR] : [NEAR, FAR, ...hosts],
+      ...(storage === 'network' && { diskSize: '3G' }),
     });
     undo.push(() => lab.destroy());
     await drive(lab, { ...series, lab: lab.folder, shared }, onRound);
@@ -189,7 +192,9 @@ function conclude(options: Options, rounds: readonly Played[]): number {
     const document = { skipped: null, rounds, faults, passed, failed: failed.length, acknowledged };
     console.log(JSON.stringify(document, null, 2));
   } else {
-    const counts = Object.entries(faults).map(([kind, count]) => `${count} ${kind}`);
+    const counts = Object.entries(faults).flatMap(([kind, count]) =>
+      count > 0 ? `${count} ${kind}` : [],
+    );
     const seeds =
       failed.length === 0 ? '' : `; seeds: ${failed.map(({ seed }) => seed).join(', ')}`;
     console.log(`faults: ${counts.join(', ')}`);

@@ -8,7 +8,7 @@ import { TOPOLOGIES, topologyOf, type TopologyName } from './topologies.ts';
 export const USAGE = `usage: npm run chaos -- [--rounds N] [--seed S] [--jobs N] [--topology T|all] [--postgres 15|18]
                         [--longest SECONDS] [--faults KIND,KIND,...]... [--verbose] [--json]
 
-  --topology  ${TOPOLOGIES.join(', ')}; by default the seed chooses one with local storage
+  --topology  ${TOPOLOGIES.join(', ')}; by default the seed chooses any but shared
   --longest   the most time that the faults of a round take (16)
   --faults    a round with these faults, one after the other; repeat it for further rounds:
               ${FAULT_KINDS.join(', ')}
@@ -25,6 +25,8 @@ const MIXTURE: readonly TopologyName[] = [
   'three-node',
   'local-replicas',
   'five',
+  'network',
+  'network',
 ];
 
 export interface Options {
@@ -73,7 +75,14 @@ export function readOptions(args: string[], versions: readonly number[]): Option
       if (unfit !== undefined) throw new Error(`the topology ${topology} can't have ${unfit}`);
       const round: RoundOrder = { seed, longest, ...(kinds && { kinds }) };
       const key = `${topology} ${turn}`;
-      series.set(key, { topology, version, rounds: [...(series.get(key)?.rounds ?? []), round] });
+      // Each driver meets each version.
+      const driver = turn % 4 < 2 ? 'btrfs' : 'reflink';
+      series.set(key, {
+        topology,
+        version,
+        driver,
+        rounds: [...(series.get(key)?.rounds ?? []), round],
+      });
     }
   }
   const { verbose, json } = values;

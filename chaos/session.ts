@@ -9,6 +9,8 @@ import type { TopologyName } from './topologies.ts';
 export interface Series {
   topology: TopologyName;
   version: number;
+  /** The driver of a network volume: `reflink` means XFS. */
+  driver: 'btrfs' | 'reflink';
   rounds: RoundOrder[];
 }
 

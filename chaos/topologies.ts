@@ -12,11 +12,16 @@ export const FAR = 'far';
 /** The machine on which the operator types commands. Faults do not affect it. */
 export const OPS = 'ops';
 
+/** The host that stores a network volume. It has no member. */
+export const STORAGE = 'storage';
+/** Where it has the volume: in an image file on its own disk, so that a power cut affects it. */
+export const STORED_AT = '/srv/volume';
+
 type Role = 'primary' | 'replica' | 'logger';
 
 interface Shape {
-  /** With `local`, each host is a machine. With `shared`, they are places on this computer. */
-  storage: 'local' | 'shared';
+  /** With `shared`, the hosts are places on this computer. Otherwise each is a machine. */
+  storage: 'local' | 'shared' | 'network';
   roles: readonly Role[];
   router?: true;
   /** Whether the manifest has host names instead of addresses. */
@@ -29,6 +34,7 @@ const SHAPES = {
   'local-replicas': { storage: 'local', roles: ['primary', 'replica', 'replica'], names: true },
   five: { storage: 'local', roles: ['primary', 'replica', 'replica', 'logger', 'logger'] },
   shared: { storage: 'shared', roles: ['primary', 'replica', 'replica'] },
+  network: { storage: 'network', roles: ['primary', 'replica', 'replica'] },
 } satisfies Record<string, Shape>;
 
 export type TopologyName = keyof typeof SHAPES;
@@ -53,7 +59,7 @@ export function topologyOf(name: TopologyName): Topology {
     ...shape,
     name,
     replicaSightsStay: roles.length < 5,
-    hosts: roles.map((_, i) => `h${i + 1}`),
+    hosts: [...roles.map((_, i) => `h${i + 1}`), ...(shape.storage === 'network' ? [STORAGE] : [])],
     members: Object.fromEntries(roles.map((role, i) => [`n${i + 1}`, { host: `h${i + 1}`, role }])),
   };
 }
@@ -62,8 +68,8 @@ export interface ManifestInput {
   topology: Topology;
   version: number;
   addresses: Record<string, string>;
-  /** The path of the volume for shared storage, and its driver. */
-  volume: { path: string; driver: string } | null;
+  /** The volume of shared or network storage. */
+  volume: { path: string; driver: string; host?: string; size?: string } | null;
 }
 
 export function manifestOf({ topology, version, addresses, volume }: ManifestInput): string {
@@ -77,11 +83,9 @@ export function manifestOf({ topology, version, addresses, volume }: ManifestInp
     ...topology.hosts.map(
       (host) => `  ${host}: { address: ${addresses[host]}, port: ${AGENT_PORT} }`,
     ),
-    ...(volume === null
-      ? []
-      : [`volumes: { main: { path: ${JSON.stringify(volume.path)}, driver: ${volume.driver} } }`]),
+    ...(volume === null ? [] : [`volumes: { main: ${JSON.stringify(volume)} }`]),
     'groups:\n  main:',
-    ...(topology.storage === 'shared'
+    ...(topology.storage !== 'local'
       ? ['    storage: shared\n    volume: main\n    commit: async']
       : ['    storage: local\n    commit: quorum']),
     '    stall_timeout: 4s',

@@ -1,10 +1,10 @@
 /**
  * Short rounds on one cluster with routers, a logger and host names, which between them have each
- * kind of fault of a machine. `npm run chaos` runs longer ones, with faults that overlap.
+ * kind of fault of a machine, and on one with a network volume. `npm run chaos` runs longer ones, with faults that overlap.
  */
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { whyNoLab } from '../chaos/machines/lab.ts';
+import { whyNoLab, whyNoNetworkVolume } from '../chaos/machines/lab.ts';
 import { ROOT } from './support/built.ts';
 import { runProgram } from './support/program.ts';
 import { EMBEDDED_18, whyNoEngine } from './support/scenes.ts';
@@ -23,7 +23,18 @@ const ROUNDS = [
   ['revert-disk', 'power-cut-all'],
 ].slice(0, EVERYTHING ? 4 : 3);
 
+const NETWORK_ROUNDS = [
+  ['isolate-but-nbd', 'power-cut-storage'],
+  ['power-cut'],
+  ['freeze-host'],
+  ['cut-storage'],
+  ['cut-agents', 'kill-nbd-client'],
+  ['slow-network', 'kill-exporter'],
+  ['stop-exporter', 'wipe'],
+].slice(0, EVERYTHING ? 7 : 2);
+
 const reason = (await whyNoLab()) ?? whyNoEngine(EMBEDDED_18);
+const networkReason = reason ?? (await whyNoNetworkVolume());
 
 async function mustPass(rounds: number, ...options: string[]) {
   const program = [join(ROOT, 'scripts', 'run.mjs'), join(ROOT, 'chaos', 'main.ts')];
@@ -41,13 +52,28 @@ async function mustPass(rounds: number, ...options: string[]) {
   return answer.rounds;
 }
 
+async function mustSurvive(lists: string[][], ...options: string[]) {
+  const faults = lists.flatMap((kinds) => ['--faults', kinds.join()]);
+  const rounds = await mustPass(lists.length, ...options, ...faults);
+  expect(rounds.flatMap((round) => round.injected).sort()).toEqual(lists.flat().sort());
+}
+
 test.skipIf(reason !== null)(
   `a group on three machines survives their faults${reason === null ? '' : ` (skipped: ${reason})`}`,
   { timeout: EVERYTHING ? 1_200_000 : 400_000 },
   async () => {
-    const faults = ROUNDS.flatMap((kinds) => ['--faults', kinds.join()]);
-    const rounds = await mustPass(ROUNDS.length, '--longest', '10', ...faults);
-    expect(rounds.flatMap((round) => round.injected).sort()).toEqual(ROUNDS.flat().sort());
+    await mustSurvive(ROUNDS, '--longest', '10');
     if (EVERYTHING) await mustPass(9, '--seed', '7', '--longest', '8');
+  },
+);
+
+test.skipIf(networkReason !== null)(
+  `a group on a network volume survives them${networkReason === null ? '' : ` (skipped: ${networkReason})`}`,
+  { timeout: EVERYTHING ? 1_200_000 : 400_000 },
+  async () => {
+    const network = ['--topology', 'network'];
+    await mustSurvive(NETWORK_ROUNDS, ...network, '--longest', EVERYTHING ? '16' : '10');
+    // These seeds choose XFS for the volume.
+    if (EVERYTHING) await mustPass(6, ...network, '--seed', '13', '--longest', '8');
   },
 );

@@ -2,7 +2,8 @@
 import type { StatusDocument } from '../../src/model/api.ts';
 import type { ChaosCluster } from '../cluster.ts';
 import type { ChaosHost } from '../host.ts';
-import type { Aim, Fault } from './plan.ts';
+import { STORAGE } from '../topologies.ts';
+import { losesDisk, type Aim, type Fault } from './plan.ts';
 
 export interface FaultContext {
   cluster: ChaosCluster;
@@ -16,7 +17,7 @@ export const choose = <T>(from: readonly T[], pick: number): T =>
   from[Math.floor(pick * from.length)] as T;
 
 /** Returns the host that the fault is aimed at, or any host if no member fits. */
-export function aimedAt({ cluster, status }: FaultContext, { aim, pick }: Fault): ChaosHost {
+export function aimedAt({ cluster, status }: FaultContext, { kind, aim, pick }: Fault): ChaosHost {
   const { agents, groups } = status();
   const members = groups[0]?.members ?? [];
   const of: Record<Aim, readonly { host: string }[]> = {
@@ -24,8 +25,10 @@ export function aimedAt({ cluster, status }: FaultContext, { aim, pick }: Fault)
     replica: members.filter((member) => member.role === 'replica'),
     logger: members.filter((member) => member.role === 'logger'),
     leader: agents.filter((agent) => agent.state === 'leader'),
+    storage: [{ host: STORAGE }],
     any: [],
   };
-  const aimed = of[aim].map(({ host }) => cluster.host(host));
-  return choose(aimed.length > 0 ? aimed : cluster.hosts, pick[0]);
+  const fits = ({ name }: ChaosHost): boolean => name !== STORAGE || !losesDisk(kind);
+  const aimed = of[aim].map(({ host }) => cluster.host(host)).filter(fits);
+  return choose(aimed.length > 0 ? aimed : cluster.hosts.filter(fits), pick[0]);
 }

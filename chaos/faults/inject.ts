@@ -4,13 +4,16 @@ import { Lifecycle, sleep } from '../../src/system/lifecycle.ts';
 import { sendSignal, withDescendants } from '../../src/system/proc.ts';
 import type { ChaosHost } from '../host.ts';
 import type { Traffic, Undo } from '../machines/network.ts';
-import { FAR, NEAR } from '../topologies.ts';
+import { AGENT_PORT, FAR, NEAR, STORAGE } from '../topologies.ts';
 import { addTemporaryMember, command } from './commands.ts';
 import { aimedAt, choose, type FaultContext } from './context.ts';
 import { losesDisk, type Fault, type FaultKind } from './plan.ts';
 import { cutPower, revertDisk, wipe } from './power.ts';
 
 const BREATH_MS: readonly [number, number] = [150, 2_000];
+const NBD_PORTS: readonly [number, number] = [10_809, 10_999];
+/** The load writes about 20 Mbit/s of WAL, which crosses the network five times. */
+const SLOW_MBITS = [10, 20, 50];
 
 interface Scene extends FaultContext {
   fault: Fault;
@@ -67,6 +70,16 @@ const STARTS: Record<FaultKind, Start> = {
   'revert-disk': (scene) => revertDisk(scene, scene.fault, scene.host, [scene.host]),
   'revert-all-off': (scene) => revertDisk(scene, scene.fault, scene.host, scene.cluster.hosts),
   wipe: (scene) => wipe(scene, scene.host),
+  'cut-storage': (scene) => block(scene, ...bothWays([scene.host], [storageOf(scene)])),
+  'cut-agents': (scene) =>
+    block(scene, ...bothWays([scene.host], scene.others, { port: AGENT_PORT })),
+  'isolate-but-nbd': (scene) =>
+    block(scene, ...bothWays([scene.host], scene.others, { except: NBD_PORTS })),
+  'power-cut-storage': (scene) => cutPower(scene, [scene.host]),
+  'kill-exporter': (scene) => kill(exportersOf(scene)),
+  'stop-exporter': (scene) => stop(storageOf(scene), exportersOf(scene)),
+  'kill-nbd-client': ({ host, fault }) => kill(choose(host.nbdClients(), fault.pick[1])),
+  'slow-network': ({ host, fault }) => host.slowDown(choose(SLOW_MBITS, fault.pick[1])),
   switchover: (scene) => {
     const ended = command(scene, 'switchover');
     return () => ended;
@@ -134,10 +147,22 @@ const block = ({ cluster }: Scene, ...traffic: Traffic[]): Promise<Undo> =>
 
 const rest = ({ others, near, far }: Scene): Traffic['to'] => [...others, near, far];
 
-const bothWays = (one: Traffic['from'], other: Traffic['to']): Traffic[] => [
-  { from: one, to: other },
-  { from: other, to: one },
+const bothWays = (
+  one: Traffic['from'],
+  other: Traffic['to'],
+  ports: Pick<Traffic, 'port' | 'except'> = {},
+): Traffic[] => [
+  { from: one, to: other, ...ports },
+  { from: other, to: one, ...ports },
 ];
+
+const storageOf = ({ cluster }: Scene): ChaosHost => cluster.host(STORAGE);
+
+/** The exporters of the members of the host that the fault is aimed at. */
+const exportersOf = (scene: Scene): number[] =>
+  (scene.status().groups[0]?.members ?? [])
+    .filter(({ host }) => host === scene.host.name)
+    .flatMap(({ name }) => storageOf(scene).exporters(name));
 
 /** Starts and ends another fault again and again. */
 function repeat(scene: Scene, again: Start): Undo {

@@ -34,7 +34,16 @@ describe('a plan of faults', () => {
     expect(kinds('shared')).not.toContain('fill-disk');
     expect(kinds('local-replicas')).not.toContain('kill-logger');
     expect(kinds('shared')).not.toContain('power-cut');
-    expect(kinds('three-node')).toEqual(new Set(FAULT_KINDS));
+    expect(kinds('three-node')).not.toContain('kill-exporter');
+    expect(new Set([...kinds('three-node'), ...kinds('network')])).toEqual(new Set(FAULT_KINDS));
+  });
+
+  test('aims at the storage host, but leaves it its disk', () => {
+    const kinds = Array.from({ length: 300 }, (_, seed) => draw(seed, 'network').faults)
+      .flat()
+      .flatMap(({ kind, aim }) => (aim === 'storage' ? kind : []));
+    expect(kinds).toContain('freeze-disk');
+    expect(kinds.filter(losesDisk)).toEqual([]);
   });
 
   test('loses at most one disk, which returns at the end', () => {

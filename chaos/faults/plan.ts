@@ -2,7 +2,7 @@
 import type { Prng } from '../../sim/kernel/prng.ts';
 import type { Topology } from '../topologies.ts';
 
-export type Aim = 'primary' | 'replica' | 'logger' | 'leader' | 'any';
+export type Aim = 'primary' | 'replica' | 'logger' | 'leader' | 'storage' | 'any';
 
 export type FaultKind =
   | 'kill-postgres'
@@ -33,6 +33,14 @@ export type FaultKind =
   | 'block-port'
   | 'freeze-disk'
   | 'stop-postmaster'
+  | 'cut-storage'
+  | 'cut-agents'
+  | 'isolate-but-nbd'
+  | 'power-cut-storage'
+  | 'kill-exporter'
+  | 'stop-exporter'
+  | 'kill-nbd-client'
+  | 'slow-network'
   | 'switchover'
   | 'add-and-remove';
 
@@ -73,7 +81,8 @@ const PRIMARY_MOSTLY: Kind['aims'] = [
   [3, 'primary'],
   [1, 'replica'],
 ];
-const local = (topology: Topology): boolean => topology.storage === 'local';
+const machines = (topology: Topology): boolean => topology.storage !== 'shared';
+const network = (topology: Topology): boolean => topology.storage === 'network';
 
 const KINDS: Record<FaultKind, Kind> = {
   'kill-postgres': { weight: 5, aims: PRIMARY_MOSTLY },
@@ -110,17 +119,27 @@ const KINDS: Record<FaultKind, Kind> = {
   flap: { weight: 2, aims: HOSTS, lasts: [2_000, 15_000] },
   stutter: { weight: 2, aims: HOSTS, lasts: [2_000, 12_000] },
   // A shared volume is not on the disk of a single host.
-  'fill-disk': { weight: 2, aims: HOSTS, lasts: [1_000, 12_000], needs: local },
-  'power-cut': { weight: 7, aims: HOSTS, lasts: [500, 15_000], needs: local },
-  'power-cut-two': { weight: 4, aims: HOSTS, lasts: [500, 10_000], needs: local },
-  'power-cut-all': { weight: 4, aims: [[1, 'any']], lasts: [200, 3_000], needs: local },
-  'revert-disk': { weight: 7, aims: HOSTS, needs: local, losesDisk: true },
+  'fill-disk': { weight: 2, aims: HOSTS, lasts: [1_000, 12_000], needs: machines },
+  'power-cut': { weight: 7, aims: HOSTS, lasts: [500, 15_000], needs: machines },
+  'power-cut-two': { weight: 4, aims: HOSTS, lasts: [500, 10_000], needs: machines },
+  'power-cut-all': { weight: 4, aims: [[1, 'any']], lasts: [200, 3_000], needs: machines },
+  'revert-disk': { weight: 7, aims: HOSTS, needs: machines, losesDisk: true },
   // The disk is reverted while all machines are off, so that there is no failover before it returns.
-  'revert-all-off': { weight: 6, aims: PRIMARY_MOSTLY, needs: local, losesDisk: true },
-  wipe: { weight: 6, aims: HOSTS, needs: local, losesDisk: true },
+  'revert-all-off': { weight: 6, aims: PRIMARY_MOSTLY, needs: machines, losesDisk: true },
+  wipe: { weight: 6, aims: HOSTS, needs: machines, losesDisk: true },
   'block-port': { weight: 6, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000] },
-  'freeze-disk': { weight: 6, aims: HOSTS, lasts: [4_000, 20_000], needs: local },
+  'freeze-disk': { weight: 6, aims: HOSTS, lasts: [4_000, 20_000], needs: machines },
   'stop-postmaster': { weight: 6, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000] },
+  'cut-storage': { weight: 7, aims: PRIMARY_MOSTLY, lasts: [1_000, 20_000], needs: network },
+  // Only the agents' port is blocked. The server keeps its image, its replicas and its clients.
+  'cut-agents': { weight: 5, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000], needs: network },
+  // The server keeps its image and its clients, so that only the fence stops its commits.
+  'isolate-but-nbd': { weight: 7, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000], needs: network },
+  'power-cut-storage': { weight: 7, aims: [[1, 'storage']], lasts: [500, 15_000], needs: network },
+  'kill-exporter': { weight: 5, aims: PRIMARY_MOSTLY, needs: network },
+  'stop-exporter': { weight: 5, aims: PRIMARY_MOSTLY, lasts: [1_000, 15_000], needs: network },
+  'kill-nbd-client': { weight: 5, aims: PRIMARY_MOSTLY, needs: network },
+  'slow-network': { weight: 7, aims: HOSTS, lasts: [4_000, 20_000], needs: network },
   switchover: { weight: 3, aims: [[1, 'any']] },
   'add-and-remove': { weight: 2, aims: [[1, 'any']], lasts: [1_000, 15_000] },
 };
@@ -137,6 +156,14 @@ export const losesDisk = (kind: FaultKind): boolean => KINDS[kind].losesDisk ===
 
 export const isPossible = (kind: FaultKind, topology: Topology): boolean =>
   KINDS[kind].needs?.(topology) ?? true;
+
+/** The storage host keeps its disk, because the volume is the only copy of the data. */
+function aimsOf(kind: FaultKind, topology: Topology): Kind['aims'] {
+  const { aims } = KINDS[kind];
+  if (aims !== HOSTS || !network(topology)) return aims;
+  const others = aims.filter(([, aim]) => aim !== 'logger');
+  return losesDisk(kind) ? others : [...others, [4, 'storage']];
+}
 
 /** @param longest the upper limit of the plan's length in milliseconds; the lower one is half of it */
 export function drawPlan(random: Prng, topology: Topology, longest: number): Plan {
@@ -158,7 +185,7 @@ export function drawPlan(random: Prng, topology: Topology, longest: number): Pla
       kind,
       at,
       lasts: losesDisk(kind) ? length - at : Math.min(random.int(from, to), length - at),
-      aim: random.weighted(KINDS[kind].aims),
+      aim: random.weighted(aimsOf(kind, topology)),
       pick: [random.unit(), random.unit()],
     };
   });
