@@ -1,6 +1,10 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { mkdir, readdir, readFile, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { sleep } from '../system/lifecycle.ts';
 import { checkImage } from './check.ts';
 import { run } from './command.ts';
 import {
@@ -12,10 +16,12 @@ import {
   unmountImage,
 } from './image.ts';
 import { readImageRecord, writeImageRecord } from './image-record.ts';
-import { attachLoop, loopsOf } from './loop.ts';
+import { attachLoop, detachLoop, loopsOf } from './loop.ts';
+import { obstacleTo } from './network/needs.ts';
 import { imagePlace, MIB, whyNoImages, type TestImage } from './testing/image.ts';
 
 const why = await whyNoImages();
+const noClient = (await obstacleTo('attach'))?.message;
 const SIZE = 320 * MIB;
 
 describe.skipIf(why !== null)(
@@ -125,6 +131,35 @@ describe.skipIf(why !== null)(
       await expect(create('xfs', 10 * MIB)).rejects.toMatchObject({ code: 'usage' });
       expect(await readdir(place.folder)).toEqual([]);
     });
+
+    test.skipIf(noClient !== undefined)(
+      `finds its loop device while the file of another one hangs${noClient === undefined ? '' : ` (skipped: ${noClient})`}`,
+      async () => {
+        const [fuse, ready] = [join(place.folder, 'fuse'), join(place.folder, 'ready')];
+        await create('btrfs');
+        await mkdir(fuse);
+        const server = ['--command', 'nbdkit', '--single', '--exit-with-parent', 'memory', '1M'];
+        const client = spawn('nbdfuse', ['--pidfile', ready, join(fuse, 'disk'), ...server]);
+        const ended = once(client, 'exit');
+        let device: string | undefined;
+        try {
+          await expect.poll(() => existsSync(ready)).toBe(true);
+          device = await attachLoop(join(fuse, 'disk'));
+          client.kill('SIGSTOP');
+          // For a second, the kernel remembers the attributes of the file.
+          await sleep(1_200);
+          let loops: string[] = [];
+          const listing = loopsOf(place.imageFile).then((found) => (loops = found));
+          await expect.poll(() => loops, { timeout: 30_000 }).toHaveLength(1);
+          await listing;
+        } finally {
+          client.kill('SIGKILL');
+          await ended;
+          if (device !== undefined) await detachLoop(device);
+          await run('umount', ['--lazy', fuse]);
+        }
+      },
+    );
 
     test('does not destroy a volume that is in use', async () => {
       const made = await create('btrfs');

@@ -1,6 +1,7 @@
 /** Manages loop devices with losetup(8), and mounts with mount(8) and /proc/self/mountinfo. */
-import { readFile } from 'node:fs/promises';
-import { PgorbitError } from '../system/errors.ts';
+import { readdir, readFile, realpath, stat } from 'node:fs/promises';
+import { basename } from 'node:path';
+import { ifMissing, PgorbitError } from '../system/errors.ts';
 import { complaint, run, type CommandResult } from './command.ts';
 import type { ImageFs } from './image-record.ts';
 
@@ -35,11 +36,25 @@ export async function listMounts(): Promise<Mount[]> {
   return parseMountInfo(await readFile('/proc/self/mountinfo', 'utf8'));
 }
 
-/** The loop devices that the image is attached to: normally one or none. */
+/**
+ * The loop devices that the image is attached to: normally one or none. `losetup --associated`
+ * examines the files of all devices, and so would hang with any of them, such as that of an NBD
+ * client. sysfs has their names, but as the mount namespace of their creator sees them.
+ */
 export async function loopsOf(imageFile: string): Promise<string[]> {
-  const args = ['-n', '-O', 'NAME', '-j', imageFile];
-  const names = await mustRun(`could not list the loop devices of ${imageFile}`, 'losetup', args);
-  return names.match(/\S+/g) ?? [];
+  const path = await realpath(imageFile).catch(ifMissing(null));
+  if (path === null) return [];
+  const { dev, ino } = await stat(path, { bigint: true });
+  // See makedev(3).
+  const [major, minor] = [(dev >> 8n) & 0xfffn, (dev & 0xffn) | ((dev >> 12n) & 0xfff00n)];
+  const loops: string[] = [];
+  for (const name of await readdir('/sys/block')) {
+    const file = await readFile(`/sys/block/${name}/loop/backing_file`, 'utf8').catch(() => '');
+    if (!file.endsWith(`/${basename(path)}\n`)) continue;
+    const { stdout } = await run('losetup', ['-n', '-O', 'BACK-MAJ:MIN,BACK-INO', `/dev/${name}`]);
+    if (stdout.match(/\d+/g)?.join() === [major, minor, ino].join()) loops.push(`/dev/${name}`);
+  }
+  return loops;
 }
 
 /** Returns the image's loop device, and attaches the image first if it has none. */
