@@ -209,6 +209,12 @@ describe('the differences between a cluster and a manifest', () => {
     expect(lines(demo(member('n3', { port: 5499 })), demo())).toEqual([]);
   });
 
+  it('refuse to move a volume to another host', () => {
+    const on = (name: string) => volume({ host: name });
+    expect(refused(on('h2'), on('h1'))).toContain('volume main: host h1 → h2');
+    expect(refused(on('h2'))).toContain('volume main: host none → h2');
+  });
+
   it('contain the new size of a volume, which may only grow', () => {
     expect(lines(demo(sized(10)), demo(sized(20)))).toEqual(['~ volume main: size 10GB → 20GB']);
     expect(refused(sized(10), sized(20))).toBe('~ volume main: size 20GB → 10GB (refused)');

@@ -369,6 +369,16 @@ describe('the files in the repository', () => {
     ).toEqual(['primary on 127.0.0.11', 'replica on 127.0.0.12', 'replica on 127.0.0.13']);
   });
 
+  it('examples/shared-network.yaml has a storage host, and each member on another', () => {
+    const spec = load(example('shared-network'));
+    expect(spec.volumes['main']?.host).toBe('storage');
+    expect(Object.values(spec.groups['main']!.members).map(({ host }) => host)).toEqual([
+      'rw',
+      'ro1',
+      'ro2',
+    ]);
+  });
+
   it('examples/site-b.yaml describes a standby site', () => {
     const spec = load(example('site-b'));
     expect(spec).toMatchObject({ cluster: 'three-b', standbyOf: 'three' });

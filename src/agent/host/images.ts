@@ -12,6 +12,7 @@ import type {
 import { exists } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir, volumeMemberDir } from '../../system/home.ts';
+import { sleep } from '../../system/lifecycle.ts';
 import { endIdleExporters, exportsDir } from '../../volume/network/exporter.ts';
 import { ImageKeeper, type Roster } from '../../volume/network/keeper.ts';
 import { openShelf } from '../../volume/network/shelf.ts';
@@ -24,6 +25,7 @@ import type { HostVolumes } from './volumes.ts';
 
 /** The port that is registered for NBD. Each exporter takes the first free one from there on. */
 const FIRST_PORT = 10_809;
+const START_MS = 2_000;
 const BIND_MS = 2_000;
 const HALT_MS = 120_000;
 
@@ -50,6 +52,8 @@ export class HostImages {
   }
 
   async look(caller: string, { group, member }: ImageOwner): Promise<ImageState> {
+    // When a cluster starts, the members' agents may be a little ahead of this one.
+    for (let left = START_MS; left > 0 && !this.#options.current(); left -= 50) await sleep(50);
     const { volume, keeper } = await this.#open(group);
     return {
       ...(await keeper.look(caller, member)),
@@ -88,7 +92,7 @@ export class HostImages {
     if (document === undefined || !current() || view.obstacle(group) !== null)
       throw new PgorbitError(
         'host-unreachable',
-        'its agent does not know the state of the cluster',
+        'its agent has not heard from a leading agent yet',
       );
     const spec = document.spec.groups[group] ?? document.leaving?.[group];
     if (spec?.volume == null || document.spec.volumes[spec.volume]?.host !== host)

@@ -35,6 +35,7 @@ export class Member extends MemberBase<MemberEnvironment> {
     ended: async () => this.server.postmaster?.exited,
     isCurrent: () => this.environment.current(),
     wake: () => this.environment.wake(),
+    tell: (event) => this.tell({ ...event, message: `${this.place.member}: ${event.message}` }),
   };
   #doing: string | null = null;
 

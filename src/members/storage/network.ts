@@ -18,6 +18,7 @@ import { hasCode, PgorbitError, toReport, type ErrorReport } from '../../system/
 import { sleep } from '../../system/lifecycle.ts';
 import { attachmentOf, memberDirIn } from '../../volume/network/attachment.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
+import { compareProblems } from '../postgres/problems.ts';
 import { ASIDE, Folders, missingData, requireRoomIn } from './folders.ts';
 import type { Absence, Cloner, MemberStorage, Predecessor, User } from './storage.ts';
 
@@ -33,7 +34,7 @@ export class NetworkStorage extends Folders implements MemberStorage {
   #known: ImageState | null = null;
   #askedAt = -Infinity;
   #patienceMs: number | null = null;
-  #silent: MemberProblem | null = null;
+  #problems: MemberProblem[] = [];
   #unwatch: (() => void) | null = null;
   /** Why the image is not attached, although it should be. */
   #lost: ErrorReport | null = null;
@@ -47,7 +48,7 @@ export class NetworkStorage extends Folders implements MemberStorage {
   }
 
   override get problems(): MemberProblem[] {
-    return this.#silent === null ? [] : [this.#silent];
+    return this.#problems;
   }
 
   override async open(user: User): Promise<Absence | null> {
@@ -85,8 +86,8 @@ export class NetworkStorage extends Folders implements MemberStorage {
     await this.environment.machine.attachments.detach(this.#folder);
     await user.ended();
     user.wake();
-    if (!ran && this.#silent === null) return { error: this.#lost };
-    this.#silent = null;
+    if (!ran && this.#problems.length === 0) return { error: this.#lost };
+    this.#problems = [];
     this.#lost = {
       code: 'host-unreachable',
       message: `lost its image on the storage host ${this.#host.name}: ${why}`,
@@ -102,20 +103,25 @@ export class NetworkStorage extends Folders implements MemberStorage {
       this.#unwatch = clock.after(WATCH_MS, look);
       const { is } = attachments.stateOf(this.#folder);
       if (is === 'ended') return user.wake();
-      if ((is === 'silent') === (this.#silent !== null)) return;
-      this.#silent =
-        is === 'silent'
-          ? {
-              code: STORAGE_SILENT,
-              level: 'warning',
-              message: `the storage host ${this.#host.name} does not answer, so nothing can be written`,
-              hint: `look at ${this.#host.name} and the network; the member continues when it answers`,
-              since: new Date().toISOString(),
-            }
-          : null;
-      user.wake();
+      if (is !== 'none') this.#noteSilence(user, is === 'silent');
     };
     this.#unwatch ??= clock.after(WATCH_MS, look);
+  }
+
+  #noteSilence(user: User, isSilent: boolean): void {
+    if (isSilent === this.#problems.length > 0) return;
+    const { name } = this.#host;
+    const silence = {
+      code: STORAGE_SILENT,
+      level: 'warning',
+      message: `the storage host ${name} does not answer, so nothing can be written`,
+      hint: `look at ${name} and the network; the member continues when it answers`,
+    } as const;
+    const now = new Date().toISOString();
+    const { problems, events } = compareProblems(this.#problems, isSilent ? [silence] : [], now);
+    this.#problems = problems;
+    user.wake();
+    for (const event of events) user.tell(event);
   }
 
   override release(): void {

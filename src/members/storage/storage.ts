@@ -8,6 +8,7 @@ import type { Endpoint, MemberRecord } from '../../model/record.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import type { MemberProblem } from '../../model/report.ts';
+import type { EventDraft } from '../../system/event.ts';
 import type { ErrorReport } from '../../system/errors.ts';
 
 /** The member's server, for storage that can be lost while it runs. */
@@ -19,6 +20,7 @@ export interface User {
   isCurrent(): boolean;
   /** Publishes the report, and starts the next round of the member's loop. */
   wake(): void;
+  tell(event: EventDraft): void;
 }
 
 /** Nothing is known about the member's folder. `error` is null if the goal does not need it. */

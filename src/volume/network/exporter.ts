@@ -52,12 +52,12 @@ export async function startExporter(options: ExporterOptions): Promise<ImageExpo
   const log = await open(logFile, 'a', 0o600);
   try {
     const logFrom = (await log.stat()).size;
+    // flock stays as the parent, because nbdkit 1.32 in the foreground ends when its parent does.
     const { id } = await launch({
       command: [
         'flock',
         '--verbose',
         '--nonblock',
-        '--no-fork',
         image,
         'nbdkit',
         '--foreground',
@@ -86,7 +86,7 @@ export async function startExporter(options: ExporterOptions): Promise<ImageExpo
         await sleep(3);
         continue;
       }
-      if (isAlive(id)) sendSignal(id.pid, 'SIGKILL');
+      if (isAlive(id)) sendSignal(-id.pid, 'SIGKILL');
       const said = (await readTail(logFile, logFrom)).trim().split('\n').at(-1);
       throw new PgorbitError('volume-failed', `nbdkit did not export ${image}: ${said}`, {
         hint: `see ${logFile}`,
