@@ -63,6 +63,18 @@ it('reports no process for a server that exits while the agent queries it', asyn
   ).toBeNull();
 });
 
+it('does not blame the data for the errors of a server that has lost its storage', async () => {
+  const log = `FATAL:  could not flush dirty data: Input/output error
+LOG:  startup process (PID 7) exited with exit code 1`;
+  const machine = { ...MACHINE, logSize: async () => log.length, readTail: async () => log };
+  const member = new Member(place, { ...environment, machine }, ordersFor('n2', GOAL.follow));
+  member.server.log.exited(false);
+  expect(await member.server.log.failedStart()).toMatchObject({ inReplay: true });
+  member.server.log.exited(false);
+  await member.asUser.ended();
+  expect(await member.server.log.failedStart()).toBeNull();
+});
+
 it('does not start a replica whose data were declared outdated during the start', async () => {
   await createData(place);
   const startPostgres = vi.fn<Machine['startPostgres']>();

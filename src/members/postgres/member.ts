@@ -32,7 +32,10 @@ export class Member extends MemberBase<MemberEnvironment> {
   /** The server, as the member's storage sees it. */
   readonly asUser: User = {
     runs: () => this.server.postmaster !== null,
-    ended: async () => this.server.postmaster?.exited,
+    ended: async () => {
+      await this.server.postmaster?.exited;
+      this.server.log.forgetExit();
+    },
     isCurrent: () => this.environment.current(),
     wake: () => this.environment.wake(),
     tell: (event) => this.tell({ ...event, message: `${this.place.member}: ${event.message}` }),

@@ -41,6 +41,11 @@ export class ServerLog {
     this.#died = asked ? null : this.#lastCrash === undefined ? 'starting' : 'running';
   }
 
+  /** The errors of a server that has lost its storage say nothing about its data or its settings. */
+  forgetExit(): void {
+    this.#died = null;
+  }
+
   /**
    * Returns why the last server has exited, if that was before it accepted connections, or because
    * it could not replay its WAL (`inReplay`); otherwise null. The next call returns null.

@@ -14,7 +14,7 @@ import type { ErrorReport } from '../../system/errors.ts';
 /** The member's server, for storage that can be lost while it runs. */
 export interface User {
   runs(): boolean;
-  /** Resolves when the exit of a killed server has been noticed. */
+  /** Called when the server has lost its storage. Resolves when its exit has been noticed. */
   ended(): Promise<void>;
   /** See MemberEnvironment.current. */
   isCurrent(): boolean;
