@@ -4,11 +4,12 @@ import { chown, mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { VolumeStatus } from '../src/model/api.ts';
+import { agentDir } from '../src/system/home.ts';
 import { postgresOsUser } from '../src/system/os-user.ts';
 import { sendSignal } from '../src/system/proc.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
 import { which } from '../src/volume/command.ts';
-import { exportersIn } from '../src/volume/network/exporter.ts';
+import { exportersIn, killExporters } from '../src/volume/network/exporter.ts';
 import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
 import { TestCluster } from './support/cluster.ts';
 import { describeLeftovers } from './support/leftovers.ts';
@@ -116,6 +117,19 @@ describe.skipIf(whyNot !== null)(`a cluster on a network volume${skipped}`, () =
     expect(await answer(cluster, 'select count(*) from u', '--member', 'n3')).toBe('1001');
     await cluster.must('remove', 'n3');
     expect(await images()).toEqual(['n1', 'n2']);
+  });
+
+  longTest('gives a replica whose image is damaged a new one on request', async () => {
+    await cluster.must('sql', '-c', 'drop table u');
+    await cluster.must('sql', '-c', 'drop tablespace s');
+    await cluster.must('stop', 'n1');
+    killExporters(join(agentDir(cluster.home, 'test', 'h3'), 'exports', 'main', 'n1'));
+    await writeFile(join(cluster.volume, 'test/main/n1/disk.img'), 'no XFS', { flag: 'r+' });
+    await cluster.cli('start', 'n1', '--timeout', '1s');
+    await expect.poll(async () => (await cluster.member('n1')).error?.hint).toContain('reinit n1');
+    await cluster.must('reinit', 'n1');
+    expect(await count('--member', 'n1')).toBe('1001');
+    await expect.poll(images).toEqual(['n1', 'n2']);
   });
 
   it('leaves no process or attachment when it is stopped, and starts again', async () => {

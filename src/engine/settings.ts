@@ -60,7 +60,9 @@ export function DEFAULT_SETTINGS(major: number): Record<string, string> {
 }
 
 /** Additional defaults that depend on the volume's driver. */
-export function volumeSettings(driver: DriverName): Record<string, string> {
+export function volumeSettings(driver: DriverName | 'image'): Record<string, string> {
+  // Each fsync(2) would be a request to the storage host, and the image contains nothing else.
+  if (driver === 'image') return { recovery_init_sync_method: 'syncfs' };
   // On a copy-on-write file system, even overwriting a recycled or zeroed segment allocates new
   // blocks. Writing segments twice halves the throughput and has no benefit. PostgreSQL's manual
   // recommends turning both settings off there.

@@ -1,7 +1,6 @@
 /** The images that this host stores for the members of network volumes. */
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
-import { storageHostOf } from '../../decide/group/on-volume.ts';
 import type {
   ImageAnswer,
   ImageExport,
@@ -9,7 +8,6 @@ import type {
   ImageRequest,
   ImageState,
 } from '../../model/images.ts';
-import { exists } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir, volumeMemberDir } from '../../system/home.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -98,20 +96,7 @@ export class HostImages {
     if (spec?.volume == null || document.spec.volumes[spec.volume]?.host !== host)
       throw new PgorbitError('permission', `host ${host} stores no images of group ${group}`);
     const volume = await volumes.open(spec.volume);
-    const hasImages = Object.values(view.groups.get(group)?.record.members ?? {}).some(
-      (member) => member.joined && storageHostOf(document.spec, spec, member) !== undefined,
-    );
-    // An empty mount point must not make the members believe that their data are lost.
-    if (hasImages && !(await exists(join(volume.path, cluster, group)))) {
-      volumes.forget(spec.volume);
-      throw new PgorbitError(
-        'volume-failed',
-        `${volume.path} contains no images of group ${group}`,
-        {
-          hint: "mount the volume's file system there",
-        },
-      );
-    }
+    await volumes.requireImages(spec.volume);
     let kept = this.#kept.get(group);
     if (kept?.volume !== volume) {
       const shelf = openShelf({

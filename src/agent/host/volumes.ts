@@ -4,9 +4,11 @@
  * leading agent asks.
  */
 import { mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { VolumeStatus } from '../../model/api.ts';
 import type { ClusterView } from '../documents.ts';
+import { exists } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import { volumeMemberDir } from '../../system/home.ts';
@@ -102,6 +104,8 @@ export class HostVolumes {
         const { path: mountPoint, size, driver, host } = spec;
         const imageFile = imageFileOf(mountPoint);
         if (await this.#hasImage(mountPoint)) await mountImage(imageFile);
+        else if (host !== undefined && this.#membersOn(name).length > 0)
+          await this.requireImages(name);
         else if (host !== undefined && size !== null) {
           // The command line creates only the images of its own machine.
           const fs = chooseImageFs(driver, await volumeFacts());
@@ -116,9 +120,20 @@ export class HostVolumes {
     return open;
   }
 
-  /** Has the volume opened again at its next use, when another file system may be mounted there. */
-  forget(name: string): void {
-    this.#open.delete(name);
+  /**
+   * Throws `volume-failed` if a network volume should have images, but has none. An empty mount point
+   * must not make the members believe that their data are lost.
+   */
+  async requireImages(name: string): Promise<void> {
+    const { path } = this.#specOf(name);
+    for (const { cluster, group } of this.#membersOn(name)) {
+      if (await exists(join(path, cluster, group))) continue;
+      // Another file system may be mounted there later.
+      this.#open.delete(name);
+      throw new PgorbitError('volume-failed', `${path} contains no images of group ${group}`, {
+        hint: "mount the volume's file system there",
+      });
+    }
   }
 
   close(): Promise<void> {

@@ -30,7 +30,8 @@ export interface CredentialFiles {
 export interface ConfigurationInput {
   major: number;
   member: string;
-  driver: DriverName;
+  /** `image` on a network volume. */
+  driver: DriverName | 'image';
   /** The settings in the manifest. */
   settings: Record<string, string>;
   goal: Goal;

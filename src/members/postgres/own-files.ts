@@ -25,7 +25,7 @@ export function ownSettings(
   const settings = configurationOf({
     major: orders.engine.major,
     member: place.member,
-    driver: environment.volume.driver,
+    driver: place.storage === 'network' ? 'image' : environment.volume.driver,
     settings: orders.spec.settings,
     goal,
     ips: orders.ips,

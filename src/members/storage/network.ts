@@ -20,7 +20,14 @@ import { attachmentOf, memberDirIn } from '../../volume/network/attachment.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
 import { compareProblems } from '../postgres/problems.ts';
 import { ASIDE, Folders, missingData, requireRoomIn } from './folders.ts';
-import type { Absence, Cloner, MemberStorage, Predecessor, User } from './storage.ts';
+import {
+  acceptingLoss,
+  type Absence,
+  type Cloner,
+  type MemberStorage,
+  type Predecessor,
+  type User,
+} from './storage.ts';
 
 /** How often the state of the attachment is read, and how often the storage host is asked. */
 const WATCH_MS = 250;
@@ -72,12 +79,28 @@ export class NetworkStorage extends Folders implements MemberStorage {
     // A predecessor must leave its image to the candidate that reads it.
     if (goal.kind === 'stop' || !user.isCurrent()) return { error: null };
     try {
-      await this.#attach();
+      await this.#attach().catch((error: unknown) => this.#setUnreadableAside(error));
       this.#lost = null;
       return null;
     } catch (error) {
       return { error: (this.#lost = toReport(error)) };
     }
+  }
+
+  /**
+   * A member that is to get new data needs nothing from its image. This is done once for each
+   * incarnation, because it may be this machine that can't mount any image.
+   */
+  async #setUnreadableAside(error: unknown): Promise<void> {
+    const { goal, record } = this.orders();
+    if (!hasCode(error, 'volume-failed') || goal.kind !== 'follow') throw error;
+    const { suffixes } = await this.#look();
+    const suffix = `${ASIDE}unreadable-${record.incarnation}`;
+    if (suffixes.includes(suffix)) throw error;
+    if (!record.joined) return this.moveAside(suffix, false);
+    throw new PgorbitError('volume-failed', toReport(error).message, {
+      hint: `if the image is damaged, \`pgorbit reinit ${record.name}\` replaces it`,
+    });
   }
 
   /** Ends the server together with its attachment. What it has cached can't be trusted any more. */
@@ -221,7 +244,12 @@ export class NetworkStorage extends Folders implements MemberStorage {
     let isAttached = granted !== null;
     if (granted !== null)
       await this.#mount(folder, granted).catch((error: unknown) => {
-        if (!mayBeMissing || !hasCode(error, 'volume-failed')) throw error;
+        if (!hasCode(error, 'volume-failed')) throw error;
+        if (!mayBeMissing)
+          throw new PgorbitError(
+            'fence-failed',
+            `what ${name} acknowledged can't be read: ${toReport(error).message}. Repair its image with xfs_repair, or go on without it: ${acceptingLoss(place.member)}`,
+          );
         isAttached = false;
       });
     /** A file that can't be read because the connection has ended must not count as missing. */
