@@ -1,6 +1,6 @@
 /**
  * Verifies that the simulation detects a missing safety rule. Each rule is removed in turn, by a
- * switch (world/switches.ts) or by wrapping the decider (bites.ts). The name of each case gives the
+ * switch (world/switches.ts) or by wrapping the decider or the keeper of images (bites.ts). The name of each case gives the
  * removed rule and then the consequence.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -14,6 +14,10 @@ import {
   everyHungPrimaryIsReplaced,
   everyPositionIsTheSame,
   everyProcessIsTheSame,
+  everyTermIsServed,
+  fenceLeavesTheExport,
+  fencesAreForgotten,
+  lateRequestsAreServed,
   namesAreForEver,
   oneVoteElects,
   onlyTheFirstPredecessor,
@@ -50,6 +54,7 @@ async function firstBroken(name: string, options: Wanted, rules: string[]): Prom
 
 const LOST = ['lost-commit'];
 const shared: Wanted = { topology: 'shared-async' };
+const network: Wanted = { topology: 'network-async', wishes: 'none' };
 const quorum: Wanted = { topology: 'local-quorum' };
 /** The old primary is unreachable, and resumes just when the voters give their promises. */
 const deposed: Wanted = { ...quorum, faults: ['depose', 'replay-conflict'] };
@@ -148,6 +153,31 @@ describe('the simulation finds a violation: without', () => {
         faults: ['kill-primary', 'crash-primary-host'],
       },
       ['deleted-commit'],
+    ],
+    [
+      'revoking the export in a fence, two members accept writes',
+      { ...network, keeper: fenceLeavesTheExport, faults: ['leave-with-storage'] },
+      ['two-writers'],
+    ],
+    [
+      'refusing the requests of earlier terms, a fenced member gets its image back',
+      { ...network, keeper: everyTermIsServed, faults: ['outdate-candidate'] },
+      ['fence-undone', 'two-writers', 'timeline-twice', 'lost-commit'],
+    ],
+    [
+      'the fence marks of images, a storage host with an outdated record serves an earlier term',
+      { ...network, keeper: fencesAreForgotten, faults: ['outdate-candidate'] },
+      ['fence-undone', 'two-writers', 'timeline-twice', 'lost-commit'],
+    ],
+    [
+      'tickets, a late request takes an image from its server',
+      { ...network, keeper: lateRequestsAreServed, faults: ['late-requests'] },
+      ['deleted-running'],
+    ],
+    [
+      "checking the connection after reading a predecessor's image, its WAL is given up needlessly",
+      { ...network, rules: { viewChecked: false }, faults: ['lose-views'] },
+      LOST,
     ],
   ])(
     '%s',

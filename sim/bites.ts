@@ -1,11 +1,13 @@
 /**
- * Variants of decideGroup() for bites.test.ts. Each one disables a safety rule of the decider by
- * changing the function's input or result.
+ * Variants of decideGroup() and of the ImageKeeper for bites.test.ts. Each one disables a safety rule
+ * by changing the input or the result of the real code.
  */
 import type { Decision, DecisionInput, Seen } from '../src/decide/group/context.ts';
 import { decideGroup } from '../src/decide/group/decide.ts';
+import type { ImageExport, ImageRequest } from '../src/model/images.ts';
 import type { GroupRecord } from '../src/model/record.ts';
 import type { MemberReport } from '../src/model/report.ts';
+import { ImageKeeper, type KeeperOptions } from '../src/volume/network/keeper.ts';
 
 /** A term that is higher than any other. */
 const EVER = 999_999;
@@ -214,3 +216,41 @@ export const everyHungPrimaryIsReplaced: Decide = (input) => {
     ? { ...decision, record }
     : { ...decision, record: { ...decision.record, voters: [] } };
 };
+
+type Keep = (options: KeeperOptions) => ImageKeeper;
+
+/** A fence is stored and the view is exported, but the predecessor keeps its export. */
+export const fenceLeavesTheExport: Keep = ({ shelf, ...options }) => {
+  let isFencing = false;
+  return new ImageKeeper({
+    ...options,
+    shelf: {
+      ...shelf,
+      async markFenced(name, term) {
+        await shelf.markFenced(name, term);
+        isFencing = true;
+      },
+      async revoke(name) {
+        if (!isFencing) await shelf.revoke(name);
+        isFencing = false;
+      },
+    },
+  });
+};
+
+/** The storage host knows the term only from its own copy of the record, which may be outdated. */
+export const fencesAreForgotten: Keep = ({ shelf, ...options }) =>
+  new ImageKeeper({ ...options, shelf: { ...shelf, fencedTerm: async () => 0 } });
+
+export const everyTermIsServed: Keep = ({ roster, ...options }) =>
+  fencesAreForgotten({ ...options, roster: () => ({ ...roster(), term: 0 }) });
+
+/** Each request gets the newest ticket when it arrives. */
+class TicketlessKeeper extends ImageKeeper {
+  override async serve(host: string, request: ImageRequest, address: string): Promise<ImageExport | null> {
+    const { ticket } = await this.look(host, request.member);
+    return super.serve(host, { ...request, ticket }, address);
+  }
+}
+
+export const lateRequestsAreServed: Keep = (options) => new TicketlessKeeper(options);

@@ -50,7 +50,8 @@ const LOOK_MS = 100;
 export async function runSeed(options: RunOptions): Promise<Outcome> {
   const { seed } = options;
   const random = new Prng(seed, 'run');
-  const topology = drawTopology(random, options.topology ?? null);
+  const topology = drawTopology(seed, random, options.topology ?? null);
+  const { storageHost } = topology;
   const world = new World(options, topology);
   const outcome = (violation: Outcome['violation']): Outcome => ({
     seed,
@@ -68,7 +69,7 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
           .map(({ name, role, host }) => `${name} ${role} on ${host}`)
           .join(
             ', ',
-          )}; agents that vote: ${topology.voters.join(', ')}; failover ${topology.spec.failover}, without a majority: ${topology.spec.withoutMajority}`,
+          )}; agents that vote: ${topology.voters.join(', ')}; failover ${topology.spec.failover}, without a majority: ${topology.spec.withoutMajority}${storageHost === null ? '' : `; storage host ${storageHost.host}, ${storageHost.clones ? 'with' : 'without'} clones`}`,
     );
     const clientsRest = startClients(world, new Prng(seed, 'clients'));
     if (random.chance(0.7)) await world.clock.run(60_000, whenWell(world));

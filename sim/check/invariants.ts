@@ -8,6 +8,7 @@ import type { Server } from '../model/server.ts';
 import type { Stream } from '../model/stream.ts';
 import { beginOf, timelineOf, type Wal, type WalRecord } from '../model/wal.ts';
 import { isKept, type Folder } from '../world/disks.ts';
+import type { Image } from '../world/images.ts';
 import type { World } from '../world/world.ts';
 import { MaintenanceCheck } from './maintenance.ts';
 
@@ -21,6 +22,13 @@ interface Acknowledged {
 
 /** Whether a starting server was killed while it accepted writes, and has not recovered since. */
 const isTorn = ({ data }: Server): boolean => data.state === 'in production';
+
+/** Whether a server has lost its image for good, and so can never flush a commit again. */
+const isRevoked = ({ mount }: Server): boolean => mount?.isConnected === false;
+
+/** The fence mark of an image is not among the member's files. */
+const wasFenced = ({ folder, mount }: Server): boolean =>
+  mount === undefined ? folder.fenced !== null : mount.exporter.image.fenced > 0;
 
 const holds = ({ data }: Folder, { record, at }: Acknowledged): boolean => data?.wal[at] === record;
 
@@ -142,7 +150,8 @@ export class Invariants {
    * Verifies that no other server accepts writes. On local storage, some servers are exempt,
    * because nobody can stop them: those whose agent is dead or frozen, and those that are
    * configured to run without a majority. They are harmless, because they cannot acknowledge
-   * anything. A server that somebody has promoted by hand is exempt, too.
+   * anything. A server that somebody has promoted by hand is exempt, too. On a network volume, a
+   * server is exempt only when its connection to the image has ended, not while it is interrupted.
    */
   alone(server: Server): void {
     for (const other of this.#world.disks.servers) {
@@ -158,7 +167,7 @@ export class Invariants {
   #exempt(server: Server): boolean {
     const { storage, withoutMajority } = this.#world.spec;
     if (this.#strays(server)) return true;
-    if (storage === 'shared') return false;
+    if (storage === 'shared') return isRevoked(server);
     return withoutMajority === 'run' || !this.#world.attended(server.host) || server.process.frozen;
   }
 
@@ -205,7 +214,7 @@ export class Invariants {
    */
   serverStarts(server: Server): void {
     const { disks, spec } = this.#world;
-    const successor = disks.servers.find((one) => one !== server && one.open);
+    const successor = disks.servers.find((one) => one !== server && one.open && !isRevoked(one));
     if (successor === undefined) return;
     const goal = this.#world.goalOf(server.member);
     // An agent that was restarted may still start a standby according to an old record. It will
@@ -216,7 +225,7 @@ export class Invariants {
     )
       return;
     if (spec.storage === 'local') this.#startsDiverged(server, successor, goal);
-    else if (isTorn(server) && server.folder.fenced !== null && goal !== 'promote') {
+    else if (isTorn(server) && wasFenced(server) && goal !== 'promote') {
       throw this.#violation(
         'reused-data',
         `${server.member} starts with data from before a crash, although ${successor.member} has taken over`,
@@ -287,6 +296,24 @@ export class Invariants {
     if (this.#world.disks.serverIn(folder) !== undefined)
       throw this.#violation('deleted-running', `${what} is deleted under its running server`);
     this.#lastCopies(folder, 0, what);
+  }
+
+  /** A member gets its image for writing. It must not while the promotion that has fenced it lasts. */
+  imageExported({ fenced }: Image, name: string): void {
+    if (this.#record?.promotion != null && this.#record.term === fenced)
+      throw this.#violation(
+        'fence-undone',
+        `${name} gets its image back during term ${fenced}'s promotion`,
+      );
+  }
+
+  /** The storage host deletes an image or sets it aside, after it has revoked the export. */
+  imageTaken({ wasInUse }: Image, name: string): void {
+    if (wasInUse)
+      throw this.#violation(
+        'deleted-running',
+        `the image ${name} is taken from its running server`,
+      );
   }
 
   /**

@@ -21,6 +21,10 @@ export function unsettled(world: World): string | null {
   for (const [path, { marker }] of world.disks.folders)
     if (marker.incarnation > 0 && ((isAside(path) && !isKept(path)) || !wanted.has(marker.member)))
       return `${path} still exists`;
+  for (const name of world.storage?.images.keys() ?? [])
+    if (!wanted.has(name) && !isKept(name)) return `the image ${name} still exists`;
+  for (const [dir, { exporter }] of world.disks.mounts)
+    if (exporter.isView || !wanted.has(exporter.name)) return `${dir} is still attached`;
   if (voterChange !== null) return `the voters change to ${voterChange.to.join()}`;
   const electorate =
     spec.value.commit === 'quorum'
@@ -53,6 +57,7 @@ function memberUnsettled(
   );
   if (!report || server === undefined)
     return `does not run (goal ${member.goal.kind}, ${report?.error?.message ?? report?.state ?? 'no report'})`;
+  if (!server.reachesImage) return 'has lost its image';
   if (server instanceof ModelLogger !== (member.role === 'logger'))
     return `has the role ${member.role}, but runs as another one`;
   if (

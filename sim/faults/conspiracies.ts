@@ -162,7 +162,7 @@ function elsewhere(world: World, random: Prng, { role, host, ...member }: Member
   const { storage, commit, members } = world.spec;
   if (storage === 'local' && commit === 'quorum' && random.chance(0.5))
     return { ...member, host, role: role === 'logger' ? 'replica' : 'logger' };
-  const others = world.hosts.filter((one) => one !== host);
+  const others = world.memberHosts.filter((one) => one !== host);
   const free =
     storage === 'local'
       ? others.filter((one) => !Object.values(members).some((other) => other.host === one))
@@ -171,7 +171,7 @@ function elsewhere(world: World, random: Prng, { role, host, ...member }: Member
 }
 
 /** Calls `strike` as soon as `when` is true, if this happens within `ms`. */
-function once(world: World, ms: number, when: () => boolean, strike: () => void): void {
+export function once(world: World, ms: number, when: () => boolean, strike: () => void): void {
   if (when()) strike();
   else if (ms > 0) later(world, LOOK_MS, () => once(world, ms - LOOK_MS, when, strike));
 }

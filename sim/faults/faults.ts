@@ -12,6 +12,7 @@ import { endHangs, HANGS } from './hangs.ts';
 import { HOST_FAULTS, crashAgent, freezeAgent, kill, later, powerOn, standStill } from './hosts.ts';
 import { NETWORK_FAULTS } from './network.ts';
 import { mayRevert, REVERTS } from './reverts.ts';
+import { endStorageFaults, STORAGE_FAULTS } from './storage.ts';
 
 export const FAULTS: Record<FaultName, Fault> = {
   ...HOST_FAULTS,
@@ -20,6 +21,7 @@ export const FAULTS: Record<FaultName, Fault> = {
   ...HANGS,
   ...CONSPIRACIES,
   ...REVERTS,
+  ...STORAGE_FAULTS,
 };
 
 export type FaultName = string;
@@ -47,6 +49,7 @@ export class Faults {
     this.#random = random;
     const mix = Object.keys(FAULTS)
       .filter((name) => !(name in REVERTS) || (only === null && mayRevert(world)))
+      .filter((name) => !(name in STORAGE_FAULTS) || world.storage !== null)
       .filter(() => random.chance(0.5))
       .map((name) => [random.gap(1), name] as const);
     const mean = random.pick([400, 1_500, 4_000]);
@@ -128,6 +131,7 @@ export class Faults {
     world.network.mendAll();
     world.network.trouble = 0;
     endHangs(world);
+    endStorageFaults(world);
     for (const set of [world.startsFail, world.copiesFail, world.disksFull, world.slow])
       set.clear();
     for (const name of Object.keys(world.shares)) world.shares[name] = 0;

@@ -85,6 +85,7 @@ export function crashHost(
   world.agents.get(host)?.process.kill();
   for (const server of world.disks.servers.filter((one) => one.host === host)) server.exit(true);
   world.disks.losePower(host, random);
+  world.storage?.losePower(host);
   const raft = world.raftDisks.get(host)!;
   raft.committed = raft.committedDurably;
   world.clock.after(ms, () => powerOn(world, host));
@@ -125,6 +126,7 @@ export function freezeHost(
   const processes = [
     ...world.disks.servers.filter((one) => one.host === host).map((one) => one.process),
     ...(agent?.alive ? [agent] : []),
+    ...(world.storage?.processesOn(host) ?? []),
   ];
   world.trace(() => `fault: ${host} is frozen`);
   for (const process of processes) process.freeze();

@@ -33,7 +33,10 @@ import { SimProcess } from '../kernel/process.ts';
 import { RaftNode } from '../world/raft.ts';
 import { writeRecord, writeSpec } from '../world/store.ts';
 import type { World } from '../world/world.ts';
+import { imageVolumeOf, withImages } from './image-files.ts';
+import { ModelImages } from './images.ts';
 import { machineOf } from './machine.ts';
+import { storageHostOf } from './storage-host.ts';
 import { volumeOf } from './storage.ts';
 import type { ReportRequest } from '../../src/contract/reports.ts';
 import { otherReplicas } from '../../src/members/ports.ts';
@@ -70,6 +73,8 @@ export class ModelAgent {
   readonly process: SimProcess;
   readonly raft: RaftNode;
   readonly runners = new Map<string, Runner>();
+  /** Null unless this is the storage host of a network volume. */
+  readonly images: ModelImages | null;
   /** The documents that this agent knows to be committed. */
   readonly view = {
     cluster: null as { revision: number; document: ClusterDocument } | null,
@@ -138,17 +143,24 @@ export class ModelAgent {
       clock,
       unique: () => String(world.nextOperation()),
     });
+    this.images = world.storage?.host === host ? new ModelImages(this) : null;
+    const machine = machineOf(this);
     this.#environment = {
-      machine: machineOf(this),
+      ...(world.storage === null
+        ? { machine, volume: volumeOf(this) }
+        : {
+            machine: withImages(this, machine),
+            volume: imageVolumeOf(this),
+            storageHost: storageHostOf(this),
+          }),
       account: NO_ACCOUNT,
-      volume: volumeOf(this),
       secrets: SECRETS,
       log: this.#log,
       tell,
       leased: () => !rules.lease || this.#lease.isValid(world.group),
       justStarted: () => this.#lease.justStarted(world.group),
       superseded: () => false,
-      current: () => !rules.current || (this.raft.current && this.#storing === null),
+      current: () => !rules.current || this.isCurrent,
     };
   }
 
@@ -159,7 +171,13 @@ export class ModelAgent {
       this.#decider.start(this.#life);
       this.#reporter.start(this.#life);
       this.#life.run('watching the lease', () => this.#watchLease());
+      this.#life.run('tidying up the images', async () => this.images?.keepTidy());
     });
+  }
+
+  /** Whether this agent's documents are at least as new as before it was started. */
+  get isCurrent(): boolean {
+    return this.raft.current && this.#storing === null;
   }
 
   /** The group's record as this agent knows it. */
@@ -334,6 +352,7 @@ export class ModelAgent {
     const place = placeOf({
       home: join('/', host),
       volume: spec.storage === 'shared' ? '/volume' : null,
+      isNetwork: world.storage !== null,
       cluster: CLUSTER,
       clusterId: CLUSTER,
       group: world.group,

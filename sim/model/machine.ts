@@ -9,6 +9,7 @@ import { sameOwner } from '../../src/volume/lock-owner.ts';
 import { lockedError } from '../../src/volume/lock.ts';
 import { parentOf } from '../world/disks.ts';
 import type { ModelAgent } from './agent.ts';
+import { attachmentsOf } from './attachments.ts';
 import { processesOf } from './processes.ts';
 import { dataDirectoryOf, folderAt } from './storage.ts';
 import { positionOnDisk } from './wal.ts';
@@ -25,13 +26,13 @@ export function machineOf(agent: ModelAgent): Machine {
     clock: agent.process,
     ...processesOf(agent),
 
-    readMarker: async (dir) => disks.folders.get(dir)?.marker ?? null,
+    readMarker: async (dir) => disks.at(dir)?.marker ?? null,
     async writeMarker(dir, marker) {
       await pause();
       folderAt(disks, dir).marker = marker;
     },
     async readFenced(dir) {
-      const folder = disks.folders.get(dir);
+      const folder = disks.at(dir);
       const isStarted = folder?.lock != null && folder.lock.process.pid !== agent.pid;
       return rules.fenceMark && (rules.markAgain || !isStarted) ? (folder?.fenced ?? null) : null;
     },
@@ -49,9 +50,16 @@ export function machineOf(agent: ModelAgent): Machine {
     },
     openData: (_, path) => dataDirectoryOf(agent, path),
     reach: async (path) => path,
-    disownClone: async () => [],
-    attachments: null as never,
-    clearLock: async () => undefined,
+    async disownClone(dir) {
+      await pause();
+      const folder = folderAt(disks, dir);
+      if (folder.data === null) throw new PgorbitError('volume-failed', `${dir} has no data`);
+      folder.lock = null;
+      // The source's state would make the clone look like a crashed primary to the rules.
+      folder.data = { ...folder.data, slots: new Set(), state: 'in archive recovery' };
+      return [];
+    },
+    attachments: attachmentsOf(agent),
 
     pid: agent.pid,
     lockOwner: async (name, pid, term) => ({
@@ -77,13 +85,18 @@ export function machineOf(agent: ModelAgent): Machine {
       await pause();
     },
     async releaseLock(dir, owner) {
-      const folder = disks.folders.get(dir);
+      const folder = disks.at(dir);
       if (folder?.lock == null || !sameOwner(folder.lock, owner)) return false;
       folder.lock = null;
       return true;
     },
+    async clearLock(dir) {
+      await pause();
+      const folder = disks.at(dir);
+      if (folder !== undefined) folder.lock = null;
+    },
     async userOf(dir) {
-      const lock = disks.folders.get(dir)?.lock ?? null;
+      const lock = disks.at(dir)?.lock ?? null;
       return rules.lock && lock !== null && world.isAlive(lock.process.pid) ? lock : null;
     },
 

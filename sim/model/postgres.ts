@@ -60,7 +60,12 @@ export class ModelPostgres extends Server {
     this.conf = confOf(this.data.conf);
     this.#startupConf = this.conf;
     this.commits = new SyncCommits(this, this.conf.synchronousNames);
-    this.process.after(world.random.int(3, 40), () => this.#boot());
+    this.#writeAfter(world.random.int(3, 40), () => this.#boot());
+  }
+
+  /** For work that takes `ms`, and that flushes files. */
+  #writeAfter(ms: number, write: () => void): void {
+    this.process.after(ms, () => this.durably(write));
   }
 
   stop(mode: 'smart' | 'fast' | 'immediate'): void {
@@ -170,7 +175,7 @@ export class ModelPostgres extends Server {
     }
     invariants.serverStarts(this);
     this.phase = 'recovering';
-    this.process.after(random.int(30, 400), () => {
+    this.#writeAfter(random.int(30, 400), () => {
       this.phase = 'ready';
       this.data.flushed = this.data.wal.length;
       this.replayed = this.data.wal.length;
@@ -188,7 +193,7 @@ export class ModelPostgres extends Server {
    */
   promote(byHand = false): void {
     const { random, invariants } = this.world;
-    this.process.after(random.int(5, 60), () => {
+    this.#writeAfter(random.int(5, 60), () => {
       if (this.phase !== 'ready' || !this.inRecovery) return;
       this.receiver?.end();
       const { data } = this;
@@ -258,13 +263,15 @@ export class ModelPostgres extends Server {
   #restoreFrom(): Data | null {
     const { disks } = this.world;
     const { restoreFrom } = disks.home(this.home);
-    return restoreFrom === null ? null : (disks.folderOf(restoreFrom)?.data ?? null);
+    const folder = restoreFrom === null ? undefined : disks.folderOf(restoreFrom);
+    if (folder === undefined) return null;
+    return (disks.mountOf(folder)?.state ?? 'works') === 'works' ? folder.data : null;
   }
 
   #restore(): void {
     const restored = this.#restoreFrom();
     const { data } = this;
-    if (restored === null || admits(data.wal, restored.wal) !== 'ok') return;
+    if (restored === null || !this.reachesImage || admits(data.wal, restored.wal) !== 'ok') return;
     const end = Math.min(restored.wal.length, data.wal.length + this.world.random.int(1, 200));
     if (data.wal.length > 0 && data.wal.length <= restored.wal.length)
       this.world.invariants.continues(this.member, data.wal, restored.wal);
@@ -341,7 +348,7 @@ export class ModelPostgres extends Server {
     this.commits.abandon();
     this.smart = false;
     const { random } = this.world;
-    this.process.after(random.chance(0.1) ? random.int(500, 3_000) : random.int(10, 200), () => {
+    this.#writeAfter(random.chance(0.1) ? random.int(500, 3_000) : random.int(10, 200), () => {
       const { wal } = this.data;
       if (!this.inRecovery) {
         wal.push({ timeline: timelineOf(wal), commit: null });
@@ -362,7 +369,9 @@ export class ModelPostgres extends Server {
       this.process.after(20, () => this.#waitForStreams());
       return;
     }
-    this.data.state = this.inRecovery ? 'shut down in recovery' : 'shut down';
-    this.exit();
+    this.durably(() => {
+      this.data.state = this.inRecovery ? 'shut down in recovery' : 'shut down';
+      this.exit();
+    });
   }
 }

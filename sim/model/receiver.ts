@@ -80,7 +80,7 @@ export class Receiver {
     this.ended = true;
     const { server } = this;
     if (server.receiver === this) server.receiver = null;
-    if (server.alive && !server.world.disksFull.has(server.member))
+    if (server.alive && server.reachesImage && !server.world.disksFull.has(server.member))
       server.data.flushed = server.data.wal.length;
     this.stream?.closeByReceiver(silently);
   }

@@ -5,6 +5,7 @@
 import { SimProcess } from '../kernel/process.ts';
 import type { World } from '../world/world.ts';
 import type { Data, Folder } from '../world/disks.ts';
+import type { Mount } from './mount.ts';
 import type { Receiver } from './receiver.ts';
 import type { Stream } from './stream.ts';
 
@@ -26,6 +27,8 @@ export abstract class Server {
   readonly member: string;
   readonly host: string;
   readonly folder: Folder;
+  /** The attached image that contains the folder, on a network volume. */
+  readonly mount: Mount | undefined;
   readonly data: Data;
   readonly port: number;
   readonly home: string;
@@ -55,6 +58,7 @@ export abstract class Server {
     this.member = folder.marker.member;
     this.host = folder.host;
     this.folder = folder;
+    this.mount = world.disks.mountOf(folder);
     this.data = folder.data;
     this.port = port;
     this.home = home;
@@ -99,7 +103,27 @@ export abstract class Server {
 
   /** Whether a process is blocked by a disk that hangs. */
   get waitsForDisk(): boolean {
-    return this.#flushing && this.world.disksHang.has(this.host);
+    if (!this.#flushing) return false;
+    return this.mount === undefined
+      ? this.world.disksHang.has(this.host)
+      : this.mount.state === 'hangs';
+  }
+
+  /** False if the data are in an image to which nothing can be written now. */
+  get reachesImage(): boolean {
+    return this.mount === undefined || this.mount.state === 'works';
+  }
+
+  /** Calls `write` as soon as the image can be written to. An I/O error ends the server instead. */
+  protected durably(write: () => void): void {
+    if (this.reachesImage) write();
+    else if (this.mount!.state === 'hangs') this.process.after(HUNG_MS, () => this.durably(write));
+    else this.#panic();
+  }
+
+  #panic(): void {
+    this.mount!.hasFailed = true;
+    this.exit();
   }
 
   /** Flushes all WAL written so far. If a flush is already in progress, another one follows. */
@@ -110,6 +134,7 @@ export abstract class Server {
     const done = (): void => {
       if (this.waitsForDisk) return void this.process.after(HUNG_MS, done);
       this.#flushing = false;
+      if (!this.reachesImage) return this.#panic();
       if (this.world.disksFull.has(this.member)) {
         this.process.after(200, () => this.flush());
         return;
@@ -119,7 +144,7 @@ export abstract class Server {
       this.advanced();
       this.flush();
     };
-    this.process.after(this.world.fsyncMs(this.host), done);
+    this.process.after(this.world.fsyncMs(this.world.storage?.host ?? this.host), done);
   }
 
   /** Sends flushed WAL to the followers. Other WAL is never sent. */

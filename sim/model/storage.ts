@@ -12,7 +12,7 @@ import { beginOf, historyOf, lsnOf, positionOnDisk, timelineOf } from './wal.ts'
 import type { Marker } from '../../src/contract/member-files.ts';
 
 /** A placeholder for operations that no simulated step uses. */
-const notSimulated = (): Promise<never> =>
+export const notSimulated = (): Promise<never> =>
   Promise.reject(new TypeError('this effect is not simulated'));
 
 export const newData = (): Data => ({
@@ -39,7 +39,7 @@ const copyOf = (source: Data, end = source.wal.length): Data => ({
 });
 
 export function folderAt(disks: Disks, dir: string): Folder {
-  const folder = disks.folders.get(dir);
+  const folder = disks.at(dir);
   if (folder !== undefined) return folder;
   throw Object.assign(new Error(`${dir} does not exist`), { code: 'ENOENT' });
 }
@@ -120,7 +120,7 @@ export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory 
   };
   return {
     async look() {
-      const folder = disks.folders.get(dir);
+      const folder = disks.at(dir);
       const data = folder?.data ?? null;
       const server = disks.serverIn(folder);
       return {

@@ -168,7 +168,7 @@ function newcomer(world: World, spec: GroupSpec, name: string, random: Prng): Me
   const logger = spec.storage === 'local' && spec.commit === 'quorum' && random.chance(0.25);
   return memberSpec(
     name,
-    random.pick(free.length > 0 ? free : world.hosts),
+    random.pick(free.length > 0 ? free : world.memberHosts),
     logger ? 'logger' : 'replica',
   );
 }

@@ -7,6 +7,7 @@ import { basename, dirname, join } from 'node:path';
 import type { ControlState } from '../../src/engine/control.ts';
 import type { LockOwner, Marker, PromiseFile, Runtime } from '../../src/contract/member-files.ts';
 import type { Prng } from '../kernel/prng.ts';
+import type { Mount } from '../model/mount.ts';
 import type { Server } from '../model/server.ts';
 import type { Wal } from '../model/wal.ts';
 import type { LoggerFile } from '../../src/contract/logger.ts';
@@ -66,11 +67,16 @@ export interface Snapshot {
   homes: [string, Home][];
 }
 
+/** The folders in the images of a network volume are filed here, under the images' names. */
+export const IMAGES = '/images';
+
 const isOn = (host: string, path: string): boolean => path.startsWith(join('/', host, '/'));
 
 export class Disks {
   /** The members' folders by path. */
   readonly folders = new Map<string, Folder>();
+  /** The attached images, by the path of the member's folder in them. */
+  readonly mounts = new Map<string, Mount>();
   readonly #homes = new Map<string, Home>();
   readonly cgroups = new Set<string>();
   readonly servers: Server[] = [];
@@ -95,14 +101,27 @@ export class Disks {
     this.#homes.delete(path);
   }
 
-  /** The folder to which a data directory, or a folder in it, belongs. */
-  folderOf(dataDir: string): Folder | undefined {
-    return this.folders.get(parentOf(dataDir)) ?? this.folders.get(parentOf(parentOf(dataDir)));
+  /** The folder that a host finds at this path. */
+  at(dir: string): Folder | undefined {
+    return this.folders.get(dir) ?? this.mounts.get(dir)?.folder;
   }
 
-  /** The members' folders, without those that were set aside. */
+  /** The attached image in which a host has this folder, if any. */
+  mountOf(folder: Folder | undefined): Mount | undefined {
+    for (const mount of this.mounts.values()) if (mount.folder === folder) return mount;
+    return undefined;
+  }
+
+  /** The folder to which a data directory, or a folder in it, belongs. */
+  folderOf(dataDir: string): Folder | undefined {
+    return this.at(parentOf(dataDir)) ?? this.at(parentOf(parentOf(dataDir)));
+  }
+
+  /** The members' folders, without those that were set aside, and without unfinished clones. */
   inUse(): Folder[] {
-    return [...this.folders].flatMap(([path, folder]) => (isAside(path) ? [] : [folder]));
+    return [...this.folders].flatMap(([path, folder]) =>
+      isAside(path) || (isImage(path) && basename(path) !== folder.marker.member) ? [] : [folder],
+    );
   }
 
   serverIn(folder: Folder | undefined): Server | undefined {
@@ -123,9 +142,9 @@ export class Disks {
 
   /** Simulates a power failure: unflushed WAL is truncated at a random position. */
   losePower(host: string, random: Prng): void {
-    for (const folder of this.folders.values()) {
+    for (const [path, folder] of this.folders) {
       const { data } = folder;
-      if (folder.host !== host || data === null) continue;
+      if (folder.host !== host || data === null || isImage(path)) continue;
       data.wal.length = random.int(Math.min(data.flushed, data.wal.length), data.wal.length);
       data.flushed = data.wal.length;
       if (data.logger !== null)
@@ -171,6 +190,8 @@ export function parentOf(path: string): string {
   }
   return parent;
 }
+
+const isImage = (path: string): boolean => parentOf(path) === IMAGES;
 
 /** Whether the folder has old data that were set aside when the member was reinitialized. */
 export const isAside = (path: string): boolean => basename(path).includes('.aside-');

@@ -12,6 +12,10 @@ const RETRY_MS = 200;
 export class Network {
   /** The share of datagrams that are lost, delayed or duplicated. */
   trouble = 0;
+  /** Hosts whose agent reaches no other agent, while their servers and images work. */
+  readonly silenced = new Set<string>();
+  /** Hosts whose agent gets no datagrams, but still answers requests. */
+  readonly outdated = new Set<string>();
   readonly #clock: Clock;
   readonly #random: Prng;
   /** The time since which a connection has been cut, by sender and receiver. */
@@ -38,6 +42,8 @@ export class Network {
   mendAll(): void {
     this.#cut.clear();
     this.#blocked.clear();
+    this.silenced.clear();
+    this.outdated.clear();
   }
 
   blockPorts(host: string): void {
@@ -61,6 +67,12 @@ export class Network {
 
   passes(from: string, to: string): boolean {
     return this.#cut.size === 0 || from === to || this.#cut.get(from)?.has(to) !== true;
+  }
+
+  /** Whether a message passes from one agent to another. */
+  agentsTalk(from: string, to: string): boolean {
+    const { silenced } = this;
+    return from === to || (this.passes(from, to) && !silenced.has(from) && !silenced.has(to));
   }
 
   /** Whether messages pass in both directions, as a request with a response requires. */
@@ -89,7 +101,7 @@ export class Network {
 
   #come(ms: number, from: string, to: string, arrive: () => void): void {
     this.#clock.after(ms, () => {
-      if (this.passes(from, to)) arrive();
+      if (this.agentsTalk(from, to) && !this.outdated.has(to)) arrive();
     });
   }
 

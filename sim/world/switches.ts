@@ -27,6 +27,7 @@ export interface Rules {
   runnerByRole: boolean;
   killsHung: boolean;
   recovery: boolean;
+  viewChecked: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -82,4 +83,6 @@ export const ALL_RULES: Rules = {
   killsHung: true,
   /** An agent asks the others before it votes or acknowledges with a disk that went back. */
   recovery: true,
+  /** After it has read a predecessor's image, a candidate checks that the connection has lasted. */
+  viewChecked: true,
 };

@@ -4,16 +4,32 @@
  */
 import { GROUP } from '../../src/manifest/defaults.ts';
 import type { Commit, GroupSpec, MemberSpec, Role, Storage } from '../../src/model/spec.ts';
-import type { Prng } from '../kernel/prng.ts';
+import { Prng } from '../kernel/prng.ts';
 
-export const TOPOLOGIES = ['shared-async', 'shared-quorum', 'local-quorum', 'local-async'] as const;
+export const TOPOLOGIES = [
+  'shared-async',
+  'shared-quorum',
+  'local-quorum',
+  'local-async',
+  'network-async',
+  'network-quorum',
+] as const;
 export type TopologyName = (typeof TOPOLOGIES)[number];
+
+/** The host that stores a network volume. `clones` is false for the driver `copy`. */
+export interface StorageHostSpec {
+  host: string;
+  clones: boolean;
+}
 
 export interface Topology {
   name: TopologyName;
   spec: GroupSpec;
   hosts: string[];
   voters: string[];
+  /** The hosts on which members are placed. */
+  memberHosts: string[];
+  storageHost: StorageHostSpec | null;
 }
 
 /** The names of the members, and of the standby that groups on local storage may have. */
@@ -41,8 +57,27 @@ export const standbySpec = (random: Prng, hosts: readonly string[]): MemberSpec 
   ]),
 });
 
-/** @param name the kind of group, or null to let the seed choose. */
-export function drawTopology(random: Prng, name: TopologyName | null): Topology {
+/**
+ * A group on a network volume is one on shared storage with a storage host, as in the manifest.
+ * @param name the kind of group, or null to let the seed choose.
+ */
+export function drawTopology(seed: number, random: Prng, name: TopologyName | null): Topology {
+  const group = drawGroup(random, name?.replace('network', 'shared') as TopologyName | undefined);
+  const own = new Prng(seed, 'storage host');
+  const isDrawn = own.chance(0.5) && group.spec.storage === 'shared';
+  if (!(name?.startsWith('network') ?? isDrawn)) return group;
+  const host = own.chance(0.6) ? 'st' : own.pick(group.hosts);
+  const votes = host === 'st' && own.chance(0.4);
+  return {
+    ...group,
+    name: `network-${group.spec.commit}`,
+    hosts: [...new Set([...group.hosts, host])],
+    voters: votes ? [host, ...group.voters.slice(1)] : group.voters,
+    storageHost: { host, clones: own.chance(0.75) },
+  };
+}
+
+function drawGroup(random: Prng, name: TopologyName | undefined): Topology {
   const drawn = random.weighted<TopologyName>([
     [5, 'shared-async'],
     [2, 'shared-quorum'],
@@ -91,5 +126,5 @@ export function drawTopology(random: Prng, name: TopologyName | null): Topology 
     members,
   };
   if (storage === 'local' && random.chance(0.3)) spec.members[STANDBY] = standbySpec(random, hosts);
-  return { name: kind, spec, hosts, voters };
+  return { name: kind, spec, hosts, voters, memberHosts: hosts, storageHost: null };
 }

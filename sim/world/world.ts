@@ -3,12 +3,14 @@ import { leaseMs, type Decision, type DecisionInput } from '../../src/decide/gro
 import { decideGroup } from '../../src/decide/group/decide.ts';
 import type { Goal, GroupRecord } from '../../src/model/record.ts';
 import type { GroupSpec } from '../../src/model/spec.ts';
+import { ImageKeeper, type KeeperOptions } from '../../src/volume/network/keeper.ts';
 import { Invariants } from '../check/invariants.ts';
 import { Clock } from '../kernel/clock.ts';
 import type { SimProcess } from '../kernel/process.ts';
 import { Prng } from '../kernel/prng.ts';
 import { ModelAgent } from '../model/agent.ts';
 import { Disks } from './disks.ts';
+import { StorageMachine } from './images.ts';
 import { Network } from './network.ts';
 import type { RaftDisk } from './raft.ts';
 import { Store } from './store.ts';
@@ -26,6 +28,8 @@ export interface WorldOptions {
   rules?: Partial<Rules>;
   /** Wraps the decider, to remove a rule from it. */
   decide?: (input: DecisionInput) => Decision;
+  /** Makes the keeper of the images, with a rule removed from it. */
+  keeper?: (options: KeeperOptions) => ImageKeeper;
   /** Called with each line of the trace. */
   trace?: ((line: string) => void) | null;
 }
@@ -45,6 +49,11 @@ export class World {
   readonly hosts: readonly string[];
   /** The hosts whose agents vote on the cluster's state. */
   readonly voters: readonly string[];
+  /** The hosts on which members are placed. */
+  readonly memberHosts: readonly string[];
+  /** The storage host; null unless the group is on a network volume. */
+  readonly storage: StorageMachine | null;
+  readonly keeper: (options: KeeperOptions) => ImageKeeper;
   readonly network: Network;
   readonly disks = new Disks();
   readonly invariants: Invariants;
@@ -76,11 +85,14 @@ export class World {
   #pids = 0;
   #operations = 0;
 
-  constructor(options: WorldOptions, { spec, hosts, voters }: Topology) {
+  constructor(options: WorldOptions, { spec, hosts, voters, memberHosts, storageHost }: Topology) {
     this.random = new Prng(options.seed, 'world');
     this.rules = { ...ALL_RULES, ...options.rules };
     this.hosts = hosts;
     this.voters = voters;
+    this.memberHosts = memberHosts;
+    this.storage = storageHost && new StorageMachine(this, storageHost);
+    this.keeper = options.keeper ?? ((given) => new ImageKeeper(given));
     this.addresses = Object.fromEntries(hosts.map((host) => [host, '127.0.0.1']));
     this.network = new Network(this.clock, new Prng(options.seed, 'network'));
     this.decide = options.decide ?? decideGroup;
