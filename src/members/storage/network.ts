@@ -312,12 +312,15 @@ export class NetworkStorage extends Folders implements MemberStorage {
     return this.#known;
   }
 
+  /** A clone that the member has stopped waiting for may still appear. Only remove() prevents that. */
   override async hasAside(): Promise<boolean> {
-    return (await this.#look()).suffixes.length > 0;
+    return true;
   }
 
   override async remove(): Promise<void> {
     await this.close();
+    // Even without an image: earlier requests are then complete, or will be refused.
+    await this.#ask({ do: 'delete', suffix: '' });
     for (const suffix of (await this.#look()).suffixes) await this.#ask({ do: 'delete', suffix });
     await this.environment.machine.attachments.forget(this.#folder);
   }

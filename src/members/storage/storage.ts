@@ -69,7 +69,7 @@ export interface MemberStorage {
   setAside(kept?: MemberRecord['kept']): Promise<void>;
   /** Where the data are that remain in this way. */
   kept(): Promise<string[]>;
-  /** Whether data that were set aside exist. */
+  /** Whether data may exist that the member's folder does not show, such as those set aside. */
   hasAside(): Promise<boolean>;
   /**
    * Deletes data that were set aside. This must be called only when the member streams again or is

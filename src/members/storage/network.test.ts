@@ -1,0 +1,73 @@
+import { describe, expect, it } from 'vitest';
+import type { ImageOrder, StorageHost } from '../../model/images.ts';
+import { errorWith } from '../../system/testing/fixtures.ts';
+import { ImageKeeper, type Shelf } from '../../volume/network/keeper.ts';
+import type { Orders } from '../base.ts';
+import { placeOn } from '../testing/build.ts';
+import type { StorageEnvironment } from './folders.ts';
+import { NetworkStorage } from './network.ts';
+
+/** The member n2 on the host h1, and a storage host that has the image of n1. */
+function setUp(orders: () => Pick<Orders, 'goal' | 'term'>) {
+  const images = new Set(['n1']);
+  const shelf: Shelf = {
+    names: async () => [...images],
+    hostOf: async () => 'h1',
+    fencedTerm: async () => 0,
+    markFenced: async () => undefined,
+    async create(name) {
+      await new Promise(setImmediate);
+      images.add(name);
+    },
+    revoke: async () => undefined,
+    export: async (_, address) => ({ address, port: 0, key: '' }),
+    move: async () => undefined,
+    delete: async (name) => void images.delete(name),
+  };
+  const roster = () => ({ term: orders().term, hostOf: () => 'h1', has: () => true });
+  const keeper = new ImageKeeper({ shelf, roster, run: 'run' });
+  const space = { total: 1, free: 1, ballast: 0 };
+  const look = async () => ({ ...(await keeper.look('h1', 'n2')), dir: '', clones: true, space });
+  const storageHost: StorageHost = {
+    name: 'storage',
+    look,
+    ask: async (request) => ({ export: await keeper.serve('h1', request, ''), ...(await look()) }),
+  };
+  const nothing = async () => undefined;
+  const machine = {
+    clock: { now: () => 0, after: () => nothing },
+    list: async () => [],
+    attachments: { stateOf: () => ({ is: 'none' }), detach: nothing, forget: nothing },
+  };
+  const environment = { machine, storageHost } as unknown as StorageEnvironment;
+  const storage = new NetworkStorage(
+    placeOn('/x', 'n2', 'h1'),
+    environment,
+    orders as () => Orders,
+  );
+  /** Makes a request now, and returns a function that lets it arrive. */
+  const prepare = async (order: ImageOrder) => {
+    const { ticket } = await look();
+    return () => storageHost.ask({ group: 'main', member: 'n2', term: 1, ticket, order });
+  };
+  return { images, storage, storageHost, prepare };
+}
+
+describe('a member that is removed while it waits for its clone', () => {
+  const removing = () => setUp(() => ({ goal: { kind: 'remove' }, term: 1 }));
+
+  it('deletes the clone that was being made', async () => {
+    const { images, storage, prepare } = removing();
+    const cloning = (await prepare({ do: 'clone', source: 'n1' }))();
+    if (await storage.hasAside()) await storage.remove();
+    await cloning;
+    expect([...images]).toEqual(['n1']);
+  });
+
+  it('gets no clone if the request arrives afterwards', async () => {
+    const { storage, prepare } = removing();
+    const arrive = await prepare({ do: 'clone', source: 'n1' });
+    if (await storage.hasAside()) await storage.remove();
+    await expect(arrive()).rejects.toEqual(errorWith('state-conflict', 'came late'));
+  });
+});
