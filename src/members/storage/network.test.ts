@@ -6,6 +6,7 @@ import type { Orders } from '../base.ts';
 import { placeOn } from '../testing/build.ts';
 import type { StorageEnvironment } from './folders.ts';
 import { NetworkStorage } from './network.ts';
+import type { User } from './storage.ts';
 
 /** The member n2 on the host h1, and a storage host that has the image of n1. */
 function setUp(orders: () => Pick<Orders, 'goal' | 'term'>) {
@@ -70,4 +71,17 @@ describe('a member that is removed while it waits for its clone', () => {
     if (await storage.hasAside()) await storage.remove();
     await expect(arrive()).rejects.toEqual(errorWith('state-conflict', 'came late'));
   });
+});
+
+it('does not ask for its image in the term that has just fenced it', async () => {
+  let orders = { goal: { kind: 'primary' }, term: 1 } as Orders;
+  const { images, storage, storageHost } = setUp(() => orders);
+  images.add('n2');
+  const { look } = storageHost;
+  storageHost.look = (owner) => {
+    orders = { ...orders, goal: { kind: 'stop' }, term: 2 };
+    return look(owner);
+  };
+  const absence = await storage.open({ runs: () => false, isCurrent: () => true } as User);
+  expect(absence?.error?.code).toBe('fenced');
 });

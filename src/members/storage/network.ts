@@ -40,6 +40,11 @@ export class NetworkStorage extends Folders implements MemberStorage {
   /** The storage host's last answer, and when it was last asked for one. */
   #known: ImageState | null = null;
   #askedAt = -Infinity;
+  /**
+   * The term in which the member's round began. With a later one, a request that the old goal has
+   * caused could undo that term's fence.
+   */
+  #term: number | null = null;
   #patienceMs: number | null = null;
   #problems: MemberProblem[] = [];
   #unwatch: (() => void) | null = null;
@@ -60,7 +65,8 @@ export class NetworkStorage extends Folders implements MemberStorage {
 
   override async open(user: User): Promise<Absence | null> {
     const { attachments } = this.environment.machine;
-    const { goal, spec } = this.orders();
+    const { goal, spec, term } = this.orders();
+    this.#term = term;
     if (goal.kind !== 'promote') await this.#dropViews();
     this.#watch(user);
     const state = attachments.stateOf(this.#folder);
@@ -188,7 +194,10 @@ export class NetworkStorage extends Folders implements MemberStorage {
   async #ask(
     order: ImageOrder,
     known?: ImageState,
-    { term = this.orders().term, signal }: { term?: number; signal?: AbortSignal } = {},
+    {
+      term = this.#term ?? this.orders().term,
+      signal,
+    }: { term?: number; signal?: AbortSignal } = {},
   ): Promise<ImageExport | null> {
     const { group, member } = this.place;
     const { ticket } = known ?? (await this.#look());
