@@ -89,18 +89,10 @@ it('does not start a replica whose data were declared outdated during the start'
   expect(startPostgres).not.toHaveBeenCalled();
 });
 
-// n1 was the primary of term 1 on timeline 1. n2 and n3 were the candidates of the terms 2 and 3.
-it.each([
-  ['ignores', 'a candidate that somebody has promoted by hand', { name: 'n3' }],
-  ['replays', 'a candidate that pgorbit has promoted', { name: 'n3', term: 3 }],
-  ['replays', 'a candidate that is still a standby', { name: 'n3', standbySignal: true }],
-  ['ignores', 'a primary from which it has taken over before', { ownTerm: 2, timeline: 2 }],
-  ['replays', 'a primary if the earlier take-over began no timeline', { ownTerm: 2 }],
-  ['replays', 'a primary if pgorbit did not begin the later timeline', { timeline: 2 }],
-])('a new primary %s the WAL of %s', async (does, _, patch) => {
+/** n1 was the primary of term 1 on timeline 1. n2 and n3 were the candidates of the terms 2 and 3. */
+function takeOverFrom(patch: object, leftWal: () => Promise<unknown>): Promise<void> {
   const defaults = { name: 'n1', term: 1, standbySignal: false, ownTerm: 1, timeline: 1 };
   const { name, term, standbySignal, ownTerm, timeline } = { ...defaults, ...patch };
-  const leftWal = vi.fn<() => Promise<unknown>>(async () => ({ end: null, doubt: null }));
   const machine = {
     ...MACHINE,
     readMarker: async (dir: string) => ({
@@ -134,8 +126,29 @@ it.each([
   } as unknown as Member;
   const predecessors = [{ member: name, host: 'h1' }];
   const goal = { ...GOAL.promote, predecessors, firstTried: { n2: 2, n3: 3 }, formerTimeline: 1 };
-  await takeOver(member, goal, 4, new AbortController().signal);
+  return takeOver(member, goal, 4, new AbortController().signal);
+}
+
+it.each([
+  ['ignores', 'a candidate that somebody has promoted by hand', { name: 'n3' }],
+  ['replays', 'a candidate that pgorbit has promoted', { name: 'n3', term: 3 }],
+  ['replays', 'a candidate that is still a standby', { name: 'n3', standbySignal: true }],
+  ['ignores', 'a primary from which it has taken over before', { ownTerm: 2, timeline: 2 }],
+  ['replays', 'a primary if the earlier take-over began no timeline', { ownTerm: 2 }],
+  ['replays', 'a primary if pgorbit did not begin the later timeline', { timeline: 2 }],
+])('a new primary %s the WAL of %s', async (does, _, patch) => {
+  const leftWal = vi.fn<() => Promise<unknown>>(async () => ({ end: null, doubt: null }));
+  await takeOverFrom(patch, leftWal);
   expect(leftWal).toHaveBeenCalledTimes(does === 'replays' ? 1 : 0);
+});
+
+it('needs the WAL of a failed candidate only if that may have been promoted', async () => {
+  const gone = async () => ({ end: null, doubt: 'pg_wal contains no WAL segment' });
+  await takeOverFrom({ name: 'n3', standbySignal: true }, gone);
+  for (const writer of [{ name: 'n3', term: 3 }, { name: 'n1' }])
+    await expect(takeOverFrom({ ...writer, standbySignal: true }, gone)).rejects.toMatchObject({
+      code: 'wal-invalid',
+    });
 });
 
 it('needs a new checkpoint after a switchover was cancelled', async () => {

@@ -49,7 +49,8 @@ export async function takeOver(
       continue;
     }
     member.nowDoing('replaying');
-    const ifUnreadable = onlyFollowed ? 'ignore' : goal.acceptLoss ? 'report' : 'fail';
+    const neverWrote = onlyFollowed || (await wasNeverPromoted(left, goal.firstTried?.[name]));
+    const ifUnreadable = neverWrote ? 'ignore' : goal.acceptLoss ? 'report' : 'fail';
     const replay = await replayAll(member, name, left, ifUnreadable, signal);
     story.push(replay.story);
     // Trust `isComplete` only if the predecessor has left recovery: in a standby's data directory,
@@ -96,6 +97,20 @@ async function wasPromotedByHand(
   if (firstTried === undefined) return false;
   const marker = await left.marker();
   return marker !== null && marker.term < firstTried && left.hasLeftRecovery();
+}
+
+/**
+ * Whether the candidate of an earlier attempt has failed before its promotion, and so has
+ * acknowledged nothing. Its WAL may be incomplete: PostgreSQL deletes a segment before it has stored
+ * the one that it restores in its place.
+ */
+async function wasNeverPromoted(
+  left: Predecessor,
+  firstTried: number | undefined,
+): Promise<boolean> {
+  if (firstTried === undefined) return false;
+  const marker = await left.marker();
+  return marker !== null && marker.term < firstTried && !(await left.hasLeftRecovery());
 }
 
 /**
