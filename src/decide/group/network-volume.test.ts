@@ -45,3 +45,10 @@ it('a candidate that loses its image makes way for the next one at once', () => 
   scene.report('n2', { ...unattached, goalTerm: 2 });
   expect(scene.decide()).toMatchObject({ term: 3, promotion: { candidate: 'n3' } });
 });
+
+it('a primary keeps its role while the volume is too full to export its image', () => {
+  const error = { code: 'volume-full', message: 'the volume is full' } as const;
+  const scene = apart().report('n1', { ...unattached, error });
+  scene.decide();
+  expect(scene.wait(60_000)).toMatchObject({ term: 1, primary: 'n1' });
+});

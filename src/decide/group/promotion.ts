@@ -183,6 +183,8 @@ export function primaryDown(context: Context): boolean {
       (compares && report.incarnation > 0 && report.incarnation < primary.incarnation));
   // Its host can't reach its data, but another host may.
   const isAway = report?.unattached === true;
+  // No candidate could read its image either, and each one that fails has to be recloned.
+  if (isAway && report.error?.code === 'volume-full') return false;
   // The voters can promise while the last processes of a crashed primary are being killed, because
   // elect() waits for the end of these processes.
   const mayBeginElection = !traitsOf(spec).readsLeftWal && report?.cleanStop === false;
