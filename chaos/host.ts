@@ -16,6 +16,7 @@ import { runProgram, type Ended } from '../test/support/program.ts';
 import type { Computer } from './computer.ts';
 import { Machine } from './machines/machine.ts';
 import type { Undo } from './machines/network.ts';
+import { STORED_AT } from './topologies.ts';
 
 /**
  * Fills half of the free space in each step. Other processes write at the same time, and a file that
@@ -166,10 +167,19 @@ export class ChaosHost {
     );
   }
 
+  /** A volume in an image file is allocated in full, so a full disk does not affect it. */
+  fillVolume(): Promise<Undo> {
+    return this.#suffer(
+      'full',
+      () => this.#shell(`cd ${STORED_AT} && mountpoint -q . || exit\n${FILL}`),
+      () => this.removeBallast(),
+    );
+  }
+
   /** Ballast survives a fault that has ended while the machine was off, and a snapshot has it too. */
   async removeBallast(): Promise<void> {
     if (this.computer instanceof Machine && !this.#has('full'))
-      await this.#shell('rm -f ballast.*');
+      await this.#shell(`rm -f ballast.* ${STORED_AT}/ballast.*`);
   }
 
   freezeDisk(): Promise<Undo> {

@@ -15,6 +15,7 @@ import { describeFault, drawPlan, planOf, type FaultKind } from './faults/plan.t
 import { falseHealth } from './health.ts';
 import { longestGap } from './history.ts';
 import { Monitor } from './monitor.ts';
+import { STORAGE } from './topologies.ts';
 import { makeTables, verify } from './verify.ts';
 
 /** Time limit for the cluster to become healthy after the faults. */
@@ -119,6 +120,9 @@ export async function runRound(
     await injectFaults(context, plan.faults, (kind) => result.injected.push(kind));
     if (result.injected.includes('fill-disk'))
       await Promise.all(cluster.hosts.map((host) => host.removeBallast()));
+    // After a boot, the volume is not there until the agent has mounted it.
+    if (result.injected.includes('fill-volume'))
+      tending.every(1_000, 'freeing the volume', () => cluster.host(STORAGE).removeBallast());
     const healed = clock();
     note('faults are over');
     tending.every(2_000, 'removing a member', () => removeTemporaryMember(context));

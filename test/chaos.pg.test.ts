@@ -31,7 +31,8 @@ const NETWORK_ROUNDS = [
   ['cut-agents', 'kill-nbd-client'],
   ['slow-network', 'kill-exporter'],
   ['stop-exporter', 'wipe'],
-].slice(0, EVERYTHING ? 7 : 2);
+  ['fill-volume'],
+].slice(0, EVERYTHING ? 8 : 2);
 
 const reason = (await whyNoLab()) ?? whyNoEngine(EMBEDDED_18);
 const networkReason = reason ?? (await whyNoNetworkVolume());

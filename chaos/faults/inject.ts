@@ -76,6 +76,7 @@ const STARTS: Record<FaultKind, Start> = {
   'isolate-but-nbd': (scene) =>
     block(scene, ...bothWays([scene.host], scene.others, { except: NBD_PORTS })),
   'power-cut-storage': (scene) => cutPower(scene, [scene.host]),
+  'fill-volume': ({ host }) => host.fillVolume(),
   'kill-exporter': (scene) => kill(exportersOf(scene)),
   'stop-exporter': (scene) => stop(storageOf(scene), exportersOf(scene)),
   'kill-nbd-client': ({ host, fault }) => kill(choose(host.nbdClients(), fault.pick[1])),

@@ -37,6 +37,7 @@ export type FaultKind =
   | 'cut-agents'
   | 'isolate-but-nbd'
   | 'power-cut-storage'
+  | 'fill-volume'
   | 'kill-exporter'
   | 'stop-exporter'
   | 'kill-nbd-client'
@@ -136,6 +137,7 @@ const KINDS: Record<FaultKind, Kind> = {
   // The server keeps its image and its clients, so that only the fence stops its commits.
   'isolate-but-nbd': { weight: 7, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000], needs: network },
   'power-cut-storage': { weight: 7, aims: [[1, 'storage']], lasts: [500, 15_000], needs: network },
+  'fill-volume': { weight: 5, aims: [[1, 'storage']], lasts: [2_000, 15_000], needs: network },
   'kill-exporter': { weight: 5, aims: PRIMARY_MOSTLY, needs: network },
   'stop-exporter': { weight: 5, aims: PRIMARY_MOSTLY, lasts: [1_000, 15_000], needs: network },
   'kill-nbd-client': { weight: 5, aims: PRIMARY_MOSTLY, needs: network },
