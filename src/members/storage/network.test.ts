@@ -35,23 +35,30 @@ function setUp(orders: () => Pick<Orders, 'goal' | 'term'>) {
     ask: async (request) => ({ export: await keeper.serve('h1', request, ''), ...(await look()) }),
   };
   const nothing = async () => undefined;
+  const place = placeOn('/x', 'n2', 'h1');
+  const attached = new Set<string>();
   const machine = {
     clock: { now: () => 0, after: () => nothing },
     list: async () => [],
-    attachments: { stateOf: () => ({ is: 'none' }), detach: nothing, forget: nothing },
+    openData: () => ({}),
+    // Every image has the files of n1.
+    readMarker: async () => (attached.size > 0 ? { ...place, member: 'n1' } : null),
+    attachments: {
+      stateOf: () => ({ is: 'none' }),
+      works: async () => true,
+      attach: async ({ folder }: { folder: string }) => attached.add(folder),
+      detach: async (folder: string) => attached.delete(folder),
+      forget: nothing,
+    },
   };
-  const environment = { machine, storageHost } as unknown as StorageEnvironment;
-  const storage = new NetworkStorage(
-    placeOn('/x', 'n2', 'h1'),
-    environment,
-    orders as () => Orders,
-  );
+  const environment = { machine, storageHost, account: {} } as unknown as StorageEnvironment;
+  const storage = new NetworkStorage(place, environment, orders as () => Orders);
   /** Makes a request now, and returns a function that lets it arrive. */
   const prepare = async (order: ImageOrder) => {
     const { ticket } = await look();
     return () => storageHost.ask({ group: 'main', member: 'n2', term: 1, ticket, order });
   };
-  return { images, storage, storageHost, prepare };
+  return { images, attached, storage, storageHost, prepare };
 }
 
 describe('a member that is removed while it waits for its clone', () => {
@@ -84,4 +91,12 @@ it('does not ask for its image in the term that has just fenced it', async () =>
   };
   const absence = await storage.open({ runs: () => false, isCurrent: () => true } as User);
   expect(absence?.error?.code).toBe('fenced');
+});
+
+it("counts a predecessor's unfinished clone as missing data, and does not read it", async () => {
+  const { images, attached, storage } = setUp(() => ({ term: 2, spec: {} }) as Orders);
+  images.add('n3');
+  await expect(storage.fence('n3', 2, false)).rejects.toEqual(errorWith('fence-failed', 'n3'));
+  expect(await (await storage.fence('n3', 2, true)).marker()).toBeNull();
+  expect(attached.size).toBe(0);
 });

@@ -271,7 +271,17 @@ export class NetworkStorage extends Folders implements MemberStorage {
           );
       });
     const left = this.leftIn(dir, 'its export was revoked');
-    const marker = await checked(left.marker());
+    let marker = await checked(left.marker());
+    // A clone has the marker of its source until its member finishes it. No server has run there.
+    if (
+      marker?.clusterId === place.clusterId &&
+      marker.group === place.group &&
+      marker.member !== name
+    ) {
+      await machine.attachments.detach(folder);
+      isAttached = false;
+      marker = null;
+    }
     const gone = marker === null && mayBeMissing;
     if (!gone && (marker?.clusterId !== place.clusterId || marker.member !== name))
       throw missingData(name, `on the storage host ${this.#host.name}`, place.member);
