@@ -76,7 +76,9 @@ export const ATTACHMENTS = {
       await mustRun('could not mount the image', 'mount', args)
         .then(() => adaptOwner(options))
         .catch(async (error: unknown) => {
-          throw (await readsFrom(device)) ? error : lost(options, 'the connection has ended');
+          // A device that its client has given up is empty, and so is read without an error.
+          const isConnected = (await readsFrom(device)) && clientOf(folder) !== null;
+          throw isConnected ? error : lost(options, 'the connection has ended');
         });
       await writeFile(join(folder, 'complete'), '');
     } catch (error) {

@@ -2,14 +2,14 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { existsSync, statSync } from 'node:fs';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { findPort } from '../../agent/host/ports.ts';
 import { issueExportKey } from '../../agent/identity/export-key.ts';
 import type { ImageExport, ImageOrder } from '../../model/images.ts';
 import { writeDurably } from '../../system/durable.ts';
 import { sendSignal } from '../../system/proc.ts';
 import { errorWith } from '../../system/testing/fixtures.ts';
-import { run } from '../command.ts';
+import { run, which } from '../command.ts';
 import { attachLoop, detachLoop } from '../loop.ts';
 import { readSpace } from '../space.ts';
 import { MIB, testImage, type TestImage } from '../testing/image.ts';
@@ -203,6 +203,24 @@ describe.skipIf(whyNot !== null).each([
         hosts.delete('n3');
         await keeper.tidyUp();
         expect(await shelf.names()).toEqual([]);
+      });
+
+      it('are not called damaged if the client ends during the mount', async () => {
+        const { ask, attach } = await newGroup();
+        const programs = join(volume.folder, 'programs');
+        const mount = `#!/bin/sh
+[ "$1" = -t ] || exec ${await which('mount')} "$@"
+kill -KILL -"$(cat "$6/../pid")"
+for i in $(seq 50); do [ ! -d "/sys/block/\${5#/dev/}/loop" ] || sleep 0.1; done
+exit 32`;
+        await mkdir(programs);
+        await writeFile(join(programs, 'mount'), mount, { mode: 0o755 });
+        await ask('n2', { do: 'clone', source: 'n1' });
+        const granted = await ask('n2', { do: 'export' });
+        vi.stubEnv('PATH', `${programs}:${process.env['PATH']}`);
+        await expect(attach(granted).finally(() => vi.unstubAllEnvs())).rejects.toEqual(
+          errorWith('host-unreachable', 'the connection has ended'),
+        );
       });
 
       it('fail a write that waits for a silent storage host, without any help', async () => {
