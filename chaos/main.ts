@@ -6,6 +6,7 @@ import { fork } from 'node:child_process';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { volumeFacts } from '../src/volume/facts.ts';
+import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
 import { ensureBuilt, ROOT } from '../test/support/built.ts';
 import { cleanUpAll } from '../test/support/cleanup.ts';
 import { whyNoEngine } from '../test/support/scenes.ts';
@@ -13,7 +14,7 @@ import { sweepStale } from '../test/support/stale.ts';
 import { makeTestVolume } from '../test/support/volume.ts';
 import { makeHomes } from './computer.ts';
 import { FAULT_KINDS } from './faults/plan.ts';
-import { Lab, whyNoLab, whyNoNetworkVolume } from './machines/lab.ts';
+import { Lab, whyNoLab } from './machines/lab.ts';
 import type { Undo } from './machines/network.ts';
 import { argumentsFor, readOptions, USAGE, type Options } from './options.ts';
 import { noResult, type RoundOrder, type RoundResult } from './round.ts';
@@ -54,7 +55,7 @@ async function main(): Promise<number> {
     return 2;
   }
   const hasNetwork = options.series.some(({ topology }) => topology === 'network');
-  const reason = (await whyNoLab()) ?? (hasNetwork ? await whyNoNetworkVolume() : null);
+  const reason = (await whyNoLab()) ?? (hasNetwork ? await whyNoNetworkVolumes() : null);
   if (reason !== null) {
     const nothing = { skipped: reason, rounds: [], passed: 0, failed: 0, acknowledged: 0 };
     console.log(options.json ? JSON.stringify(nothing) : `skipped: ${reason}`);

@@ -4,7 +4,8 @@
  */
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { whyNoLab, whyNoNetworkVolume } from '../chaos/machines/lab.ts';
+import { whyNoLab } from '../chaos/machines/lab.ts';
+import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
 import { ROOT } from './support/built.ts';
 import { runProgram } from './support/program.ts';
 import { EMBEDDED_18, whyNoEngine } from './support/scenes.ts';
@@ -35,7 +36,7 @@ const NETWORK_ROUNDS = [
 ].slice(0, EVERYTHING ? 8 : 2);
 
 const reason = (await whyNoLab()) ?? whyNoEngine(EMBEDDED_18);
-const networkReason = reason ?? (await whyNoNetworkVolume());
+const networkReason = reason ?? (await whyNoNetworkVolumes());
 
 async function mustPass(rounds: number, ...options: string[]) {
   const program = [join(ROOT, 'scripts', 'run.mjs'), join(ROOT, 'chaos', 'main.ts')];

@@ -6,17 +6,19 @@ import { Client } from 'pg';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { forward } from '../chaos/machines/forward.ts';
 import { upAndJoin } from '../chaos/machines/join.ts';
-import { Lab, whyNoLab, whyNoNetworkVolume } from '../chaos/machines/lab.ts';
+import { Lab, whyNoLab } from '../chaos/machines/lab.ts';
 import type { StatusDocument, VolumeStatus } from '../src/model/api.ts';
+import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
 import { targetsOf } from './support/connect.ts';
 import { EMBEDDED_18, whyNoEngine } from './support/scenes.ts';
+import { longTest } from './support/versions.ts';
 
 const MIB = 1024 ** 2;
 const VOLUME = '/srv/volume';
 const PORT = 5432;
 const HOSTS = ['rw', 'ro1', 'ro2', 'storage'];
 
-const reason = (await whyNoLab()) ?? (await whyNoNetworkVolume()) ?? whyNoEngine(EMBEDDED_18);
+const reason = (await whyNoLab()) ?? (await whyNoNetworkVolumes()) ?? whyNoEngine(EMBEDDED_18);
 const skipped = reason === null ? '' : ` (skipped: ${reason})`;
 
 describe.skipIf(reason !== null)(`a network volume${skipped}`, () => {
@@ -156,5 +158,18 @@ groups:
     await expect
       .poll(async () => (await pgorbit<StatusDocument>('status')).groups[0]?.state)
       .toBe('healthy');
+  });
+
+  // Otherwise the chaos rounds would not notice a missing flush.
+  longTest("loses what a reader's machine has not flushed when its power is cut", async () => {
+    const reader = lab.machine('ro2');
+    const inImage = async (script: string) =>
+      (await reader.run(['sh', '-ec', `cd /run/pgorbit/images/*/main_n3/mount; ${script}`])).stdout;
+    await inImage('echo old >file; sync file .');
+    expect(await inImage('echo new | dd of=file conv=notrunc; cat file')).toBe('new\n');
+    await reader.powerCut();
+    await reader.boot();
+    await reader.cli('agent', '--background');
+    await expect.poll(() => inImage('cat file')).toBe('old\n');
   });
 });

@@ -23,8 +23,6 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { identify, isAlive, sendSignal, type ProcessId } from '../../src/system/proc.ts';
-import { volumeFacts } from '../../src/volume/facts.ts';
-import { obstacleTo } from '../../src/volume/network/needs.ts';
 import { ROOT } from '../../test/support/built.ts';
 import { cleanUpWith } from '../../test/support/cleanup.ts';
 import { runProgram } from '../../test/support/program.ts';
@@ -66,14 +64,6 @@ export async function whyNoLab(): Promise<string | null> {
       return `${program} is not installed (package ${owner})`;
   const probe = await runProgram('unshare', ['--net', '--mount', 'nft', 'add table bridge probe']);
   return probe.code === 0 ? null : `namespaces with nftables do not work: ${probe.stderr.trim()}`;
-}
-
-/** Why the machines of a lab can't store and attach a network volume, or null. */
-export async function whyNoNetworkVolume(): Promise<string | null> {
-  const obstacle = (await obstacleTo('export')) ?? (await obstacleTo('attach'));
-  if (obstacle !== null) return obstacle.message;
-  const { btrfsProgs, kernelBtrfs } = await volumeFacts();
-  return btrfsProgs && kernelBtrfs ? null : 'btrfs or its programs are missing';
 }
 
 export class Lab {
