@@ -1,6 +1,6 @@
 /** The commands on a network volume, with all hosts on this machine. */
 import { existsSync } from 'node:fs';
-import { chown, mkdir, readdir, writeFile } from 'node:fs/promises';
+import { chown, mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { VolumeStatus } from '../src/model/api.ts';
@@ -84,7 +84,14 @@ describe.skipIf(whyNot !== null)(`a cluster on a network volume${skipped}`, () =
 
   it('keeps exporters and servers when their agents are killed, and can still fence', async () => {
     const before = [await cluster.pids(), exportersIn(cluster.folder)];
-    for (const host of ['h1', 'h3']) await cluster.killAgent(host);
+    await cluster.killAgent('h3');
+    await expect
+      .poll(async () => (await cluster.member('n2')).problems)
+      .toMatchObject([{ code: 'fence-unavailable' }]);
+    const refused = await cluster.cli('switchover');
+    expect([refused.code, refused.stderr]).toEqual([3, expect.stringContaining('storage host h3')]);
+    await cluster.must('up');
+    await cluster.killAgent('h1');
     await cluster.must('up');
     expect([await cluster.pids(), exportersIn(cluster.folder)]).toEqual(before);
     await cluster.must('switchover', '--to', 'n2');
@@ -132,11 +139,28 @@ describe.skipIf(whyNot !== null)(`a cluster on a network volume${skipped}`, () =
     await expect.poll(images).toEqual(['n1', 'n2']);
   });
 
+  longTest("warns when the primary's image is deleted, and gets over it on request", async () => {
+    for (const [lost, next] of [
+      ['n2', 'n1'],
+      ['n1', 'n2'],
+    ] as const) {
+      await rm(join(cluster.volume, 'test', 'main', lost, 'disk.img'));
+      await expect
+        .poll(async () => (await cluster.member(lost)).problems)
+        .toMatchObject([{ code: 'image-deleted' }]);
+      expect((await cluster.cli('switchover')).code).toBe(3);
+      await cluster.must('promote', next, '--force', '--accept-loss');
+      await cluster.waitHealthy();
+      expect(await count('--member', lost)).toBe('1001');
+    }
+  });
+
   it('leaves no process or attachment when it is stopped, and starts again', async () => {
+    const { term } = await cluster.group();
     await cluster.must('down');
     expect(await cluster.leftovers()).toMatchObject({ attachments: [], exporters: [] });
     await cluster.must('up');
-    expect(await cluster.group()).toMatchObject({ primary: 'n2', term: 2 });
+    expect(await cluster.group()).toMatchObject({ primary: 'n2', term });
     expect(await count()).toBe('1001');
     await cluster.must('destroy', '--yes');
     expect(describeLeftovers(await cluster.leftovers())).toBe('');

@@ -22,6 +22,7 @@ export function shelfOf(agent: ModelAgent): Shelf {
   };
   const trace = (what: string): void => world.trace(() => `storage: ${what}`);
   return {
+    clearLeftovers: async () => undefined,
     names: async () => [...images.keys()],
     hostOf: async (name) => images.get(name)?.host,
     fencedTerm: async () => Math.max(0, ...[...images.values()].map(({ fenced }) => fenced)),

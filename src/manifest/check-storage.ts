@@ -147,7 +147,7 @@ const holds = (outer: string, inner: string): boolean =>
 /**
  * A key for the machine at an address. Hosts with the same key are certainly on the same machine.
  */
-function machineOf(address: string): string {
+export function machineOf(address: string): string {
   return /^127\.|^::1$|^localhost\.?$/i.test(address)
     ? 'this machine'
     : address.toLowerCase().replace(/\.$/, '');

@@ -27,6 +27,14 @@ describe('the notes on a valid manifest', () => {
     ).toEqual([]);
   });
 
+  it('suggest a storage host if the members of a volume may be on several machines', () => {
+    const group =
+      '{ volume: main, members: { n1: { host: h1, role: primary }, n2: { host: h2 } } }';
+    expect(notes(group, '{ h1: 10.0.0.1, h2: 10.0.0.2 }')).toEqual([
+      expect.stringContaining('`main: { host: NAME, path: /srv/volume }`'),
+    ]);
+  });
+
   it('warn about a quorum of two', () => {
     expect(notes(local('n2: { host: h2 }'))).toEqual([
       expect.stringMatching(

@@ -4,12 +4,14 @@
  */
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
 import { votersOf } from './check-commit.ts';
+import { machineOf } from './check-storage.ts';
 
 /** Returns one sentence for each note. Most manifests have none. */
 export function notesOn(spec: ClusterSpec): string[] {
   return Object.values(spec.groups).flatMap((group) => [
     ...quorumNotes(spec, group),
     ...memberNotes(group),
+    ...volumeNotes(spec, group),
   ]);
 }
 
@@ -53,4 +55,18 @@ function memberNotes(group: GroupSpec): string[] {
       `${member.name} is a standby on the volume ${group.volume} of its own group: if the volume is lost, so is the standby; use another \`volume\` or a \`path\``,
     ];
   });
+}
+
+/** Different addresses may belong to one machine, or the folder may be on a cluster file system. */
+function volumeNotes({ hosts, volumes }: ClusterSpec, group: GroupSpec): string[] {
+  const volume = volumes[group.volume ?? ''];
+  const machines = new Set(
+    Object.values(group.members)
+      .filter((member) => member.role === 'primary' || member.role === 'replica')
+      .map(({ host }) => machineOf(hosts[host]?.address ?? '')),
+  );
+  if (volume === undefined || volume.host !== undefined || machines.size < 2) return [];
+  return [
+    `the members of group ${group.name} have different addresses, but volume ${volume.name} has no \`host\`: this works only if they are on one machine; otherwise name the storage host, as in \`${volume.name}: { host: NAME, path: ${volume.path} }\``,
+  ];
 }

@@ -38,6 +38,8 @@ export interface ImageState {
   dir: string;
   /** What follows `dir` in the names of the member's images; empty for the one in use. */
   suffixes: string[];
+  /** Whether the file of the image in use is missing. */
+  isDeleted?: boolean;
   /** Whether the volume can clone an image. */
   clones: boolean;
   space: { total: number; free: number; ballast: number };
@@ -67,3 +69,7 @@ export interface StorageHost {
 
 /** The problem of a member whose storage host has stopped answering. */
 export const STORAGE_SILENT = 'storage-silent';
+/** The problem of a member that could fence nobody, because the storage host's agent is away. */
+export const FENCE_UNAVAILABLE = 'fence-unavailable';
+/** The problem of a member whose image no successor could read. */
+export const IMAGE_DELETED = 'image-deleted';

@@ -89,6 +89,8 @@ describe.skipIf(why !== null)(
       // Simulate a kill in the middle of destroyImage: the image is gone, the record is not.
       await unmountImage(made);
       await rm(place.imageFile);
+      // Somebody may also have moved the image away, so no empty one takes its place.
+      await expect(create('xfs')).rejects.toThrow('does not exist');
       await destroyImage(place.imageFile);
       expect(await readImageRecord(place.imageFile)).toBeNull();
     });

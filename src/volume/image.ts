@@ -71,7 +71,8 @@ export async function createImage(options: CreateImageOptions): Promise<ImageRec
   }
   const before = await readImageRecord(image);
   const there = await exists(image);
-  if (before?.state === 'ready' && there) return reuse(before, mountPoint, fs);
+  // A missing image may hold data, and come back. It is not replaced.
+  if (before?.state === 'ready') return reuse(before, mountPoint, fs);
   if (before) await discardImage(before);
   else if (there) {
     throw new PgorbitError('not-ours', `${image} exists, and pgorbit did not make it`, {
@@ -122,7 +123,7 @@ export async function mountImage(imageFile: string): Promise<ImageRecord> {
   }
   if (!(await exists(record.image))) {
     throw new PgorbitError('volume-failed', `image ${record.image} does not exist`, {
-      hint: `restore it, or remove ${recordFile(record.image)}`,
+      hint: `restore it, or remove ${recordFile(record.image)} to give its data up`,
     });
   }
   await attachAndMount(record);
@@ -270,7 +271,7 @@ export function hostMargin(total: number): number {
   return Math.min(5 * GIB, Math.max(512 * MIB, total / 20));
 }
 
-const gib = (bytes: number): string => (Math.max(0, bytes) / GIB).toFixed(1);
+const mib = (bytes: number): number => Math.floor(Math.max(0, bytes) / MIB);
 
 /**
  * @throws `volume-full` if an image of this size would leave too little space on the host's disk.
@@ -281,7 +282,7 @@ export async function requireRoom(folder: string, bytes: number): Promise<void> 
   if (bytes <= room) return;
   throw new PgorbitError(
     'volume-full',
-    `${folder} has room for an image of ${gib(room)} GB, not for ${gib(bytes)} GB`,
+    `${folder} has room for ${mib(room)} MB more, but the image needs ${mib(bytes)} MB`,
     {
       hint: 'choose a smaller size or another disk; some room is always left for the host',
     },

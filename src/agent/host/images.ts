@@ -8,12 +8,13 @@ import type {
   ImageRequest,
   ImageState,
 } from '../../model/images.ts';
+import { exists } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir, volumeMemberDir } from '../../system/home.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { endIdleExporters, exportsDir } from '../../volume/network/exporter.ts';
 import { ImageKeeper, type Roster } from '../../volume/network/keeper.ts';
-import { openShelf } from '../../volume/network/shelf.ts';
+import { IMAGE_FILE, openShelf } from '../../volume/network/shelf.ts';
 import { readSpace } from '../../volume/space.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { issueExportKey } from '../identity/export-key.ts';
@@ -53,9 +54,11 @@ export class HostImages {
     // When a cluster starts, the members' agents may be a little ahead of this one.
     for (let left = START_MS; left > 0 && !this.#options.current(); left -= 50) await sleep(50);
     const { volume, keeper } = await this.#open(group);
+    const dir = volumeMemberDir(volume.path, this.#options.cluster, group, member);
     return {
       ...(await keeper.look(caller, member)),
-      dir: volumeMemberDir(volume.path, this.#options.cluster, group, member),
+      dir,
+      isDeleted: !(await exists(join(dir, IMAGE_FILE))),
       clones: volume.driver !== 'copy',
       space: await readSpace(volume.path),
     };

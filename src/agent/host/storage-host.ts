@@ -18,10 +18,14 @@ export function storageHostAt(name: string, clientOf: (host: string) => RpcClien
         hint: `\`pgorbit host token ${name}\` makes a token for it`,
       });
     if (isSilence(error))
-      throw new PgorbitError('host-unreachable', `the storage host ${name} does not answer`, {
-        hint: 'start its machine and its agent, or repair the network; the members then continue by themselves',
-        cause: error,
-      });
+      throw new PgorbitError(
+        'host-unreachable',
+        `the agent of the storage host ${name} does not answer`,
+        {
+          hint: 'start its machine and its agent, or repair the network; the members then continue by themselves',
+          cause: error,
+        },
+      );
     const report = toReport(error);
     throw PgorbitError.fromReport({
       ...report,

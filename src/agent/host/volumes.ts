@@ -62,6 +62,8 @@ interface Measured {
   tookMs: number;
   /** The free bytes, including the ballast: a file that is deleted when space runs out. */
   room: number;
+  /** The warning to show while the space needs none. */
+  note?: string | null;
 }
 
 export interface HostVolumesOptions {
@@ -248,6 +250,7 @@ export class HostVolumes {
       at,
       tookMs: at - started,
       room: facts.free + facts.ballast,
+      note: usage.note,
     });
     return status;
   }
@@ -324,6 +327,11 @@ export class HostVolumes {
     if (level === 'critical' && space.ballast > 0) await releaseBallast(volume.path);
     else if (level === 'ok' && space.ballast === 0 && (await this.#hasImage(volume.path)))
       await ensureBallast(volume.path);
+    const last = this.#measured.get(name);
+    if (last !== undefined) {
+      const bytes = { ...last.status.bytes, total: space.total, free: space.free };
+      last.status = { ...last.status, bytes, warning: sentence ?? last.note ?? null };
+    }
     const before = this.#levels.get(name) ?? 'ok';
     this.#levels.set(name, level);
     const room = space.free + space.ballast;

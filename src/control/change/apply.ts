@@ -18,6 +18,8 @@ import { type Beginnings, noteApplied } from './prepare.ts';
 export const ASK_MS = 100_000;
 
 export interface ChangeOptions {
+  /** False to return as soon as the agents have accepted the change. */
+  waits?: boolean;
   /**
    * The command that makes the change, such as `add replica`. It is shown to other processes that
    * find the cluster locked.

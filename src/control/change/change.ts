@@ -208,7 +208,7 @@ async function change(
         drains ? plan.before! : accepted.spec,
       );
       for (const warning of accepted.warnings) progress.warn(warning);
-      if (options.invited !== undefined) return { accepted, rest: null };
+      if (options.invited !== undefined || options.waits === false) return { accepted, rest: null };
       const follower =
         accepted.id === null ? null : new Follower(control, cluster, accepted.id, deadline);
       // The lock is given up for a change that may take long, so that it can be corrected.

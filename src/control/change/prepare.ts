@@ -106,7 +106,7 @@ export async function prepareHere(
   let file = await settle(control, plan, options, plan.present.file);
   let changed = await certifyAgents(control, file, plan.before !== null);
   step('volumes');
-  await makeVolumes(control, spec.cluster);
+  await makeVolumes(control, spec.cluster, plan.before);
   await seed?.prepare?.(file.clusterId);
   step(file.agents.length === 1 ? 'agent' : `${file.agents.length} agents`);
   for (let left = PORT_TRIES; ; left -= 1) {

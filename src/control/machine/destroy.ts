@@ -20,7 +20,7 @@ import { errnoOf, PgorbitError, toReport } from '../../system/errors.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { adminDir, clusterDir, enginesDir, hostDir, manifestFile } from '../../system/home.ts';
 import { destroyImage } from '../../volume/image.ts';
-import { readImageRecord } from '../../volume/image-record.ts';
+import { imageFileOf, readImageRecord } from '../../volume/image-record.ts';
 import { readMarker } from '../../volume/marker.ts';
 import { folderOfLeftover } from '../../volume/member-folder.ts';
 import { releaseBallast } from '../../volume/space.ts';
@@ -97,7 +97,7 @@ export async function destroyCluster(control: Control, cluster: string): Promise
   await stopCluster(control, file, spec, new Deadline(control, DEFAULT_TIMEOUT_MS), true);
   for (const { host } of file.remote)
     kept.push(
-      `what the members on host ${host} stored there: delete PGORBIT_HOME/${cluster} on its machine, and the folders on its volumes`,
+      `what the members on host ${host} stored there: delete PGORBIT_HOME/${cluster} on its machine, and the folder ${cluster} on any volume there`,
     );
   progress.step('remove data directories');
   const volumes = [
@@ -123,7 +123,12 @@ export async function destroyCluster(control: Control, cluster: string): Promise
   ]);
   for (const path of [...volumes, ...hosts, clusterDir(home, cluster)])
     if (await exists(path)) await release(path, user);
-  for (const image of made.images) {
+  // A storage host's agent creates its image itself, or has got it from an earlier machine.
+  const stored = Object.values(spec?.volumes ?? {})
+    .filter(({ host, size, path }) => host !== undefined && size !== null && volumes.includes(path))
+    .filter(({ path }) => !made.images.some((image) => image.path === path))
+    .map(({ path }) => ({ path, file: imageFileOf(path) }));
+  for (const image of [...made.images, ...stored]) {
     progress.step(`remove the image volume ${image.file}`);
     await clearImage(image, kept);
   }

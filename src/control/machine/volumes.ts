@@ -38,7 +38,14 @@ export async function noteVolumes(
   demo: DemoVolume | null,
 ): Promise<void> {
   const made = await readMade(home, spec.cluster);
-  const images = [...made.images];
+  const images: typeof made.images = [];
+  // An image that could not be created must not outlast its place in the manifest.
+  for (const image of made.images)
+    if (
+      Object.values(spec.volumes).some(({ path }) => path === image.path) ||
+      (await readImageRecord(image.file)) !== null
+    )
+      images.push(image);
   const folders = [...made.folders];
   for (const volume of volumesHere(spec, remote)) {
     const known = images.find((image) => image.path === volume.path);
@@ -59,10 +66,22 @@ export async function noteVolumes(
 
 /**
  * Creates and mounts the recorded volumes that are missing, and grows images that are too small.
+ * @param before the manifest in force
  */
-export async function makeVolumes(control: Control, cluster: string): Promise<void> {
+export async function makeVolumes(
+  control: Control,
+  cluster: string,
+  before: ClusterSpec | null,
+): Promise<void> {
   const { images, folders } = await readMade(control.home, cluster);
+  // Their disk may not be mounted yet. The storage host's agent knows whether they had data.
+  const inUse = new Set(
+    Object.values(before?.volumes ?? {}).flatMap(({ host, path }) =>
+      host === undefined ? [] : path,
+    ),
+  );
   for (const { path, file, size, fs } of images) {
+    if (inUse.has(path) && (await readImageRecord(file)) === null) continue;
     const record = await createImage({
       imageFile: file,
       mountPoint: path,
@@ -74,7 +93,8 @@ export async function makeVolumes(control: Control, cluster: string): Promise<vo
   }
   // PostgreSQL's OS user needs access to the folder.
   for (const path of folders)
-    if (await isAbsent(path)) await mkdir(path, { recursive: true, mode: 0o755 });
+    if (!inUse.has(path) && (await isAbsent(path)))
+      await mkdir(path, { recursive: true, mode: 0o755 });
 }
 
 const isAbsent = async (path: string): Promise<boolean> =>

@@ -109,8 +109,7 @@ export async function detachMember(
       restart: false,
       seed: { clusterId: owner.clusterId, secrets },
     });
-    const forgotten =
-      status !== null && (await forget(control, spec.cluster, group.name, member.name));
+    const forgotten = status !== null && (await forget(control, status, group.name, member.name));
     return { cluster: name, member: member.name, point, status: outcome.status, forgotten };
   } finally {
     found.agent.close();
@@ -183,14 +182,16 @@ export async function moveStorage(from: string, to: string): Promise<void> {
  */
 async function forget(
   control: Control,
-  cluster: string,
+  { cluster, groups }: StatusDocument,
   group: string,
   member: string,
 ): Promise<boolean> {
+  // A cluster that is down would not become healthy by this. Its agents complete the change.
+  const isDown = groups.some(({ state }) => state === 'down');
   try {
     await editManifest(
       control,
-      { command: `promote ${member}`, timeoutMs: FORGET_MS },
+      { command: `promote ${member}`, timeoutMs: FORGET_MS, ...(isDown && { waits: false }) },
       { kind: 'remove', members: [`${group}/${member}`] },
       cluster,
     );

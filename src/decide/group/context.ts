@@ -6,7 +6,7 @@ import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/r
 import type { ArchiveReport, MemberProblem, MemberReport } from '../../model/report.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import type { SiteView } from './site-view.ts';
-import { STORAGE_SILENT } from '../../model/images.ts';
+import { FENCE_UNAVAILABLE, STORAGE_SILENT } from '../../model/images.ts';
 
 /** A member's report and the time at which it arrived. */
 export interface Seen {
@@ -202,9 +202,13 @@ export function isElectable(context: Context, name: string): boolean {
     report.pid !== null &&
     report.ready &&
     report.inRecovery === true &&
-    problemOf(context, name, STORAGE_SILENT) === undefined
+    storageTroubleOf(context, name) === undefined
   );
 }
+
+/** Why the member of a network volume could not fence a primary now. */
+export const storageTroubleOf = (context: Context, name: string): MemberProblem | undefined =>
+  problemOf(context, name, STORAGE_SILENT) ?? problemOf(context, name, FENCE_UNAVAILABLE);
 
 /**
  * Whether the member receives WAL from its upstream. The upstream has to confirm it, because a WAL

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { STORAGE_SILENT } from '../../model/images.ts';
+import { FENCE_UNAVAILABLE, STORAGE_SILENT } from '../../model/images.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { down, Scene } from './testing/build.ts';
 
@@ -51,4 +51,30 @@ it('a primary keeps its role while the volume is too full to export its image', 
   const scene = apart().report('n1', { ...unattached, error });
   scene.decide();
   expect(scene.wait(60_000)).toMatchObject({ term: 1, primary: 'n1' });
+});
+
+describe("while the storage host's agent is down", () => {
+  function withoutFence(scene = apart()): Scene {
+    const problem = { code: FENCE_UNAVAILABLE, message: 'no agent', hint: '', since: '' };
+    for (const name of ['n1', 'n2', 'n3'])
+      scene.report(name, { problems: [{ ...problem, level: 'warning' }] });
+    return scene;
+  }
+
+  it.each([null, 'n3'])('a switchover to %s is refused', (to) => {
+    expect(() => withoutFence().ask({ kind: 'switchover', group: 'main', to })).toThrow('no agent');
+  });
+
+  it('a primary that crashes is restarted in place', () => {
+    const scene = withoutFence().report('n1', down(false));
+    expect(scene.decide()).toMatchObject({ term: 1, primary: 'n1' });
+    expect(scene.events).toEqual(['primary-restart']);
+  });
+
+  it('a promotion that has begun stops no further member', () => {
+    const scene = apart().report('n1', down(false));
+    scene.decide();
+    withoutFence(scene).report('n2', { goalTerm: 2, failures: 5 });
+    expect(scene.wait(60_000)).toMatchObject({ term: 2, promotion: { candidate: 'n2' } });
+  });
 });

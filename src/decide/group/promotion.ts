@@ -2,7 +2,13 @@
  * Rules for the loss of a primary: restart it in place, promote a replica, and deal with promotions
  * that fail.
  */
-import { candidates, leaseOverMs, mayBePromoted, type Context } from './context.ts';
+import {
+  candidates,
+  leaseOverMs,
+  mayBePromoted,
+  storageTroubleOf,
+  type Context,
+} from './context.ts';
 import { finish } from './finish.ts';
 import { carryProofOver, startNewIncarnation } from './proof.ts';
 import { assignTimeline, nextTimeline, withTimelines } from './timelines.ts';
@@ -341,6 +347,7 @@ export function promotionFailed(context: Context): boolean {
         (!onlyFollowed || context.member(member).joined) &&
         member !== spared &&
         mayBePromoted(context, member) &&
+        storageTroubleOf(context, member) === undefined &&
         context.report(member)?.empty !== true,
     )?.member;
   if (next === undefined) return false;

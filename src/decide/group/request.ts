@@ -9,6 +9,8 @@ import {
   isElectable,
   isStopped,
   known,
+  problemOf,
+  storageTroubleOf,
   streams,
   type DecisionInput,
 } from './context.ts';
@@ -18,7 +20,8 @@ import { finish, RESULTS_KEPT } from './finish.ts';
 import { refuseForMaintenance } from './maintenance.ts';
 import { cannotHandOver, isFailoverDue } from './stall.ts';
 import type { GroupRecord, OperateRequest, Operation } from '../../model/record.ts';
-import type { PageCheck } from '../../model/report.ts';
+import { IMAGE_DELETED } from '../../model/images.ts';
+import type { MemberProblem, PageCheck } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
 
 /** An operation, or the result of a backup's check of the pages. */
@@ -138,6 +141,7 @@ function operationFor(
   const { record } = context;
   switch (request.kind) {
     case 'switchover':
+      refuseWithoutStorage(context, request.to);
       // An orderly shutdown needs a primary that works.
       if (isFailoverDue(context)) {
         const to = request.to ?? candidates(context)[0]!;
@@ -153,7 +157,10 @@ function operationFor(
       };
     case 'promote': {
       known(context, [request.member]);
-      if (request.acceptLoss && !context.report(record.primary ?? '')?.ready)
+      if (
+        request.acceptLoss &&
+        (!context.report(record.primary ?? '')?.ready || deletedImageOf(context))
+      )
         return promotionAcceptingLoss(context, request, id);
       if (record.promotion !== null) {
         throw new PgorbitError(
@@ -162,6 +169,7 @@ function operationFor(
           { hint: `When that is done, run \`pgorbit switchover --to ${request.member}\`.` },
         );
       }
+      if (request.member !== record.primary) refuseWithoutStorage(context, request.member);
       if (request.member !== record.primary && !isElectable(context, request.member)) {
         throw new PgorbitError(
           'unsafe',
@@ -258,6 +266,24 @@ function promotionAcceptingLoss(
       { hint: `pgorbit promote ${name} --force --accept-loss` },
     );
   return { id, kind: 'promote', to: name, acceptLoss: true };
+}
+
+const deletedImageOf = (context: Context): MemberProblem | undefined =>
+  problemOf(context, context.record.primary ?? '', IMAGE_DELETED);
+
+/** On a network volume, the primary would be stopped, and then nobody could take over from it. */
+function refuseWithoutStorage(context: Context, wanted: string | null): void {
+  const deleted = deletedImageOf(context);
+  if (deleted !== undefined)
+    throw new PgorbitError('unsafe', `${context.record.primary}: ${deleted.message}`, {
+      hint: deleted.hint,
+    });
+  if (wanted === null && candidates(context).length > 0) return;
+  for (const name of wanted === null ? Object.keys(context.record.members) : [wanted]) {
+    const trouble = name === context.record.primary ? undefined : storageTroubleOf(context, name);
+    if (trouble !== undefined)
+      throw new PgorbitError('unsafe', `${name}: ${trouble.message}`, { hint: trouble.hint });
+  }
 }
 
 function refuseIfHung(context: Context, wanted: string | null): void {

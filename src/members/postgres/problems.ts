@@ -55,7 +55,7 @@ export function findProblems(looked: Looked): Finding[] {
       code: 'disk-full',
       level: 'warning',
       message: 'the disk is full: writes fail, and PostgreSQL may stop',
-      hint: 'free space on it, or `pgorbit switchover` to a member with more',
+      hint: 'free space on it, or `pgorbit switchover` to a member on another disk',
     });
   if (observation.sendersUsedUp)
     found.push({

@@ -141,6 +141,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   protected async examine(): Promise<Examined> {
     const { member } = this;
     const facts = await examine(member);
+    if (this.facts?.absence !== undefined && facts.absence === undefined) this.error = null;
     this.#watch.look();
     this.#upstream.look();
     if (member.observation === null) this.#ports.stop();

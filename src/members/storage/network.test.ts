@@ -22,6 +22,7 @@ function setUp(orders: () => Pick<Orders, 'goal' | 'term'>) {
     },
     revoke: async () => undefined,
     export: async (_, address) => ({ address, port: 0, key: '' }),
+    clearLeftovers: async () => undefined,
     move: async () => undefined,
     delete: async (name) => void images.delete(name),
   };

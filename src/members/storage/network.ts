@@ -5,7 +5,6 @@
 import { basename, dirname, join } from 'node:path';
 import type { Marker } from '../../contract/member-files.ts';
 import {
-  STORAGE_SILENT,
   type ImageExport,
   type ImageOrder,
   type ImageState,
@@ -18,8 +17,8 @@ import { hasCode, PgorbitError, toReport, type ErrorReport } from '../../system/
 import { sleep } from '../../system/lifecycle.ts';
 import { attachmentOf, memberDirIn } from '../../volume/network/attachment.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
-import { compareProblems } from '../postgres/problems.ts';
 import { ASIDE, Folders, missingData, requireRoomIn } from './folders.ts';
+import { ImageWatch } from './image-watch.ts';
 import {
   acceptingLoss,
   type Absence,
@@ -29,25 +28,21 @@ import {
   type User,
 } from './storage.ts';
 
-/** How often the state of the attachment is read, and how often the storage host is asked. */
-const WATCH_MS = 250;
-const LOOK_MS = 5_000;
 /** How long a fence waits for the agent of the storage host, which may just be restarting. */
 const FENCE_MS = 5_000;
+const RETRY_MS = 250;
 
 export class NetworkStorage extends Folders implements MemberStorage {
   readonly #folder = attachmentOf(this.place.dir);
-  /** The storage host's last answer, and when it was last asked for one. */
+  /** The storage host's last answer. */
   #known: ImageState | null = null;
-  #askedAt = -Infinity;
   /**
    * The term in which the member's round began. With a later one, a request that the old goal has
    * caused could undo that term's fence.
    */
   #term: number | null = null;
   #patienceMs: number | null = null;
-  #problems: MemberProblem[] = [];
-  #unwatch: (() => void) | null = null;
+  #watch: ImageWatch | null = null;
   /** Why the image is not attached, although it should be. */
   #lost: ErrorReport | null = null;
   /** False once it is certain that no image of a predecessor is attached. */
@@ -60,15 +55,24 @@ export class NetworkStorage extends Folders implements MemberStorage {
   }
 
   override get problems(): MemberProblem[] {
-    return this.#problems;
+    return this.#watch?.problems ?? [];
   }
 
   override async open(user: User): Promise<Absence | null> {
-    const { attachments } = this.environment.machine;
+    const { attachments, clock } = this.environment.machine;
     const { goal, spec, term } = this.orders();
     this.#term = term;
     if (goal.kind !== 'promote') await this.#dropViews();
-    this.#watch(user);
+    this.#watch ??= new ImageWatch(
+      {
+        clock,
+        host: this.#host.name,
+        state: () => attachments.stateOf(this.#folder),
+        look: () => this.#look(),
+        hasError: () => this.#lost !== null,
+      },
+      user,
+    );
     const state = attachments.stateOf(this.#folder);
     if (state.is !== 'none') {
       // A switchover revokes the export of a stopped server, which must not start on a dead disk.
@@ -81,6 +85,7 @@ export class NetworkStorage extends Folders implements MemberStorage {
     }
     // Somebody may have deleted the attachment's files.
     if (user.runs()) return this.#giveUp(user, 'its attachment is gone');
+    if (goal.kind === 'remove' || goal.kind === 'stop') this.#lost = null;
     if (goal.kind === 'remove') return null;
     // A predecessor must leave its image to the candidate that reads it.
     if (goal.kind === 'stop' || !user.isCurrent()) return { error: null };
@@ -115,8 +120,8 @@ export class NetworkStorage extends Folders implements MemberStorage {
     await this.environment.machine.attachments.detach(this.#folder);
     await user.ended();
     user.wake();
-    if (!ran && this.#problems.length === 0) return { error: this.#lost };
-    this.#problems = [];
+    if (!ran && this.problems.length === 0) return { error: this.#lost };
+    this.#watch?.forget();
     this.#lost = {
       code: 'host-unreachable',
       message: `lost its image on the storage host ${this.#host.name}: ${why}`,
@@ -125,42 +130,14 @@ export class NetworkStorage extends Folders implements MemberStorage {
     return { error: this.#lost };
   }
 
-  /** The member's loop may itself be waiting for the image, so this has a timer of its own. */
-  #watch(user: User): void {
-    const { clock, attachments } = this.environment.machine;
-    const look = (): void => {
-      this.#unwatch = clock.after(WATCH_MS, look);
-      const { is } = attachments.stateOf(this.#folder);
-      if (is === 'ended') return user.wake();
-      if (is !== 'none') this.#noteSilence(user, is === 'silent');
-    };
-    this.#unwatch ??= clock.after(WATCH_MS, look);
-  }
-
-  #noteSilence(user: User, isSilent: boolean): void {
-    if (isSilent === this.#problems.length > 0) return;
-    const { name } = this.#host;
-    const silence = {
-      code: STORAGE_SILENT,
-      level: 'warning',
-      message: `the storage host ${name} does not answer, so nothing can be written`,
-      hint: `look at ${name} and the network; the member continues when it answers`,
-    } as const;
-    const now = new Date().toISOString();
-    const { problems, events } = compareProblems(this.#problems, isSilent ? [silence] : [], now);
-    this.#problems = problems;
-    user.wake();
-    for (const event of events) user.tell(event);
-  }
-
   override release(): void {
-    this.#unwatch?.();
-    this.#unwatch = null;
+    this.#watch?.stop();
+    this.#watch = null;
   }
 
   override async close(): Promise<void> {
     await this.#dropViews();
-    await this.environment.machine.attachments.detach(this.#folder);
+    await this.environment.machine.attachments.forget(this.#folder);
   }
 
   /** Attaches the member's image, if it has one. */
@@ -170,6 +147,7 @@ export class NetworkStorage extends Folders implements MemberStorage {
     const granted = await this.#ask({ do: 'export' }, known);
     if (granted === null) return;
     await this.#mount(this.#folder, granted);
+    this.#lost = null;
     // No other machine has the export, whatever process the lock names.
     await this.environment.machine.clearLock(this.place.dir);
   }
@@ -187,7 +165,6 @@ export class NetworkStorage extends Folders implements MemberStorage {
 
   async #look(): Promise<ImageState> {
     const { group, member } = this.place;
-    this.#askedAt = this.environment.machine.clock.now();
     return (this.#known = await this.#host.look({ group, member }));
   }
 
@@ -295,7 +272,7 @@ export class NetworkStorage extends Folders implements MemberStorage {
 
   async #revoke(predecessor: string, term: number): Promise<ImageExport | null> {
     const { clock } = this.environment.machine;
-    for (const end = clock.now() + FENCE_MS; ; await sleep(WATCH_MS, undefined, clock)) {
+    for (const end = clock.now() + FENCE_MS; ; await sleep(RETRY_MS, undefined, clock)) {
       try {
         return await this.#ask({ do: 'fence', predecessor }, undefined, { term });
       } catch (error) {
@@ -319,16 +296,9 @@ export class NetworkStorage extends Folders implements MemberStorage {
     this.#mayHaveViews = false;
   }
 
-  /** The space of the volume, as of a few seconds ago. The image itself is much larger. */
+  /** The space of the volume, as of a second ago. The image itself is much larger. */
   override async usage(): Promise<SpaceFacts | null> {
-    return this.#lately()?.space ?? null;
-  }
-
-  /** The last answer. Asks for a new one from time to time, but never waits for it. */
-  #lately(): ImageState | null {
-    if (this.environment.machine.clock.now() - this.#askedAt > LOOK_MS)
-      void this.#look().catch(() => undefined);
-    return this.#known;
+    return this.#known?.space ?? null;
   }
 
   /** A clone that the member has stopped waiting for may still appear. Only remove() prevents that. */
@@ -341,11 +311,10 @@ export class NetworkStorage extends Folders implements MemberStorage {
     // Even without an image: earlier requests are then complete, or will be refused.
     await this.#ask({ do: 'delete', suffix: '' });
     for (const suffix of (await this.#look()).suffixes) await this.#ask({ do: 'delete', suffix });
-    await this.environment.machine.attachments.forget(this.#folder);
   }
 
   protected override async asides(): Promise<string[]> {
-    return this.#lately()?.suffixes.filter((suffix) => suffix !== '') ?? [];
+    return this.#known?.suffixes.filter((suffix) => suffix !== '') ?? [];
   }
 
   protected override pathOf(suffix: string): string {

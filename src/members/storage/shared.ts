@@ -15,7 +15,15 @@ export class SharedStorage extends Folders implements MemberStorage {
     return {
       atomic: volume.atomicClone,
       takesTablespaces: true,
-      requireRoom: async () => requireRoomIn(volume.path, await machine.readSpace(volume.path)),
+      requireRoom: async () => {
+        requireRoomIn(volume.path, await machine.readSpace(volume.path));
+        if ((await machine.readMarker(this.#dirOf(source.member))) === null)
+          throw new PgorbitError(
+            'volume-failed',
+            `the data of ${source.member} are not in ${volume.path} on this machine, so they can't be cloned`,
+            { hint: 'for members on several machines, create the group on a volume with a `host`' },
+          );
+      },
       clone: (marker, signal) =>
         volume.cloneMember(this.#dirOf(source.member), this.place.dir, { signal, marker }),
     };

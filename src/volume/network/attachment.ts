@@ -73,8 +73,14 @@ export const ATTACHMENTS = {
     try {
       const device = await connect(options);
       const args = ['-t', 'xfs', '-o', MOUNT_OPTIONS, device, join(folder, 'mount')];
-      await mustRun('could not mount the image', 'mount', args)
-        .then(() => adaptOwner(options))
+      await run('mount', args)
+        .then(({ code, stderr }) => {
+          if (code === 0) return adaptOwner(options);
+          const [, said = stderr] = /^mount: \S+: (.*?)\.?$/m.exec(stderr) ?? [];
+          throw new PgorbitError('volume-failed', `the image can't be mounted (${said.trim()})`, {
+            hint: '`dmesg` on this host says why',
+          });
+        })
         .catch(async (error: unknown) => {
           // A device that its client has given up is empty, and so is read without an error.
           const isConnected = (await readsFrom(device)) && clientOf(folder) !== null;

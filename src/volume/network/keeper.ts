@@ -24,9 +24,12 @@ export interface Shelf {
    * @throws `locked` if something may still write to the image
    */
   revoke(name: string): Promise<void>;
-  export(name: string, address: string, isView: boolean): Promise<ImageExport>;
+  /** @returns null if somebody has deleted the image's file */
+  export(name: string, address: string, isView: boolean): Promise<ImageExport | null>;
   move(from: string, to: string): Promise<void>;
   delete(name: string): Promise<void>;
+  /** Deletes what a crash has left of images that were being created or deleted. */
+  clearLeftovers(): Promise<void>;
 }
 
 /** What the storage host's copy of the cluster's state says about the group. */
@@ -97,7 +100,10 @@ export class ImageKeeper {
 
   /** Deletes the images of members that have left together with their hosts. */
   tidyUp(): Promise<void> {
-    return this.#inTurn(() => this.#deleteOrphans());
+    return this.#inTurn(async () => {
+      await this.#options.shelf.clearLeftovers();
+      await this.#deleteOrphans();
+    });
   }
 
   async #carryOut(

@@ -223,6 +223,15 @@ exit 32`;
         );
       });
 
+      it('are deleted completely after a crash during their deletion', async () => {
+        const { keeper, image } = await newGroup();
+        const leftover = image('.n1.aside-1.pgorbit-gone');
+        await mkdir(join(leftover, '..'));
+        await writeFile(leftover, '');
+        await keeper.tidyUp();
+        expect([leftover, image('n1')].map(existsSync)).toEqual([false, true]);
+      });
+
       it('fail a write that waits for a silent storage host, without any help', async () => {
         const { exports, n1 } = await newGroup();
         for (const pid of exportersIn(exports)) sendSignal(pid, 'SIGSTOP');

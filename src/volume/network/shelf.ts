@@ -19,14 +19,14 @@ import { filesDriver } from '../driver-files.ts';
 import { FENCE_FILE, readFenced, setFenced } from '../fencemark.ts';
 import { loopsOf, mustRun } from '../loop.ts';
 import { readMarker } from '../marker.ts';
-import { buildFolder, moveFolder, removeFolder } from '../member-folder.ts';
+import { buildFolder, folderOfLeftover, moveFolder, removeFolder } from '../member-folder.ts';
 import { judgeSpace, readSpace } from '../space.ts';
 import type { Volume } from '../volume.ts';
 import { isReleased, killExporters, startExporter } from './exporter.ts';
 import type { Shelf } from './keeper.ts';
 import { requireMeansTo } from './needs.ts';
 
-const IMAGE_FILE = 'disk.img';
+export const IMAGE_FILE = 'disk.img';
 const MIB = 1024 ** 2;
 const TIB = 1024 ** 4;
 /** With less free space than this, not even the journal of an image can be replayed. */
@@ -130,14 +130,15 @@ export function openShelf({ volume, owner, exports, newExport }: ShelfOptions): 
     async export(name, address, isView) {
       await requireMeansTo('export');
       const image = imageOf(name);
-      if (!(await exists(image)))
-        throw new PgorbitError('volume-failed', `the image ${image} has been deleted`, {
-          hint: `restore it, or delete ${dirOf(name)} to give the member's data up`,
-        });
+      if (!(await exists(image))) return null;
       const space = await readSpace(volume.path);
       if (space.free < LEAST_FREE) throw full(volume.path, null);
       const folder = join(exports, name);
       return startExporter({ folder, image, isView, ...(await newExport(address)) });
+    },
+    async clearLeftovers() {
+      for (const name of await readdir(top).catch(ifMissing([])))
+        if (folderOfLeftover(dirOf(name)) !== null) await driver.deleteFolder(dirOf(name));
     },
     move: (from, to) => moveFolder(dirOf(from), dirOf(to)),
     async delete(name) {
