@@ -48,6 +48,7 @@ export function shelfOf(agent: ModelAgent): Shelf {
       trace(`${name} is ${source === null ? 'created' : `cloned from ${source}`}`);
     },
     async revoke(name) {
+      if (!images.has(name)) return;
       const image = imageOf(name);
       await pause();
       const { user } = image;

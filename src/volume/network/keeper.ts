@@ -20,7 +20,7 @@ export interface Shelf {
   /** @param source the image to clone; null for an empty file system */
   create(name: string, host: string, source: string | null): Promise<void>;
   /**
-   * Ends the image's exporter, and flushes what it has written.
+   * Ends the image's exporter, also if the image is missing, and flushes what it has written.
    * @throws `locked` if something may still write to the image
    */
   revoke(name: string): Promise<void>;
@@ -131,9 +131,10 @@ export class ImageKeeper {
         await shelf.revoke(member);
         return shelf.export(member, address, false);
       case 'fence':
-        if (!names.includes(order.predecessor)) return null;
-        await shelf.markFenced(order.predecessor, term);
+        if (names.includes(order.predecessor)) await shelf.markFenced(order.predecessor, term);
+        // An exporter goes on serving an image that somebody has moved or deleted.
         await shelf.revoke(order.predecessor);
+        if (!names.includes(order.predecessor)) return null;
         return shelf.export(order.predecessor, address, true);
       case 'set-aside':
         await shelf.revoke(member);

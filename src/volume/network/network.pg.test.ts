@@ -232,6 +232,14 @@ exit 32`;
         expect([leftover, image('n1')].map(existsSync)).toEqual([false, true]);
       });
 
+      it('are fenced even if somebody has deleted their folder', async () => {
+        const { ask, image, n1 } = await newGroup();
+        await rm(join(image('n1'), '..'), { recursive: true });
+        await writeDurably(n1.file, 'still served');
+        expect(await ask('n2', { do: 'fence', predecessor: 'n1' }, 2)).toBeNull();
+        await expect(writeDurably(n1.file, 'late')).rejects.toMatchObject({ code: 'EIO' });
+      });
+
       it('fail a write that waits for a silent storage host, without any help', async () => {
         const { exports, n1 } = await newGroup();
         for (const pid of exportersIn(exports)) sendSignal(pid, 'SIGSTOP');

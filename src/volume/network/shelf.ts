@@ -106,8 +106,8 @@ export function openShelf({ volume, owner, exports, newExport }: ShelfOptions): 
       });
     },
     async revoke(name) {
-      await requireOwn(name);
       killExporters(join(exports, name));
+      if (await exists(dirOf(name))) await requireOwn(name);
       const image = imageOf(name);
       if (!(await exists(image))) return;
       const [loops, isFree] = await Promise.all([
