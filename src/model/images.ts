@@ -69,7 +69,7 @@ export interface StorageHost {
 
 /** The problem of a member whose storage host has stopped answering. */
 export const STORAGE_SILENT = 'storage-silent';
-/** The problem of a member that could fence nobody, because the storage host's agent is away. */
+/** The problem of a member that could fence nobody, for lack of the storage host's agent or of space. */
 export const FENCE_UNAVAILABLE = 'fence-unavailable';
 /** The problem of a member whose image no successor could read. */
 export const IMAGE_DELETED = 'image-deleted';

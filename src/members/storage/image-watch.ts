@@ -21,6 +21,8 @@ const WATCH_MS = 250;
 const ASK_MS = 1_000;
 /** One bad answer means nothing: the agent may be restarting, or the image being replaced. */
 const BAD_ANSWERS = 2;
+/** A candidate stores at least the segment that it restores, and that of its new timeline. */
+const TAKE_OVER_BYTES = 32 * 1024 * 1024;
 
 export interface Watched {
   clock: Clock;
@@ -77,18 +79,18 @@ export class ImageWatch {
   }
 
   async #ask(): Promise<void> {
-    const { clock, host } = this.#of;
+    const { clock } = this.#of;
     this.#askAt = Infinity;
-    const finding = await this.#of
-      .look()
-      .then(
-        (state) =>
-          state.isDeleted && this.#of.state().is !== 'none' ? deleted(host, state) : null,
-        noFence,
-      );
+    const finding = await this.#of.look().then((state) => this.#judge(state), noFence);
     const times = finding?.code === this.#bad?.finding.code ? (this.#bad?.times ?? 0) : 0;
-    this.#bad = finding && { finding, times: times + 1 };
+    this.#bad = finding && { finding, times: finding === NO_ROOM ? BAD_ANSWERS : times + 1 };
     this.#askAt = clock.now() + ASK_MS;
+  }
+
+  #judge(state: ImageState): Finding | null {
+    const { host } = this.#of;
+    if (state.isDeleted && this.#of.state().is !== 'none') return deleted(host, state);
+    return state.space.free < TAKE_OVER_BYTES ? NO_ROOM : null;
   }
 }
 
@@ -98,6 +100,13 @@ const silence = (host: string): Finding => ({
   message: `the storage host ${host} does not answer, so nothing can be written`,
   hint: `look at ${host} and the network; the member continues when it answers`,
 });
+
+const NO_ROOM: Finding = {
+  code: FENCE_UNAVAILABLE,
+  level: 'warning',
+  message: 'it could not take over in a failover: the volume is full',
+  hint: '`pgorbit volume grow`, or remove a replica',
+};
 
 function noFence(error: unknown): Finding {
   const { message, hint = "see the log of the storage host's agent" } = toReport(error);
