@@ -247,7 +247,11 @@ export const everyTermIsServed: Keep = ({ roster, ...options }) =>
 
 /** Each request gets the newest ticket when it arrives. */
 class TicketlessKeeper extends ImageKeeper {
-  override async serve(host: string, request: ImageRequest, address: string): Promise<ImageExport | null> {
+  override async serve(
+    host: string,
+    request: ImageRequest,
+    address: string,
+  ): Promise<ImageExport | null> {
     const { ticket } = await this.look(host, request.member);
     return super.serve(host, { ...request, ticket }, address);
   }

@@ -23,7 +23,8 @@ const MARKER: Marker = {
   madeAt: '',
 };
 
-const world = (): World => new World({ seed: 1 }, drawTopology(1, new Prng(1, 'run'), 'local-quorum'));
+const world = (): World =>
+  new World({ seed: 1 }, drawTopology(1, new Prng(1, 'run'), 'local-quorum'));
 
 /** The given number of records on timeline 1, followed by those on timeline 2. */
 const walOf = (first: number, second = 0): Wal =>
