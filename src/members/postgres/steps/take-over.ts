@@ -40,7 +40,8 @@ export async function takeOver(
   );
   for (const { name, onlyFollowed, left } of fenced) {
     const promotedIn = onlyFollowed ? 0 : await termOfPromotion(goal, name, () => left.marker());
-    if (await wasPromotedByHand(left, goal.firstTried?.[name])) {
+    const fate = await fateOfCandidate(left, goal.firstTried?.[name]);
+    if (fate === 'promoted-by-hand') {
       story.push(`ignored the WAL of ${name}, which somebody has promoted by hand`);
       continue;
     }
@@ -49,7 +50,7 @@ export async function takeOver(
       continue;
     }
     member.nowDoing('replaying');
-    const neverWrote = onlyFollowed || (await wasNeverPromoted(left, goal.firstTried?.[name]));
+    const neverWrote = onlyFollowed || fate === 'still-standby';
     const ifUnreadable = neverWrote ? 'ignore' : goal.acceptLoss ? 'report' : 'fail';
     const replay = await replayAll(member, name, left, ifUnreadable, signal);
     story.push(replay.story);
@@ -84,33 +85,24 @@ export async function takeOver(
 }
 
 /**
- * Whether the candidate of an earlier attempt was promoted by hand: it has left recovery, but its
- * marker's term is older than `firstTried`. Its WAL has then diverged, possibly on a timeline with
- * the same number as one of the group's. promotionFailed() makes the same check, but only if the
- * candidate's agent answers.
+ * What has become of the candidate of an earlier attempt if pgorbit has not promoted it, that is, if
+ * its marker's term is older than `firstTried`. Null for all other predecessors.
+ *
+ * - `promoted-by-hand`: it has left recovery. Its WAL has diverged, possibly on a timeline with the
+ *   same number as one of the group's. promotionFailed() makes the same check, but only if the
+ *   candidate's agent answers.
+ * - `still-standby`: it has acknowledged nothing. Its WAL may be incomplete, because PostgreSQL
+ *   deletes a segment before it has stored the one that it restores in its place.
  * @param firstTried the term in which the predecessor first was a candidate
  */
-async function wasPromotedByHand(
+async function fateOfCandidate(
   left: Predecessor,
   firstTried: number | undefined,
-): Promise<boolean> {
-  if (firstTried === undefined) return false;
+): Promise<'promoted-by-hand' | 'still-standby' | null> {
+  if (firstTried === undefined) return null;
   const marker = await left.marker();
-  return marker !== null && marker.term < firstTried && left.hasLeftRecovery();
-}
-
-/**
- * Whether the candidate of an earlier attempt has failed before its promotion, and so has
- * acknowledged nothing. Its WAL may be incomplete: PostgreSQL deletes a segment before it has stored
- * the one that it restores in its place.
- */
-async function wasNeverPromoted(
-  left: Predecessor,
-  firstTried: number | undefined,
-): Promise<boolean> {
-  if (firstTried === undefined) return false;
-  const marker = await left.marker();
-  return marker !== null && marker.term < firstTried && !(await left.hasLeftRecovery());
+  if (marker === null || marker.term >= firstTried) return null;
+  return (await left.hasLeftRecovery()) ? 'promoted-by-hand' : 'still-standby';
 }
 
 /**
