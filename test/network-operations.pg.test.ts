@@ -188,6 +188,19 @@ describe.skipIf(whyNot !== null)(`the first up of a network volume${skipped}`, (
     }
   });
 
+  it("refuses a folder that belongs to PostgreSQL's account", async () => {
+    const cluster = await TestCluster.open();
+    try {
+      const { uid, gid } = (await postgresOsUser())!;
+      await mkdir(cluster.volume);
+      await chown(cluster.volume, uid, gid);
+      await expect(cluster.up(manifestOf(cluster))).rejects.toThrow('could replace the images');
+      expect(await readdir(cluster.volume)).toEqual([]);
+    } finally {
+      await cluster.destroy();
+    }
+  });
+
   longTest('works with base backups on a file system that has no clones', async () => {
     const cluster = await TestCluster.open();
     try {

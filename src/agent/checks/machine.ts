@@ -23,7 +23,7 @@ import { judgeMemory, memoryFacts } from './memory.ts';
 import { placeIn } from '../host/storage.ts';
 import { FIRST_AGENT_PORT, newMembers, newRouterPorts } from '../../decide/cluster/ports.ts';
 import { volumeMemberDir } from '../../system/home.ts';
-import { obstacleTo, type Side } from '../../volume/network/needs.ts';
+import { obstacleTo, requireOwnFolder, type Side } from '../../volume/network/needs.ts';
 
 export interface CheckInput {
   home: string;
@@ -187,6 +187,7 @@ async function checkVolume(
   });
   if (volume.host !== undefined) {
     await refuseObstacle('export');
+    await requireOwnFolder(volume.path, await postgresOsUser());
     for (const { group, member } of added) {
       const dir = volumeMemberDir(volume.path, after.cluster, group, member);
       await readOwnMarker(dir, { clusterId: clusterId ?? '', group, member });

@@ -30,6 +30,7 @@ import type { ImageRecord } from '../../contract/member-files.ts';
 import type { VolumeSpec } from '../../model/spec.ts';
 import type { OsUser } from '../../system/os-user.ts';
 import { checkMounted, type CheckReport } from '../../volume/check.ts';
+import { requireOwnFolder } from '../../volume/network/needs.ts';
 import { volumeFacts } from '../../volume/facts.ts';
 import { chooseImageFs } from '../checks/image.ts';
 import { ADMIN } from '../identity/ca.ts';
@@ -105,6 +106,7 @@ export class HostVolumes {
       (async () => {
         const { path: mountPoint, size, driver, host } = spec;
         const imageFile = imageFileOf(mountPoint);
+        if (host !== undefined) await requireOwnFolder(mountPoint, this.#options.account.user);
         if (await this.#hasImage(mountPoint)) await mountImage(imageFile);
         else if (host !== undefined && this.#membersOn(name).length > 0)
           await this.requireImages(name);

@@ -1,6 +1,8 @@
 /** What a host needs to store the images of a network volume, and to attach them. */
 import { exists } from '../../system/durable.ts';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
+import type { OsUser } from '../../system/os-user.ts';
+import { controls } from '../../system/reach.ts';
 import { run, which } from '../command.ts';
 import { volumeFacts } from '../facts.ts';
 
@@ -64,4 +66,18 @@ export async function requireMeansTo(side: Side): Promise<void> {
   const obstacle = able.has(side) ? null : await obstacleTo(side);
   if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
   able.add(side);
+}
+
+/**
+ * Root exports the images, and other hosts mount them as root. PostgreSQL's account must therefore
+ * not be able to put another file in their place.
+ * @throws `unsafe`
+ */
+export async function requireOwnFolder(path: string, postgres: OsUser | null): Promise<void> {
+  if (postgres !== null && (await controls(postgres, path)))
+    throw new PgorbitError(
+      'unsafe',
+      `${path}, or a folder above it, belongs to ${postgres.name}, who could replace the images of a network volume`,
+      { hint: 'give that folder to root, or name another `path`' },
+    );
 }
