@@ -5,7 +5,7 @@
 # it is. It needs root, and the packages nbdkit, libnbd-bin, xfsprogs and btrfs-progs.
 #
 #     pgorbit up examples/shared-network.yaml
-#     pgorbit add replica              scale out: the storage host clones an image, nothing crosses the network
+#     pgorbit add replica              scale out: the storage host clones an image, no table crosses the network
 #     pgorbit remove n3                scale in: its image and its replication slot go with it
 cluster: shop
 

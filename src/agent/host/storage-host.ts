@@ -7,7 +7,7 @@ import type { RpcClient } from '../rpc/client.ts';
 import { isSilence } from '../site/peer-line.ts';
 
 const LOOK_MS = 3_000;
-/** XFS needs minutes to clone a very large image that has been changed in many places. */
+/** XFS may need minutes to clone a very large image that has been changed in many places. */
 const REQUEST_MS = 1_800_000;
 
 export function storageHostAt(name: string, clientOf: (host: string) => RpcClient): StorageHost {
