@@ -2,7 +2,7 @@
  * A member of a quorum group gets an earlier copy of its files, as when a virtual machine is
  * restored from a snapshot. So does an agent, or its state is deleted.
  */
-import { execFileSync, spawnSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -15,6 +15,16 @@ import { quorumManifest } from './support/manifest.ts';
 import { longTest, onVersion } from './support/versions.ts';
 
 const SOON = { timeout: 90_000 };
+
+/** Copies a folder in which an agent creates and removes temporary files meanwhile. */
+function copyLive(from: string, to: string): void {
+  const { stderr, error } = spawnSync('cp', ['-a', from, to], {
+    encoding: 'utf8',
+    env: { ...process.env, LC_ALL: 'C' },
+  });
+  expect(error).toBeUndefined();
+  expect(stderr.replaceAll(/^cp: .*(pgsql_tmp|\.tmp).*No such file or directory\n/gm, '')).toBe('');
+}
 
 describe.each(onVersion(18))('a disk that goes back in time, PostgreSQL %i', (version) => {
   let cluster: TestCluster;
@@ -45,7 +55,7 @@ describe.each(onVersion(18))('a disk that goes back in time, PostgreSQL %i', (ve
     const family = pid === null ? [] : withDescendants([pid]);
     signal(family, 'SIGSTOP');
     try {
-      execFileSync('cp', ['-a', filesOf(member), copy]);
+      copyLive(filesOf(member), copy);
     } finally {
       signal(family, 'SIGCONT');
     }
@@ -120,7 +130,7 @@ describe.each(onVersion(18))('a disk that goes back in time, PostgreSQL %i', (ve
   const FAULTS = {
     reverted(host: string) {
       const copy = join(cluster.folder, 'raft');
-      execFileSync('cp', ['-a', stateOf(host), copy]);
+      copyLive(stateOf(host), copy);
       return () => {
         rmSync(stateOf(host), { recursive: true });
         renameSync(copy, stateOf(host));
