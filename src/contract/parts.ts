@@ -2,7 +2,7 @@
 import type { AgentAddress } from '../model/agents.ts';
 import type { Endpoint, PromisedPosition, TimelineFork, WalPosition } from '../model/record.ts';
 import type { ArchiveGap, ArchiveProgress } from '../model/report.ts';
-import type { Account } from '../model/spec.ts';
+import type { Account, Packing } from '../model/spec.ts';
 import type { ErrorReport } from '../system/errors.ts';
 import type { ProcessId } from '../system/proc.ts';
 import {
@@ -84,3 +84,9 @@ export const noticeFields = {
   certificates: texts,
   signature: text,
 };
+
+export const packing = objectOf<Packing>({
+  zstd: numberOrNull,
+  bundle: boolean,
+  keyFile: textOrNull,
+});

@@ -1,6 +1,7 @@
 /** The normalised manifest, which is part of the cluster document and of admin/applied.json. */
 import type { ClusterSpec, GroupSpec, RouterSettings } from '../model/spec.ts';
 import { eachIn, type Raw } from './format.ts';
+import { packing } from './parts.ts';
 import {
   boolean,
   flag,
@@ -60,6 +61,7 @@ export const groupSpec = objectOf<GroupSpec>({
       source: nullable(oneOf('primary', 'logger', 'replica')),
       flushMs: number,
       hosts: nullable(texts),
+      packing: optional(packing),
     }),
   ),
   router: optional(

@@ -98,6 +98,17 @@ export interface ArchiveSettings {
   flushMs: number;
   /** The hosts that may archive; null: every host that has a member of the group. */
   hosts: string[] | null;
+  /** How WAL and backups are stored in the repository; absent: as plain files. */
+  packing?: Packing;
+}
+
+/** A backup is bundled if any of these is set. */
+export interface Packing {
+  /** The level of zstd, from 1 to 19; null: no compression. */
+  zstd: number | null;
+  bundle: boolean;
+  /** The absolute path of the key file, the same on every host; null: no encryption. */
+  keyFile: string | null;
 }
 
 /** The addresses at which routers accept a group's clients. */
