@@ -5,10 +5,12 @@
  * each received object is compared with the announced length.
  */
 import { createHash } from 'node:crypto';
-import { S3ServiceError, S3mini } from 's3mini';
+import { isDeepStrictEqual } from 'node:util';
+import { S3mini } from 's3mini';
 import { errnoOf, PgorbitError, hasCode } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { missing, type StoredValue } from '../store.ts';
+import { errorCodeIn, readCompletion, readObjects, readUploadId, readUploads } from './answers.ts';
 import { BrokenAnswer, explainS3, isPassing, serviceCode, Stalled, statusOf } from './explain.ts';
 import type { S3Settings } from './settings.ts';
 
@@ -144,8 +146,7 @@ export class S3Client {
       await this.#createOnce(probe, Buffer.from('1'));
       return !(await this.#createOnce(probe, Buffer.from('2')));
     } catch (error) {
-      // 501 NotImplemented
-      if (hasCode(error, 'operation-failed') && /\b501\b/.test(error.message)) return false;
+      if (isUnsupported(error)) return false;
       throw error;
     } finally {
       await this.delete(probe);
@@ -212,25 +213,71 @@ export class S3Client {
   /** Null if the object does not exist. */
   async stat(key: string): Promise<StoredValue | null> {
     // The key itself sorts before all longer keys that begin with it.
-    const [first] = (await this.#do(key, () => this.#s3.listObjects('/', key, 1))) ?? [];
-    return first?.Key === key ? valueOf(first) : null;
+    const query = { 'list-type': '2', 'max-keys': '1', prefix: key };
+    for await (const { values } of this.#paged(key, query, readObjects))
+      if (values.length > 0) return values.find((value) => value.key === key) ?? null;
+    return null;
   }
 
   /**
-   * Lists the objects whose keys begin with `prefix`. With `flat`, keys that have another `/` after
-   * the prefix are summarized in `folders`.
+   * Lists the objects whose keys begin with `prefix`, at most 1000 at a time. With `flat`, keys that
+   * have another `/` after the prefix are summarized in `folders`. The list is complete only if the
+   * iteration ends without an error.
    */
-  async list(prefix: string, flat: boolean): Promise<{ values: StoredValue[]; folders: string[] }> {
-    const found = await this.#do(prefix, () =>
-      this.#s3.listObjects('/', prefix, undefined, flat ? { delimiter: '/' } : {}),
-    );
-    if (found === null) throw this.#explain(new S3ServiceError('', 404, 'NoSuchBucket'), prefix);
-    const below = found.filter(({ Key }) => Key.startsWith(prefix) && Key.length > prefix.length);
-    const isFolder = ({ Key }: { Key: string }): boolean => flat && Key.endsWith('/');
-    return {
-      values: below.filter((one) => !isFolder(one)).map(valueOf),
-      folders: below.filter(isFolder).map(({ Key }) => Key.slice(prefix.length, -1)),
+  async *pages(prefix: string, flat: boolean): AsyncIterable<Listed> {
+    const query = {
+      'list-type': '2',
+      'max-keys': '1000',
+      ...(prefix === '' ? {} : { prefix }),
+      ...(flat ? { delimiter: '/' } : {}),
     };
+    const isBelow = (key: string): boolean => key.startsWith(prefix) && key.length > prefix.length;
+    const isFolder = (key: string): boolean => flat && key.endsWith('/');
+    for await (const { values, prefixes } of this.#paged(prefix, query, readObjects))
+      yield {
+        values: values.filter(({ key }) => isBelow(key) && !isFolder(key)),
+        folders: [...new Set([...prefixes, ...values.map(({ key }) => key)])]
+          .filter((key) => isBelow(key) && isFolder(key))
+          .map((key) => key.slice(prefix.length, -1)),
+      };
+  }
+
+  /** All pages as one list. */
+  async list(prefix: string, flat: boolean): Promise<Listed> {
+    const all: Listed = { values: [], folders: [] };
+    for await (const { values, folders } of this.pages(prefix, flat)) {
+      all.values.push(...values);
+      all.folders.push(...folders);
+    }
+    return all;
+  }
+
+  /** Asks for one page after the other. A page that fails is asked for again. */
+  async *#paged<Page extends { next: Query | null }>(
+    prefix: string,
+    query: Query,
+    read: (text: string) => Page,
+  ): AsyncIterable<Page> {
+    for (let from: Query | null = {}; from !== null;) {
+      const asked: Query = from;
+      const page: Page = await this.#do(prefix, async () => {
+        const found = read(await this.#text('GET', '/', { ...query, ...asked }));
+        if (isDeepStrictEqual(found.next, asked))
+          throw new BrokenAnswer('a page of a list names itself as the next page');
+        return found;
+      });
+      yield page;
+      from = page.next;
+    }
+  }
+
+  async #text(method: string, key: string, query: Query, body = ''): Promise<string> {
+    const s3 = this.#s3 as unknown as Record<
+      typeof REQUEST,
+      (...all: unknown[]) => Promise<Response>
+    >;
+    const headers = { 'content-type': body === '' ? TYPE : 'application/xml' };
+    return (await s3[REQUEST](method, key, { query, body, headers })).text();
   }
 
   /** Does nothing if the object does not exist. */
@@ -240,7 +287,9 @@ export class S3Client {
 
   /** Begins a multipart upload. The object does not exist before `complete`. */
   async upload(key: string): Promise<Upload> {
-    const id = await this.#do(key, () => this.#s3.getMultipartUploadId(key, TYPE));
+    const id = await this.#do(key, async () =>
+      readUploadId(await this.#text('POST', key, { uploads: '' })),
+    );
     const parts: { partNumber: number; etag: string }[] = [];
     return {
       part: async (number, bytes) => {
@@ -258,11 +307,15 @@ export class S3Client {
         parts.sort((a, b) => a.partNumber - b.partNumber);
         await this.#do(key, async () => {
           try {
-            const { etag } = await this.#s3.completeMultipartUpload(key, id, parts);
-            // The server sends status 200 before it has put the parts together. If that fails, the
-            // error is in the body ("CompleteMultipartUpload" in the S3 API).
-            if (typeof etag !== 'string')
+            const list = parts.map(
+              ({ partNumber, etag }) =>
+                `<Part><PartNumber>${partNumber}</PartNumber><ETag>${etag}</ETag></Part>`,
+            );
+            const body = `<CompleteMultipartUpload>${list.join('')}</CompleteMultipartUpload>`;
+            const text = await this.#text('POST', key, { uploadId: id }, body);
+            if (errorCodeIn(text) !== null)
               throw new BrokenAnswer(`the parts of ${this.#where(key)} were not put together`);
+            readCompletion(text);
           } catch (error) {
             // An earlier try may have succeeded although its answer was lost.
             if (serviceCode(error) !== 'NoSuchUpload' || (await this.stat(key))?.size !== size)
@@ -279,26 +332,18 @@ export class S3Client {
   }
 
   /**
-   * Unfinished multipart uploads for keys that begin with `prefix`, at most 1000. Empty if the
-   * server does not support this request.
+   * Unfinished multipart uploads for keys that begin with `prefix`. Empty if the server does not
+   * support this request.
    */
   async uploads(prefix: string): Promise<{ key: string; id: string }[]> {
-    let answer: unknown;
+    const all: { key: string; id: string }[] = [];
     try {
-      answer = await this.#try(() => this.#s3.listMultipartUploads('/', '', 'GET', { prefix }));
+      for await (const { uploads } of this.#paged(prefix, { uploads: '', prefix }, readUploads))
+        all.push(...uploads.filter(({ key }) => key.startsWith(prefix)));
     } catch (error) {
-      if (statusOf(error) === 501 || statusOf(error) === 405) return [];
-      throw this.#explain(error, prefix);
+      if (!isUnsupported(error)) throw error;
     }
-    const result = (answer as Record<string, { Upload?: unknown } | undefined>)[
-      'ListMultipartUploadsResult'
-    ];
-    const uploads = [result?.Upload ?? []].flat() as { Key?: unknown; UploadId?: unknown }[];
-    return uploads.flatMap(({ Key, UploadId }) =>
-      typeof Key === 'string' && typeof UploadId === 'string' && Key.startsWith(prefix)
-        ? [{ key: Key, id: UploadId }]
-        : [],
-    );
+    return all;
   }
 
   async #do<T>(key: string, work: () => Promise<T>): Promise<T> {
@@ -403,6 +448,14 @@ export class S3Client {
   }
 }
 
+type Query = Record<string, string>;
+
+export interface Listed {
+  values: StoredValue[];
+  /** The names of the folders, without the prefix and without `/`. */
+  folders: string[];
+}
+
 export interface Upload {
   /** Parts are numbered from 1. All parts except the last have at least `partBytes` bytes. */
   part(number: number, bytes: Uint8Array): Promise<void>;
@@ -418,9 +471,10 @@ function ignoreMissing(error: unknown): void {
   if (!isMissing(error)) throw error;
 }
 
-function valueOf(listed: { Key: string; Size: number; LastModified: Date }): StoredValue {
-  return { key: listed.Key, size: listed.Size, modifiedMs: listed.LastModified.getTime() };
-}
+/** Alibaba OSS answers 400 NotImplemented. */
+const isUnsupported = (error: unknown): boolean =>
+  hasCode(error, 'operation-failed') &&
+  /: (501|405|\d+ NotImplemented)( \w+)?$/.test(error.message);
 
 /** s3mini signs and sends all headers that it is given, although its type allows only AWS's own. */
 function headersOf(value: Uint8Array): Record<string, string> {
@@ -432,6 +486,7 @@ function headersOf(value: Uint8Array): Record<string, string> {
  * headers. So the token is added in s3mini's internal method for signing.
  */
 const SIGN = '_sign';
+const REQUEST = '_signedRequest';
 type Signer = (
   method: string,
   path: string,

@@ -39,6 +39,8 @@ export type Fault =
   | { kind: 'cut'; bytes: number }
   /** One byte of the body is corrupted in transit. */
   | { kind: 'flip' }
+  /** The answer has status 200 and the right length, but its body is changed. */
+  | { kind: 'body'; change: (text: string) => string }
   /** No answer. */
   | { kind: 'silence' };
 
@@ -202,6 +204,7 @@ export class TestS3 {
     }) as unknown as IncomingMessage;
     await this.#answer(context, { bucket, key, body }, next);
     if (fault?.kind === 'drop') return hangUp(context);
+    if (fault?.kind === 'body') context.body = fault.change(String(context.body));
     if (fault?.kind === 'cut') return cutShort(context, fault.bytes);
   }
 
@@ -227,7 +230,7 @@ export class TestS3 {
       const found = this.uploads().filter((one) => one.key.startsWith(query['prefix'] ?? ''));
       return xml(
         context,
-        `<ListMultipartUploadsResult>${found.map((one) => `<Upload><Key>${one.key}</Key><UploadId>${one.id}</UploadId></Upload>`).join('')}</ListMultipartUploadsResult>`,
+        `<ListMultipartUploadsResult><IsTruncated>false</IsTruncated>${found.map((one) => `<Upload><Key>${one.key}</Key><UploadId>${one.id}</UploadId></Upload>`).join('')}</ListMultipartUploadsResult>`,
       );
     }
     const id = query['uploadId'];
