@@ -1,5 +1,5 @@
 /** The normalised manifest, which is part of the cluster document and of admin/applied.json. */
-import type { ClusterSpec, GroupSpec, RouterSettings } from '../model/spec.ts';
+import type { BackupSettings, ClusterSpec, GroupSpec, RouterSettings } from '../model/spec.ts';
 import { eachIn, type Raw } from './format.ts';
 import { packing } from './parts.ts';
 import {
@@ -24,6 +24,17 @@ export const routerPorts = objectOf<RouterSettings['ports']>({
   rw: numberOrNull,
   ro: numberOrNull,
   split: numberOrNull,
+});
+
+const backupSettings = objectOf<BackupSettings>({
+  to: text,
+  full: textOrNull,
+  incremental: textOrNull,
+  timezone: text,
+  source: oneOf('primary', 'replica'),
+  rate: numberOrNull,
+  keep: nullable(objectOf({ days: number, daily: number, weekly: number, monthly: number })),
+  verify: nullable(objectOf({ schedule: text, sql: texts, database: textOrNull })),
 });
 
 export const groupSpec = objectOf<GroupSpec>({
@@ -64,6 +75,7 @@ export const groupSpec = objectOf<GroupSpec>({
       packing: optional(packing),
     }),
   ),
+  backup: optional(backupSettings),
   router: optional(
     nullable(
       objectOf({

@@ -8,12 +8,19 @@ import { cleanEnvironment } from '../system/environment.ts';
 import type { Engine } from './find.ts';
 import { PgorbitError } from '../system/errors.ts';
 import type { ClusterSpec } from '../model/spec.ts';
+import { INCREMENTAL_SINCE } from '../model/versions.ts';
 import { run } from '../system/programs.ts';
 
 /** Throws `setting-refused` with all settings of `spec` that this PostgreSQL does not accept. */
 export async function refuseBadSettings(engine: Engine, spec: ClusterSpec): Promise<void> {
   const refused: string[] = [];
   for (const group of Object.values(spec.groups)) {
+    if (group.backup?.incremental != null && engine.major < INCREMENTAL_SINCE)
+      throw new PgorbitError(
+        'setting-refused',
+        `group ${group.name} asks for incremental backups, which need PostgreSQL ${INCREMENTAL_SINCE} or later, and this is ${engine.version}`,
+        { hint: 'remove `incremental` from `backup` in the manifest' },
+      );
     const settings = Object.entries(group.settings);
     if (settings.length === 0) continue;
     if ((await complaint(engine, settings)) === null) {

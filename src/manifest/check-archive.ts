@@ -1,11 +1,11 @@
 /** Checks `archive`: the repository, the source of the WAL, and the hosts that may archive. */
 import { relative } from 'node:path';
-import { inValue, type Problems } from './problem.ts';
+import { inValue, valueAt, type Problems } from './problem.ts';
 import type { GroupInput } from './check-input.ts';
 import { OBJECT_STORE, suggest } from './words.ts';
 
-export function* checkArchives({ spec, group, isValid }: GroupInput): Problems {
-  const at = ['groups', group.name, 'archive'];
+export function* checkArchives({ spec, raw, group, at: where, isValid }: GroupInput): Problems {
+  const at = [...where, valueAt(raw, [...where, 'archive']) == null ? 'backup' : 'archive'];
   if (group.archive === null || !isValid(...at)) return;
   const { to, source, hosts } = group.archive;
   const members = Object.values(group.members);

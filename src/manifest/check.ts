@@ -5,6 +5,7 @@
 import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from './routers.ts';
 import { checkHbaRule, checkIdentMapping } from '../engine/access-rules.ts';
 import { checkArchives } from './check-archive.ts';
+import { checkBackup } from './check-backup.ts';
 import { checkCommit } from './check-commit.ts';
 import { checkDuties } from './check-duties.ts';
 import { checkSources } from './check-source.ts';
@@ -37,6 +38,7 @@ export function checkConsistency(subject: CheckInput): Problem[] {
     ...inGroups(checkDuties),
     ...inGroups(checkCommit),
     ...inGroups(checkArchives),
+    ...inGroups(checkBackup),
     ...inGroups(checkRouters),
     ...checkSharding(subject),
     ...inGroups(checkCitus),

@@ -58,6 +58,8 @@ export const ROUTER: Required<RouterSettings> = {
  */
 export const ARCHIVE = { flushMs: 1_000, objectStoreFlushMs: 10_000 };
 
+export const BACKUP = { timezone: 'UTC', source: 'replica', zstdLevel: 3 } as const;
+
 export const MEMBER: Pick<MemberSpec, 'role' | 'volume' | 'path' | 'source' | 'rate'> = {
   role: 'replica',
   volume: null,

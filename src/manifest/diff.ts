@@ -9,9 +9,11 @@ import type {
   GroupSpec,
   HostSpec,
   MemberSpec,
+  Retention,
   VolumeSpec,
 } from '../model/spec.ts';
 import type { Change } from '../model/change.ts';
+import { BACKUP } from './defaults.ts';
 import { needsRestart } from './restart.ts';
 import { formatDuration, formatSize } from './units.ts';
 import { stallTimeoutOf } from '../model/stall.ts';
@@ -289,7 +291,13 @@ const listText = (lines: string[] = []): string => lines.join('; ') || 'none';
  * The keys of a group that can always be changed, with their values as in a manifest. An archive or
  * a router that is absent has only one key, so that adding or removing it is a single change.
  */
-const freeFields = ({ logger, archive, router, ...g }: GroupSpec): Record<string, string> => ({
+const freeFields = ({
+  logger,
+  archive,
+  backup,
+  router,
+  ...g
+}: GroupSpec): Record<string, string> => ({
   commit: g.commit,
   failover: g.failover,
   reclone_above: percent(g.recloneAbove),
@@ -316,6 +324,18 @@ const freeFields = ({ logger, archive, router, ...g }: GroupSpec): Record<string
     'archive.flush': formatDuration(archive.flushMs),
     'archive.hosts': archive.hosts?.join(', ') ?? 'all',
   }),
+  'backup.full': backup?.full ?? 'none',
+  'backup.incremental': backup?.incremental ?? 'none',
+  'backup.timezone': backup?.timezone ?? BACKUP.timezone,
+  'backup.source': backup?.source ?? BACKUP.source,
+  'backup.rate': rateText(backup?.rate ?? null),
+  'backup.keep': backup?.keep ? formatRetention(backup.keep) : 'everything',
+  'backup.compression': archive?.packing?.zstd ? `zstd:${archive.packing.zstd}` : 'none',
+  'backup.bundle': String(archive?.packing?.bundle ?? false),
+  'backup.key_file': archive?.packing?.keyFile ?? 'none',
+  'backup.verify': backup?.verify?.schedule ?? 'none',
+  'backup.verify.sql': listText(backup?.verify?.sql),
+  'backup.verify.database': backup?.verify?.database ?? 'default',
   pg_hba: listText(g.hba),
   pg_ident: listText(g.ident),
   'router.hosts': router ? (router.hosts?.join(', ') ?? 'all') : 'none',
@@ -332,6 +352,12 @@ const freeFields = ({ logger, archive, router, ...g }: GroupSpec): Record<string
     'router.drain': formatDuration(router.drainMs),
   }),
 });
+
+const formatRetention = (keep: Retention): string =>
+  Object.entries(keep)
+    .flatMap(([rule, count]) => (count === 0 ? [] : [`${rule} ${count}`]))
+    .sort()
+    .join(', ');
 
 const portText = (port: number | null): string => String(port ?? 'automatic');
 

@@ -63,6 +63,8 @@ const PATHS = [
   'volumes.*.path',
   'groups.*.archive',
   'groups.*.archive.to',
+  'groups.*.backup.to',
+  'groups.*.backup.key_file',
   'groups.*.members.*.path',
 ];
 

@@ -6,6 +6,7 @@
 import { resolve } from 'node:path';
 import type {
   ArchiveSettings,
+  BackupSettings,
   Commit,
   DriverName,
   EngineSpec,
@@ -13,13 +14,14 @@ import type {
   HostSpec,
   LoggerSettings,
   MemberSpec,
+  Packing,
   RouterSettings,
   Storage,
   VolumeSpec,
   ClusterSpec,
 } from '../model/spec.ts';
-import { ARCHIVE, ENGINE, GROUP, MEMBER, ROUTER, VOLUME } from './defaults.ts';
-import { parseDuration, parseRatio, parseSize } from './units.ts';
+import { ARCHIVE, BACKUP, ENGINE, GROUP, MEMBER, ROUTER, VOLUME } from './defaults.ts';
+import { parseCompression, parseDuration, parseRatio, parseSize } from './units.ts';
 import { OBJECT_STORE, roleOf } from './words.ts';
 import { settingValue } from './spelling.ts';
 import { hostsOf } from './routers.ts';
@@ -65,8 +67,16 @@ function withSharding(groups: Record<string, GroupSpec>): Record<string, GroupSp
       node.settings = withCitus(node.settings);
     }
     for (const node of datanodes) node.settings = { ...PREPARED_TRANSACTIONS, ...node.settings };
+    for (const node of [gtm, ...datanodes]) serveBackups(node, gtm);
   }
   return groups;
+}
+
+/** Gives `node` what the backups of `owner` need. That is the group itself, or its gtm. */
+function serveBackups(node: GroupSpec, { backup: backups, archive: archived }: GroupSpec): void {
+  if (backups?.incremental != null) node.settings = { summarize_wal: 'on', ...node.settings };
+  if (archived?.packing !== undefined && node.archive?.to === archived.to)
+    node.archive.packing = archived.packing;
 }
 
 function engine(value: Mapping, baseDir: string): EngineSpec {
@@ -101,6 +111,8 @@ function volume(name: string, value: unknown, baseDir: string): VolumeSpec {
 
 function group(name: string, value: Mapping, onlyHost: string, baseDir: string): GroupSpec {
   const share = value['reclone_above'];
+  const backups = mapping(value['backup']);
+  const archived = archive(value['archive'] ?? text(backups['to']), backups, baseDir);
   const stallTimeoutMs = duration(value['stall_timeout']);
   return {
     name,
@@ -126,7 +138,8 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
       GROUP.withoutMajority,
     requireTls: (value['require_tls'] as boolean | undefined) ?? GROUP.requireTls,
     logger: logger(mapping(value['logger'])),
-    archive: archive(value['archive'], baseDir),
+    archive: archived,
+    ...(value['backup'] != null && { backup: backup(backups, archived, baseDir) }),
     // A sharded group has a router by default, because the router serves as its coordinator.
     router: router(value['router'] ?? value['sharding'] !== undefined),
     members: each(value['members'], (member, v) => memberOf(member, v, onlyHost, baseDir)),
@@ -151,16 +164,61 @@ function logger(value: Mapping): LoggerSettings {
   };
 }
 
-function archive(value: unknown, baseDir: string): ArchiveSettings | null {
+const place = (to: string, baseDir: string): string =>
+  OBJECT_STORE.test(to) ? to : resolve(baseDir, to);
+
+function archive(value: unknown, backups: Mapping, baseDir: string): ArchiveSettings | null {
   const full = mapping(value);
   const to = text(value) ?? text(full['to']);
   if (to === undefined) return GROUP.archive;
   const remote = OBJECT_STORE.test(to);
   return {
-    to: remote ? to : resolve(baseDir, to),
+    to: place(to, baseDir),
     source: (text(full['source']) as ArchiveSettings['source'] | undefined) ?? null,
     flushMs: duration(full['flush']) ?? (remote ? ARCHIVE.objectStoreFlushMs : ARCHIVE.flushMs),
     hosts: strings(full['hosts']),
+    ...packing(backups, baseDir),
+  };
+}
+
+function packing(value: Mapping, baseDir: string): { packing?: Packing } {
+  const zstd = parseCompression(text(value['compression']) ?? '') || null;
+  const bundle = value['bundle'] === true;
+  const file = text(value['key_file']);
+  const keyFile = file === undefined ? null : resolve(baseDir, file);
+  return zstd === null && !bundle && keyFile === null ? {} : { packing: { zstd, bundle, keyFile } };
+}
+
+function backup(value: Mapping, archived: ArchiveSettings | null, baseDir: string): BackupSettings {
+  const to = text(value['to']);
+  const [keep, verify] = [mapping(value['keep']), mapping(value['verify'])];
+  const count = (key: string): number => number(keep[key]) ?? 0;
+  const schedule = text(value['verify']) ?? text(verify['schedule']);
+  const sql = text(verify['sql']);
+  return {
+    to: to === undefined ? (archived?.to ?? '') : place(to, baseDir),
+    full: text(value['full']) ?? null,
+    incremental: text(value['incremental']) ?? null,
+    timezone: text(value['timezone']) ?? BACKUP.timezone,
+    source: value['source'] === 'primary' ? 'primary' : BACKUP.source,
+    rate: bytes(value['rate']),
+    keep:
+      Object.keys(keep).length === 0
+        ? null
+        : {
+            days: count('days'),
+            daily: count('daily'),
+            weekly: count('weekly'),
+            monthly: count('monthly'),
+          },
+    verify:
+      schedule === undefined
+        ? null
+        : {
+            schedule,
+            sql: sql === undefined ? (strings(verify['sql']) ?? []) : [sql],
+            database: text(verify['database']) ?? null,
+          },
   };
 }
 

@@ -6,112 +6,27 @@
 import { isIP } from 'node:net';
 import * as z from 'zod';
 import { ARCHIVE, ENGINE, GROUP, MEMBER, VOLUME, ROUTER } from './defaults.ts';
-import { NAME, NAME_RULE, SETTING_NAME } from './names.ts';
+import { NAME, SETTING_NAME } from './names.ts';
+import { Backup } from './schema-backup.ts';
 import {
-  formatDuration,
-  formatSize,
-  parseDuration,
-  parseRatio,
-  parseSize,
-  PRIVILEGED_PORTS,
-  SMALLEST_VOLUME,
-} from './units.ts';
+  bytes,
+  duration,
+  HOUR,
+  integer,
+  mapping,
+  MB,
+  name,
+  named,
+  path,
+  port,
+  quantity,
+  rate,
+  shortOrMapping,
+} from './schema-parts.ts';
+import { formatDuration, parseDuration, parseRatio, parseSize, SMALLEST_VOLUME } from './units.ts';
 import { ROLE_WORDS, roleOf } from './words.ts';
 import { NEWEST, OLDEST, SUPPORTED } from '../model/versions.ts';
 import { STALL_TIMEOUT_MS } from '../model/stall.ts';
-
-/**
- * An object with fixed keys. For an unknown key the error message is the list of the known ones,
- * from which structure.ts suggests the nearest.
- */
-function mapping<S extends z.core.$ZodLooseShape>(expected: string, shape: S) {
-  return z
-    .strictObject(shape, {
-      error: (issue) =>
-        issue.code === 'unrecognized_keys' ? Object.keys(shape).join(' ') : expected,
-    })
-    .meta({ patternProperties: { '^x-': {} } });
-}
-
-const name = (of: string) =>
-  z
-    .string({ error: NAME_RULE })
-    .regex(NAME, { error: NAME_RULE })
-    .describe(`The ${of}'s name: ${NAME_RULE}.`);
-
-/**
- * A mapping with names as keys. Editors check the names by `propertyNames`, and the loader checks
- * them in names.ts, because zod would ignore the value under an invalid name.
- */
-const named = <V extends z.ZodType>(pattern: RegExp, value: V, expected: string, of: string) =>
-  z
-    .record(z.string(), value, { error: expected })
-    .meta({ description: of, propertyNames: { pattern: pattern.source } });
-
-const portError = (issue: { input?: unknown }): string =>
-  typeof issue.input === 'number' && issue.input > 0 && issue.input < PRIVILEGED_PORTS
-    ? 'a port from 1024 to 65535; lower ports are reserved for root, and PostgreSQL does not run as root'
-    : 'a port from 1024 to 65535';
-
-const integer = (least: number, most: number, error: string | typeof portError) =>
-  z.number({ error }).int({ error }).min(least, { error }).max(most, { error });
-
-const port = (of: string) => integer(PRIVILEGED_PORTS, 65535, portError).describe(of);
-
-/** A mapping that can also be written as the single value `short`. */
-const shortOrMapping = <V extends z.ZodType, S extends z.core.$ZodLooseShape>(
-  short: V,
-  expected: string,
-  shape: S,
-) => z.union([short, mapping(expected, shape)], { error: expected });
-
-const path = (expected: string, of: string) =>
-  z
-    .string({ error: expected })
-    .min(1, { error: expected })
-    .refine((p) => !p.startsWith('~'), {
-      error: 'the full path; `~/` stands for your home folder, but only in a manifest file',
-    })
-    .describe(of);
-
-/** A quantity with a unit. `least` and `most` have the unit that `read` returns. */
-function quantity(
-  read: (text: string) => number | null,
-  write: (value: number) => string,
-  form: string,
-  least: number,
-  most: number,
-  of: string,
-) {
-  const range = least === 0 ? `at most ${write(most)}` : `from ${write(least)} to ${write(most)}`;
-  return z
-    .string({ error: form })
-    .refine((text) => read(text) !== null, { error: form })
-    .refine((text) => (read(text) ?? least) >= least && (read(text) ?? most) <= most, {
-      error: range,
-    })
-    .describe(of);
-}
-const HOUR = 3_600_000;
-const MB = 1024 ** 2;
-const duration = (least: number, most: number, standard: number, of: string) =>
-  quantity(
-    parseDuration,
-    formatDuration,
-    'a time with its unit: `2s`, `500ms`, `15min`',
-    least,
-    most,
-    `${of} Default ${formatDuration(standard)}.`,
-  ).optional();
-const bytes = (least: number, most: number, standard: number, of: string) =>
-  quantity(
-    parseSize,
-    formatSize,
-    'a size with its unit: `16MB`',
-    least,
-    most,
-    `${of} Default ${formatSize(standard)}.`,
-  ).optional();
 
 const role = z
   .string({ error: 'a role' })
@@ -175,9 +90,6 @@ const Volume = shortOrMapping(volumePath, 'a folder, or `{ host, path, driver, s
     .optional(),
 }).describe('A file system for all members of a group with shared storage.');
 
-/** PostgreSQL's limits for MAX_RATE (backup/basebackup.h). */
-const RATE = { least: 32 * 1024, most: 1024 ** 3 };
-
 const Member = shortOrMapping(role, 'a role, or `{ host, role, port }`', {
   host: name('host').optional(),
   role: role.optional(),
@@ -198,14 +110,9 @@ const Member = shortOrMapping(role, 'a role, or `{ host, role, port }`', {
       "The member that a standby streams WAL from: a member's name, or one of primary, replica, logger, standby. While it is unavailable, the standby follows the primary. Default: the primary.",
     )
     .optional(),
-  rate: quantity(
-    parseSize,
-    formatSize,
-    'a size with its unit: `50MB`',
-    RATE.least,
-    RATE.most,
+  rate: rate(
     'The maximum rate per second at which the data for a standby are copied from its source. Default: unlimited.',
-  ).optional(),
+  ),
   promote: z
     .boolean({ error: '`true` or `false`' })
     .describe('Whether the replica may become the primary. It votes in any case. Default true.')
@@ -461,6 +368,9 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
   logger: Logger.nullable().describe(LOGGER).optional(),
   archive: Archive.nullable()
     .describe("Where the cluster archives the group's WAL. Default: WAL is not archived.")
+    .optional(),
+  backup: Backup.nullable()
+    .describe('Scheduled backups, how they are stored, and how long they are kept. Default: none.')
     .optional(),
   router: Router.nullable()
     .describe(

@@ -1,4 +1,5 @@
-/** Reads and writes sizes, times and percentages. */
+/** Reads and writes sizes, times, percentages and levels of compression. */
+import { BACKUP } from './defaults.ts';
 
 /** Lower ports are only available to processes with CAP_NET_BIND_SERVICE. */
 export const PRIVILEGED_PORTS = 1024;
@@ -76,4 +77,11 @@ export function parseRatio(text: string): number | null {
   if (!found) return null;
   const share = Number(found[1]) / 100;
   return share <= 1 ? share : null;
+}
+
+/** Returns the level of `zstd` or `zstd:LEVEL`, 0 for `none`, or null if the text is not valid. */
+export function parseCompression(text: string): number | null {
+  const found = /^(?:none|(zstd)(?::([1-9]|1\d))?)$/i.exec(text.trim());
+  if (!found) return null;
+  return found[1] === undefined ? 0 : Number(found[2] ?? BACKUP.zstdLevel);
 }

@@ -111,6 +111,35 @@ export interface Packing {
   keyFile: string | null;
 }
 
+/** The backups that the cluster takes by itself. manifest/schedule.ts reads the schedules. */
+export interface BackupSettings {
+  /** The repository, which is also that of `archive`. */
+  to: string;
+  /** The schedules; null: no such backups are taken. */
+  full: string | null;
+  incremental: string | null;
+  /** The IANA time zone of the schedules, and of the days, weeks and months of `keep`. */
+  timezone: string;
+  /** `replica`: a sound replica if there is one, else the primary. */
+  source: 'primary' | 'replica';
+  /** The maximum rate of the copy in bytes per second; null for no limit. */
+  rate: number | null;
+  /** Null: nothing is deleted. */
+  keep: Retention | null;
+  /** Test restores; null: there are none. */
+  verify: { schedule: string; sql: string[]; database: string | null } | null;
+}
+
+/** What is kept in a repository. 0 turns a rule off. */
+export interface Retention {
+  /** Every moment of this many days can be restored. */
+  days: number;
+  /** The last backup of each of this many days, weeks and months that have one. */
+  daily: number;
+  weekly: number;
+  monthly: number;
+}
+
 /** The addresses at which routers accept a group's clients. */
 export interface RouterSettings {
   /** The hosts that run a router; null: one on each address that the cluster's hosts have. */
@@ -189,6 +218,8 @@ export interface GroupSpec {
   logger: LoggerSettings;
   /** Null: the cluster does not archive WAL. */
   archive: ArchiveSettings | null;
+  /** Absent if the manifest has no `backup`. That of a gtm also applies to its datanodes. */
+  backup?: BackupSettings;
   /** Null, or absent in an older document: the group has no router. */
   router?: RouterSettings | null;
   /** The group is the gtm of a sharded cluster, and its routers are coordinators. */

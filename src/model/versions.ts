@@ -7,3 +7,6 @@ export const NEWEST_BY_DEFAULT = 18;
 
 /** For messages: "PostgreSQL 15 to 19". */
 export const SUPPORTED = `${OLDEST} to ${NEWEST}`;
+
+/** The first version with incremental backups. */
+export const INCREMENTAL_SINCE = 17;

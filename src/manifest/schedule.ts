@@ -1,0 +1,68 @@
+/** Reads the schedules of a manifest, and computes their times. Times are milliseconds since 1970. */
+import { Cron } from 'croner';
+import { parseDuration } from './units.ts';
+
+export const SCHEDULE_FORMS =
+  '`daily 02:30`, `sunday 02:30`, `mon-fri 22:00`, `every 6h`, or five fields as in a crontab: `"30 2 1 * *"`';
+
+const SHORTEST_MS = 1000;
+const HOUR_MS = 3_600_000;
+const DAYS = ['sunday', 'monday', 'tuesday', 'wednesday', 'thursday', 'friday', 'saturday'];
+
+/** An interval in milliseconds, or a cron expression. */
+type Schedule = { everyMs: number } | { cron: string };
+
+function parse(written: string): Schedule | null {
+  const text = written.trim().toLowerCase().replaceAll(/\s+/g, ' ');
+  const everyMs = parseDuration(/^every (.+)$/.exec(text)?.[1] ?? '');
+  if (everyMs !== null) return everyMs >= SHORTEST_MS ? { everyMs } : null;
+  const [, days, hour, minute] = /^(?:every )?(.+?) (?:at )?(\d\d?):(\d\d)$/.exec(text) ?? [];
+  if (days === undefined) return /^[\w*,/#-]+( [\w*,/#-]+){4}$/.test(text) ? { cron: text } : null;
+  const weekdays = days === 'daily' || days === 'day' ? '*' : weekdaysIn(days);
+  return weekdays === null ? null : { cron: `${Number(minute)} ${Number(hour)} * * ${weekdays}` };
+}
+
+/** Converts `sunday`, `mon, thu` or `fri-mon` to the list of their numbers. */
+function weekdaysIn(text: string): string | null {
+  const numberOf = (name: string): number =>
+    name.length < 3 ? -1 : DAYS.findIndex((day) => `${day}s`.startsWith(name));
+  const found = new Set<number>();
+  for (const range of text.split(/ ?, ?/)) {
+    const [from = -1, to = from, ...more] = range.split(/ ?- ?/).map(numberOf);
+    if (from < 0 || to < 0 || more.length > 0) return null;
+    for (let i = 0; i <= (to - from + 7) % 7; i += 1) found.add((from + i) % 7);
+  }
+  return [...found].join(',');
+}
+
+/**
+ * Returns the first time of the schedule that is later than `after`; null if the schedule is not
+ * valid or has no such time. Intervals count from midnight UTC of 1970-01-01. A time that a change
+ * to summer time skips comes an hour later, and one that occurs twice comes once.
+ */
+export function nextTime(schedule: string, timezone: string, after: number): number | null {
+  const found = parse(schedule);
+  if (found === null) return null;
+  if ('everyMs' in found) return (Math.floor(after / found.everyMs) + 1) * found.everyMs;
+  try {
+    const cron = new Cron(found.cron, timezone === 'UTC' ? { utcOffset: 0 } : { timezone });
+    const from = (time: number): number | null => cron.nextRun(new Date(time))?.getTime() ?? null;
+    // In the first hour of summer time, croner forgets the times that were put off into it.
+    const putOff = from(after - HOUR_MS);
+    return putOff !== null && putOff > after ? putOff : from(after);
+  } catch {
+    return null;
+  }
+}
+
+/** False also for a date that never comes, such as February 30. */
+export const isSchedule = (text: string): boolean => nextTime(text, 'UTC', 0) !== null;
+
+/** Whether the IANA time zone database has this name. */
+export function isTimezone(name: string): boolean {
+  try {
+    return /^[A-Za-z]/.test(name) && Intl.DateTimeFormat('en', { timeZone: name }) !== null;
+  } catch {
+    return false;
+  }
+}
