@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import {
   existsSync,
   appendFileSync,
@@ -24,7 +25,12 @@ import {
   suiteVersions,
 } from '../../wal/testing/postgres.ts';
 import type { OsUser } from '../../system/os-user.ts';
-import type { BaseBackupOptions, BaseBackupResult } from './basebackup.ts';
+import { parseLsn, segmentName } from '../../system/lsn.ts';
+import {
+  baseBackup as copyHere,
+  type BaseBackupOptions,
+  type BaseBackupResult,
+} from './basebackup.ts';
 import { verifyBackup } from './verify.ts';
 import {
   cleanUpIn,
@@ -188,6 +194,43 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     rmSync(join(second.dir, 'standby.signal'));
     expect(await query(await startCopy(version, second.dir), 'select count(*) from big')).toEqual([
       ['60000'],
+    ]);
+  });
+
+  it('streams the WAL, so that the source may remove it during the copy', async () => {
+    await server.value("alter system set max_slot_wal_keep_size = '4MB'");
+    await server.value('select pg_reload_conf()');
+    cleanup.push(() => server.value('alter system reset max_slot_wal_keep_size'));
+    // The backup's own checkpoint invalidates the slot that was made before it.
+    await server.value('create table early as select generate_series(1, 100000)');
+    await server.value('create table during (n int)');
+    const behind =
+      'select max(pg_current_wal_flush_lsn() - restart_lsn) < 1048576 from pg_replication_slots';
+    const dir = join(scratch(cleanup), 'data');
+    let last = 0n;
+    const result = await copyHere(
+      options(server.port, {
+        dir,
+        extend: async () => {
+          for (let n = 0; n < 8; n++) {
+            await server.value(`insert into during values (${n})`);
+            last = parseLsn(await server.value('select pg_switch_wal()'));
+            await expect.poll(() => server.value(behind)).toMatch(/^t/);
+            await server.value('checkpoint');
+          }
+          await server.value('create table too_late ()');
+          await server.value('select pg_switch_wal()');
+          return last;
+        },
+      }),
+    );
+    const segments = readdirSync(join(dir, 'pg_wal')).filter((name) => name.length === 24);
+    expect(segments[0]).toBe(segmentName(1, parseLsn(result.startLsn), 1 << 20));
+    expect(segments.at(-1)).toBe(segmentName(1, last - 1n, 1 << 20));
+    expect(existsSync(join(server.data, 'pg_wal', segments[0]!))).toBe(false);
+    if (owner) execFileSync('chown', ['-R', `${owner.uid}:${owner.gid}`, dir]);
+    expect(await query(await startCopy(version, dir), 'select count(*) from during')).toEqual([
+      ['8'],
     ]);
   });
 

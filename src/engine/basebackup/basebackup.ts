@@ -3,8 +3,10 @@
  * pg_basebackup. See BASE_BACKUP in "Streaming Replication Protocol" of the manual, and
  * src/backend/backup/basebackup.c.
  */
-import { randomBytes } from 'node:crypto';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { type Lsn, minLsn, parseLsn, segmentEnd } from '../../system/lsn.ts';
+import type { WalPoint } from '../../wal/history.ts';
+import { oneRow } from '../../wal/receive.ts';
 import { UpstreamError, type ConnectOptions } from '../../wire/client.ts';
 import { ReplicationClient } from '../../wire/replication-client.ts';
 import { type Begin, baseBackupCommand, parseBegin, parsePosition } from './command.ts';
@@ -13,6 +15,8 @@ import { parseManifest } from './manifest.ts';
 import { Receiver } from './receiver.ts';
 import { FolderTarget } from './folder-target.ts';
 import type { BackupTarget } from './target.ts';
+import { WalCopy } from './wal-copy.ts';
+import { WAL_FOLDERS } from './wal-files.ts';
 import { SUPPORTED } from '../../model/versions.ts';
 
 export interface BaseBackupOptions {
@@ -29,11 +33,20 @@ export interface BaseBackupOptions {
   /** The limit in bytes per second (PostgreSQL's minimum is 32 kB), or null for no limit. */
   rate: number | null;
   /**
-   * If true, the backup includes the WAL that makes it consistent, and a temporary slot keeps this
-   * WAL on the source until it is sent. If false, the caller keeps the WAL with a slot, and the
-   * copy streams it when it starts.
+   * If true, the WAL that makes the backup consistent is streamed to pg_wal during the copy, over a
+   * second connection and through a second tree of the target. If false, the caller keeps it.
    */
   wal: boolean;
+  /**
+   * The slot of the standby that the copy becomes, in place of a temporary one. The copy then gets
+   * all WAL that the source has at the end, and the slot keeps what follows.
+   */
+  slot?: string;
+  /**
+   * Called with the backup's end when the files are copied, while WAL is still being streamed. The
+   * backup also gets the WAL up to the returned position on the same timeline.
+   */
+  extend?: (end: WalPoint) => Promise<Lsn>;
   label: string;
   /**
    * The backup_manifest of an earlier backup, for an incremental one: a file in which only some
@@ -90,38 +103,52 @@ const CHECKSUMS = 'CRC32C';
  */
 export async function baseBackup(options: BaseBackupOptions): Promise<BaseBackupResult> {
   const { source } = options;
-  // The server would send all other files, and report the failure only then.
-  const damage = new AbortController();
-  const signal = AbortSignal.any([options.signal, damage.signal]);
+  const failure = new AbortController();
+  const signal = AbortSignal.any([options.signal, failure.signal]);
   const target = options.target ?? new FolderTarget(options.dir);
   const where = `${source.host}:${source.port}`;
-  try {
-    signal.throwIfAborted();
-    await target.prepare();
-    // All reads use the same memory, which stays in the processor's cache. Data that are needed
-    // later are copied.
-    const arriving = Buffer.allocUnsafeSlow(READ_BYTES);
-    const client = await ReplicationClient.connect(
+  const connect = (until: AbortSignal): Promise<ReplicationClient> =>
+    ReplicationClient.connect(
       {
         ...source,
         timeoutMs: CONNECT_MS,
-        memory: arriving,
+        // All reads use the same memory, which stays in the processor's cache. Data that are needed
+        // later are copied.
+        memory: Buffer.allocUnsafeSlow(READ_BYTES),
         parameters: { client_min_messages: 'warning' },
         onNotice(notice) {
+          // The server would send all other files, and report the failure only then.
           const page = pageInNotice(notice);
-          if (page !== null) damage.abort(pageDamaged(where, page));
+          if (page !== null) failure.abort(pageDamaged(where, page));
         },
       },
-      signal,
+      until,
     );
-    const cut = (): void => client.destroy();
+  const onFailure = (error: unknown): void =>
+    failure.abort(explain(error, target.where, where, signal));
+  try {
+    signal.throwIfAborted();
+    await target.prepare();
+    const wal = options.wal
+      ? new WalCopy({ connect, slot: options.slot, onFailure, signal })
+      : null;
+    const reserved = wal?.reserve().catch(onFailure);
+    let client: ReplicationClient | undefined;
+    const cut = (): void => client?.destroy();
     signal.addEventListener('abort', cut, { once: true });
-    if (signal.aborted) cut();
     try {
-      return await copy({ ...options, signal }, target, client);
+      client = await connect(signal);
+      await reserved;
+      signal.throwIfAborted();
+      return await copy({ ...options, signal }, target, client, wal);
+    } catch (error) {
+      // Closing the other connection causes errors too, which must not replace this one.
+      onFailure(error);
+      throw error;
     } finally {
       signal.removeEventListener('abort', cut);
-      client.destroy();
+      cut();
+      await wal?.close();
     }
   } catch (error) {
     throw explain(error, target.where, where, signal);
@@ -132,6 +159,7 @@ async function copy(
   options: BaseBackupOptions,
   target: BackupTarget,
   client: ReplicationClient,
+  wal: WalCopy | null,
 ): Promise<BaseBackupResult> {
   const { onProgress, signal } = options;
   const marks = [performance.now()];
@@ -139,14 +167,24 @@ async function copy(
   const begin = await beginBackup(options, client);
   marks.push(performance.now());
 
+  wal?.begin(target, { timeline: begin.timeline, lsn: parseLsn(begin.lsn) });
+
   let done = 0;
   const report = (step: BaseBackupProgress['step']): void =>
     onProgress({ done, total: Math.max(done, begin.total), step });
   report('copy');
-  const { manifest, end, bytes } = await receive(client, target, (now) => {
-    done = now;
-    report('copy');
-  });
+  const { manifest, end, bytes } = await receive(
+    client,
+    target,
+    wal === null ? [] : WAL_FOLDERS,
+    (now) => {
+      done = now;
+      report('copy');
+    },
+  );
+  await wal?.finish(
+    await endOfWal(options, client, { ...end, lsn: parseLsn(end.lsn) }, wal.segmentSize),
+  );
   signal.throwIfAborted();
   marks.push(performance.now());
 
@@ -161,20 +199,31 @@ async function copy(
     timeline: end.timeline,
     startLsn: begin.lsn,
     endLsn: end.lsn,
-    bytes,
+    bytes: bytes + (wal?.bytes ?? 0),
     durations: { checkpoint: copying - start, copy: syncing - copying, sync: ended - syncing },
   };
 }
 
+/**
+ * How far the WAL is copied. The last segment gets all that the source has of it. A primary has
+ * completed it, so it equals the segment in an archive.
+ */
+async function endOfWal(
+  { slot, extend }: BaseBackupOptions,
+  client: ReplicationClient,
+  end: WalPoint,
+  segmentSize: number,
+): Promise<WalPoint> {
+  const [, timeline, position] = await oneRow(client, 'IDENTIFY_SYSTEM');
+  const flushed = parseLsn(position ?? '');
+  if (slot !== undefined) return { timeline: Number(timeline), lsn: flushed };
+  if (extend !== undefined) return { ...end, lsn: await extend(end) };
+  const lsn = minLsn(flushed, segmentEnd(end.lsn - 1n, segmentSize));
+  return lsn > end.lsn ? { ...end, lsn } : end;
+}
+
 /** Starts the backup. Resolves after the server's checkpoint, when the data begin. */
 async function beginBackup(options: BaseBackupOptions, client: ReplicationClient): Promise<Begin> {
-  // Without the slot, a long copy would fail at its end, because the server would have removed the
-  // first WAL by then. The slot is dropped when the connection ends. Its name must not begin with
-  // `pgorbit_`: agents drop such slots if they belong to no member.
-  if (options.wal)
-    await client.command(
-      `CREATE_REPLICATION_SLOT "copy_${randomBytes(6).toString('hex')}" TEMPORARY PHYSICAL ( RESERVE_WAL )`,
-    );
   const major = Number.parseInt(client.parameters.get('server_version') ?? '', 10);
   const { parentManifest } = options;
   if (parentManifest !== undefined) await client.command('UPLOAD_MANIFEST', parentManifest);
@@ -213,6 +262,7 @@ interface Copied {
 async function receive(
   client: ReplicationClient,
   target: BackupTarget,
+  made: readonly string[],
   onProgress: (bytes: number) => void,
 ): Promise<Copied> {
   // The original error. The connection only reports that it was closed.
@@ -224,7 +274,13 @@ async function receive(
     failure ??= error;
     client.destroy();
   });
-  const receiver = new Receiver({ where: client.where, algorithm: CHECKSUMS, writer, onProgress });
+  const receiver = new Receiver({
+    where: client.where,
+    algorithm: CHECKSUMS,
+    writer,
+    made,
+    onProgress,
+  });
   try {
     const rows = await client.copyOut((piece, begins, ends) => {
       try {

@@ -12,7 +12,6 @@ const RATE = { least: 32, most: 1_048_576 };
 export interface CommandOptions {
   checkpoint: 'fast' | 'spread';
   rate: number | null;
-  wal: boolean;
   label: string;
   checksums: ChecksumAlgorithm;
   /**
@@ -28,8 +27,7 @@ export interface CommandOptions {
 
 /**
  * TARGET 'client' requests a single COPY stream with typed messages. WAIT is off, so that the
- * server does not wait for the WAL to be archived: the backup contains it, or the caller keeps it
- * with a slot.
+ * server does not wait for the WAL to be archived: it is streamed over another connection.
  */
 export function baseBackupCommand(options: CommandOptions): string {
   const list = [
@@ -37,7 +35,6 @@ export function baseBackupCommand(options: CommandOptions): string {
     "TARGET 'client'",
     'PROGRESS',
     `CHECKPOINT '${options.checkpoint}'`,
-    `WAL ${options.wal}`,
     'WAIT false',
     "MANIFEST 'yes'",
     `MANIFEST_CHECKSUMS '${options.checksums}'`,
@@ -57,6 +54,7 @@ export function baseBackupCommand(options: CommandOptions): string {
 
 export interface Begin {
   lsn: string;
+  timeline: number;
   /** The number of bytes that the server expects to send, without WAL. */
   total: number;
 }
@@ -67,9 +65,8 @@ export interface Begin {
  */
 export function parseBegin(rows: readonly (string | null)[][]): Begin {
   const [first, ...spaces] = rows;
-  const { lsn } = parsePosition(first);
   return {
-    lsn,
+    ...parsePosition(first),
     total: spaces.reduce((sum, row) => sum + Number(row[2] ?? 0) * 1024, 0),
   };
 }

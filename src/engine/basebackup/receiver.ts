@@ -28,6 +28,8 @@ export interface ReceiverOptions {
   where: string;
   algorithm: ChecksumAlgorithm;
   writer: Tree;
+  /** Folders that exist already. */
+  made?: readonly string[];
   onProgress: (bytes: number) => void;
 }
 
@@ -38,7 +40,7 @@ export class Receiver {
   #tar: TarReader | null = null;
   /** The prefix for paths in the current archive: empty, or `pg_tblspc/OID/` for a tablespace. */
   #prefix = '';
-  readonly #folders = new Set<string>();
+  readonly #folders: Set<string>;
   #manifest: Buffer[] | null = null;
   #manifestBytes = 0;
   /** The type of the current message, and its contents so far unless it is data. */
@@ -48,6 +50,7 @@ export class Receiver {
 
   constructor(options: ReceiverOptions) {
     this.#options = options;
+    this.#folders = new Set(options.made);
   }
 
   /** The size of all files so far. */
