@@ -14,6 +14,8 @@ import {
 import { INFO_FILE, encodeInfo, labelOf, sha256 } from './info.ts';
 import { nameOf, type Store } from './store.ts';
 import { SystemFolder } from './repository.ts';
+import type { Lsn } from '../system/lsn.ts';
+import type { WalPoint } from '../wal/history.ts';
 import { identifyServer } from '../wal/receive.ts';
 import { sumOfPieces } from './sums.ts';
 import type { BackupInfo } from '../contract/backups.ts';
@@ -42,17 +44,12 @@ export interface TakeOptions {
   onParent?: (parent: BackupInfo) => void;
   onProgress: (progress: BaseBackupProgress) => void;
   /**
-   * Called when the data have been copied. It may add later WAL segments to the backup with `put`,
-   * and what it returns is stored with the backup.
+   * Called when the data have been copied. The backup also gets the WAL up to `until`, and
+   * `sharded` is stored with it.
    */
-  extend?: (
-    end: BackupEnd,
-    put: (segment: string, wal: Buffer) => Promise<void>,
-  ) => Promise<Pick<BackupInfo, 'sharded'>>;
+  extend?: (end: WalPoint) => Promise<{ until: Lsn } & Pick<BackupInfo, 'sharded'>>;
   signal: AbortSignal;
 }
-
-export type BackupEnd = Pick<BackupInfo, 'timeline' | 'stopLsn' | 'segmentSize'>;
 
 const CONNECT_MS = 10_000;
 
@@ -97,6 +94,8 @@ export async function takeBackup(
       const fresh = await store.begin(key);
       const data = `${fresh}/data`;
       const target = store.target(data, signal);
+      const { extend } = options;
+      let extended: Pick<BackupInfo, 'sharded'> = {};
       const result = await baseBackup({
         source: { ...source, applicationName: 'pgorbit backup' },
         dir: store.path(data),
@@ -107,15 +106,18 @@ export async function takeBackup(
         label: `pgorbit ${label}`,
         onProgress: options.onProgress,
         signal,
+        ...(extend && {
+          async extend(end) {
+            const { until, ...more } = await extend(end);
+            extended = more;
+            return until;
+          },
+        }),
         ...(parent === null ? {} : { parentManifest: parent.manifest }),
       }).catch((error: unknown) => {
         throw on === undefined ? error : explainRefusal(error, source.member, on.label);
       });
       for (const name of SIGNALS) await store.delete(`${data}/${name}`);
-      const extended = await options.extend?.(
-        { timeline: result.timeline, stopLsn: result.endLsn, segmentSize: identity.segmentSize },
-        (segment, wal) => store.put(`${data}/pg_wal/${segment}`, wal),
-      );
       const info: BackupInfo = {
         format: 1,
         label,

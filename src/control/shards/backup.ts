@@ -5,7 +5,6 @@
  * backup needs no archive.
  */
 import { randomBytes } from 'node:crypto';
-import type { BackupEnd } from '../../backup/take.ts';
 import type { Gtm } from '../../decide/cluster/shards.ts';
 import type { Sql } from '../../engine/sql.ts';
 import { citusDatabases, hasCitus } from '../../sharding/citus/membership.ts';
@@ -17,7 +16,7 @@ import {
   type Connect,
 } from '../../sharding/catalog/servers.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
-import { parseLsn, segmentName, segmentStart } from '../../system/lsn.ts';
+import { type Lsn, parseLsn } from '../../system/lsn.ts';
 import type { StoredBackup } from '../backup/stored.ts';
 import { takeOf, type TakeRequest } from '../backup/take.ts';
 import type { ClusterState } from '../cluster.ts';
@@ -28,7 +27,6 @@ import { reachShards } from './servers.ts';
 const ATTEMPTS = 20;
 const BACKUP_ATTEMPTS = 3;
 const SLOW = { timeoutMs: 120_000 };
-const PIECE_BYTES = 1024 * 1024;
 
 /** Returns the backups of the gtm and of the datanodes, in this order. */
 export async function takeSharded(
@@ -58,20 +56,15 @@ export async function takeSharded(
   const meet = meeting(groups.length, signal, () => markMoment(servers, gtm));
   control.progress.step(`back up ${groups.join(', ')} to ${request.store.where}`);
   const take = async (group: string, primary: Sql): Promise<StoredBackup> => {
-    // This temporary slot retains the WAL that walSince() reads after the copy.
-    await primary.query('select pg_create_physical_replication_slot($1, true, true)', [
-      `copy_${unique()}`,
-    ]);
+    // switchWal() recognizes the session by this.
+    await primary.query("select set_config('pgorbit.backup', 'on', false)");
     return takeOf({ ...control, signal, progress: partOf(control.progress, group) }, cluster, {
       ...request,
       group,
-      extend: async (end, put) => {
+      extend: async ({ timeline }) => {
         const point = await meet();
-        for await (const [segment, wal] of walSince(primary, end)) {
-          signal.throwIfAborted();
-          await put(segment, wal);
-        }
-        return { sharded: { point, gtm: gtm.name, datanodes, engine } };
+        const until = await switchWal(primary, timeline);
+        return { until, sharded: { point, gtm: gtm.name, datanodes, engine } };
       },
     });
   };
@@ -214,34 +207,16 @@ async function withCitus(
   };
 }
 
-/** Switches the primary to a new WAL segment, and reads all segments since the backup's end. */
-async function* walSince(
-  primary: Sql,
-  { timeline, stopLsn, segmentSize }: BackupEnd,
-): AsyncGenerator<[string, Buffer]> {
-  // A crash could have lost the restore point. If the temporary slot still exists, there was none.
-  const [now] = await primary.query<{ lsn: string }>(
-    'select pg_switch_wal()::text as lsn from pg_catalog.pg_replication_slots where active_pid = pg_backend_pid()',
+/** Switches the primary to a new WAL segment. Returns the end of its WAL, which is on `timeline`. */
+async function switchWal(primary: Sql, timeline: number): Promise<Lsn> {
+  // A crash could have lost the restore point. If the session is still the same, there was none.
+  const [now] = await primary.query<{ lsn: string; segment: string }>(
+    "select lsn::text, pg_walfile_name(lsn) as segment from pg_switch_wal() lsn where current_setting('pgorbit.backup', true) = 'on'",
     [],
     SLOW,
   );
   if (now === undefined) throw new Error('the connection to a primary was lost');
-  for (
-    let start = segmentStart(parseLsn(stopLsn) - 1n, segmentSize);
-    start < parseLsn(now.lsn);
-    start += BigInt(segmentSize)
-  ) {
-    const name = segmentName(timeline, start, segmentSize);
-    const wal = Buffer.alloc(segmentSize);
-    for (let at = 0; at < segmentSize; at += PIECE_BYTES) {
-      // After a WAL switch the rest of the segment is zeros, which need not be transferred.
-      const [piece] = await primary.query<{ bytes: Buffer }>(
-        "select rtrim(pg_read_binary_file($1, $2, $3), decode('00', 'hex')) as bytes",
-        [`pg_wal/${name}`, at, PIECE_BYTES],
-        SLOW,
-      );
-      piece!.bytes.copy(wal, at);
-    }
-    yield [name, wal];
-  }
+  if (Number.parseInt(now.segment.slice(0, 8), 16) !== timeline)
+    throw new Error('a copy has ended on an earlier timeline than that of its primary');
+  return parseLsn(now.lsn);
 }

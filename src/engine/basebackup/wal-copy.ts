@@ -203,6 +203,7 @@ export class WalCopy {
   async #stream(client: ReplicationClient): Promise<void> {
     const tree = this.#tree!;
     let reported = this.#at.lsn;
+    let advancedAt = performance.now();
     const stream: WalStream = new WalStream(
       client,
       {
@@ -219,6 +220,15 @@ export class WalCopy {
         durable: () => {
           // The server is not silent if nothing is read.
           if (tree.backlog > tree.limits.resume) stream.heardAt = performance.now();
+          if (this.#until === null || tree.backlog > tree.limits.resume || this.#at.lsn > reported)
+            advancedAt = performance.now();
+          // A standby that is cut off from its primary still answers.
+          else if (performance.now() - advancedAt > SILENCE_MS)
+            throw new PgorbitError(
+              'timed-out',
+              `${client.where} does not receive the WAL up to ${formatLsn(this.#until.lsn)}, which the backup needs`,
+              { hint: 'see `pgorbit status`, or take the backup from the primary' },
+            );
           return (reported = this.#at.lsn);
         },
         end: () => {},
