@@ -43,9 +43,9 @@ describe('a schedule', () => {
   });
 
   it.each([
-    ['Europe/Berlin', '2026-03-28', '2026-03-29T01:30Z'],
+    ['Europe/Berlin', '2026-03-28', '2026-03-29T01:00Z'],
     ['Europe/Berlin', '2026-10-24', '2026-10-25T00:30Z'],
-    ['America/New_York', '2026-03-07', '2026-03-08T07:30Z'],
+    ['America/New_York', '2026-03-07', '2026-03-08T07:00Z'],
   ])('comes once when the clocks of %s change after %s', (timezone, day, time) => {
     const from = Date.parse(`${day}T12:00Z`);
     const times = new Set<number>();

@@ -6,7 +6,6 @@ export const SCHEDULE_FORMS =
   '`daily 02:30`, `sunday 02:30`, `mon-fri 22:00`, `every 6h`, or five fields as in a crontab: `"30 2 1 * *"`';
 
 const SHORTEST_MS = 1000;
-const HOUR_MS = 3_600_000;
 const DAYS = ['sunday', 'monday', 'tuesday', 'wednesday', 'thursday', 'friday', 'saturday'];
 
 /** An interval in milliseconds, or a cron expression. */
@@ -38,18 +37,16 @@ function weekdaysIn(text: string): string | null {
 /**
  * Returns the first time of the schedule that is later than `after`; null if the schedule is not
  * valid or has no such time. Intervals count from midnight UTC of 1970-01-01. A time that a change
- * to summer time skips comes an hour later, and one that occurs twice comes once.
+ * to summer time skips comes right after it, and one that occurs twice comes once.
  */
 export function nextTime(schedule: string, timezone: string, after: number): number | null {
   const found = parse(schedule);
   if (found === null) return null;
   if ('everyMs' in found) return (Math.floor(after / found.everyMs) + 1) * found.everyMs;
   try {
-    const cron = new Cron(found.cron, timezone === 'UTC' ? { utcOffset: 0 } : { timezone });
-    const from = (time: number): number | null => cron.nextRun(new Date(time))?.getTime() ?? null;
-    // In the first hour of summer time, croner forgets the times that were put off into it.
-    const putOff = from(after - HOUR_MS);
-    return putOff !== null && putOff > after ? putOff : from(after);
+    const zone = timezone === 'UTC' ? { utcOffset: 0 } : { timezone };
+    const cron = new Cron(found.cron, { ...zone, fixedTimeRule: 'no-wildcard' });
+    return cron.nextRun(new Date(after))?.getTime() ?? null;
   } catch {
     return null;
   }
