@@ -6,6 +6,7 @@ import { errnoOf, PgorbitError, hasCode } from '../system/errors.ts';
 import { parseHistoryFileName } from '../wal/history.ts';
 import { type Chain, walChain } from './chain.ts';
 import { FolderStore } from './folder-store.ts';
+import { HEADERS } from './incremental/header.ts';
 import { type Generation, checkLineage, generationAt, lineageOf } from './incremental/lineage.ts';
 import { sha256 } from './info.ts';
 import type { SystemFolder } from './repository.ts';
@@ -162,10 +163,11 @@ export async function checkData(
       `${dir}/${MANIFEST_FILE}`,
       `${dir}/${MANIFEST_FILE} is not the one that was written with the backup`,
     );
+  const reading = info.kind === 'incremental' ? { ...options, starts: HEADERS } : options;
   const differences =
     local === null
-      ? await verifyFiles(new StoredFiles(store, data), options)
-      : await verifyBackup(local, options);
+      ? await verifyFiles(new StoredFiles(store, data), reading)
+      : await verifyBackup(local, reading);
   for (const problem of differences) add(`${dir}/${problem.path}`, `${dir}: ${problem.message}`);
   for (const { name, size, crc32c } of info.wal) {
     const file = `${dir}/pg_wal/${name}`;

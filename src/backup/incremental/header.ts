@@ -12,6 +12,7 @@
  * Numbers are little-endian, as on all platforms on which pgorbit runs.
  */
 import type { FileHandle } from 'node:fs/promises';
+import type { StartCheck } from '../../engine/basebackup/verify.ts';
 import { damaged } from '../info.ts';
 
 const PREFIX = 'INCREMENTAL.';
@@ -57,33 +58,56 @@ export function headerBytes(count: number): number {
   return count === 0 ? bytes : Math.ceil(bytes / BLOCK_BYTES) * BLOCK_BYTES;
 }
 
+/** No header needs more than this many bytes from the start of its file. */
+const MOST_HEADER_BYTES = FIXED_BYTES + 4 * SEGMENT_BLOCKS;
+
 /**
- * Reads the header of an open file. Throws PgorbitError `backup-damaged` with `where` in its
- * message.
+ * Parses and checks the header of a file of `size` bytes. `start` has its first `HEADERS.bytes()`,
+ * or all of a shorter file. Throws PgorbitError `backup-damaged` with `where` in its message. Pure.
  */
+export function checkHeader(start: Buffer, size: number, where: string): Header {
+  const count = countOf(start, size, where);
+  const blocks = Uint32Array.from({ length: count }, (_, index) =>
+    start.readUInt32LE(FIXED_BYTES + 4 * index),
+  );
+  if (blocks.some((block) => block >= SEGMENT_BLOCKS) || new Set(blocks).size !== count)
+    throw invalid(where, 'its block numbers are invalid');
+  // After a truncation in a later segment, PostgreSQL 17.0 to 17.7 counts the blocks up to there.
+  // Later releases limit the length to one segment, too (GetFileBackupMethod()).
+  const truncation = Math.min(start.readUInt32LE(8), SEGMENT_BLOCKS);
+  return { blocks, truncation, dataAt: headerBytes(count) };
+}
+
+/** Like checkHeader, for an open file. */
 export async function readHeader(handle: FileHandle, where: string): Promise<Header> {
   const { size } = await handle.stat();
   const fixed = await readExactly(handle, 0, FIXED_BYTES, where);
-  if (fixed.readUInt32LE(0) !== MAGIC) throw invalid(where, 'its header is invalid');
-  const count = fixed.readUInt32LE(4);
-  const truncation = fixed.readUInt32LE(8);
-  if (count > SEGMENT_BLOCKS || truncation > SEGMENT_BLOCKS)
-    throw invalid(
-      where,
-      `it lists ${Math.max(count, truncation)} blocks, and a file has at most ${SEGMENT_BLOCKS}`,
-    );
-  const dataAt = headerBytes(count);
-  if (size !== dataAt + count * BLOCK_BYTES)
-    throw invalid(
-      where,
-      `it has ${size} bytes, and with ${count} blocks it would have ${dataAt + count * BLOCK_BYTES}`,
-    );
-  const numbers = await readExactly(handle, FIXED_BYTES, 4 * count, where);
-  const blocks = Uint32Array.from({ length: count }, (_, index) => numbers.readUInt32LE(4 * index));
-  if (blocks.some((block) => block >= SEGMENT_BLOCKS) || new Set(blocks).size !== count)
-    throw invalid(where, 'its block numbers are invalid');
-  return { blocks, truncation, dataAt };
+  const length = FIXED_BYTES + 4 * countOf(fixed, size, where);
+  const start = length === FIXED_BYTES ? fixed : await readExactly(handle, 0, length, where);
+  return checkHeader(start, size, where);
 }
+
+/** The number of blocks in the file, which must agree with its size. */
+function countOf(start: Buffer, size: number, where: string): number {
+  if (size < FIXED_BYTES) throw invalid(where, `it ends after ${size} bytes`);
+  if (start.readUInt32LE(0) !== MAGIC) throw invalid(where, 'its header is invalid');
+  const count = start.readUInt32LE(4);
+  if (count > SEGMENT_BLOCKS)
+    throw invalid(where, `it lists ${count} blocks, and a file has at most ${SEGMENT_BLOCKS}`);
+  const expected = headerBytes(count) + count * BLOCK_BYTES;
+  if (size !== expected)
+    throw invalid(
+      where,
+      `it has ${size} bytes, and with ${count} blocks it would have ${expected}`,
+    );
+  return count;
+}
+
+/** Makes the verification of a backup check the headers of its incremental files. */
+export const HEADERS: StartCheck = {
+  bytes: (path) => (standsFor(path) === null ? 0 : MOST_HEADER_BYTES),
+  check: checkHeader,
+};
 
 /** Reads `length` bytes. Throws PgorbitError `backup-damaged` if the file is too short. */
 export async function readExactly(

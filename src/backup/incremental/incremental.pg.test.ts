@@ -1,10 +1,20 @@
-import { readFileSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  readFileSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { makeChecksum } from '../../engine/basebackup/checksum.ts';
+import { MANIFEST_FILE, formatManifest, parseManifest } from '../../engine/basebackup/manifest.ts';
 import { verifyBackup } from '../../engine/basebackup/verify.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
-import { INFO_FILE, encodeInfo } from '../info.ts';
+import { INFO_FILE, encodeInfo, sha256 } from '../info.ts';
 import { pruneBackups } from '../remove.ts';
 import type { SystemFolder } from '../repository.ts';
 import { checkRestorable } from '../restore/restore.ts';
@@ -23,7 +33,7 @@ import {
 } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { combineBackups } from './combine.ts';
-import { BLOCK_BYTES } from './header.ts';
+import { BLOCK_BYTES, standsFor } from './header.ts';
 import { type Generation, checkLineage, generationAt, lineageOf } from './lineage.ts';
 import { isNewPage, pageChecksum } from './page.ts';
 import { tableOf } from './visibility.ts';
@@ -398,6 +408,47 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
       },
     ]);
     writeFileSync(file, whole);
+  });
+
+  it('fail verification if a restore would refuse a file that agrees with its checksum', async () => {
+    const { info } = rounds.at(-1)!;
+    const data = system.dataDir(info.label);
+    const { files, walRanges } = parseManifest(readFileSync(join(data, MANIFEST_FILE)));
+    const part = [...files.values()].find(({ path, size }) => standsFor(path) && size > 12)!.path;
+    /** The problems of the backup if the server had sent this file. */
+    const problemsWith = async (path: string, bytes: Buffer): Promise<string[]> => {
+      const sum = makeChecksum('CRC32C');
+      sum.update(bytes);
+      const checksum = { algorithm: 'CRC32C' as const, hex: sum.hex() };
+      const manifest = formatManifest({
+        systemIdentifier: info.systemIdentifier,
+        walRanges,
+        files: [
+          ...[...files.values()].filter((file) => file.path !== path),
+          { path, size: bytes.length, checksum },
+        ].map((file) => ({ ...file, modifiedMs: 0 })),
+      });
+      const changes = [
+        [join(data, path), bytes],
+        [join(data, MANIFEST_FILE), manifest],
+        [join(data, '..', INFO_FILE), encodeInfo({ ...info, manifestSha256: sha256(manifest) })],
+      ] as const;
+      const before = changes.map(([file]) => (existsSync(file) ? readFileSync(file) : null));
+      for (const [file, content] of changes) writeFileSync(file, content);
+      const { problems } = await verifyStored(system, info.label);
+      for (const [index, [file]] of changes.entries())
+        if (before[index]) writeFileSync(file, before[index]);
+        else rmSync(file);
+      return problems.map(({ message }) => message);
+    };
+    const bytes = readFileSync(join(data, part));
+    bytes.writeUInt32LE(131_072, 12);
+    expect(await problemsWith(part, bytes)).toEqual([
+      `${data}: ${part} is not a valid incremental file: its block numbers are invalid`,
+    ]);
+    expect(await problemsWith(standsFor(part)!, Buffer.alloc(0))).toEqual([
+      `${data}/${part} is a part of a file that the backup also has in full`,
+    ]);
   });
 
   it('build on the newest intact backup', async () => {

@@ -10,7 +10,7 @@ import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { damaged, sha256 } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Store } from '../store.ts';
-import { BLOCK_BYTES, incrementalOf, standsFor } from './header.ts';
+import { BLOCK_BYTES, standsFor } from './header.ts';
 import { type BackupLabel, LABEL_FILE, parseLabel } from './label.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
@@ -192,16 +192,17 @@ async function checkHistory(child: Descent, parent: Descent): Promise<void> {
   );
 }
 
+/** Checks that each incremental file leads back to exactly one whole file. */
 function checkFiles({ dir, manifest }: Descent, parent: Descent): void {
+  const { files } = parent.manifest;
   for (const path of manifest.files.keys()) {
     const whole = standsFor(path);
-    if (
-      whole === null ||
-      parent.manifest.files.has(whole) ||
-      parent.manifest.files.has(incrementalOf(whole))
-    )
-      continue;
-    throw damaged(`${dir}/${path} is a part of a file that ${parent.info.label} does not have`);
+    if (whole === null) continue;
+    if (manifest.files.has(whole))
+      throw damaged(`${dir}/${path} is a part of a file that the backup also has in full`);
+    // In a full backup, such a name belongs to a stray file.
+    if (!files.has(whole) && (parent.label.from === null || !files.has(path)))
+      throw damaged(`${dir}/${path} is a part of a file that ${parent.info.label} does not have`);
   }
 }
 

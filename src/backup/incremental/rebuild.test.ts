@@ -3,7 +3,8 @@ import { join } from 'node:path';
 import * as fc from 'fast-check';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { makeChecksum } from '../../engine/basebackup/checksum.ts';
-import { BLOCK_BYTES, headerBytes } from './header.ts';
+import { BLOCK_BYTES, checkHeader, headerBytes } from './header.ts';
+import { planFile } from './plan.ts';
 import { type Rebuilt, rebuildFile } from './rebuild.ts';
 import { temporaryFolder, errorWith } from '../../system/testing/fixtures.ts';
 
@@ -213,6 +214,14 @@ describe('rebuildFile', () => {
     await expectFile([bytesOf([]), encode({ truncation: 1, blocks: [[0, 5]] })], [5]);
   });
 
+  it('limits the truncation length that PostgreSQL 17.0 to 17.7 writes to one segment', () => {
+    const part = encode({ truncation: 156_789, blocks: [[3, 7]] });
+    const header = checkHeader(part, part.length, 'part');
+    expect(header).toEqual({ blocks: Uint32Array.of(3), truncation: 131_072, dataAt: BLOCK_BYTES });
+    const plan = planFile([{ header }, { bytes: 1 << 30 }]);
+    expect([plan.blocks, plan.layerOf(3), plan.layerOf(131_071)]).toEqual([131_072, 0, 1]);
+  });
+
   const sound = encode({ truncation: 2, blocks: [[0, 7]] });
   it.each([
     ['a wrong magic number', headerOf(0xd3ae1f0e, 0, 2, []), 'its header is invalid'],
@@ -228,7 +237,6 @@ describe('rebuildFile', () => {
       `it has ${sound.length + 1} bytes`,
     ],
     ['too many blocks', headerOf(0xd3ae1f0d, 131_073, 2, []), 'it lists 131073 blocks'],
-    ['too long a file', headerOf(0xd3ae1f0d, 0, 131_073, []), 'it lists 131073 blocks'],
     [
       'a block twice',
       encode({

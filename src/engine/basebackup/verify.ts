@@ -9,7 +9,7 @@ import { type Manifest, type ManifestFile, MANIFEST_FILE, parseManifest } from '
 export interface Problem {
   /** Relative to the backup. */
   path: string;
-  kind: 'manifest' | 'missing' | 'extra' | 'size' | 'checksum' | 'unreadable';
+  kind: 'manifest' | 'missing' | 'extra' | 'size' | 'checksum' | 'content' | 'unreadable';
   /** One sentence that contains the path. */
   message: string;
 }
@@ -18,6 +18,15 @@ export interface VerifyOptions {
   signal?: AbortSignal;
   /** Called with the number of bytes read so far, and the total. */
   onProgress?: (done: number, total: number) => void;
+  starts?: StartCheck;
+}
+
+/** Checks the first bytes of some files, which are read for their checksums anyway. */
+export interface StartCheck {
+  /** How many bytes of this file `check` needs at most; 0 if the file is not checked. */
+  bytes: (path: string) => number;
+  /** Throws a PgorbitError whose message contains `path`. */
+  check: (start: Buffer, size: number, path: string) => unknown;
 }
 
 /**
@@ -118,7 +127,13 @@ async function checkSums(
     if (checksum === null) return;
     try {
       const sum = makeChecksum(checksum.algorithm);
-      for await (const piece of source.read(path, options.signal)) sum.update(piece as Buffer);
+      const wanted = options.starts?.bytes(path) ?? 0;
+      const start = Buffer.allocUnsafe(Math.min(wanted, size));
+      let filled = 0;
+      for await (const piece of source.read(path, options.signal)) {
+        sum.update(piece as Buffer);
+        if (filled < start.length) filled += (piece as Buffer).copy(start, filled);
+      }
       const actual = sum.hex();
       if (actual !== checksum.hex)
         problems.push({
@@ -126,6 +141,7 @@ async function checkSums(
           kind: 'checksum',
           message: `${path} was changed: its ${checksum.algorithm} checksum is ${actual} instead of ${checksum.hex}`,
         });
+      else if (wanted > 0) problems.push(...checkStart(options.starts!, start, size, path));
     } catch (error) {
       options.signal?.throwIfAborted();
       if (error instanceof PgorbitError) throw error;
@@ -134,6 +150,16 @@ async function checkSums(
     done += size;
     options.onProgress?.(done, total);
   });
+}
+
+function checkStart(starts: StartCheck, start: Buffer, size: number, path: string): Problem[] {
+  try {
+    starts.check(start, size, path);
+    return [];
+  } catch (error) {
+    if (!(error instanceof PgorbitError)) throw error;
+    return [{ path, kind: 'content', message: error.message }];
+  }
 }
 
 /** Reads the files of a folder one after the other. */
