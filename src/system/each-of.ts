@@ -4,11 +4,13 @@
  * progress have finished.
  */
 export async function eachOf<T>(
-  items: readonly T[],
+  items: Iterable<T>,
   atOnce: number,
   work: (item: T, failed: AbortSignal) => Promise<void>,
 ): Promise<void> {
-  const queue = items.values();
+  const queue = (function* () {
+    yield* items;
+  })();
   const stop = new AbortController();
   const worker = async (): Promise<void> => {
     for (const item of queue) {

@@ -11,7 +11,6 @@ import { UpstreamError, type ConnectOptions } from '../../wire/client.ts';
 import { ReplicationClient } from '../../wire/replication-client.ts';
 import { type Begin, baseBackupCommand, parseBegin, parsePosition } from './command.ts';
 import { DATA_CORRUPTED, pageDamaged, pageInNotice, UNNAMED_PAGE } from './damage.ts';
-import { parseManifest } from './manifest.ts';
 import { Receiver } from './receiver.ts';
 import { FolderTarget } from './folder-target.ts';
 import type { BackupTarget } from './target.ts';
@@ -276,7 +275,6 @@ async function receive(
   });
   const receiver = new Receiver({
     where: client.where,
-    algorithm: CHECKSUMS,
     writer,
     made,
     onProgress,
@@ -291,8 +289,7 @@ async function receive(
       }
       if (writer.backlog >= writer.limits.most) client.pause();
     });
-    const manifest = receiver.finish();
-    receiver.compare(parseManifest(manifest));
+    const manifest = await receiver.finish();
     await writer.settled();
     if (failure !== null) throw failure;
     return { manifest, end: parsePosition(rows.at(-1)), bytes: receiver.bytes };

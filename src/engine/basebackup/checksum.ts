@@ -14,10 +14,15 @@ export interface Checksum {
 export function makeChecksum(algorithm: ChecksumAlgorithm): Checksum {
   if (algorithm === 'CRC32C') {
     const sum = new Crc32cStream();
-    // The manifest contains the four bytes in the machine's byte order.
-    const hex = (): string => Buffer.from(Uint32Array.of(sum.finish()).buffer).toString('hex');
-    return { update: (piece) => void sum.update(piece), hex };
+    return { update: (piece) => void sum.update(piece), hex: () => hexOfCrc(sum.finish()) };
   }
   const hash = createHash(algorithm.toLowerCase());
   return { update: (piece) => void hash.update(piece), hex: () => hash.digest('hex') };
 }
+
+/** A manifest has the bytes of a CRC32C in the machine's order, which is little-endian. */
+const swapped = (n: number): number =>
+  ((n << 24) | ((n & 0xff00) << 8) | ((n >>> 8) & 0xff00) | (n >>> 24)) >>> 0;
+
+export const hexOfCrc = (crc: number): string => swapped(crc).toString(16).padStart(8, '0');
+export const crcOfHex = (hex: string): number => swapped(Number.parseInt(hex, 16));

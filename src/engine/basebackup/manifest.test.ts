@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { formatManifest, parseManifest } from './manifest.ts';
+import { formatManifest, manifestFiles, parseManifest } from './manifest.ts';
 
 /** Builds a manifest in the server's format: the last line has the checksum of the others. */
 function manifest(
@@ -52,10 +53,8 @@ it('writes a manifest and reads it back', () => {
     ...whole,
     files: files.map((file) => ({ ...file, modifiedMs: Date.UTC(2026, 0, 1) })),
   });
-  expect(parseManifest(bytes)).toEqual({
-    ...whole,
-    files: new Map(files.map((file) => [file.path, file])),
-  });
+  expect(parseManifest(bytes)).toMatchObject({ ...whole, files: { size: 3 } });
+  expect([...manifestFiles(bytes)]).toEqual(files);
   // Must match the server's output byte for byte.
   const one = formatManifest({
     ...whole,
@@ -63,6 +62,30 @@ it('writes a manifest and reads it back', () => {
     files: [{ ...files[0]!, modifiedMs: Date.UTC(2026, 0, 1) }],
   });
   expect(one).toEqual(manifest([ONE.replace('9F1c', '9f1c')]));
+});
+
+it('finds each file by its path, whatever bytes that has, and no other file', () => {
+  const name = fc.oneof(
+    fc.nat(300).map((number) => `base/5/${number}`),
+    fc.uint8Array({ minLength: 1 }).map((bytes) => Buffer.from(bytes).toString('latin1')),
+    fc.constantFrom('\n],\n"WAL-Ranges"', '"Files": [\n'),
+  );
+  fc.assert(
+    fc.property(fc.uniqueArray(name, { size: 'medium' }), name, (paths, other) => {
+      const checksum = { algorithm: 'CRC32C' as const, hex: '9f1c2c33' };
+      const listed = paths.map((path, size) => ({ path, size, checksum }));
+      const { files } = parseManifest(
+        formatManifest({
+          systemIdentifier: '7',
+          walRanges: [],
+          files: listed.map((file) => ({ ...file, modifiedMs: 0 })),
+        }),
+      );
+      expect([...files.keys()]).toEqual(paths);
+      expect(paths.map((path) => files.get(path))).toEqual(listed);
+      expect(files.has(other)).toBe(paths.includes(other));
+    }),
+  );
 });
 
 it('detects a changed byte in any part of the manifest', () => {
@@ -77,7 +100,7 @@ it('detects a changed byte in any part of the manifest', () => {
 it('detects a truncated manifest', () => {
   const bytes = manifest([ONE]);
   expect(() => parseManifest(bytes.subarray(0, -1))).toThrow('its last line is incomplete');
-  expect(() => parseManifest(bytes.subarray(0, 200))).toThrow('it is not a JSON document');
+  expect(() => parseManifest(bytes.subarray(0, 200))).toThrow('its list of files is incomplete');
 });
 
 it.each([
@@ -88,7 +111,7 @@ it.each([
     ['{ "Path": "a", "Size": 1, "Checksum-Algorithm": "MD5", "Checksum": "00" }'],
     'the checksum algorithm MD5 of a is not supported',
   ],
-  ['an invalid size', ['{ "Path": "a", "Size": -1 }'], 'Files.0.Size'],
+  ['an invalid size', ['{ "Path": "a", "Size": -1 }'], 'Size: '],
 ])('refuses %s', (_, files, message) => {
   expect(() => parseManifest(manifest(files))).toThrow(message);
 });

@@ -1,11 +1,14 @@
 /**
- * Parses the stream of a base backup: writes the files of the archive, computes their checksums,
- * and keeps the manifest.
+ * Parses the stream of a base backup: writes the files of the archive, computes their CRC32C
+ * checksums, and compares them with the manifest. Nothing stays on the heap for a file.
  */
+import { setImmediate } from 'node:timers/promises';
 import { malformed, Fields } from '../../wire/buffer.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { type Checksum, type ChecksumAlgorithm, makeChecksum } from './checksum.ts';
-import { type Manifest, MANIFEST_FILE } from './manifest.ts';
+import { CRC32C_INIT, Crc32cStream, crc32cFinish, crc32cUpdate } from '../../wal/crc32c.ts';
+import { crcOfHex, hexOfCrc } from './checksum.ts';
+import { GrowingBuffer } from './growing-buffer.ts';
+import { MANIFEST_FILE, manifestFiles } from './manifest.ts';
 import { TarReader, type TarEntry } from './tar.ts';
 import type { Sink, Tree } from './target.ts';
 
@@ -18,16 +21,16 @@ const PROGRESS = 0x70;
 /** Only data messages may be longer than this. */
 const MAX_SHORT = 65_536;
 const MAX_MANIFEST = 2 ** 30;
-
-interface Received {
-  size: number;
-  checksum: string | null;
-}
+/** What a line of the manifest needs beyond a file's record in `#received`, usually. */
+const LINE_BYTES = 128;
+/** Up to this size, a Crc32cStream costs more than it saves. */
+const SMALL_FILE = 65_536;
+/** After so many files of the manifest, the process attends to its other work. */
+const FILES_IN_A_TURN = 8192;
 
 export interface ReceiverOptions {
   where: string;
-  algorithm: ChecksumAlgorithm;
-  writer: Tree;
+  writer: Pick<Tree, 'folder' | 'file'>;
   /** Folders that exist already. */
   made?: readonly string[];
   onProgress: (bytes: number) => void;
@@ -35,18 +38,19 @@ export interface ReceiverOptions {
 
 export class Receiver {
   readonly #options: ReceiverOptions;
-  readonly #received = new Map<string, Received>();
+  /** For each file: its size (6 bytes), checksum (4), the length of its path (1), and the path. */
+  readonly #received = new GrowingBuffer();
+  #count = 0;
   #bytes = 0;
   #tar: TarReader | null = null;
   /** The prefix for paths in the current archive: empty, or `pg_tblspc/OID/` for a tablespace. */
   #prefix = '';
   readonly #folders: Set<string>;
-  #manifest: Buffer[] | null = null;
-  #manifestBytes = 0;
+  #manifest: GrowingBuffer | null = null;
   /** The type of the current message, and its contents so far unless it is data. */
   #type = 0;
   #short: Buffer[] = [];
-  #file: { path: string; size: number; sink: Sink; checksum: Checksum | null } | null = null;
+  #file: { path: string; size: number; sink: Sink; sum: Crc32cStream | number } | null = null;
 
   constructor(options: ReceiverOptions) {
     this.#options = options;
@@ -60,14 +64,11 @@ export class Receiver {
 
   /** Takes a piece of a CopyData message from ReplicationClient.copyOut. Throws PgorbitError. */
   piece(piece: Buffer, begins: boolean, ends: boolean): void {
-    let rest = piece;
-    if (begins) {
-      this.#type = piece[0]!;
-      rest = piece.subarray(1);
-      this.#short = [];
-    }
+    if (begins) this.#type = piece[0]!;
+    const rest = begins ? piece.subarray(1) : piece;
     if (this.#type === DATA) this.#data(rest);
     else {
+      if (begins) this.#short = [];
       this.#short.push(Buffer.from(rest));
       if (this.#short.reduce((sum, { length }) => sum + length, 0) > MAX_SHORT)
         throw malformed('a message of a base backup is too long');
@@ -75,37 +76,34 @@ export class Receiver {
     }
   }
 
-  /** Called when the stream has ended. Returns the manifest, or throws if something is missing. */
-  finish(): Buffer {
-    if (this.#tar || !this.#manifest) throw malformed('a base backup without a manifest');
-    return Buffer.concat(this.#manifest);
-  }
-
   /**
-   * Compares the received files with the manifest. Throws PgorbitError `operation-failed` if they
-   * differ.
+   * Called when the stream has ended. Returns the manifest, which lists the files in the order in
+   * which they were sent. Throws PgorbitError `operation-failed` if they differ from it.
    */
-  compare(manifest: Manifest): void {
-    for (const [path, expected] of manifest.files) {
-      const got = this.#received.get(path);
-      if (!got) throw this.#differs(path, 'it was not sent');
-      if (got.size !== expected.size)
-        throw this.#differs(path, `its size is ${got.size} bytes instead of ${expected.size}`);
-      if (
-        got.checksum !== null &&
-        expected.checksum !== null &&
-        got.checksum !== expected.checksum.hex
-      ) {
+  async finish(): Promise<Buffer> {
+    if (this.#tar || !this.#manifest) throw malformed('a base backup without a manifest');
+    const manifest = this.#manifest.bytes;
+    const received = this.#received.bytes;
+    const pathAt = (at: number): string =>
+      received.toString('latin1', at + 11, at + 11 + received[at + 10]!);
+    let at = 0;
+    let count = 0;
+    for (const { path, size, checksum } of manifestFiles(manifest)) {
+      if (at === received.length) throw this.#differs(path, 'it was not sent');
+      if (pathAt(at) !== path) throw this.#differs(path, `${pathAt(at)} was sent in its place`);
+      const [gotSize, gotSum] = [received.readUIntLE(at, 6), received.readUInt32LE(at + 6)];
+      if (gotSize !== size)
+        throw this.#differs(path, `its size is ${gotSize} bytes instead of ${size}`);
+      if (checksum !== null && gotSum !== crcOfHex(checksum.hex))
         throw this.#differs(
           path,
-          `its ${expected.checksum.algorithm} checksum is ${got.checksum} instead of ${expected.checksum.hex}`,
+          `its CRC32C checksum is ${hexOfCrc(gotSum)} instead of ${checksum.hex}`,
         );
-      }
+      at += 11 + path.length;
+      if (++count % FILES_IN_A_TURN === 0) await setImmediate();
     }
-    for (const path of this.#received.keys()) {
-      if (!isWal(path) && !manifest.files.has(path))
-        throw this.#differs(path, 'it is not in the manifest');
-    }
+    if (at < received.length) throw this.#differs(pathAt(at), 'it is not in the manifest');
+    return manifest;
   }
 
   #differs(path: string, how: string): PgorbitError {
@@ -122,7 +120,7 @@ export class Receiver {
     if (this.#type === NEW_ARCHIVE) {
       this.#endArchive();
       const name = new Fields(body).cstring();
-      const oid = /^(\d+)\.tar$/.exec(name)?.[1];
+      const oid = /^(\d{1,10})\.tar$/.exec(name)?.[1];
       if (oid === undefined && name !== 'base.tar') throw malformed(`an archive named ${name}`);
       this.#prefix = oid === undefined ? '' : `pg_tblspc/${oid}/`;
       if (oid !== undefined)
@@ -134,7 +132,9 @@ export class Receiver {
       });
     } else if (this.#type === MANIFEST) {
       this.#endArchive();
-      this.#manifest = [];
+      this.#manifest = new GrowingBuffer(
+        Math.min(MAX_MANIFEST, MAX_SHORT + this.#received.length + this.#count * LINE_BYTES),
+      );
     } else if (this.#type === PROGRESS && body.length === 8)
       this.#options.onProgress(Number(body.readBigInt64BE(0)));
     else throw malformed(`an unknown message of a base backup, type ${this.#type}`);
@@ -142,9 +142,9 @@ export class Receiver {
 
   #data(data: Buffer): void {
     if (this.#manifest) {
-      this.#manifest.push(Buffer.from(data));
-      this.#manifestBytes += data.length;
-      if (this.#manifestBytes > MAX_MANIFEST) throw malformed('a manifest is too long');
+      if (this.#manifest.length + data.length > MAX_MANIFEST)
+        throw malformed('a manifest is too long');
+      this.#manifest.add(data);
     } else if (this.#tar) this.#tar.push(data);
     else throw malformed('data before the first archive');
   }
@@ -170,27 +170,28 @@ export class Receiver {
     else
       this.#file = {
         path,
-        size: 0,
+        size: entry.size,
         sink: this.#options.writer.file(path, entry.size),
-        checksum: isWal(path) ? null : makeChecksum(this.#options.algorithm),
+        sum: entry.size > SMALL_FILE ? new Crc32cStream() : CRC32C_INIT,
       };
   }
 
   #fileData(data: Buffer): void {
     const file = this.#file!;
-    file.size += data.length;
     this.#bytes += data.length;
-    file.checksum?.update(data);
+    if (typeof file.sum === 'number') file.sum = crc32cUpdate(file.sum, data);
+    else file.sum.update(data);
     file.sink.add(data);
   }
 
   #endFile(): void {
-    const { path, size, sink, checksum } = this.#file!;
+    const { path, size, sink, sum } = this.#file!;
     this.#file = null;
     sink.end();
-    this.#received.set(path, { size, checksum: checksum?.hex() ?? null });
+    this.#count++;
+    this.#received.addNumber(size, 6);
+    this.#received.addNumber(typeof sum === 'number' ? crc32cFinish(sum) : sum.finish(), 4);
+    this.#received.addNumber(path.length, 1);
+    this.#received.addText(path, 'latin1');
   }
 }
-
-/** WAL is not in the manifest, because it has checksums of its own. */
-const isWal = (path: string): boolean => path.startsWith('pg_wal/');

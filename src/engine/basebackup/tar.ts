@@ -29,6 +29,8 @@ export interface TarHandler {
 }
 
 const BLOCK = 512;
+/** A part of a path that is empty, `.` or `..`. */
+const BAD_PART = /(?:^|\/)\.{0,2}(?:\/|$)/;
 const KINDS: Record<string, TarEntry['kind']> = {
   '0': 'file',
   '\0': 'file',
@@ -119,16 +121,12 @@ export function parseTarHeader(header: Buffer): TarEntry {
   if (number(header, 148, 8) !== checksum(header))
     throw invalid('the checksum of a header is wrong');
   const name = text(header, 0, 100);
-  const prefix = text(header, 345, 155);
+  const hasPrefix = header[345] !== 0;
   const kind = KINDS[String.fromCharCode(header[156]!)];
-  if (prefix !== '' || kind === undefined)
+  if (hasPrefix || kind === undefined)
     throw invalid(`"${name}" has a type that PostgreSQL does not send`);
   const path = name.replace(/^(\.\/)+/, '').replace(/\/+$/, '');
-  if (
-    path === '' ||
-    path.startsWith('/') ||
-    path.split('/').some((part) => part === '' || part === '.' || part === '..')
-  ) {
+  if (BAD_PART.test(path)) {
     throw new PgorbitError(
       'unsafe',
       `the base backup contains a file outside its folder: "${name}"`,
@@ -143,10 +141,10 @@ export function parseTarHeader(header: Buffer): TarEntry {
 }
 
 function text(header: Buffer, start: number, length: number): string {
-  const field = header.subarray(start, start + length);
-  const end = field.indexOf(0);
+  let end = start;
+  while (end < start + length && header[end] !== 0) end++;
   // Latin-1 preserves every byte, because file names need not be valid UTF-8.
-  return field.toString('latin1', 0, end < 0 ? length : end);
+  return header.toString('latin1', start, end);
 }
 
 /**
@@ -167,9 +165,14 @@ function number(header: Buffer, start: number, length: number): number {
 
 /** The sum of all bytes, with the checksum field counted as spaces. */
 function checksum(header: Buffer): number {
-  let sum = 8 * 0x20;
-  for (let at = 0; at < BLOCK; at++) if (at < 148 || at >= 156) sum += header[at]!;
-  return sum;
+  const words = new DataView(header.buffer, header.byteOffset, BLOCK);
+  // Two sums of 16 bits each, which 256 bytes can't overflow. This runs for every file.
+  let sums = 0;
+  for (let at = 0; at < BLOCK; at += 4) {
+    const word = at === 148 || at === 152 ? 0x2020_2020 : words.getInt32(at, true);
+    sums = (sums + (word & 0x00ff_00ff) + ((word >>> 8) & 0x00ff_00ff)) | 0;
+  }
+  return (sums & 0xffff) + (sums >>> 16);
 }
 
 function invalid(what: string): PgorbitError {

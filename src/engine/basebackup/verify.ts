@@ -96,7 +96,7 @@ export async function verifyFiles(
       });
   }
   const told = new Set(problems.map(({ path }) => path));
-  const sound: ManifestFile[] = [];
+  let total = 0;
   for (const file of manifest.files.values()) {
     const { path } = file;
     const size = found.get(path);
@@ -108,19 +108,23 @@ export async function verifyFiles(
         kind: 'size',
         message: `${path} has ${size} bytes instead of ${file.size}`,
       });
-    else sound.push(file);
+    else if (file.checksum !== null) total += size;
   }
-  await checkSums(files, sound, options, problems);
+  function* sound(): Generator<ManifestFile> {
+    for (const file of manifest.files.values())
+      if (found.get(file.path) === file.size && !told.has(file.path)) yield file;
+  }
+  await checkSums(files, sound(), total, options, problems);
   return problems;
 }
 
 async function checkSums(
   source: BackupFiles,
-  files: readonly ManifestFile[],
+  files: Iterable<ManifestFile>,
+  total: number,
   options: VerifyOptions,
   problems: Problem[],
 ): Promise<void> {
-  const total = files.reduce((sum, { size, checksum }) => sum + (checksum === null ? 0 : size), 0);
   let done = 0;
   await eachOf(files, source.atOnce, async ({ path, size, checksum }) => {
     options.signal?.throwIfAborted();
