@@ -12,6 +12,8 @@ export interface ChainInput {
   archived: readonly string[];
   /** The text of each history file in the backup or the archive, by timeline. */
   histories: ReadonlyMap<number, string>;
+  /** For each timeline, the position before which retention has removed its archived WAL. */
+  horizon?: ReadonlyMap<number, Lsn>;
 }
 
 export interface Chain {
@@ -31,6 +33,8 @@ export interface Chain {
    * the end of the newest segment.
    */
   end: Lsn;
+  /** Set if the chain ends early because retention has removed the WAL that followed. */
+  pruned?: true;
 }
 
 /**
@@ -43,9 +47,13 @@ export function walChain(input: ChainInput): Chain {
   const history = newestHistory(input);
   const archived = new Set(input.archived);
   const own = new Set(input.own);
+  // An interrupted removal leaves some of these segments, and the next one takes them away.
+  const isPruned = (start: Lsn): boolean =>
+    start < (input.horizon?.get(segmentTimeline(history, start, size)) ?? 0n);
   const find = (start: Lsn): Chain['segments'][number] | string => {
     const name = segmentName(segmentTimeline(history, start, size), start, size);
-    if (archived.has(name)) return { name, start, archived: true, partial: false };
+    if (archived.has(name) && !isPruned(start))
+      return { name, start, archived: true, partial: false };
     if (own.has(name)) return { name, start, archived: false, partial: false };
     return archived.has(`${name}.partial`) ? { name, start, archived: true, partial: true } : name;
   };
@@ -67,7 +75,15 @@ export function walChain(input: ChainInput): Chain {
   // A backup that ends at a segment boundary does not need the segment that begins there.
   const least = segmentStart(parseLsn(backup.stopLsn) - 1n, size);
   const stop = last > least ? last : least;
+  // The backup's copy of its last segment may be incomplete, so only a new timeline continues it.
+  const isCutOff = (start: Lsn): boolean =>
+    start > least &&
+    !own.has(segmentName(segmentTimeline(history, start, size), start, size)) &&
+    (isPruned(start) ||
+      (isPruned(start - BigInt(size)) &&
+        !history.parents.some(({ switchpoint }) => switchpoint === start)));
   for (let start = first; start <= stop; start += BigInt(size)) {
+    if (isCutOff(start)) return { history, segments, missing, end: end ?? start, pruned: true };
     const found = find(start);
     if (typeof found === 'string') {
       missing.push(found);
@@ -80,16 +96,26 @@ export function walChain(input: ChainInput): Chain {
       }
     }
   }
-  return { history, segments, missing, end: end ?? stop + BigInt(size) };
+  const next = stop + BigInt(size);
+  return { history, segments, missing, end: end ?? next, ...(isCutOff(next) && { pruned: true }) };
 }
 
 /** The newest timeline whose history contains the backup's end. Timeline 1 has no history file. */
-function newestHistory({ backup, histories }: ChainInput): TimelineHistory {
+function newestHistory({ backup, histories, own, horizon }: ChainInput): TimelineHistory {
+  // A timeline that begins within the backup's WAL needs its own copy of that segment.
+  const isPruned = (history: TimelineHistory, name: string): boolean => {
+    const id = parseSegmentName(name, backup.segmentSize);
+    if (id === null) return false;
+    const timeline = segmentTimeline(history, id.start, backup.segmentSize);
+    return timeline > backup.timeline && id.start < (horizon?.get(timeline) ?? 0n);
+  };
   const point = { timeline: backup.timeline, lsn: parseLsn(backup.stopLsn) };
   const parsed = [...histories]
     .map(([timeline, text]) => parseHistory(timeline, text))
     .sort((a, b) => b.timeline - a.timeline);
-  const found = parsed.find((one) => isAncestor(one, point));
+  const found = parsed.find(
+    (one) => isAncestor(one, point) && !own.some((name) => isPruned(one, name)),
+  );
   if (found !== undefined) return found;
   if (backup.timeline > 1)
     throw new PgorbitError(

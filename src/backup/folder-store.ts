@@ -8,16 +8,13 @@ import { FolderTarget } from '../engine/basebackup/folder-target.ts';
 import type { BackupTarget } from '../engine/basebackup/target.ts';
 import { errnoOf, PgorbitError, ifMissing } from '../system/errors.ts';
 import { beside, keyIn, type Held, type Store, type StoredValue } from './store.ts';
-import { lockFile } from './lock.ts';
+import { leaseFile } from './lock.ts';
 
 /**
  * Other users can traverse the folders but can't list them. PostgreSQL's account can therefore
  * reach the data directory of a backup, if it owns that directory.
  */
 const FOLDER_MODE = 0o711;
-
-/** A signal that never aborts, because a running process never loses its lock file. */
-const NEVER = new AbortController().signal;
 
 export class FolderStore implements Store {
   readonly where: string;
@@ -168,7 +165,7 @@ export class FolderStore implements Store {
 
   async lock(key: string, what: string): Promise<Held> {
     await this.#do(key, () => this.makeFolder(dirname(key)));
-    return { lost: NEVER, release: await this.#do(key, (file) => lockFile(file, what)) };
+    return this.#do(key, (file) => leaseFile(file, what));
   }
 
   async #do<T>(key: string, work: (path: string) => Promise<T>): Promise<T> {

@@ -1,16 +1,23 @@
 /**
  * A lock file that one process holds at a time, across all machines that share the folder. If the
- * holder was a process of this machine and has exited, the lock is taken over.
+ * holder was a process of this machine and has exited, the lock is taken over. So is a lease that
+ * its holder no longer renews, because its machine is lost or suspended.
  */
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { link, rename, rm, writeFile } from 'node:fs/promises';
+import { link, open, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { readText } from '../system/durable.ts';
 import { identify, isAlive } from '../system/proc.ts';
 import { errnoOf, PgorbitError, ifMissing } from '../system/errors.ts';
 import { FOLDER_LOCK, type Grant, type FolderLock } from '../contract/backups.ts';
 import { decodeIfSound } from '../contract/format.ts';
+import { Lifecycle } from '../system/lifecycle.ts';
+import type { Held } from './store.ts';
+
+/** The same as for a claim in S3. */
+const EXPIRY_MS = 90_000;
+const RENEWALS = 9;
 
 /**
  * Locks `file` for this process. Returns a function that releases the lock. Throws PgorbitError
@@ -22,6 +29,60 @@ export async function lockFile(
   what: string,
   grant?: Grant,
 ): Promise<() => Promise<void>> {
+  const text = await acquire(file, { what, ...(grant && { grant }) });
+  return () => release(file, text);
+}
+
+/** Locks `file` for as long as this process renews the lock. Throws like lockFile(). */
+export async function leaseFile(file: string, what: string, expiryMs = EXPIRY_MS): Promise<Held> {
+  const text = await acquire(file, { what, expiryMs });
+  const lost = new AbortController();
+  const check = (): void => {
+    if (!lost.signal.aborted && textOf(file) !== text)
+      lost.abort(
+        new PgorbitError(
+          'locked',
+          `${file} could not be kept, and another process may hold it now`,
+          {
+            hint: 'no incomplete result will be used; run the command again',
+          },
+        ),
+      );
+    lost.signal.throwIfAborted();
+  };
+  // A renewal that fails is tried again, and check() notices if that comes too late.
+  const life = new Lifecycle(() => {});
+  life.every(expiryMs / RENEWALS, 'keeping the lock', async () => {
+    const handle = await open(file, 'r+').catch(ifMissing(null));
+    try {
+      check();
+      // A write sets the time by the clock of the file server. A newer lock is another file.
+      if ((await handle?.readFile('utf8')) !== text) return;
+      await handle!.write(text, 0);
+    } finally {
+      await handle?.close();
+    }
+  });
+  return {
+    lost: lost.signal,
+    check,
+    async release() {
+      await life.stop();
+      await release(file, text);
+    },
+  };
+}
+
+/** Another process may have taken over the lock in the meantime. */
+async function release(file: string, text: string): Promise<void> {
+  if ((await readText(file)) === text) await rm(file, { force: true });
+}
+
+/** Returns the content of the lock file. */
+async function acquire(
+  file: string,
+  terms: Pick<FolderLock, 'what' | 'grant' | 'expiryMs'>,
+): Promise<string> {
   const self = identify(process.pid);
   if (self === null)
     throw new PgorbitError('internal', 'this process does not find itself in /proc', {
@@ -30,22 +91,25 @@ export async function lockFile(
   const owner: FolderLock = {
     ...self,
     host: hostname(),
-    what,
     since: new Date().toISOString(),
-    ...(grant === undefined ? {} : { grant }),
+    ...terms,
   };
   const text = JSON.stringify(owner);
   const aside = `${file}.${randomBytes(6).toString('hex')}.tmp`;
   try {
     await writeFile(aside, text, { mode: 0o600, flag: 'wx' });
-    while (!(await linked(aside, file))) await clearDead(file, grant);
+    const taker = { grant: terms.grant, now: (await stat(aside)).mtimeMs };
+    while (!(await linked(aside, file))) await clearDead(file, taker);
   } finally {
     await rm(aside, { force: true });
   }
-  // With a grant, another process may have taken over the lock in the meantime.
-  return async () => {
-    if (grant === undefined || (await readText(file)) === text) await rm(file, { force: true });
-  };
+  return text;
+}
+
+/** The process that wants a lock. `now` is the time by the clock of the file system. */
+interface Taker {
+  grant: Grant | undefined;
+  now: number;
 }
 
 /**
@@ -53,9 +117,14 @@ export async function lockFile(
  * grant. Synchronous, because it is called before each write.
  */
 export function grantOf(file: string): (Grant & { pid: number }) | null {
+  const text = textOf(file);
+  const owner = text === null ? null : decodeIfSound(FOLDER_LOCK, text, file);
+  return owner?.grant === undefined ? null : { ...owner.grant, pid: owner.pid };
+}
+
+function textOf(file: string): string | null {
   try {
-    const owner = decodeIfSound(FOLDER_LOCK, readFileSync(file), file);
-    return owner?.grant === undefined ? null : { ...owner.grant, pid: owner.pid };
+    return readFileSync(file, 'utf8');
   } catch (error) {
     if (errnoOf(error) === 'ENOENT') return null;
     throw error;
@@ -73,14 +142,14 @@ async function linked(aside: string, file: string): Promise<boolean> {
   }
 }
 
-async function clearDead(file: string, grant: Grant | undefined): Promise<void> {
-  await refuseIfHeld(file, file, grant);
+async function clearDead(file: string, taker: Taker): Promise<void> {
+  await refuseIfHeld(file, file, taker);
   const dead = `${file}.${randomBytes(6).toString('hex')}.tmp`;
   if ((await rename(file, dead).catch(ifMissing('missing'))) === 'missing') return;
   // Another process may have taken the lock between the check and the rename. In that case its lock
   // file is put back.
   try {
-    await refuseIfHeld(dead, file, grant);
+    await refuseIfHeld(dead, file, taker);
   } catch (error) {
     await linked(dead, file);
     throw error;
@@ -89,7 +158,7 @@ async function clearDead(file: string, grant: Grant | undefined): Promise<void> 
   }
 }
 
-async function refuseIfHeld(file: string, shown: string, grant: Grant | undefined): Promise<void> {
+async function refuseIfHeld(file: string, shown: string, { grant, now }: Taker): Promise<void> {
   const text = await readText(file);
   const owner = text === null ? null : decodeIfSound(FOLDER_LOCK, text, shown);
   if (owner === null) return;
@@ -101,13 +170,18 @@ async function refuseIfHeld(file: string, shown: string, grant: Grant | undefine
     return;
   const here = owner.host === hostname();
   if (here && !isAlive(owner)) return;
+  const { expiryMs } = owner;
+  const renewed = (await stat(file).catch(ifMissing(null)))?.mtimeMs ?? now;
+  if (expiryMs !== undefined && now - renewed > expiryMs) return;
+  const ifGone =
+    expiryMs === undefined
+      ? `if ${owner.host} is gone for good, delete ${shown}`
+      : `the lock of a lost host expires ${Math.round(expiryMs / 1000)} s later`;
   throw new PgorbitError(
     'locked',
     `${owner.what} is running (process ${owner.pid} on ${owner.host}, since ${owner.since})`,
     {
-      hint: here
-        ? 'wait until it has ended and try again'
-        : `wait until it has ended; if ${owner.host} is gone for good, delete ${shown}`,
+      hint: here ? 'wait until it has ended and try again' : `wait until it has ended; ${ifGone}`,
     },
   );
 }

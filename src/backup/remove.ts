@@ -1,48 +1,114 @@
-/** Removes old backups, and the archived WAL that no remaining backup needs. */
-import { PgorbitError } from '../system/errors.ts';
-import { type Needed, choosePruned, chooseUnneeded, dependentsOf } from './prune.ts';
-import type { SystemFolder } from './repository.ts';
+/**
+ * Pins and removes backups, and removes the archived WAL that no remaining backup needs. A removal
+ * can be interrupted anywhere: what remains can be restored, and the next one finishes the work.
+ */
 import type { BackupInfo } from '../contract/backups.ts';
+import { hasCode, PgorbitError } from '../system/errors.ts';
+import {
+  type Datanode,
+  incompleteAmong,
+  isWhole,
+  readDatanodes,
+  readDescriptions,
+  readHorizon,
+  readPins,
+  readTimelines,
+  startOf,
+  writeHorizon,
+} from './holdings.ts';
+import { choosePruned, dependentsOf, type Needed, type Policy, type Pruning } from './prune.ts';
+import type { SystemFolder } from './repository.ts';
+import type { Held } from './store.ts';
 
 export interface Removed {
   backups: string[];
   segments: string[];
   /** Old backups that were not removed, because newer backups build on them. */
   needed: Needed[];
+  /** The backups that remain, and why. Empty if a single backup was named. */
+  kept: Pruning['kept'];
 }
 
+export interface RemoveOptions {
+  /** Only finds out what would be removed. */
+  dryRun?: boolean;
+  signal?: AbortSignal;
+  /** Called with the number of WAL segments that have been removed, and their total. */
+  onProgress?: (done: number, total: number) => void;
+}
+
+/** A window that begins with the oldest backup. */
+const ALL: Policy = { newest: Infinity };
+
 /**
- * Removes all backups except the newest `keep` (at least 1) and the ones on which those build.
- * Throws PgorbitError `locked`, `usage`, `backup-damaged`.
+ * Removes what `policy` does not keep; a number keeps that many of the newest backups. The parts of
+ * a sharded cluster's backup go with that of the gtm. Throws PgorbitError `locked`, `usage`,
+ * `backup-damaged`, `wal-invalid`.
  */
-export async function pruneBackups(system: SystemFolder, keep: number): Promise<Removed> {
-  if (!Number.isInteger(keep) || keep < 1)
+export async function pruneBackups(
+  system: SystemFolder,
+  keep: Policy | number,
+  options: RemoveOptions = {},
+): Promise<Removed> {
+  if (typeof keep === 'number' && (!Number.isInteger(keep) || keep < 1))
     throw new PgorbitError('usage', 'at least one backup has to be kept', {
       hint: 'to remove all of them, name each: `pgorbit backup rm BACKUP`',
     });
-  return remove(system, async (labels) => {
-    const infos: BackupInfo[] = [];
-    for (const label of labels) infos.push(await system.info(label));
-    const { gone, needed } = choosePruned(infos, keep);
-    return { gone: gone.map(({ label }) => label), needed };
+  const policy = typeof keep === 'number' ? { newest: keep } : keep;
+  return removing(system, options, async (removal) => {
+    const { infos, unreadable } = await readDescriptions(system);
+    const datanodes = await readDatanodes(system, infos);
+    const [unknown] = [...unreadable, ...datanodes.flatMap((one) => one.unreadable)];
+    if (unknown !== undefined)
+      throw new PgorbitError(
+        unknown.code,
+        `nothing is removed, because it is not known what a backup needs: ${unknown.message}`,
+        {
+          hint: 'repair that backup, or remove it with `pgorbit backup rm BACKUP`',
+          cause: unknown,
+        },
+      );
+    const holdings = {
+      infos,
+      ...(await readTimelines(system, infos)),
+      pinned: await readPins(system),
+      incomplete: incompleteAmong(infos, datanodes),
+    };
+    const { gone, kept, needed, isUnneeded } = choosePruned(holdings, policy);
+    await removal.backups(gone);
+    const segments = await removal.wal(infos, isUnneeded);
+    // This also finds the parts that an interrupted backup or removal has left without a whole.
+    const points = new Set(
+      infos.flatMap(({ label, sharded }) => (gone.includes(label) ? [] : (sharded?.point ?? []))),
+    );
+    const ofParts = await removeParts(datanodes, (point) => !points.has(point), {
+      ...options,
+      policy: 'keep' in policy ? policy : ALL,
+    });
+    return { backups: gone, segments: [...segments, ...ofParts], needed, kept };
   });
 }
 
 /**
- * Removes one backup. Throws PgorbitError `no-such-backup`, `locked`, and `unsafe` if other backups
- * build on it.
+ * Removes one backup. Throws PgorbitError `no-such-backup`, `locked`, and `unsafe` if it is pinned
+ * or other backups build on it.
  */
-export async function removeBackup(system: SystemFolder, label: string): Promise<Removed> {
-  return remove(system, async (labels) => {
-    if (!labels.includes(label))
-      throw new PgorbitError('no-such-backup', `there is no backup ${label} in ${system.path()}`, {
-        hint: '`pgorbit backup ls` lists the backups',
+export function removeBackup(
+  system: SystemFolder,
+  label: string,
+  options: RemoveOptions = {},
+): Promise<Removed> {
+  return removing(system, options, async (removal) => {
+    await requireBackup(system, label);
+    if ((await readPins(system)).has(label))
+      throw new PgorbitError('unsafe', `${label} is pinned`, {
+        hint: `run \`pgorbit backup unpin ${label}\` first`,
       });
     // A backup with a damaged backup.json can't be restored anyway, so it does not prevent the
     // removal of its parent.
-    const infos = (await Promise.all(labels.map((one) => readable(system, one)))).filter(
-      (info) => info !== null,
-    );
+    const { infos, unreadable } = await readDescriptions(system);
+    const newer = unreadable.find(({ code }) => code === 'newer-release');
+    if (newer !== undefined) throw newer;
     const dependents = dependentsOf(infos, label);
     if (dependents.length > 0)
       throw new PgorbitError(
@@ -50,54 +116,159 @@ export async function removeBackup(system: SystemFolder, label: string): Promise
         `${label} is needed: ${dependents.join(', ')} ${dependents.length === 1 ? 'builds' : 'build'} on it`,
         { hint: `remove ${dependents.toReversed().join(', then ')} first` },
       );
-    return { gone: [label], needed: [] };
+    const named = infos.filter((one) => one.label === label);
+    const datanodes = await readDatanodes(system, named);
+    await removal.backups([label]);
+    const rest = infos.filter((one) => one.label !== label);
+    const areKnown = unreadable.length === 1 - named.length;
+    const segments = areKnown ? await removal.walBefore(rest, ALL) : [];
+    const isGone = (point: string): boolean => point === named[0]?.sharded?.point;
+    const ofParts = await removeParts(datanodes, isGone, { ...options, policy: ALL });
+    return { backups: [label], segments: [...segments, ...ofParts], needed: [], kept: [] };
   });
 }
 
-async function remove(
+/**
+ * Removes the parts whose restore point `isGone`, and the datanodes' WAL that `policy` does not
+ * need. Returns the names of the segments.
+ */
+async function removeParts(
+  datanodes: readonly Datanode[],
+  isGone: (point: string) => boolean,
+  options: RemoveOptions & { policy: Policy },
+): Promise<string[]> {
+  const segments: string[][] = [];
+  for (const { system } of datanodes)
+    await removing(system, options, async (removal) => {
+      const { infos, unreadable } = await readDescriptions(system);
+      const pinned = await readPins(system);
+      const free = infos
+        .filter((info) => info.sharded !== undefined && !isWhole(info))
+        .filter(({ label, sharded }) => isGone(sharded!.point) && !pinned.has(label))
+        .map(({ label }) => label);
+      const gone = free.filter((label) =>
+        dependentsOf(infos, label).every((one) => free.includes(one)),
+      );
+      await removal.backups(gone);
+      const rest = infos.filter(({ label }) => !gone.includes(label));
+      if (unreadable.length === 0) segments.push(await removal.walBefore(rest, options.policy));
+    });
+  return segments.flat();
+}
+
+/**
+ * Pins a backup, or lets it go. Returns false if that changes nothing. Throws PgorbitError
+ * `no-such-backup`, and `locked` while backups are being removed.
+ */
+export async function setPinned(
   system: SystemFolder,
-  choose: (labels: string[]) => Promise<{ gone: string[]; needed: Needed[] }>,
-): Promise<Removed> {
-  const held = await system.lock('`pgorbit backup rm`');
+  label: string,
+  pinned: boolean,
+): Promise<boolean> {
+  const held = await lockPins(system, 'the pinning of a backup');
   try {
-    const { gone, needed } = await choose(await system.labels());
-    // The newest backup is removed first. If the removal is interrupted, every remaining backup
-    // still has the one on which it builds.
-    for (const label of gone.toReversed()) {
-      held.lost.throwIfAborted();
-      await system.remove(label);
+    if ((await readPins(system)).has(label) === pinned) {
+      await requireBackup(system, label);
+      return false;
     }
-    const segments = await unneeded(system);
-    for (const name of segments) {
-      held.lost.throwIfAborted();
-      await system.store.delete(system.key('wal', name));
-      await system.store.delete(system.key('sums', name));
+    const key = system.key('pins', label);
+    if (!pinned) await system.store.delete(key);
+    else {
+      await requireBackup(system, label);
+      await system.store.put(key, Buffer.from(`${new Date().toISOString()}\n`));
     }
-    return { backups: gone, segments, needed };
+    return true;
   } finally {
     await held.release();
   }
 }
 
-/**
- * Archived segments that no backup needs. None if the description of a backup is damaged, because
- * it is unknown which WAL that backup needs.
- */
-async function unneeded(system: SystemFolder): Promise<string[]> {
-  const kept: BackupInfo[] = [];
-  for (const label of await system.labels()) {
-    const info = await readable(system, label);
-    if (info === null) return [];
-    kept.push(info);
-  }
-  return chooseUnneeded(await system.archived(), kept);
+/** Pins have a lock of their own, so that they need not wait for a backup that is being taken. */
+const lockPins = (system: SystemFolder, what: string): Promise<Held> =>
+  system.store.lock(system.key('pins.lock'), what);
+
+async function requireBackup(system: SystemFolder, label: string): Promise<void> {
+  if (!(await system.labels()).includes(label))
+    throw new PgorbitError('no-such-backup', `there is no backup ${label} in ${system.path()}`, {
+      hint: '`pgorbit backup ls` lists the backups',
+    });
 }
 
-async function readable(system: SystemFolder, label: string): Promise<BackupInfo | null> {
+async function removing<T>(
+  system: SystemFolder,
+  options: RemoveOptions,
+  work: (removal: Removal) => Promise<T>,
+): Promise<T> {
+  const what = 'the removal of backups';
+  const locks: Held[] = [];
   try {
-    return await system.info(label);
-  } catch (error) {
-    if (error instanceof PgorbitError && error.code === 'backup-damaged') return null;
-    throw error;
+    if (options.dryRun !== true) {
+      locks.push(await system.lock(what));
+      locks.push(await lockPins(system, what));
+    }
+    return await work(new Removal(system, locks, options));
+  } finally {
+    for (const held of locks.toReversed()) await held.release();
+  }
+}
+
+/** Deletes only while it certainly holds its locks, and nothing in a dry run. */
+class Removal {
+  readonly #system: SystemFolder;
+  readonly #locks: readonly Held[];
+  readonly #options: RemoveOptions;
+
+  constructor(system: SystemFolder, locks: readonly Held[], options: RemoveOptions) {
+    this.#system = system;
+    this.#locks = locks;
+    this.#options = options;
+  }
+
+  /** The newest goes first, so that every remaining backup still has the one on which it builds. */
+  async backups(labels: readonly string[]): Promise<void> {
+    for (const label of labels.toReversed()) await this.#do(() => this.#system.remove(label));
+  }
+
+  /** Removes the WAL before the window of `policy`; none if a history file is damaged. */
+  async walBefore(infos: readonly BackupInfo[], policy: Policy): Promise<string[]> {
+    const timelines = await readTimelines(this.#system, infos).catch((error: unknown) => {
+      if (!hasCode(error, 'wal-invalid')) throw error;
+      return null;
+    });
+    if (timelines === null) return [];
+    const none = new Set<string>();
+    const holdings = { infos, ...timelines, pinned: none, incomplete: none };
+    return this.wal(infos, choosePruned(holdings, policy).isUnneeded);
+  }
+
+  /** The horizon is recorded first, so that nobody takes the missing segments for damage. */
+  async wal(infos: readonly BackupInfo[], isUnneeded: Pruning['isUnneeded']): Promise<string[]> {
+    const system = this.#system;
+    const names: string[] = [];
+    for await (const name of await system.archived()) if (isUnneeded(name)) names.push(name);
+    if (names.length === 0) return names;
+    const size = infos[0]!.segmentSize;
+    const horizon = await readHorizon(system);
+    for (const name of names.sort()) {
+      const { timeline, lsn } = startOf(name, size)!;
+      if (lsn >= (horizon.get(timeline) ?? 0n)) horizon.set(timeline, lsn + BigInt(size));
+    }
+    await this.#do(() => writeHorizon(system, horizon));
+    const remove = async (name: string): Promise<void> => {
+      await system.store.delete(system.key('sums', name));
+      await system.store.delete(system.key('wal', name));
+    };
+    for (let done = 0; done < names.length; done += system.store.atOnce) {
+      this.#options.onProgress?.(done, names.length);
+      await this.#do(() => Promise.all(names.slice(done, done + system.store.atOnce).map(remove)));
+    }
+    return names;
+  }
+
+  async #do(change: () => Promise<unknown>): Promise<void> {
+    if (this.#options.dryRun === true) return;
+    this.#options.signal?.throwIfAborted();
+    for (const held of this.#locks) held.check();
+    await change();
   }
 }

@@ -1,12 +1,12 @@
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { identify } from '../system/proc.ts';
 import { FolderStore } from './folder-store.ts';
 import { decodeInfo, encodeInfo, isLabel, labelOf } from './info.ts';
-import { lockFile } from './lock.ts';
-import { pruneBackups, removeBackup } from './remove.ts';
+import { leaseFile, lockFile } from './lock.ts';
+import { pruneBackups, removeBackup, setPinned } from './remove.ts';
 import { chooseSystem, openRepository, SystemFolder, type Whose } from './repository.ts';
 import { errorOf, temporaryFolder, errorWith } from '../system/testing/fixtures.ts';
 import type { BackupInfo } from '../contract/backups.ts';
@@ -203,14 +203,93 @@ describe('lockFile', () => {
   });
 });
 
+describe('leaseFile', () => {
+  const age = (file: string): void => utimesSync(file, 0, Date.now() / 1000 - 100);
+
+  it('is taken from a holder that has stopped renewing it, which notices that', async () => {
+    const file = join(dir, 'lock');
+    const first = await leaseFile(file, 'a backup');
+    expect(await errorOf(leaseFile(file, 'another'))).toEqual(errorWith('locked', 'a backup'));
+    age(file);
+    const second = await leaseFile(file, 'another');
+    expect(() => first.check()).toThrow('could not be kept');
+    expect(first.lost.aborted).toBe(true);
+    await first.release();
+    second.check();
+    await second.release();
+  });
+
+  it('is renewed', async () => {
+    const file = join(dir, 'lock');
+    const held = await leaseFile(file, 'a backup', 500);
+    const aged = (age(file), statSync(file).mtimeMs);
+    await vi.waitUntil(() => statSync(file).mtimeMs > aged, 20_000);
+    held.check();
+    await held.release();
+  });
+});
+
 describe('removing backups', () => {
+  it('leaves a pinned backup, and changes nothing in a dry run', async () => {
+    const system = await withBackups([{ label: OLD }, { label: NEW }]);
+    expect(await setPinned(system, OLD, true)).toBe(true);
+    expect(await errorOf(removeBackup(system, OLD))).toEqual(errorWith('unsafe', 'is pinned'));
+    expect((await pruneBackups(system, 1)).backups).toEqual([]);
+    await setPinned(system, OLD, false);
+    expect((await pruneBackups(system, 1, { dryRun: true })).backups).toEqual([OLD]);
+    expect(await system.labels()).toEqual([OLD, NEW]);
+    expect(await errorOf(setPinned(system, 'other', true))).toMatchObject({
+      code: 'no-such-backup',
+    });
+  });
+
+  it('prunes nothing while a description is damaged', async () => {
+    const system = await withBackups([{ label: OLD }, { label: NEW }]);
+    await store.put(
+      system.key('backups', '20260101T120000Z-incremental', 'backup.json'),
+      Buffer.from('{'),
+    );
+    expect(await errorOf(pruneBackups(system, 1))).toEqual(
+      errorWith('backup-damaged', 'nothing is removed'),
+    );
+    expect(await system.labels()).toHaveLength(3);
+  });
+
+  it('stops when its lock has been taken over', async () => {
+    const system = await withBackups([{ label: OLD }, { label: NEW, startLsn: '0/500028' }]);
+    for (const name of ['000000010000000000000004', '000000010000000000000005'])
+      await store.put(system.key('wal', name), Buffer.from('wal'));
+    const onProgress = (): void => writeFileSync(system.path('lock'), 'another');
+    expect(await errorOf(pruneBackups(system, 1, { onProgress }))).toMatchObject({
+      code: 'locked',
+    });
+    expect(await system.archived()).toHaveLength(2);
+  });
+
+  it('removes the parts of a sharded backup with it, also those that were left behind', async () => {
+    const part = (label: string, point: string): Partial<BackupInfo> => ({
+      label,
+      sharded: { point, gtm: 'main', datanodes: ['dn1'] },
+    });
+    const [stray, half] = ['20251231T000000Z-full', '20260103T000000Z-full'];
+    const gtm = await withBackups([part(OLD, 'a'), part(NEW, 'b'), part(half, 'c')]);
+    const datanode = new SystemFolder(store, 'shop-dn1-8');
+    for (const one of [part(stray, 'z'), part(OLD, 'a'), part(NEW, 'b')])
+      await store.put(
+        datanode.key('backups', one.label!, 'backup.json'),
+        encodeInfo({ ...INFO, ...one, group: 'dn1' }),
+      );
+    await pruneBackups(gtm, 1);
+    expect([await gtm.labels(), await datanode.labels()]).toEqual([[NEW, half], [NEW]]);
+  });
+
   it('keeps the newest, with the WAL that they need', async () => {
     const system = await withBackups([{ label: OLD }, { label: NEW, startLsn: '0/500028' }]);
     for (const name of ['000000010000000000000004', '000000010000000000000005']) {
       await store.put(system.key('wal', name), Buffer.from('wal'));
       await store.put(system.key('sums', name), Buffer.from('sum'));
     }
-    expect(await pruneBackups(system, 1)).toEqual({
+    expect(await pruneBackups(system, 1)).toMatchObject({
       backups: [OLD],
       segments: ['000000010000000000000004'],
       needed: [],
@@ -227,8 +306,8 @@ describe('removing backups', () => {
     const system = await withBackups([{ label: OLD }, { label: NEW, startLsn: '0/500028' }]);
     await store.put(system.key('wal', '000000010000000000000004'), Buffer.from('wal'));
     await store.put(system.key('backups', OLD, 'backup.json'), Buffer.from('{}'));
-    expect(await removeBackup(system, NEW)).toEqual({ backups: [NEW], segments: [], needed: [] });
-    expect(await removeBackup(system, OLD)).toEqual({ backups: [OLD], segments: [], needed: [] });
+    expect(await removeBackup(system, NEW)).toMatchObject({ backups: [NEW], segments: [] });
+    expect(await removeBackup(system, OLD)).toMatchObject({ backups: [OLD], segments: [] });
     expect(await errorOf(removeBackup(system, OLD))).toMatchObject({
       code: 'no-such-backup',
     });
@@ -254,7 +333,7 @@ describe('removing backups', () => {
       message: expect.stringContaining(`${next}, ${last} build on it`),
       hint: `remove ${last}, then ${next} first`,
     });
-    expect(await pruneBackups(system, 1)).toEqual({
+    expect(await pruneBackups(system, 1)).toMatchObject({
       backups: [],
       segments: [],
       needed: [

@@ -21,6 +21,11 @@ export interface Held {
    * Aborts with PgorbitError `locked` when the lock is lost: its holder must write nothing more.
    */
   readonly lost: AbortSignal;
+  /**
+   * Throws if the lock is lost. Call it before a deletion or a publication: a process that was
+   * suspended may get there before `lost` aborts.
+   */
+  check(): void;
   release(): Promise<void>;
 }
 

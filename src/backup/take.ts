@@ -149,6 +149,7 @@ export async function takeBackup(
       signal.throwIfAborted();
       await store.put(`${fresh}/${INFO_FILE}`, encodeInfo(info));
       signal.throwIfAborted();
+      held.check();
       await store.publish(key);
       return { system, info };
     } catch (error) {

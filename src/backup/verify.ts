@@ -8,6 +8,7 @@ import { type Chain, walChain } from './chain.ts';
 import { FolderStore } from './folder-store.ts';
 import { HEADERS } from './incremental/header.ts';
 import { type Generation, checkLineage, generationAt, lineageOf } from './incremental/lineage.ts';
+import { readHorizon } from './holdings.ts';
 import { sha256 } from './info.ts';
 import type { SystemFolder } from './repository.ts';
 import { StoredFiles } from './stored-files.ts';
@@ -135,7 +136,8 @@ export async function chainOf(system: SystemFolder, info: BackupInfo): Promise<C
     const text = timeline === null ? null : await system.store.get(system.key('wal', name));
     if (timeline !== null && text !== null) histories.set(timeline, text.toString('utf8'));
   }
-  return walChain({ backup: info, own: info.wal.map(({ name }) => name), archived, histories });
+  const own = info.wal.map(({ name }) => name);
+  return walChain({ backup: info, own, archived, histories, horizon: await readHorizon(system) });
 }
 
 /**

@@ -112,6 +112,12 @@ export type BackupInfo = Decoded<typeof BACKUP_INFO>;
 /** gap.json: WAL that the archive lacks for good. */
 export const GAP = format({ version: 1, schema: archiveGap });
 
+/** pruned.json: on each of these timelines, retention has removed the archived WAL before `lsn`. */
+export const PRUNED = format({
+  version: 1,
+  schema: object({ before: list(object({ timeline: integer, lsn })) }),
+});
+
 /**
  * complete.json: all commits up to the time `at` are in the WAL before `lsn`. The time is in
  * milliseconds since 1970, by the primary's clock, like the timestamps of commits.
@@ -135,6 +141,8 @@ export const FOLDER_LOCK = format({
     what: text,
     since: text,
     grant: optional(GRANT.schema),
+    /** The lock is void if its file has not been modified for this long. Absent: it never is. */
+    expiryMs: optional(number),
   }),
   migrate: (raw) => (raw['lease'] === undefined ? raw : { grant: raw['lease'], ...raw }),
 });

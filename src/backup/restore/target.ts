@@ -92,6 +92,16 @@ export function chooseBackup(infos: readonly BackupInfo[], target: Target): Back
  */
 export function refuseTarget(info: BackupInfo, chain: Chain, target: Target): void {
   if (before(info, target) !== null) throw tooEarly(info, target);
+  const isBeyond =
+    target.kind === 'time' || (target.kind === 'lsn' && parseLsn(target.lsn) > chain.end);
+  if (chain.pruned && isBeyond)
+    throw new PgorbitError(
+      'target-unreachable',
+      `${describeTarget(target)} can't be reached: the WAL after backup ${info.label} was removed as too old`,
+      {
+        hint: `\`pgorbit restore ${info.label}\` without --to restores the moment when it ended, ${info.stoppedAt}; \`pgorbit backup ls\` shows the other backups`,
+      },
+    );
   const [missing] = chain.missing;
   if (target.kind === 'latest' && missing !== undefined) {
     throw new PgorbitError(

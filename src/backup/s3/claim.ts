@@ -135,6 +135,10 @@ async function claim({ client, once, key, shown, what, times }: ClaimOptions): P
   });
   return {
     lost: lost.signal,
+    check() {
+      if (clock() - sure >= times.held) lose();
+      lost.signal.throwIfAborted();
+    },
     release: async () => {
       await life.stop();
       OURS.delete(own);

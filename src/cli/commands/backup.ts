@@ -1,5 +1,4 @@
 import type { Command, Define } from '../command.ts';
-import { pruneBackups, removeBackup } from '../../backup/remove.ts';
 import { archiveOf, forgetArchive } from '../../control/backup/archive.ts';
 import { type RepositoryOptions, repositoryOf } from '../../control/backup/repository.ts';
 import { listStored, type StoredOptions, plainBackup } from '../../control/backup/stored.ts';
@@ -8,8 +7,8 @@ import { formatBytes } from '../../control/units.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { repositoryOptions, storedOptions } from '../backup-options.ts';
 import { renderBackups } from '../print/backups.ts';
-import { parseCount, parseSize } from '../quantities.ts';
-import { removeWithParts } from '../../control/shards/stored.ts';
+import { parseSize } from '../quantities.ts';
+import { pin, remove } from './backup-rm.ts';
 import { verify } from './backup-verify.ts';
 import { backUp } from '../../control/backup/back-up.ts';
 
@@ -92,6 +91,8 @@ export const define: Define = (command) => {
   list(command.sub('ls', 'the backups of a repository, and to where each can be restored'));
   verify(command.sub('verify', 'read a backup and its WAL, and name what is damaged or missing'));
   remove(command.sub('rm', 'remove backups, and the WAL that only they needed'));
+  pin(command.sub('pin', 'keep a backup until it is unpinned'), true);
+  pin(command.sub('unpin', 'let a pinned backup be removed again'), false);
 };
 
 /**
@@ -141,33 +142,5 @@ function list(command: Command): void {
     );
     for (const one of damaged) context.progress.warn(one.message);
     context.out.document({ repository, backups: backups.map(plainBackup), damaged });
-  });
-}
-
-function remove(command: Command): void {
-  storedOptions(
-    command
-      .argument('[backup]', 'its name')
-      .option('--keep <count>', 'keep this number of the newest backups, and remove the others'),
-  );
-  command.example('pgorbit backup rm --keep 7\npgorbit backup rm --keep 7 --from /srv/backups');
-  command.run<StoredOptions & { keep?: string }>(async (context, [label], options) => {
-    if ((label === undefined) === (options.keep === undefined))
-      throw new PgorbitError('usage', 'specify either a backup or --keep');
-    const removed = await removeWithParts(context, options, (system) =>
-      label === undefined
-        ? pruneBackups(system, parseCount(options.keep ?? '', '--keep', 1, 1_000_000))
-        : removeBackup(system, label),
-    );
-    for (const { backup, by } of removed.needed)
-      context.progress.note(
-        `${backup} stays: ${by.join(', ')} ${by.length === 1 ? 'builds' : 'build'} on it`,
-      );
-    context.out.text(
-      removed.backups.length === 0
-        ? 'There was nothing to remove.\n'
-        : `Removed ${removed.backups.join(', ')}, and ${removed.segments.length} WAL segments that only they needed.\n`,
-    );
-    context.out.document(removed);
   });
 }

@@ -19,18 +19,20 @@ describe('renderBackups', () => {
   const [full, next] = [info('a', 40 << 20), info('b', 2 << 20, 'a')];
   it('shows the parent of a backup, its size, and the total size', () => {
     const table = renderBackups([
-      { info: full, chain: null, lineage: [full] },
-      { info: next, chain: null, lineage: [full, next] },
-      { info: next, chain: null, lineage: null },
+      { info: full, chain: null, pinned: false, lineage: [full] },
+      { info: next, chain: null, pinned: false, lineage: [full, next] },
+      { info: next, chain: null, pinned: false, lineage: null },
     ]).split('\n');
     expect(table[1]).toMatch(/40(\.0)? MB +0\/3/);
     expect(table[2]).toMatch(/2(\.0)? MB +a +42(\.0)? MB in 2 +0\/3/);
     expect(table[3]).toMatch(/2(\.0)? MB +a +broken +0\/3/);
-    expect(plainBackup({ info: next, chain: null, lineage: [full, next] })).toMatchObject({
+    expect(
+      plainBackup({ info: next, chain: null, pinned: false, lineage: [full, next] }),
+    ).toMatchObject({
       lineage: ['a', 'b'],
       bytesInAll: 42 << 20,
     });
-    expect(plainBackup({ info: next, chain: null, lineage: null })).toMatchObject({
+    expect(plainBackup({ info: next, chain: null, pinned: false, lineage: null })).toMatchObject({
       lineage: null,
       bytesInAll: null,
     });

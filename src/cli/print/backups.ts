@@ -4,7 +4,7 @@ import { renderTable } from './table.ts';
 import { formatBytes } from '../../control/units.ts';
 
 export function renderBackups(listed: readonly Listed[]): string {
-  return renderTable(listed, ({ info, lineage, chain }) => ({
+  return renderTable(listed, ({ info, lineage, chain, pinned }) => ({
     backup: info.label,
     cluster: `${info.cluster}/${info.group}`,
     of: info.source,
@@ -21,10 +21,11 @@ export function renderBackups(listed: readonly Listed[]): string {
             : `${formatBytes(bytesOf(lineage))} in ${lineage.length}`,
     },
     'consistent at': info.stopLsn,
-    'wal to': chain === null ? '?' : formatLsn(chain.end),
+    'wal to': chain === null ? '?' : chain.pruned ? 'its end' : formatLsn(chain.end),
     missing:
       chain === null || chain.missing.length === 0
         ? ''
         : `${chain.missing[0]}${chain.missing.length > 1 ? ` and ${chain.missing.length - 1} more` : ''}`,
+    pinned: pinned ? 'yes' : '',
   }));
 }

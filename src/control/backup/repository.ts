@@ -57,7 +57,7 @@ export function placeOfBackups(
   return placeOf(control, { option: '--from', named, group, spec: () => knownSpec(control) });
 }
 
-async function knownSpec(control: Control): Promise<ClusterSpec> {
+export async function knownSpec(control: Control): Promise<ClusterSpec> {
   let name: string;
   try {
     name = await clusterName(control);

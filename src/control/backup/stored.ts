@@ -1,5 +1,6 @@
 /** Reads the backups in a repository. */
 import type { Chain } from '../../backup/chain.ts';
+import { readPins } from '../../backup/holdings.ts';
 import { lineageOf } from '../../backup/incremental/lineage.ts';
 import { SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
 import { chainOf } from '../../backup/verify.ts';
@@ -40,6 +41,7 @@ export interface Listed {
   chain: Chain | null;
   /** The chain of backups from the full backup to this one; null if one of them is missing. */
   lineage: BackupInfo[] | null;
+  pinned: boolean;
 }
 
 export interface StoredList {
@@ -55,6 +57,7 @@ export async function listStored(control: Control, options: StoredOptions): Prom
   const backups: Listed[] = [];
   const damaged: StoredList['damaged'] = [];
   for (const system of await systemsOf(await SystemFolder.all(store), whose)) {
+    const pins = await readPins(system);
     for (const label of await system.labels()) {
       const note = (error: unknown): null => {
         if (!hasCode(error, 'backup-damaged', 'newer-release')) throw error;
@@ -68,6 +71,7 @@ export async function listStored(control: Control, options: StoredOptions): Prom
         info,
         chain: await chainOf(system, info).catch(() => null),
         lineage: lineage?.map((one) => one.info) ?? null,
+        pinned: pins.has(label),
       });
     }
   }
@@ -98,13 +102,18 @@ export interface PlainBackup extends BackupInfo {
   walTo: string | null;
   walTimeline: number | null;
   walMissing: Chain['missing'];
+  /** Whether retention has removed the WAL that followed the backup. */
+  walPruned: boolean;
+  pinned: boolean;
 }
 
-export const plainBackup = ({ info, chain, lineage }: Listed): PlainBackup => ({
+export const plainBackup = ({ info, chain, lineage, pinned }: Listed): PlainBackup => ({
   ...info,
   lineage: lineage?.map(({ label }) => label) ?? null,
   bytesInAll: lineage === null ? null : bytesOf(lineage),
   walTo: chain === null ? null : formatLsn(chain.end),
   walTimeline: chain?.history.timeline ?? null,
   walMissing: chain?.missing ?? [],
+  walPruned: chain?.pruned === true,
+  pinned,
 });

@@ -1,8 +1,7 @@
 /**
- * Finds and removes backups of a sharded cluster. Such a backup consists of parts: one backup of
+ * Finds backups of a sharded cluster. Such a backup consists of parts: one backup of
  * the gtm and one of each datanode. The label of the gtm's part identifies the whole backup.
  */
-import { removeBackup, type Removed } from '../../backup/remove.ts';
 import { chooseSystem, SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
 import type { Store } from '../../backup/store.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
@@ -85,22 +84,9 @@ export async function findBackup(
   return { system, label: gtm?.info.label ?? (await labelOf(system, wanted)), datanodes };
 }
 
-/** Removes backups. For a sharded cluster, the datanodes' parts are removed with the gtm's part. */
-export async function removeWithParts(
-  control: Control,
-  options: StoredOptions,
-  remove: (system: SystemFolder) => Promise<Removed>,
-): Promise<Removed & { repository: string }> {
+/** The database system whose backups are meant; for a sharded cluster, that of the gtm. */
+export async function findSystem(control: Control, options: StoredOptions): Promise<SystemFolder> {
   const { store, whose } = await openSelected(control, options);
-  const all = await listSharded(control, store, whose);
-  const first = all[0]?.[0].system ?? (await chooseSystem(store, whose));
-  control.progress.step('remove');
-  const removed = await remove(first);
-  // Newest first: an incremental backup must be removed before the backup that it depends on.
-  for (const [gtm, ...parts] of all.toReversed())
-    if (removed.backups.includes(gtm.info.label))
-      for (const { system, info } of parts)
-        removed.segments.push(...(await removeBackup(system, info.label)).segments);
-  control.progress.done();
-  return { repository: store.where, ...removed };
+  const [first] = await listSharded(control, store, whose);
+  return first?.[0].system ?? chooseSystem(store, whose);
 }

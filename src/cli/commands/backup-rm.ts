@@ -1,0 +1,99 @@
+/** `pgorbit backup rm`, `pin` and `unpin`. */
+import type { Policy } from '../../backup/prune.ts';
+import { pruneBackups, removeBackup, setPinned } from '../../backup/remove.ts';
+import type { SystemFolder } from '../../backup/repository.ts';
+import { knownSpec } from '../../control/backup/repository.ts';
+import { labelOf, type StoredOptions } from '../../control/backup/stored.ts';
+import type { Control } from '../../control/control.ts';
+import { findSystem } from '../../control/shards/stored.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { storedOptions } from '../backup-options.ts';
+import type { Command } from '../command.ts';
+import { renderTable } from '../print/table.ts';
+import { parseCount } from '../quantities.ts';
+
+interface RemoveOptions extends StoredOptions {
+  keep?: string;
+  expired?: boolean;
+  dryRun?: boolean;
+}
+
+export function remove(command: Command): void {
+  storedOptions(
+    command
+      .argument('[backup]', 'its name')
+      .option('--keep <count>', 'keep this number of the newest backups, and remove the others')
+      .option('--expired', 'remove what `keep` in the manifest does not keep')
+      .option('--dry-run', 'only show what would be removed, and why the rest would stay'),
+  );
+  command.example(
+    'pgorbit backup rm --keep 7\npgorbit backup rm --keep 7 --from /srv/backups\npgorbit backup rm --expired --dry-run',
+  );
+  command.run<RemoveOptions>(async (context, [label], options) => {
+    if ([label, options.keep, options.expired].filter((one) => one !== undefined).length !== 1)
+      throw new PgorbitError('usage', 'specify either a backup or --keep or --expired');
+    const count =
+      options.keep === undefined ? null : parseCount(options.keep, '--keep', 1, 1_000_000);
+    const { progress, signal, out } = context;
+    const dryRun = options.dryRun === true;
+    const system = await findSystem(context, options);
+    const onProgress = (done: number, total: number): void =>
+      progress.detail(`${done} of ${total} WAL segments`);
+    const how = { dryRun, signal, onProgress };
+    if (!dryRun) progress.step('remove');
+    const removed = await (label === undefined
+      ? pruneBackups(system, count ?? (await policyOf(context, system)), how)
+      : removeBackup(system, label, how));
+    progress.done();
+    const { backups, segments, needed, kept } = removed;
+    for (const { backup, by } of dryRun ? [] : needed)
+      progress.note(
+        `${backup} stays: ${by.join(', ')} ${by.length === 1 ? 'builds' : 'build'} on it`,
+      );
+    if (dryRun && kept.length > 0)
+      out.text(
+        renderTable(kept, ({ backup, reasons }) => ({ stays: backup, as: reasons.join(', ') })),
+      );
+    const verb = dryRun ? 'Would remove' : 'Removed';
+    out.text(
+      backups.length > 0
+        ? `${verb} ${backups.join(', ')}, and ${segments.length} WAL segments that only they needed.\n`
+        : segments.length > 0
+          ? `${verb} no backup, and ${segments.length} WAL segments that none needs.\n`
+          : `There ${dryRun ? 'is' : 'was'} nothing to remove.\n`,
+    );
+    out.document({ repository: system.store.where, ...removed, dryRun });
+  });
+}
+
+/** The retention that the manifest sets for these backups. Throws `usage`. */
+async function policyOf(control: Control, system: SystemFolder): Promise<Policy> {
+  const spec = await knownSpec(control);
+  const { backup } =
+    Object.values(spec.groups).find(
+      ({ name }) => system.name.replace(/-\d+$/, '') === `${spec.cluster}-${name}`,
+    ) ?? {};
+  if (backup?.keep == null)
+    throw new PgorbitError(
+      'usage',
+      `the manifest of cluster ${spec.cluster} does not say how long the backups in ${system.path()} are kept`,
+      { hint: 'add `keep: { days: 14 }` to `backup` of the group, or use --keep COUNT' },
+    );
+  return { keep: backup.keep, timezone: backup.timezone, now: Date.now() };
+}
+
+export function pin(command: Command, pinned: boolean): void {
+  storedOptions(command.argument('<backup>', 'its name, or latest'));
+  command.example(`pgorbit backup ${pinned ? 'pin' : 'unpin'} 20261121T103000Z-full`);
+  command.run<StoredOptions>(async (context, [wanted], options) => {
+    const system = await findSystem(context, options);
+    const label = await labelOf(system, wanted!);
+    const changed = await setPinned(system, label, pinned);
+    context.out.text(
+      pinned
+        ? `${label} is pinned${changed ? '' : ' already'}: it stays, with what it builds on, and can be restored to its end.\n`
+        : `${label} is ${changed ? 'no longer' : 'not'} pinned.\n`,
+    );
+    context.out.document({ repository: system.store.where, backup: label, pinned, changed });
+  });
+}
