@@ -270,7 +270,7 @@ export interface Detachment {
   done: boolean;
 }
 
-/** A query that a restore drill runs on the copy. */
+/** A query that a drill or a test restore runs on the copy. */
 export interface DrillCheck {
   /** The name in the results: the file name, or the statement itself. */
   name: string;
@@ -283,7 +283,13 @@ export interface DrillResult {
   point: RecoveryPoint;
   /** Seconds from the start until the copy was made, and until it accepted writes. */
   seconds: { data: number; answered: number };
-  checks: { name: string; ok: boolean; message: string }[];
+  checks: CheckResult[];
+}
+
+export interface CheckResult {
+  name: string;
+  ok: boolean;
+  message: string;
 }
 
 /** What the names of the hosts stand for on one machine. */

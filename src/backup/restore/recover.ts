@@ -24,6 +24,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { type Lsn, parseLsn } from '../../system/lsn.ts';
 import { readComplete } from '../archive/complete.ts';
+import { isolation } from '../copy/isolation.ts';
 import type { Chain } from '../chain.ts';
 import type { SystemFolder } from '../repository.ts';
 import { WalExchange } from './exchange.ts';
@@ -179,26 +180,11 @@ async function start(
       ...targetSettings(options.target),
       recovery_target_timeline: String(options.chain.history.timeline),
       recovery_target_action: 'promote',
-      // No queries run before the target is reached. Without hot standby, settings such as
-      // max_connections may be lower than on the original server.
-      hot_standby: 'off',
-      // An older backup may lack this setting.
-      allow_in_place_tablespaces: 'on',
       hba_file: await reach(at.hba, account.user),
       // The restored server must not affect the systems with which the original server worked, and
       // must not log secrets.
-      archive_mode: 'off',
-      archive_cleanup_command: '',
-      recovery_end_command: '',
-      primary_conninfo: '',
-      primary_slot_name: '',
-      synchronous_standby_names: '',
-      max_logical_replication_workers: '0',
-      'citus.node_conninfo': 'sslmode=disable',
+      ...isolation(engine.major),
       autovacuum: 'off',
-      ssl: 'off',
-      logging_collector: 'off',
-      log_destination: 'stderr',
       lc_messages: 'C',
       log_statement: 'none',
       log_min_duration_statement: '-1',

@@ -1,16 +1,38 @@
+import { lineageOf } from '../../backup/incremental/lineage.ts';
 import { verifyStored } from '../../backup/verify.ts';
+import type { TestRecord } from '../../contract/copies.ts';
+import { failureOf, testRestore } from '../../control/backup/test-restore.ts';
 import type { StoredOptions } from '../../control/backup/stored.ts';
 import { findBackup } from '../../control/shards/stored.ts';
-import { formatBytes } from '../../control/units.ts';
+import { formatBytes, formatMs } from '../../control/units.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { formatLsn } from '../../system/lsn.ts';
 import { storedOptions } from '../backup-options.ts';
+import { checkOptions, checksOf, renderChecks, type CheckOptions } from '../checks.ts';
 import type { Command } from '../command.ts';
+import type { Context } from '../context.ts';
+
+interface Options extends StoredOptions, CheckOptions {
+  restore?: boolean;
+  dir?: string;
+}
 
 export function verify(command: Command): void {
-  storedOptions(command.argument('[backup]', 'its name, or latest', 'latest'));
-  command.example('pgorbit backup verify\npgorbit backup verify --from /srv/backups');
-  command.run<StoredOptions>(async (context, [wanted = 'latest'], options) => {
+  checkOptions(
+    storedOptions(command.argument('[backup]', 'its name, or latest', 'latest'))
+      .option('--restore', 'restore it into a temporary copy, and run amcheck and the checks there')
+      .option('--dir <folder>', 'where the copy is made (default: PGORBIT_HOME)'),
+  );
+  command.example(
+    "pgorbit backup verify\npgorbit backup verify --from /srv/backups\npgorbit backup verify --restore -d shop -c 'select count(*) > 0 from orders'",
+  );
+  command.run<Options>(async (context, [wanted = 'latest'], options) => {
+    if (options.restore === true) return restore(context, wanted, options);
+    const stray = (['sql', 'command', 'database', 'dir'] as const).find((one) => one in options);
+    if (stray !== undefined)
+      throw new PgorbitError('usage', `--${stray} concerns the copy of a test restore`, {
+        hint: 'add --restore',
+      });
     const { system, label, datanodes } = await findBackup(context, options, wanted);
     context.progress.step(`read backup ${label}`);
     const { info, lineage, chain, problems } = await verifyStored(system, label, {
@@ -49,4 +71,49 @@ export function verify(command: Command): void {
         hint: 'take a new backup now; another may be sound: `pgorbit backup ls`',
       });
   });
+}
+
+async function restore(context: Context, backup: string, options: Options): Promise<void> {
+  const checks = await checksOf(context, options);
+  const { passed, parts } = await testRestore(context, { ...options, backup, checks });
+  const { system, info, record } = parts[0]!;
+  const tests = parts.map((part) => part.record);
+  for (const test of tests) context.out.text(renderTest(context, test, tests.length > 1));
+  const lineage = await lineageOf(system, info).catch(() => [{ info }]);
+  const path = system.path('backups', info.label);
+  context.out.document({
+    repository: system.store.where,
+    backup: info,
+    lineage: lineage.map((one) => one.info.label),
+    sound: passed,
+    problems: tests.flatMap((test) => {
+      const message = failureOf(test);
+      return message === null ? [] : [{ path, kind: 'restore', message }];
+    }),
+    walTo: record.point?.lsn ?? null,
+    tests,
+  });
+  if (!passed)
+    throw new PgorbitError(
+      'backup-damaged',
+      `backup ${info.label} has failed the test: ${failureOf(record)}`,
+      {
+        hint:
+          record.error?.hint ??
+          'a backup has the faults of its source: repair them there, and take a new one',
+      },
+    );
+}
+
+function renderTest(context: Context, test: TestRecord, isPart: boolean): string {
+  const { backup, group, point, seconds, checks, error } = test;
+  const name = isPart ? `${backup} of ${group}` : backup;
+  const span = (count: number): string => formatMs(count * 1000);
+  const failure = error === null ? [] : [{ name, ok: false, message: error.message }];
+  const results = renderChecks(context, [...checks, ...failure]);
+  if (point === null) return results;
+  const last = point.time === null ? '' : `; the last transaction ended at ${point.time}`;
+  return `${name} was restored to ${point.lsn}${last}.
+The restore took ${span(seconds.verify + seconds.copy + seconds.replay)} (verify ${span(seconds.verify)}, copy ${span(seconds.copy)}, replay ${span(seconds.replay)}), and the checks ${span(seconds.amcheck + seconds.queries)}.
+${results}`;
 }

@@ -8,6 +8,7 @@ import { postgresAccount } from '../../system/account.ts';
 import { readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { agentConfigFile } from '../../agent/process/config.ts';
+import { clearScratch } from '../../backup/copy/scratch.ts';
 import { findCgroup } from '../../system/cgroup.ts';
 import { removeEngines } from '../../engine/embedded.ts';
 import { postgresOsUser, type OsUser } from '../../system/os-user.ts';
@@ -100,6 +101,7 @@ export async function destroyCluster(control: Control, cluster: string): Promise
       `what the members on host ${host} stored there: delete PGORBIT_HOME/${cluster} on its machine, and the folder ${cluster} on any volume there`,
     );
   progress.step('remove data directories');
+  await clearScratch(home, await postgresAccount());
   const volumes = [
     ...new Set([
       ...Object.values(spec?.volumes ?? {})

@@ -33,3 +33,15 @@ export async function replayedBy(session: Sql): Promise<Replayed> {
     missing: received === null || parseLsn(point.lsn) >= parseLsn(received) ? null : received,
   };
 }
+
+/** Where a server that has just been promoted has left recovery. The session is closed. */
+export async function promotedAt(session: Sql): Promise<RecoveryPoint> {
+  const [point] = await session
+    .query<RecoveryPoint>(
+      `select pg_last_wal_replay_lsn()::text as lsn, ${LAST_TRANSACTION} as time, ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int as timeline`,
+      [],
+      { timeoutMs: 60_000 },
+    )
+    .finally(() => session.close());
+  return point!;
+}

@@ -1,0 +1,48 @@
+/**
+ * The settings that keep a copy of a database system away from its source, and from the systems with
+ * which the source works. They are given on the command line, which overrides all configuration
+ * files and ALTER SYSTEM, and so apply from the first moment. Pure.
+ */
+
+export const isolation = (major: number): Record<string, string> => ({
+  archive_mode: 'off',
+  archive_cleanup_command: '',
+  recovery_end_command: '',
+  primary_conninfo: '',
+  primary_slot_name: '',
+  synchronous_standby_names: '',
+  max_wal_senders: '0',
+  max_logical_replication_workers: '0',
+  ...(major >= 17 && { sync_replication_slots: 'off' }),
+  // Every extension that acts by itself needs a background worker: pg_cron, pg_partman,
+  // TimescaleDB, pglogical, pg_net, Citus.
+  max_worker_processes: '0',
+  // The nodes of Citus log in with a certificate, which needs TLS.
+  'citus.node_conninfo': 'sslmode=disable',
+  // A hot standby would need as many senders and workers as its source.
+  hot_standby: 'off',
+  // An older backup may lack this setting.
+  allow_in_place_tablespaces: 'on',
+  ssl: 'off',
+  logging_collector: 'off',
+  log_destination: 'stderr',
+});
+
+/** Libraries whose background workers, if they have any, act on their own server only. */
+const HARMLESS: ReadonlySet<string> = new Set([
+  'auth_delay',
+  'auto_explain',
+  'passwordcheck',
+  'pg_hint_plan',
+  'pg_stat_statements',
+  'pgaudit',
+  'plpgsql',
+  'vector',
+]);
+
+/**
+ * Whether a copy may have background workers, which parallel queries need.
+ * @param libraries the value of shared_preload_libraries
+ */
+export const mayHaveWorkers = (libraries: string): boolean =>
+  (libraries.match(/[^\s,"]+/g) ?? []).every((name) => HARMLESS.has(name));

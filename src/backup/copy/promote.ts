@@ -1,0 +1,27 @@
+/** Ends the recovery of a server that accepts no connections, as `pg_ctl promote` does. */
+import { rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { readPidFile } from '../../engine/pidfile.ts';
+import { task } from '../../system/account.ts';
+import { exists } from '../../system/durable.ts';
+import { sendSignal } from '../../system/proc.ts';
+
+/**
+ * Asks a standby to promote itself when it has replayed all WAL that it can find. Call it until it
+ * returns true: the server then accepts writes.
+ */
+export const urgeTask = task(
+  'urge-promotion',
+  async ({ dataDir, pid }: { dataDir: string; pid: number }): Promise<boolean> => {
+    const request = join(dataDir, 'promote');
+    if ((await readPidFile(dataDir))?.status === 'ready') {
+      await rm(request, { force: true });
+      return true;
+    }
+    if (await exists(join(dataDir, 'standby.signal'))) {
+      await writeFile(request, '', { mode: 0o600 });
+      sendSignal(pid, 'SIGUSR1');
+    }
+    return false;
+  },
+);

@@ -1,0 +1,85 @@
+/**
+ * The place of a test restore. One runs at a time in a PGORBIT_HOME, so that the free space that it
+ * has found remains its own. It holds the lock of `.test-restore` there, and notes in that folder
+ * where its data are. Whoever gets the lock next removes what a killed one has left.
+ */
+import { hash } from 'node:crypto';
+import { chmod, stat } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import type { Account } from '../../system/account.ts';
+import { exists, readText, writeDurably } from '../../system/durable.ts';
+import { hasCode } from '../../system/errors.ts';
+import { removeTree } from '../../system/files.ts';
+import { alreadyRuns, lockFolder } from '../../system/process-lock.ts';
+import { maySearch, release } from '../../system/reach.ts';
+import { openVolume } from '../../volume/volume.ts';
+import type { Marker } from '../../contract/member-files.ts';
+import { Copy } from './copy.ts';
+
+export interface Scratch {
+  /** Removes the last copy, and creates an empty folder for the next one in `folder`. */
+  create(folder: string, marker: Marker): Promise<Copy>;
+  /** Removes everything, and releases the lock. */
+  close(): Promise<void>;
+}
+
+const scratchDir = (home: string): string => join(home, '.test-restore');
+
+/** @returns null while another test restore runs */
+export async function openScratch(home: string, account: Account): Promise<Scratch | null> {
+  const top = scratchDir(home);
+  const note = join(top, 'folder');
+  const lock = await lockFolder(top, {
+    file: 'owner.json',
+    details: {},
+    mode: 0o755,
+    refusal: alreadyRuns('test restore', top),
+  }).catch((error: unknown) => {
+    if (hasCode(error, 'locked')) return null;
+    throw error;
+  });
+  if (lock === null) return null;
+  await chmod(top, 0o755);
+  const copyAt = (dir: string): Copy =>
+    new Copy({ dir, runDir: join(top, 'run'), logFile: join(top, 'postgresql.log') }, account);
+  let copy: Copy | null = null;
+  const clear = async (): Promise<void> => {
+    const dir = await readText(note);
+    if (dir === null || !(await exists(dirname(dir)))) return;
+    await (copy ?? copyAt(dir)).remove(await openVolume(dirname(dir), 'copy', account));
+    copy = null;
+    await unmount(dir, account);
+  };
+  return {
+    async create(folder, marker) {
+      await clear();
+      const dir =
+        folder === home
+          ? join(top, 'copy')
+          : join(folder, `pgorbit-test-${hash('sha256', home).slice(0, 8)}`);
+      await writeDurably(note, dir);
+      await (await openVolume(dirname(dir), 'copy', account)).createMember(dir, marker);
+      copy = copyAt(dir);
+      return copy;
+    },
+    async close() {
+      try {
+        await clear();
+        await unmount(top, account);
+        await removeTree(top);
+      } finally {
+        await lock.release();
+      }
+    },
+  };
+}
+
+/** Removes the bind mount that reach() has made for this very folder, if it has needed one. */
+async function unmount(dir: string, { user }: Account): Promise<void> {
+  if (user !== null && !maySearch(await stat(dirname(dir)), user)) await release(dir, user);
+}
+
+/** Removes what a killed test restore has left. One that still runs is left alone. */
+export async function clearScratch(home: string, account: Account): Promise<void> {
+  if (await exists(scratchDir(home))) await (await openScratch(home, account))?.close();
+}

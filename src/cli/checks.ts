@@ -1,0 +1,39 @@
+/** The options and the output of the commands that run the user's queries on a copy. */
+import type { CheckResult, DrillCheck } from '../model/report.ts';
+import { collect, type Command } from './command.ts';
+import type { Context } from './context.ts';
+import { readSql } from './sql-input.ts';
+
+export interface CheckOptions {
+  sql?: string[];
+  command?: string[];
+  database?: string;
+}
+
+export const checkOptions = (command: Command): Command =>
+  command
+    .option(
+      '--sql <file>',
+      'a file of SQL that the copy has to run without an error; may be repeated',
+      collect,
+    )
+    .option(
+      '-c, --command <sql>',
+      'SQL that the copy has to run; where it returns one boolean, that has to be true; may be repeated',
+      collect,
+    )
+    .option('-d, --database <name>', 'where the checks run (default: postgres)');
+
+export async function checksOf(context: Context, options: CheckOptions): Promise<DrillCheck[]> {
+  const files = await Promise.all(
+    (options.sql ?? []).map(async (file) => ({ name: file, sql: await readSql(context, file) })),
+  );
+  return [...files, ...(options.command ?? []).map((sql) => ({ name: sql, sql }))];
+}
+
+export const renderChecks = ({ style }: Context, checks: readonly CheckResult[]): string =>
+  checks
+    .map(
+      ({ ok, name, message }) => `${ok ? style.green('✓') : style.red('✗')} ${name}: ${message}\n`,
+    )
+    .join('');

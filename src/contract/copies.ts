@@ -1,0 +1,51 @@
+/** What is stored about writable copies: the results of test restores, and branches. */
+import type { CheckResult } from '../model/report.ts';
+import { format, type Decoded } from './format.ts';
+import { errorOrNull } from './parts.ts';
+import {
+  boolean,
+  list,
+  nullable,
+  number,
+  object,
+  objectOf,
+  oneOf,
+  text,
+  textOrNull,
+} from './schema.ts';
+
+/** How far WAL was replayed, and the time of the last transaction in it, if it had one. */
+const point = nullable(object({ lsn: text, time: textOrNull }));
+
+/** test-restore.json in a repository: the last test restore of a database system. */
+export const TEST_RESTORE = format({
+  version: 1,
+  schema: object({
+    format: oneOf(1),
+    /** The label of the backup. */
+    backup: text,
+    group: text,
+    /** The host name of the machine that restored it. */
+    machine: text,
+    /** ISO 8601. */
+    startedAt: text,
+    /** For the gtm of a sharded cluster, whether all parts have passed. */
+    passed: boolean,
+    point,
+    /** A real restore would take as long as the first three phases. */
+    seconds: object({
+      verify: number,
+      copy: number,
+      replay: number,
+      amcheck: number,
+      queries: number,
+      total: number,
+    }),
+    /** The result of amcheck in each database, and those of the user's queries. */
+    checks: list(objectOf<CheckResult>({ name: text, ok: boolean, message: text })),
+    /** Why the backup could not be restored, or the checks could not be finished. */
+    error: errorOrNull,
+  }),
+  damaged: { code: 'backup-damaged', hint: '`pgorbit backup verify --restore` replaces it' },
+});
+export type TestRecord = Decoded<typeof TEST_RESTORE>;

@@ -1,0 +1,237 @@
+/** Proves that a backup can be restored: restores it into a copy, checks that, and removes it. */
+import { readFile, stat } from 'node:fs/promises';
+import { hostname } from 'node:os';
+import { resolve } from 'node:path';
+import { amcheck } from '../../backup/copy/amcheck.ts';
+import { runChecks } from '../../backup/copy/checks.ts';
+import type { Copy } from '../../backup/copy/copy.ts';
+import { cutOff } from '../../backup/copy/cut-off.ts';
+import { openScratch, type Scratch } from '../../backup/copy/scratch.ts';
+import type { SystemFolder } from '../../backup/repository.ts';
+import type { Target } from '../../backup/restore/target.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
+import { TEST_RESTORE, type TestRecord } from '../../contract/copies.ts';
+import { decodeIfSound } from '../../contract/format.ts';
+import type { Marker } from '../../contract/member-files.ts';
+import { findEngine, type Engine } from '../../engine/find.ts';
+import type { DrillCheck } from '../../model/report.ts';
+import type { EngineSpec } from '../../model/spec.ts';
+import { postgresAccount, type Account } from '../../system/account.ts';
+import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
+import { controls, mountPoints, reach, release } from '../../system/reach.ts';
+import { Deadline, Interrupted, type Control } from '../control.ts';
+import { readApplied } from '../machine/admin.ts';
+import { findBackup } from '../shards/stored.ts';
+import { formatBytes } from '../units.ts';
+import { pace, requireRoomFor, restoreCopy, SUPERUSER } from './restore-copy.ts';
+import type { StoredBackup, StoredOptions } from './stored.ts';
+
+export interface TestOptions extends StoredOptions {
+  /** A label; default: `latest`. */
+  backup?: string | undefined;
+  /** The user's queries. In a sharded backup they run on each datanode. */
+  checks?: readonly DrillCheck[] | undefined;
+  /** Where the queries run; default: `postgres`. */
+  database?: string | undefined;
+  /** The folder in which the copy is made; default: PGORBIT_HOME. */
+  dir?: string | undefined;
+  /** The cluster's PostgreSQL; default: that of the manifest that was applied on this machine. */
+  engine?: EngineSpec | undefined;
+}
+
+export interface TestResult {
+  passed: boolean;
+  /** One part, or the gtm's and then those of the datanodes. */
+  parts: (StoredBackup & { record: TestRecord })[];
+}
+
+const RECORD = 'test-restore.json';
+const WAIT_MS = 24 * 3_600_000;
+
+/** The last test restore of a database system; null if there was none, or its record is damaged. */
+export async function lastTest(system: SystemFolder): Promise<TestRecord | null> {
+  const text = await system.store.get(system.key(RECORD));
+  return text === null ? null : decodeIfSound(TEST_RESTORE, text, system.path(RECORD));
+}
+
+/** Why a test restore has failed, in one sentence; null if it has passed. */
+export function failureOf({ error, checks }: TestRecord): string | null {
+  const failed = checks.find(({ ok }) => !ok);
+  return error?.message ?? (failed === undefined ? null : `${failed.name}: ${failed.message}`);
+}
+
+/**
+ * Restores a backup and all its WAL, runs amcheck and the user's queries, and records the result in
+ * the repository. A backup that fails the test is a result, not an error.
+ * @throws if this machine can't run the test: `usage`, `no-such-backup`, `engine-missing`,
+ * `volume-full`. Nothing is recorded then.
+ */
+export async function testRestore(control: Control, options: TestOptions): Promise<TestResult> {
+  const { system, label, datanodes } = await findBackup(
+    control,
+    options,
+    options.backup ?? 'latest',
+  );
+  const info = await system.info(label);
+  const target: Target =
+    datanodes.length === 0 ? { kind: 'latest' } : { kind: 'name', name: info.sharded!.point };
+  const account = await postgresAccount();
+  const folder = await folderOf(control, options.dir, account);
+  const engine = await engineFor(control, info, options.engine);
+  const unmount = await noteMounts(account);
+  const scratch = await awaitScratch(control, account);
+  const parts: TestResult['parts'] = [];
+  let used: string[] = [];
+  try {
+    for (const part of [{ system, info }, ...datanodes]) {
+      const copy = await scratch.create(folder, markerOf(part.info));
+      used = [copy.place.dir, copy.place.runDir, engine.bin];
+      // The gtm has none of the rows.
+      const isGtm = datanodes.length > 0 && part.system === system;
+      const own = { ...options, ...(isGtm && { checks: [] }) };
+      parts.push({ ...part, record: await test(control, copy, { ...part, target, engine }, own) });
+    }
+  } finally {
+    control.progress.step('remove the copy');
+    await scratch.close();
+    await unmount(used);
+  }
+  control.progress.done();
+  const whole = parts[0]!.record;
+  for (const { record } of parts.slice(1)) {
+    const message = failureOf(record) ?? 'passed';
+    whole.checks.push({ name: `the part of ${record.group}`, ok: record.passed, message });
+    whole.passed &&= record.passed;
+  }
+  for (const part of parts) await store(control, part.system, part.record);
+  return { passed: whole.passed, parts };
+}
+
+async function test(
+  control: Control,
+  copy: Copy,
+  backup: StoredBackup & { target: Target; engine: Engine },
+  { checks = [], database = 'postgres' }: TestOptions,
+): Promise<TestRecord> {
+  const { progress, signal } = control;
+  const seconds = { verify: 0, copy: 0, replay: 0, amcheck: 0, queries: 0, total: 0 };
+  const record: TestRecord = {
+    format: 1,
+    backup: backup.info.label,
+    group: backup.info.group,
+    machine: hostname(),
+    startedAt: new Date().toISOString(),
+    passed: false,
+    point: null,
+    seconds,
+    checks: [],
+    error: null,
+  };
+  const started = performance.now();
+  let phase = { name: 'verify' as keyof typeof seconds, since: started };
+  const enter = (name: keyof typeof seconds): void => {
+    const now = performance.now();
+    seconds[phase.name] = Math.round(now - phase.since) / 1000;
+    seconds.total = Math.round(now - started) / 1000;
+    phase = { name, since: now };
+  };
+  try {
+    await requireRoomFor(backup, copy.place.dir, 'name a folder with more room: --dir FOLDER');
+    record.point = await restoreCopy(control, copy, backup, enter);
+    enter('amcheck');
+    progress.step('check tables and indexes');
+    const settings = { autovacuum: 'off', fsync: 'off', ignore_checksum_failure: 'off' };
+    await copy.recover({ engine: backup.engine, superuser: SUPERUSER, settings }, signal);
+    await cutOff(copy);
+    let describe = pace(formatBytes);
+    const report = (name: string, done: number, total: number): void => {
+      if (done === 0) describe = pace(formatBytes);
+      progress.detail(`${name}: ${describe(done, total)}`);
+    };
+    record.checks.push(...(await amcheck(copy, report, signal)));
+    enter('queries');
+    if (checks.length > 0) progress.step('run the queries');
+    record.checks.push(...(await runChecks(copy, checks, database, signal)));
+  } catch (error) {
+    if (signal.aborted) throw new Interrupted();
+    if (hasCode(error, 'volume-full', 'engine-missing', 'permission')) throw error;
+    record.error = toReport(error);
+    // PostgreSQL's own errors mean that the copy is damaged, not pgorbit.
+    if (record.error.code === 'internal') record.error.code = 'postgres-failed';
+  }
+  enter('total');
+  return { ...record, passed: failureOf(record) === null };
+}
+
+/** The machine that tests may lack the right to write to the repository. */
+async function store(control: Control, system: SystemFolder, record: TestRecord): Promise<void> {
+  try {
+    await system.store.put(system.key(RECORD), Buffer.from(`${JSON.stringify(record, null, 2)}\n`));
+  } catch (error) {
+    control.progress.warn(`the result could not be recorded: ${toReport(error).message}`);
+  }
+}
+
+async function folderOf(
+  { home, cwd }: Control,
+  named: string | undefined,
+  { user }: Account,
+): Promise<string> {
+  if (named === undefined) return home;
+  const folder = resolve(cwd, named);
+  if ((await stat(folder).catch(() => null))?.isDirectory() !== true)
+    throw new PgorbitError('usage', `${folder} is not a folder`, {
+      hint: 'name an existing folder with room for the restored data',
+    });
+  if (user !== null && (await controls(user, folder)))
+    throw new PgorbitError('unsafe', `the account "${user.name}" can replace ${folder}`, {
+      hint: 'name a folder that belongs to root, like all folders above it',
+    });
+  return folder;
+}
+
+async function engineFor(
+  { home }: Control,
+  info: BackupInfo,
+  given: EngineSpec | undefined,
+): Promise<Engine> {
+  const known = given ?? (await readApplied(home, info.cluster).catch(() => null))?.spec?.engine;
+  const bin = (known?.version ?? info.major) === info.major ? (known?.bin ?? null) : null;
+  const citus = info.sharded?.engine === 'citus' && { needsCitus: true as const };
+  return findEngine({ kind: 'postgres', version: info.major, bin, ...citus }, home);
+}
+
+async function awaitScratch(control: Control, account: Account): Promise<Scratch> {
+  const deadline = new Deadline(control, WAIT_MS);
+  for (let first = true; ; first = false) {
+    const scratch = await openScratch(control.home, account);
+    if (scratch !== null) return scratch;
+    if (first) control.progress.step('wait for another test restore on this machine');
+    await deadline.rest(500, () => ({ message: 'another test restore still runs' }));
+  }
+}
+
+/** @returns a function that removes the bind mounts that reach() has made for some paths since */
+async function noteMounts({ user }: Account): Promise<(paths: string[]) => Promise<void>> {
+  const before = mountPoints(await readFile('/proc/self/mountinfo', 'utf8'));
+  return async (paths) => {
+    for (const path of paths) {
+      const reached = await reach(path, user).catch(() => null);
+      const isOld = (point: string): boolean =>
+        point.startsWith('/run/pgorbit/') && reached?.startsWith(point) === true;
+      if (!before.some(isOld)) await release(path, user);
+    }
+  };
+}
+
+const markerOf = ({ cluster, group, systemIdentifier }: BackupInfo): Marker => ({
+  format: 1,
+  clusterId: 'test-restore',
+  cluster,
+  group,
+  member: 'test-restore',
+  incarnation: 0,
+  term: 0,
+  systemIdentifier,
+  madeAt: new Date().toISOString(),
+});
