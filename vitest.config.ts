@@ -77,6 +77,10 @@ const SUMMARY: Reporter = {
       .flatMap(({ children }) => [...children.allTests()])
       .filter(({ fullName }) => fullName.includes(NO_CITUS));
     if (length > 0) console.log(`${length} tests were ${NO_CITUS} (see docs/guide/citus.md).`);
+    if (!env['PGORBIT_TEST_S3'] && modules.some(({ moduleId }) => moduleId.includes('/backup/')))
+      console.log(
+        'The tests with SeaweedFS were skipped: `npm run with-s3 -- npm test` runs them.',
+      );
     if (LONG.length > 0) console.log(`Only PGORBIT_TESTS=all runs ${LONG.join(', ')}.`);
   },
 };

@@ -24,6 +24,7 @@ const PROGRAMS = {
   logger: 'src/wal/logger/main.ts',
   archiver: 'src/backup/archive/main.ts',
   backup: 'src/control/backup/main.ts',
+  credentials: 'src/backup/s3/credentials/main.ts',
   router: 'src/router/main.ts',
   'router-worker': 'src/router/worker.ts',
   sharding: 'src/sharding/main.ts',

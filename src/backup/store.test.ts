@@ -5,6 +5,7 @@ import { errnoOf } from '../system/errors.ts';
 import { FolderStore } from './folder-store.ts';
 import type { Store } from './store.ts';
 import { TestS3 } from './testing/s3-server.ts';
+import { HAS_SEAWEEDFS, seaweedStore } from './testing/seaweedfs.ts';
 import { cleanUpIn, errorOf, errorWith, temporaryFolder } from '../system/testing/fixtures.ts';
 
 const NEVER = new AbortController().signal;
@@ -17,7 +18,9 @@ async function textOf(pieces: AsyncIterable<Buffer>): Promise<string> {
   return Buffer.concat(all).toString();
 }
 
-describe.each<[string, () => Promise<Store>]>([
+type Kind = [string, () => Promise<Store>];
+
+describe.each<Kind>([
   [
     'a folder',
     async () => {
@@ -33,6 +36,7 @@ describe.each<[string, () => Promise<Store>]>([
     'S3 without conditional writes',
     async () => (await TestS3.start(cleanup, { conditional: false })).store(),
   ],
+  ...(HAS_SEAWEEDFS ? [['SeaweedFS', async () => seaweedStore()] as Kind] : []),
 ])('%s', (_name, make) => {
   let store: Store;
   beforeEach(async () => {

@@ -16,6 +16,7 @@ export const AGENTS_PROGRAMS = [
   'logger',
   'archiver',
   'backup',
+  'credentials',
   'router',
   'router-worker',
   'sharding',

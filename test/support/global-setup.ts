@@ -8,6 +8,9 @@ export async function setup(): Promise<() => Promise<void>> {
   await ensureBuilt();
   // No test needs these certificates, and each Node process would parse them when it starts.
   delete process.env['NODE_EXTRA_CA_CERTS'];
+  // No test may use the stores, keys or roles of the person who runs it.
+  for (const name of Object.keys(process.env))
+    if (/^(AWS|PGORBIT_S3)_/.test(name)) delete process.env[name];
   const folder = await makeFolder();
   process.env[TEMPLATES] = folder;
   return () => rm(folder, { recursive: true, force: true });

@@ -61,6 +61,9 @@ it('passes only selected environment variables to the agent', async () => {
   expect(
     agentEnv({ NODE_OPTIONS: '--inspect', LC_ALL: 'C', PGORBIT_HOME: '/p', PGPASSWORD: 'x' }),
   ).toEqual({ LC_ALL: 'C', PGORBIT_HOME: '/p' });
+  expect(
+    agentEnv({ NODE_EXTRA_CA_CERTS: 'ca.pem', AWS_ROLE_ARN: 'role', AWS_SECRET_ACCESS_KEY: 'x' }),
+  ).toEqual({ PGORBIT_S3_EXTRA_CA: join(process.cwd(), 'ca.pem'), AWS_ROLE_ARN: 'role' });
 });
 
 it('starts no second agent, even if two callers try at once', async () => {

@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { s3VariablesOfAgent } from '../../backup/s3/environment.ts';
 import { isAlive, sendSignal } from '../../system/proc.ts';
 import { AGENT_PROGRAM } from '../../system/programs.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -191,7 +192,8 @@ export function agentCommand(
 
 /** The part of `env` that an agent inherits. */
 export function agentEnv(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
-  return Object.fromEntries(Object.entries(env).filter(([name]) => KEPT_ENV.test(name)));
+  const kept = Object.entries(env).filter(([name]) => KEPT_ENV.test(name));
+  return { ...Object.fromEntries(kept), ...s3VariablesOfAgent(env) };
 }
 
 async function answersPing(

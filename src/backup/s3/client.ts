@@ -6,13 +6,20 @@
  */
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { S3mini } from 's3mini';
-import { errnoOf, PgorbitError, hasCode } from '../../system/errors.ts';
+import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { missing, type StoredValue } from '../store.ts';
 import { errorCodeIn, readCompletion, readObjects, readUploadId, readUploads } from './answers.ts';
-import { BrokenAnswer, explainS3, isPassing, serviceCode, Stalled, statusOf } from './explain.ts';
+import {
+  BrokenAnswer,
+  explainS3,
+  isPassing,
+  isUnsupported,
+  serviceCode,
+  statusOf,
+} from './explain.ts';
 import type { S3Settings } from './settings.ts';
+import { type Patience, type Query, type Request, textOf, Transport } from './transport.ts';
 
 export interface S3Limits {
   /** How many times a request is sent at most. */
@@ -51,40 +58,31 @@ export const LIMITS: S3Limits = {
  * limit.
  */
 const CLEAN_UP_MS = 5_000;
-const SLOWEST = 65_536;
-const TYPE = 'application/octet-stream';
-/** Makes a write fail if the object exists already (RFC 9110, 13.1.2). */
-const ONLY_NEW: Record<string, string> = { 'if-none-match': '*' };
+const TYPE = { 'content-type': 'application/octet-stream' };
+
+type Headers = Record<string, string>;
+
+/**
+ * Headers that make a write fail if the object exists already: that of RFC 9110, 13.1.2, and that
+ * of Alibaba OSS, which is ignored in a bucket with versions.
+ */
+const ONLY_NEW: Headers[] = [{ 'if-none-match': '*' }, { 'x-oss-forbid-overwrite': 'true' }];
 
 /** The keys in all methods are complete: they include the prefix of the repository. */
 export class S3Client {
-  readonly #s3: S3mini;
+  readonly #transport: Transport;
   readonly #limits: S3Limits;
   readonly #signal: AbortSignal;
   readonly #settings: Pick<S3Settings, 'bucket' | 'endpoint' | 'region'>;
-  /** Aborts the connection from which a Response is read. */
-  readonly #cuts = new WeakMap<Response, AbortController>();
-  #clock: { server: number; own: number } | null = null;
-  #conditional: Promise<boolean> | null = null;
+  /** The headers of ONLY_NEW that the server obeys, or null. */
+  #onlyNew: Promise<Headers | null> | null = null;
 
   constructor(settings: S3Settings, signal: AbortSignal, limits: S3Limits) {
-    const { bucket, endpoint, region, accessKeyId, secretAccessKey, sessionToken } = settings;
+    const { bucket, endpoint, region } = settings;
     this.#settings = { bucket, endpoint, region };
     this.#signal = signal;
     this.#limits = limits;
-    const base = new URL(endpoint);
-    const address =
-      settings.style === 'path'
-        ? `${endpoint}/${bucket}`
-        : `${base.protocol}//${bucket}.${base.host}`;
-    this.#s3 = new S3mini({
-      accessKeyId,
-      secretAccessKey,
-      region,
-      endpoint: address,
-      fetch: (input, init) => this.#fetch(input, init),
-    });
-    if (sessionToken !== undefined) withToken(this.#s3, sessionToken);
+    this.#transport = new Transport(settings);
   }
 
   get partBytes(): number {
@@ -96,58 +94,61 @@ export class S3Client {
    * Date header. Null before the first answer.
    */
   get now(): number | null {
-    return this.#clock === null ? null : this.#clock.server + performance.now() - this.#clock.own;
+    return this.#transport.now;
   }
 
   async put(key: string, value: Uint8Array): Promise<void> {
-    await this.#do(key, () =>
-      this.#s3.putObject(key, value as Buffer, TYPE, undefined, headersOf(value)),
-    );
+    const request = writeOf(key, value, TYPE);
+    await this.#do(key, () => this.#change(request));
   }
 
   /**
-   * Returns false if the object exists already. If the server does not support If-None-Match, a
-   * separate request checks this before the write, which does not exclude another writer at the
-   * same moment.
-   * @param probe is an unused key, for finding out whether the server supports If-None-Match.
+   * Returns false if the object exists already. If the server has no conditional writes, a separate
+   * request checks this before the write, which does not exclude another writer at the same moment.
+   * @param probe is an unused key, for finding out whether the server has conditional writes.
    */
   async create(key: string, value: Uint8Array, probe: string): Promise<boolean> {
-    this.#conditional ??= this.#knowsConditions(probe);
-    const known = await this.#conditional.catch((error: unknown) => {
-      this.#conditional = null;
-      throw error;
+    this.#onlyNew ??= this.#findCondition(probe);
+    const condition = await this.#onlyNew.catch((error: unknown) => {
+      this.#onlyNew = null;
+      throw this.#explain(error, probe);
     });
-    if (known) return this.#createOnce(key, value);
+    if (condition !== null)
+      return this.#createOnce(key, value, condition).catch((error: unknown) => {
+        throw this.#explain(error, key);
+      });
     if ((await this.stat(key)) !== null) return false;
     await this.put(key, value);
     return true;
   }
 
-  async #createOnce(key: string, value: Uint8Array): Promise<boolean> {
+  async #createOnce(key: string, value: Uint8Array, condition: Headers): Promise<boolean> {
+    const request = writeOf(key, value, { ...TYPE, ...condition });
     let sent = 0;
     try {
       await this.#try(() => {
         sent++;
-        return this.#s3.putObject(key, value as Buffer, TYPE, undefined, {
-          ...headersOf(value),
-          ...ONLY_NEW,
-        });
+        return this.#change(request);
       });
       return true;
     } catch (error) {
-      if (statusOf(error) !== 412) throw this.#explain(error, key);
+      if (statusOf(error) !== 412 && serviceCode(error) !== 'FileAlreadyExists') throw error;
       // The object may be from an earlier try whose answer was lost.
       return sent > 1 && (await this.get(key))?.equals(value) === true;
     }
   }
 
-  async #knowsConditions(probe: string): Promise<boolean> {
+  async #findCondition(probe: string): Promise<Headers | null> {
     try {
-      await this.#createOnce(probe, Buffer.from('1'));
-      return !(await this.#createOnce(probe, Buffer.from('2')));
-    } catch (error) {
-      if (isUnsupported(error)) return false;
-      throw error;
+      for (const condition of ONLY_NEW) {
+        try {
+          await this.#createOnce(probe, Buffer.from('1'), condition);
+          return (await this.#createOnce(probe, Buffer.from('2'), condition)) ? null : condition;
+        } catch (error) {
+          if (!isUnsupported(error)) throw error;
+        }
+      }
+      return null;
     } finally {
       await this.delete(probe);
     }
@@ -171,26 +172,31 @@ export class S3Client {
    */
   async *read(key: string, signal?: AbortSignal): AsyncIterable<Buffer> {
     let done = 0;
-    let etag: string | null = null;
+    let etag: string | undefined;
     for (let failed = 0; ;) {
       signal?.throwIfAborted();
+      // AbortSignal.any() would leave something in the store's signal for each download.
+      const either = new AbortController();
+      const patience = this.#patience();
+      const signals = [patience.signal, signal];
+      const abort = (): void => either.abort(signals.find((one) => one?.aborted)?.reason);
+      for (const one of signals) one?.addEventListener('abort', abort);
       try {
-        const response: Response =
-          done === 0
-            ? await this.#s3.getObjectRaw(key)
-            : await this.#s3.getObjectRaw(key, false, done);
-        const now: string | null = response.headers.get('etag');
-        if (done > 0 && (response.status !== 206 || now !== etag)) {
-          this.#cuts.get(response)?.abort();
+        const answer = await this.#transport.send(
+          { method: 'GET', key, headers: done === 0 ? {} : { range: `bytes=${done}-` } },
+          { ...patience, signal: either.signal },
+        );
+        if (done > 0 && (answer.status !== 206 || answer.headers.etag !== etag)) {
+          answer.drop();
           throw new PgorbitError(
             'operation-failed',
             `${this.#where(key)} changed while it was read`,
             { hint: 'try again' },
           );
         }
-        etag = now;
-        const end = done + Number(response.headers.get('content-length') ?? Number.NaN);
-        for await (const piece of this.#body(response, signal)) {
+        etag = answer.headers.etag;
+        const end = done + Number(answer.headers['content-length'] ?? Number.NaN);
+        for await (const piece of answer.body) {
           done += piece.length;
           failed = 0;
           yield piece;
@@ -206,6 +212,9 @@ export class S3Client {
         if (!isPassing(error) || ++failed >= this.#limits.tries || this.#signal.aborted)
           throw this.#explain(error, key);
         await this.#pause(failed);
+        this.#signal.throwIfAborted();
+      } finally {
+        for (const one of signals) one?.removeEventListener('abort', abort);
       }
     }
   }
@@ -213,16 +222,23 @@ export class S3Client {
   /** Null if the object does not exist. */
   async stat(key: string): Promise<StoredValue | null> {
     // The key itself sorts before all longer keys that begin with it.
-    const query = { 'list-type': '2', 'max-keys': '1', prefix: key };
-    for await (const { values } of this.#paged(key, query, readObjects))
-      if (values.length > 0) return values.find((value) => value.key === key) ?? null;
+    const first = await this.first(key);
+    return first?.key === key ? first : null;
+  }
+
+  /** The first object whose key begins with `prefix`, or null. */
+  async first(prefix: string): Promise<StoredValue | null> {
+    const query = { 'list-type': '2', 'max-keys': '1', prefix };
+    for await (const { values } of this.#explained(prefix, this.#paged(query, readObjects)))
+      if (values[0] !== undefined) return values[0];
     return null;
   }
 
   /**
    * Lists the objects whose keys begin with `prefix`, at most 1000 at a time. With `flat`, keys that
    * have another `/` after the prefix are summarized in `folders`. The list is complete only if the
-   * iteration ends without an error.
+   * iteration ends without an error. SeaweedFS also lists folders that have become empty, and sorts
+   * keys by folder.
    */
   async *pages(prefix: string, flat: boolean): AsyncIterable<Listed> {
     const query = {
@@ -233,7 +249,10 @@ export class S3Client {
     };
     const isBelow = (key: string): boolean => key.startsWith(prefix) && key.length > prefix.length;
     const isFolder = (key: string): boolean => flat && key.endsWith('/');
-    for await (const { values, prefixes } of this.#paged(prefix, query, readObjects))
+    for await (const { values, prefixes } of this.#explained(
+      prefix,
+      this.#paged(query, readObjects),
+    ))
       yield {
         values: values.filter(({ key }) => isBelow(key) && !isFolder(key)),
         folders: [...new Set([...prefixes, ...values.map(({ key }) => key)])]
@@ -254,14 +273,15 @@ export class S3Client {
 
   /** Asks for one page after the other. A page that fails is asked for again. */
   async *#paged<Page extends { next: Query | null }>(
-    prefix: string,
     query: Query,
     read: (text: string) => Page,
   ): AsyncIterable<Page> {
     for (let from: Query | null = {}; from !== null;) {
       const asked: Query = from;
-      const page: Page = await this.#do(prefix, async () => {
-        const found = read(await this.#text('GET', '/', { ...query, ...asked }));
+      const page: Page = await this.#try(async () => {
+        const found = read(
+          await this.#text({ method: 'GET', key: '', query: { ...query, ...asked } }),
+        );
         if (isDeepStrictEqual(found.next, asked))
           throw new BrokenAnswer('a page of a list names itself as the next page');
         return found;
@@ -271,48 +291,47 @@ export class S3Client {
     }
   }
 
-  async #text(method: string, key: string, query: Query, body = ''): Promise<string> {
-    const s3 = this.#s3 as unknown as Record<
-      typeof REQUEST,
-      (...all: unknown[]) => Promise<Response>
-    >;
-    const headers = { 'content-type': body === '' ? TYPE : 'application/xml' };
-    return (await s3[REQUEST](method, key, { query, body, headers })).text();
+  async *#explained<T>(key: string, all: AsyncIterable<T>): AsyncIterable<T> {
+    try {
+      yield* all;
+    } catch (error) {
+      throw this.#explain(error, key);
+    }
   }
 
   /** Does nothing if the object does not exist. */
   async delete(key: string): Promise<void> {
-    await this.#do(key, () => this.#s3.deleteObject(key).catch(ignoreMissing));
+    await this.#do(key, () => this.#change({ method: 'DELETE', key }).catch(ignoreMissing));
   }
 
   /** Begins a multipart upload. The object does not exist before `complete`. */
   async upload(key: string): Promise<Upload> {
-    const id = await this.#do(key, async () =>
-      readUploadId(await this.#text('POST', key, { uploads: '' })),
+    const begin = writeOf(key, Buffer.alloc(0), TYPE);
+    const uploadId = await this.#do(key, async () =>
+      readUploadId(await this.#text({ ...begin, method: 'POST', query: { uploads: '' } })),
     );
-    const parts: { partNumber: number; etag: string }[] = [];
+    const etags = new Map<number, string>();
     return {
       part: async (number, bytes) => {
-        const part = await this.#do(key, () =>
-          this.#s3.uploadPart(key, id, bytes as Buffer, number, {}, undefined, headersOf(bytes)),
-        );
-        if (part.etag === '')
-          throw this.#explain(
-            new BrokenAnswer(`part ${number} of ${this.#where(key)} has no ETag`),
-            key,
-          );
-        parts.push(part);
+        const request = {
+          ...writeOf(key, bytes, {}),
+          query: { partNumber: `${number}`, uploadId },
+        };
+        await this.#do(key, async () => {
+          const etag = await this.#change(request);
+          if (!etag) throw new BrokenAnswer(`part ${number} of ${this.#where(key)} has no ETag`);
+          etags.set(number, etag);
+        });
       },
       complete: async (size) => {
-        parts.sort((a, b) => a.partNumber - b.partNumber);
+        const parts = [...etags]
+          .sort(([a], [b]) => a - b)
+          .map(([at, etag]) => `<Part><PartNumber>${at}</PartNumber><ETag>${etag}</ETag></Part>`);
+        const list = `<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`;
+        const request = writeOf(key, Buffer.from(list), { 'content-type': 'application/xml' });
         await this.#do(key, async () => {
           try {
-            const list = parts.map(
-              ({ partNumber, etag }) =>
-                `<Part><PartNumber>${partNumber}</PartNumber><ETag>${etag}</ETag></Part>`,
-            );
-            const body = `<CompleteMultipartUpload>${list.join('')}</CompleteMultipartUpload>`;
-            const text = await this.#text('POST', key, { uploadId: id }, body);
+            const text = await this.#text({ ...request, method: 'POST', query: { uploadId } });
             if (errorCodeIn(text) !== null)
               throw new BrokenAnswer(`the parts of ${this.#where(key)} were not put together`);
             readCompletion(text);
@@ -323,12 +342,13 @@ export class S3Client {
           }
         });
       },
-      abort: () => this.abortUpload(key, id),
+      abort: () => this.abortUpload(key, uploadId),
     };
   }
 
   async abortUpload(key: string, id: string): Promise<void> {
-    await this.#do(key, () => this.#s3.abortMultipartUpload(key, id).catch(ignoreMissing));
+    const request: Request = { method: 'DELETE', key, query: { uploadId: id } };
+    await this.#do(key, () => this.#change(request).catch(ignoreMissing));
   }
 
   /**
@@ -338,10 +358,10 @@ export class S3Client {
   async uploads(prefix: string): Promise<{ key: string; id: string }[]> {
     const all: { key: string; id: string }[] = [];
     try {
-      for await (const { uploads } of this.#paged(prefix, { uploads: '', prefix }, readUploads))
+      for await (const { uploads } of this.#paged({ uploads: '', prefix }, readUploads))
         all.push(...uploads.filter(({ key }) => key.startsWith(prefix)));
     } catch (error) {
-      if (!isUnsupported(error)) throw error;
+      if (!isUnsupported(error)) throw this.#explain(error, prefix);
     }
     return all;
   }
@@ -381,74 +401,29 @@ export class S3Client {
     return explainS3(error, { where: this.#where(key), ...this.#settings });
   }
 
-  /**
-   * Reads the whole answer at once, except for the content of an object, which is read on demand.
-   */
-  async #fetch(input: Parameters<typeof fetch>[0], init: RequestInit = {}): Promise<Response> {
-    const cleaningUp = this.#signal.aborted;
-    const cut = new AbortController();
-    const end = (): void => cut.abort(this.#signal.reason);
-    const sent = init.body instanceof Uint8Array ? init.body.length : 0;
-    const most = cleaningUp ? CLEAN_UP_MS : this.#limits.silence + (sent / SLOWEST) * 1000;
-    const timer = setTimeout(() => cut.abort(new Stalled(`no answer within ${most} ms`)), most);
-    if (!cleaningUp) this.#signal.addEventListener('abort', end, { once: true });
-    try {
-      const headers = {
-        ...(init.headers as Record<string, string>),
-        'accept-encoding': 'identity',
-      };
-      const response = await fetch(input, {
-        ...init,
-        headers,
-        signal: cut.signal,
-        redirect: 'manual',
-      });
-      const server = Date.parse(response.headers.get('date') ?? '');
-      if (Number.isFinite(server)) this.#clock = { server, own: performance.now() };
-      if (init.method === 'GET' && response.ok && !String(input).includes('?')) {
-        this.#cuts.set(response, cut);
-        return response;
-      }
-      const bytes = await response.arrayBuffer();
-      return new Response(bytes.byteLength === 0 ? null : bytes, {
-        status: response.status,
-        headers: response.headers,
-      });
-    } catch (error) {
-      throw cut.signal.aborted ? cut.signal.reason : error;
-    } finally {
-      clearTimeout(timer);
-      this.#signal.removeEventListener('abort', end);
-    }
+  #patience(): Patience {
+    return this.#signal.aborted
+      ? { signal: undefined, silence: CLEAN_UP_MS }
+      : { signal: this.#signal, silence: this.#limits.silence };
   }
 
-  async *#body(response: Response, signal: AbortSignal | undefined): AsyncIterable<Buffer> {
-    const cut = this.#cuts.get(response);
-    if (response.body === null || cut === undefined) return;
-    const end = (): void =>
-      cut.abort(signal?.aborted === true ? signal.reason : this.#signal.reason);
-    for (const one of [this.#signal, signal]) one?.addEventListener('abort', end, { once: true });
-    const reader = response.body.getReader();
-    try {
-      for (;;) {
-        const timer = setTimeout(
-          () => cut.abort(new Stalled(`no byte within ${this.#limits.silence} ms`)),
-          this.#limits.silence,
-        );
-        const { done, value } = await reader.read().finally(() => clearTimeout(timer));
-        if (done) return;
-        yield Buffer.from(value.buffer, value.byteOffset, value.byteLength);
-      }
-    } catch (error) {
-      throw cut.signal.aborted ? cut.signal.reason : error;
-    } finally {
-      for (const one of [this.#signal, signal]) one?.removeEventListener('abort', end);
-      cut.abort();
-    }
+  async #text(request: Request): Promise<string> {
+    return textOf(await this.#transport.send(request, this.#patience()));
+  }
+
+  /** Sends a request whose answer has no body if it succeeds. Returns the ETag. */
+  async #change(request: Request): Promise<string | undefined> {
+    const answer = await this.#transport.send(request, this.#patience());
+    const text = await textOf(answer);
+    const { etag } = answer.headers;
+    const isStrange = request.method === 'PUT' && etag === undefined && text.trim() !== '';
+    if (isStrange || errorCodeIn(text) !== null)
+      throw new BrokenAnswer(
+        `the answer does not confirm the change of ${this.#where(request.key)}`,
+      );
+    return etag;
   }
 }
-
-type Query = Record<string, string>;
 
 export interface Listed {
   values: StoredValue[];
@@ -471,32 +446,7 @@ function ignoreMissing(error: unknown): void {
   if (!isMissing(error)) throw error;
 }
 
-/** Alibaba OSS answers 400 NotImplemented. */
-const isUnsupported = (error: unknown): boolean =>
-  hasCode(error, 'operation-failed') &&
-  /: (501|405|\d+ NotImplemented)( \w+)?$/.test(error.message);
-
-/** s3mini signs and sends all headers that it is given, although its type allows only AWS's own. */
-function headersOf(value: Uint8Array): Record<string, string> {
-  return { 'content-md5': createHash('md5').update(value).digest('base64') };
-}
-
-/**
- * s3mini has no option for the session token of temporary keys, which must be one of the signed
- * headers. So the token is added in s3mini's internal method for signing.
- */
-const SIGN = '_sign';
-const REQUEST = '_signedRequest';
-type Signer = (
-  method: string,
-  path: string,
-  query: object,
-  headers: Record<string, string | number>,
-) => Promise<unknown>;
-
-function withToken(s3: S3mini, token: string): void {
-  const signer = s3 as unknown as Record<typeof SIGN, Signer>;
-  const sign = signer[SIGN].bind(s3);
-  signer[SIGN] = (method, path, query, headers) =>
-    sign(method, path, query, { ...headers, 'x-amz-security-token': token });
+function writeOf(key: string, body: Uint8Array, headers: Headers): Request {
+  const md5 = createHash('md5').update(body).digest('base64');
+  return { method: 'PUT', key, body, headers: { ...headers, 'content-md5': md5 } };
 }

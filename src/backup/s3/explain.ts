@@ -1,21 +1,35 @@
 /**
  * Errors of an S3 store: decides whether to try again, and explains the error to the user. Pure.
  */
-import { S3ServiceError } from 's3mini';
 import { errnoOf, PgorbitError, type ErrorReport } from '../../system/errors.ts';
 
-/**
- * The error code in the server's answer. s3mini finds it only if the answer has a certain content
- * type.
- */
-export function serviceCode(error: unknown): string | null {
-  if (!(error instanceof S3ServiceError)) return null;
-  if (error.serviceCode !== undefined && error.serviceCode !== 'Unknown') return error.serviceCode;
-  return /<Code>([^<]+)<\/Code>/.exec(error.body ?? '')?.[1] ?? null;
+/** An answer with a status of failure. Its text is not kept: it may quote keys and signatures. */
+export class Refusal extends Error {
+  readonly status: number;
+  readonly serviceCode: string | null;
+  /** The bucket's region, if the answer names it. */
+  readonly region: string | undefined;
+
+  constructor(status: number, serviceCode: string | null, region: string | undefined) {
+    super(`${status} ${serviceCode ?? ''}`.trim());
+    this.status = status;
+    this.serviceCode = serviceCode;
+    this.region = region;
+  }
 }
 
+/** An error that is explained already, and after which a request is tried again. */
+export class PassingError extends PgorbitError {}
+
+export const serviceCode = (error: unknown): string | null =>
+  error instanceof Refusal ? error.serviceCode : null;
+
 export const statusOf = (error: unknown): number | null =>
-  error instanceof S3ServiceError ? error.status : null;
+  error instanceof Refusal ? error.status : null;
+
+/** Whether the server lacks a feature. Alibaba OSS says so with the status 400. */
+export const isUnsupported = (error: unknown): boolean =>
+  statusOf(error) === 501 || statusOf(error) === 405 || serviceCode(error) === 'NotImplemented';
 
 /** Errors that are temporary, or say that the request was damaged in transit. */
 const PASSING = new Set([
@@ -47,7 +61,7 @@ export class Stalled extends Error {
 export class BrokenAnswer extends Error {}
 
 export function isPassing(error: unknown): boolean {
-  if (error instanceof PgorbitError) return false;
+  if (error instanceof PgorbitError) return error instanceof PassingError;
   if (error instanceof Stalled || error instanceof BrokenAnswer) return true;
   const status = statusOf(error);
   if (status !== null)
@@ -57,21 +71,8 @@ export function isPassing(error: unknown): boolean {
       status === 408 ||
       PASSING.has(serviceCode(error) ?? '')
     );
-  const network = networkCode(error);
-  return network !== null && !LASTING_NETWORK.test(network);
-}
-
-/**
- * The code of a network error. fetch reports only "fetch failed"; the code is in the error's cause.
- */
-function networkCode(error: unknown): string | null {
-  for (let one: unknown = error; one instanceof Error; one = one.cause) {
-    const code = errnoOf(one);
-    if (code !== undefined) return code;
-  }
-  return error instanceof TypeError && /fetch failed|terminated/.test(error.message)
-    ? 'ECONNRESET'
-    : null;
+  const network = errnoOf(error);
+  return network !== undefined && !LASTING_NETWORK.test(network);
 }
 
 export interface Place {
@@ -85,7 +86,7 @@ export interface Place {
 /**
  * Explanations of the error codes of S3 (table "Error responses" in its documentation) and MinIO.
  */
-const KNOWN: Record<string, (place: Place, error: S3ServiceError) => ErrorReport> = {
+const KNOWN: Record<string, (place: Place, error: Refusal) => ErrorReport> = {
   InvalidAccessKeyId: ({ endpoint }) => ({
     code: 'permission',
     message: `${endpoint} does not know the access key`,
@@ -99,7 +100,7 @@ const KNOWN: Record<string, (place: Place, error: S3ServiceError) => ErrorReport
   ExpiredToken: ({ endpoint }) => ({
     code: 'permission',
     message: `the temporary keys for ${endpoint} have expired`,
-    hint: 'get new ones; for an archiver that runs for long, use keys that last',
+    hint: 'get new ones; with `credentials` or `profile` in s3.yaml, pgorbit renews them by itself',
   }),
   InvalidToken: ({ endpoint }) => ({
     code: 'permission',
@@ -124,6 +125,11 @@ const KNOWN: Record<string, (place: Place, error: S3ServiceError) => ErrorReport
     message: `the access key lacks a permission for ${where}`,
     hint: 'it needs s3:ListBucket and s3:ListBucketMultipartUploads on the bucket, and s3:GetObject, s3:PutObject, s3:DeleteObject and s3:AbortMultipartUpload on its objects',
   }),
+  SecondLevelDomainForbidden: ({ endpoint }) => ({
+    code: 'usage',
+    message: `${endpoint} needs the bucket in the host name`,
+    hint: 'set `style: host` in s3.yaml, or PGORBIT_S3_STYLE=host',
+  }),
   QuotaExceeded: full,
   XMinioStorageFull: full,
   InvalidObjectState: ({ where }) => ({
@@ -137,11 +143,11 @@ const KNOWN: Record<string, (place: Place, error: S3ServiceError) => ErrorReport
 const BY_STATUS: Record<number, string> = {
   301: 'PermanentRedirect',
   403: 'AccessDenied',
+  404: 'NoSuchBucket',
   507: 'XMinioStorageFull',
 };
 
-function wrongRegion({ bucket, region }: Place, error: S3ServiceError): ErrorReport {
-  const right = /<Region>([\w-]+)<\/Region>/.exec(error.body ?? '')?.[1];
+function wrongRegion({ bucket, region }: Place, { region: right }: Refusal): ErrorReport {
   return {
     code: 'usage',
     message: `bucket ${bucket} is not in region ${region}${right === undefined ? '' : `, but in ${right}`}`,
@@ -157,15 +163,12 @@ function full({ where }: Place): ErrorReport {
   };
 }
 
-/**
- * Turns an error of the store into a PgorbitError. The server's answer is not kept as the cause,
- * because it may quote keys and signatures, which would appear in a log.
- */
+/** Turns an error of the store into a PgorbitError. */
 export function explainS3(error: unknown, place: Place): unknown {
   if (error instanceof PgorbitError) return error;
-  const status = statusOf(error);
-  if (error instanceof S3ServiceError && status !== null) {
-    const code = serviceCode(error) ?? BY_STATUS[status] ?? '';
+  if (error instanceof Refusal) {
+    const { status } = error;
+    const code = error.serviceCode ?? BY_STATUS[status] ?? '';
     const known = KNOWN[code]?.(place, error);
     if (known !== undefined) return PgorbitError.fromReport(known);
     const shown = `${status}${/^\w+$/.test(code) ? ` ${code}` : ''}`;
@@ -188,14 +191,14 @@ export function explainS3(error: unknown, place: Place): unknown {
       hint: 'is it a server that speaks S3?',
       cause: error,
     });
-  const network = networkCode(error);
-  if (network === null) return error;
+  const network = errnoOf(error);
+  if (network === undefined) return error;
   if (LASTING_NETWORK.test(network))
     return new PgorbitError(
       'host-unreachable',
       `the certificate of ${place.endpoint} is not accepted: ${network}`,
       {
-        hint: 'for an authority of your own, NODE_EXTRA_CA_CERTS names the file with its certificate',
+        hint: 'for an authority of your own, `ca` in s3.yaml, or PGORBIT_S3_CA, names the file with its certificate; for a server without TLS, begin the endpoint with http://',
         cause: error,
       },
     );

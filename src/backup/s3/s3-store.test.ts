@@ -2,9 +2,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { utimesSync } from 'node:fs';
 import { afterEach, describe, expect, it, beforeEach } from 'vitest';
-import { type Asked, type Fault, TestS3 } from '../testing/s3-server.ts';
+import { type Asked, type Fault, TestS3, type TestS3Options } from '../testing/s3-server.ts';
 import { freePort } from '../../wal/testing/postgres.ts';
 import { openRepository } from '../repository.ts';
+import { explainS3 } from './explain.ts';
 import type { S3Store } from './s3-store.ts';
 import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts';
 
@@ -295,9 +296,10 @@ describe('error messages', () => {
       message: expect.stringContaining('nobody listens there'),
       hint: expect.stringContaining('--s3-endpoint'),
     });
-    expect(
-      await errorOf(s3.store({ settings: { endpoint: 'http://nowhere.invalid' } }).get('a')),
-    ).toEqual(errorWith('host-unreachable', 'name is not known'));
+    const place = { where: '', bucket: '', region: '', endpoint: 'http://store' };
+    expect(explainS3(Object.assign(new Error(), { code: 'ENOTFOUND' }), place)).toEqual(
+      errorWith('host-unreachable', 'name is not known'),
+    );
   });
 
   it('for a prefix that contains objects but no repository', async () => {
@@ -316,6 +318,29 @@ describe('error messages', () => {
       'x-amz-security-token': 'token',
       authorization: expect.stringContaining('x-amz-security-token'),
     });
+  });
+});
+
+describe('a write', () => {
+  it.each<[TestS3Options['conditional'], string[]]>([
+    [true, ['if-none-match']],
+    ['oss', ['x-oss-forbid-overwrite']],
+    ['oss with versions', []],
+    [false, []],
+  ])('replaces no object if conditions are supported as: %s', async (conditional, used) => {
+    const server = await TestS3.start(cleanup, { conditional: conditional! });
+    const store = server.store();
+    expect(await store.create('a', Buffer.from('first'))).toBe(true);
+    expect(await store.create('a', Buffer.from('second'))).toBe(false);
+    expect([String(await store.get('a')), server.keys()]).toEqual(['first', ['here/a']]);
+    const { headers } = server.asked.find(({ key }) => key === 'here/a')!;
+    expect(Object.keys(headers).filter((name) => /^if-|^x-oss/.test(name))).toEqual(used);
+  });
+
+  it('does not count as done if its answer with status 200 holds an error', async () => {
+    s3.fault = () => ({ kind: 'status', status: 200, code: 'InternalError' });
+    for (const work of [s3.store().put('a', Buffer.from('x')), s3.store().delete('a')].map(errorOf))
+      expect(await work).toEqual(errorWith('operation-failed', 'does not confirm'));
   });
 });
 

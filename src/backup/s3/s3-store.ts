@@ -99,7 +99,13 @@ export class S3Store implements Store {
   async folders(folder: string): Promise<string[]> {
     const { values, folders } = await this.#look(folder, true);
     const marked = new Set(marksOf(values).map(({ name }) => name));
-    return folders.filter((name) => !marked.has(name)).sort();
+    // SeaweedFS goes on listing a folder whose objects are deleted, such as a removed backup.
+    const found: string[] = [];
+    await eachOf(folders, this.atOnce, async (name) => {
+      const prefix = this.#full(`${keyIn(folder, name)}/`);
+      if (!marked.has(name) && (await this.#client.first(prefix)) !== null) found.push(name);
+    });
+    return found.sort();
   }
 
   async begin(key: string): Promise<string> {

@@ -2,6 +2,7 @@ import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { s3Settings } from './settings.ts';
+import { targetOf } from './transport.ts';
 import { errorOf, temporaryFolder, errorWith } from '../../system/testing/fixtures.ts';
 
 let dir: string;
@@ -41,6 +42,58 @@ describe('s3Settings', () => {
       style: 'path',
       sessionToken: 't',
     });
+  });
+
+  it.each([
+    [{ region: 'cn-north-1' }, 'https://bucket.s3.cn-north-1.amazonaws.com.cn/a%20%28b%29/c'],
+    [
+      { endpoint: 's3.oss-cn-hangzhou.aliyuncs.com' },
+      'https://bucket.s3.oss-cn-hangzhou.aliyuncs.com/a%20%28b%29/c',
+    ],
+    [{ endpoint: 'http://[::1]:9000' }, 'http://[::1]:9000/bucket/a%20%28b%29/c'],
+  ])('finds the address of an object with %o', async (options, url) => {
+    const settings = await s3Settings('s3://bucket', options, KEYS);
+    const { origin, path } = targetOf(settings, { key: 'a (b)/c' });
+    expect(`${origin.origin}${path}`).toBe(url);
+  });
+
+  it('takes the source of keys from the first settings that choose one, and never guesses', async () => {
+    const platform = {
+      AWS_ROLE_ARN: 'role',
+      AWS_WEB_IDENTITY_TOKEN_FILE: '/token',
+      AWS_CONTAINER_CREDENTIALS_FULL_URI: 'http://127.0.0.1:1',
+    };
+    const chosen = (text: string, env: NodeJS.ProcessEnv): Promise<unknown> =>
+      s3Settings('s3://bucket', { config: document(text) }, env).catch((error: unknown) => error);
+    const keys = 'accessKeyId: a\nsecretAccessKey: b';
+    for (const [text, env, expected] of [
+      ['', platform, errorWith('usage', 'no access key')],
+      ['', { ...KEYS, AWS_PROFILE: 'p' }, { accessKeyId: 'key' }],
+      ['', { AWS_PROFILE: 'p' }, { source: { kind: 'keys', profile: 'p' } }],
+      ['profile: own', KEYS, { source: { kind: 'keys', profile: 'own' } }],
+      ['credentials: instance', KEYS, { source: { kind: 'instance' } }],
+      ['credentials: instance', { PGORBIT_S3_PROFILE: 'p' }, { source: { kind: 'keys' } }],
+      ['credentials: web-identity', platform, { source: { kind: 'web-identity' } }],
+      [
+        keys,
+        { ...platform, PGORBIT_S3_CREDENTIALS: 'container' },
+        { source: { kind: 'container' } },
+      ],
+      [`${keys}\ncredentials: instance`, {}, errorWith('usage', 'has both')],
+      // The token for another store does not go to AWS.
+      [
+        'credentials: web-identity\nendpoint: minio',
+        platform,
+        { source: { env: { AWS_ENDPOINT_URL_STS: 'https://minio' } } },
+      ],
+      ['credentials: web-identity', {}, errorWith('usage', 'a role and a token file')],
+      ['credentials: container', {}, errorWith('usage', 'address of the metadata service')],
+      ['', { PGORBIT_S3_CREDENTIALS: 'auto' }, { hint: expect.stringContaining('instance') }],
+      ['stsEndpoint: https://a:hush@sts', KEYS, errorWith('usage', 'stsEndpoint')],
+      ['ca: none.pem', KEYS, errorWith('usage', join(dir, 'none.pem'))],
+      ['ca: s3.yaml', KEYS, errorWith('usage', 'holds no certificate')],
+    ] as const)
+      expect([text, await chosen(text, env)]).toMatchObject([text, expected]);
   });
 
   it('prefers options, then PGORBIT_S3_*, then the configuration file, then AWS_*', async () => {

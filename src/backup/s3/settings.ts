@@ -5,11 +5,16 @@
  * owner may read, and the environment variables AWS_*.
  */
 import { readFile, stat } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
 import { parse } from 'yaml';
 import * as z from 'zod';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { readAuthorities } from './authorities.ts';
+import { CREDENTIALS, keysOrSource } from './source.ts';
 
-export interface S3Settings {
+export type S3Settings = S3Address & (Keys | { source: KeySource });
+
+export interface S3Address {
   bucket: string;
   /** Without `/` at the beginning and end. Empty for the whole bucket. */
   prefix: string;
@@ -18,13 +23,28 @@ export interface S3Settings {
   region: string;
   /**
    * `path`: the bucket follows the host name in a URL (MinIO and most others). `host`: the bucket
-   * is a part of the host name (AWS).
+   * is a part of the host name (AWS, Alibaba OSS).
    */
   style: 'path' | 'host';
+  /** The certificates of further authorities, PEM. */
+  authorities?: string[];
+}
+
+export interface Keys {
   accessKeyId: string;
   secretAccessKey: string;
   /** Only for temporary keys. */
   sessionToken?: string;
+}
+
+/** Where keys are fetched from. */
+export interface KeySource {
+  /** With a profile, this says only which metadata service the profile may ask. */
+  kind: (typeof CREDENTIALS)[number];
+  profile?: string;
+  region: string;
+  /** The environment of the program that fetches the keys. */
+  env: NodeJS.ProcessEnv;
 }
 
 /** Contains no secrets, because every user of the machine can see command-line options. */
@@ -42,12 +62,40 @@ const DOCUMENT = z.strictObject({
   accessKeyId: z.string().optional(),
   secretAccessKey: z.string().optional(),
   sessionToken: z.string().optional(),
+  ca: z.string().min(1).optional(),
+  credentials: z.enum(CREDENTIALS).optional(),
+  profile: z.string().min(1).optional(),
+  roleArn: z.string().min(1).optional(),
+  webIdentityTokenFile: z.string().min(1).optional(),
+  stsEndpoint: z.string().min(1).optional(),
+  metadataEndpoint: z.string().min(1).optional(),
 });
-type Document = z.infer<typeof DOCUMENT>;
+export type Document = z.infer<typeof DOCUMENT>;
+
+/** The settings in PGORBIT_S3_*, in the file, and in AWS_*. */
+export interface Given {
+  own: Document;
+  file: Document;
+  aws: Document;
+  env: NodeJS.ProcessEnv;
+}
+
+const AWS_NAMES: Partial<Record<keyof Document, string[]>> = {
+  endpoint: ['AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL'],
+  region: ['AWS_REGION', 'AWS_DEFAULT_REGION'],
+  accessKeyId: ['AWS_ACCESS_KEY_ID'],
+  secretAccessKey: ['AWS_SECRET_ACCESS_KEY'],
+  sessionToken: ['AWS_SESSION_TOKEN'],
+  profile: ['AWS_PROFILE'],
+  stsEndpoint: ['AWS_ENDPOINT_URL_STS'],
+};
+
+/** For `roleArn`, this is PGORBIT_S3_ROLE_ARN. */
+const ownName = (key: string): string =>
+  `PGORBIT_S3_${key.replaceAll(/[A-Z]/g, '_$&').toUpperCase()}`;
 
 const DEFAULT_REGION = 'us-east-1';
-const KEYS_HINT =
-  'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a document with --s3-config (or PGORBIT_S3_CONFIG) that holds accessKeyId and secretAccessKey, with mode 0600';
+const AWS_HOST = /\.(amazonaws\.com(\.cn)?|api\.aws)$/;
 
 export const isS3 = (where: string): boolean => /^s3:\/\//i.test(where);
 
@@ -58,52 +106,60 @@ export async function s3Settings(
   env: NodeJS.ProcessEnv,
 ): Promise<S3Settings> {
   const { bucket, prefix } = parseWhere(where);
-  const file = options.config ?? env['PGORBIT_S3_CONFIG'];
-  const document: Document = file === undefined || file === '' ? {} : await readDocument(file);
-  const from = (name: string, ...aws: string[]): string | undefined =>
-    [`PGORBIT_S3_${name}`, ...aws]
-      .map((one) => env[one])
-      .find((value) => value !== undefined && value !== '');
-  const accessKeyId =
-    from('ACCESS_KEY_ID') ?? document.accessKeyId ?? from('ACCESS_KEY_ID', 'AWS_ACCESS_KEY_ID');
-  const secretAccessKey =
-    from('SECRET_ACCESS_KEY') ??
-    document.secretAccessKey ??
-    from('SECRET_ACCESS_KEY', 'AWS_SECRET_ACCESS_KEY');
-  if (!accessKeyId || !secretAccessKey)
-    throw new PgorbitError(
-      'usage',
-      `there is no ${accessKeyId ? 'secret key' : 'access key'} for ${where}`,
-      { hint: KEYS_HINT },
-    );
-  const region =
-    options.region ??
-    from('REGION') ??
-    document.region ??
-    from('REGION', 'AWS_REGION', 'AWS_DEFAULT_REGION') ??
-    DEFAULT_REGION;
+  const path = options.config ?? env['PGORBIT_S3_CONFIG'];
+  const given: Given = {
+    own: readVariables(env, (key) => [ownName(key)]),
+    file: path ? await readDocument(path) : {},
+    aws: readVariables(env, (key) => AWS_NAMES[key] ?? []),
+    env,
+  };
+  const all = { ...given.aws, ...given.file, ...given.own };
+  const region = parseRegion(options.region ?? all.region ?? DEFAULT_REGION);
+  const domain = region.startsWith('cn-') ? 'amazonaws.com.cn' : 'amazonaws.com';
   const endpoint = parseEndpoint(
-    options.endpoint ??
-      from('ENDPOINT') ??
-      document.endpoint ??
-      from('ENDPOINT', 'AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL') ??
-      `https://s3.${region}.amazonaws.com`,
+    options.endpoint ?? all.endpoint ?? `https://s3.${region}.${domain}`,
   );
-  const sessionToken =
-    document.accessKeyId === accessKeyId
-      ? document.sessionToken
-      : from('SESSION_TOKEN', ...(from('ACCESS_KEY_ID') ? [] : ['AWS_SESSION_TOKEN']));
+  const keys = keysOrSource(given, {
+    where,
+    region,
+    // MinIO and Ceph have their token service at the store's address. A token that is meant for
+    // them must not go to AWS.
+    stsEndpoint:
+      parseService('stsEndpoint', all.stsEndpoint) ??
+      (AWS_HOST.test(new URL(endpoint).hostname) ? undefined : endpoint),
+    metadataEndpoint: parseService('metadataEndpoint', all.metadataEndpoint),
+  });
+  const authorities = await readAuthorities(all.ca, env);
   return {
     bucket,
     prefix,
     endpoint,
     region,
-    accessKeyId,
-    secretAccessKey,
-    style: parseStyle(from('STYLE') ?? document.style) ?? usualStyle(endpoint, bucket),
-    ...(sessionToken === undefined ? {} : { sessionToken }),
+    style: all.style ?? usualStyle(endpoint, bucket),
+    ...keys,
+    ...(authorities.length === 0 ? {} : { authorities }),
   };
 }
+
+/** An empty variable counts as unset. */
+function readVariables(
+  env: NodeJS.ProcessEnv,
+  namesOf: (key: keyof Document) => string[],
+): Document {
+  const entries = DOCUMENT.keyof().options.flatMap((key) => {
+    const name = namesOf(key).find((one) => env[one]);
+    return name === undefined ? [] : [[key, env[name]]];
+  });
+  const parsed = DOCUMENT.safeParse(Object.fromEntries(entries));
+  if (parsed.success) return parsed.data;
+  const issue = parsed.error.issues[0]!;
+  throw new PgorbitError('usage', `${ownName(issue.path.join())} has an invalid value`, {
+    hint: allowedIn(issue),
+  });
+}
+
+const allowedIn = (issue: z.core.$ZodIssue): string | undefined =>
+  issue.code === 'invalid_value' ? `it may be ${issue.values.join(' or ')}` : undefined;
 
 /**
  * Rejects a prefix with a part that is empty, `.` or `..`, because URLs are normalized without such
@@ -142,16 +198,27 @@ function parseEndpoint(text: string): string {
   return url.origin;
 }
 
-function parseStyle(text: string | undefined): S3Settings['style'] | undefined {
-  if (text === undefined || text === 'path' || text === 'host') return text;
-  throw new PgorbitError('usage', `PGORBIT_S3_STYLE is ${JSON.stringify(text)}`, {
-    hint: 'it may be path or host',
+function parseRegion(text: string): string {
+  if (/^[\w.:-]*$/.test(text)) return text;
+  throw new PgorbitError('usage', `${JSON.stringify(text)} is not the name of a region`, {
+    hint: 'write it like eu-west-1; the address of the server belongs into --s3-endpoint',
   });
 }
 
-/** The certificate for `*.s3.amazonaws.com` is not valid for a bucket with a dot in its name. */
+function parseService(key: keyof Document, text: string | undefined): string | undefined {
+  if (text === undefined || (/^https?:\/\/[^@]+$/i.test(text) && URL.canParse(text))) return text;
+  throw new PgorbitError('usage', `${key} of the S3 store is not a valid URL`, {
+    hint: 'write it as https://HOST or http://HOST:PORT, without keys',
+  });
+}
+
+/**
+ * Alibaba OSS refuses the style `path`. The certificate for `*.s3.amazonaws.com` is not valid for a
+ * bucket with a dot in its name.
+ */
 function usualStyle(endpoint: string, bucket: string): S3Settings['style'] {
-  return /\.amazonaws\.com(\.cn)?$/.test(new URL(endpoint).hostname) && !bucket.includes('.')
+  const { hostname } = new URL(endpoint);
+  return /\.(amazonaws\.com(\.cn)?|aliyuncs\.com)$/.test(hostname) && !bucket.includes('.')
     ? 'host'
     : 'path';
 }
@@ -184,11 +251,16 @@ async function readDocument(file: string): Promise<Document> {
     });
   }
   const parsed = DOCUMENT.safeParse(value ?? {});
-  if (parsed.success) return parsed.data;
+  if (parsed.success) {
+    const document = parsed.data;
+    for (const key of ['ca', 'webIdentityTokenFile'] as const)
+      if (document[key] !== undefined) document[key] = resolve(dirname(file), document[key]);
+    return document;
+  }
   const issue = parsed.error.issues[0]!;
   throw new PgorbitError(
     'usage',
     `${file}: ${issue.code === 'unrecognized_keys' ? `it has keys that are not known: ${issue.keys.join(', ')}` : `${issue.path.join('.')} has an invalid value`}`,
-    { hint: `its keys are ${Object.keys(DOCUMENT.shape).join(', ')}` },
+    { hint: allowedIn(issue) ?? `its keys are ${Object.keys(DOCUMENT.shape).join(', ')}` },
   );
 }

@@ -21,7 +21,9 @@ import { dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { S3Store, type S3StoreOptions } from '../s3/s3-store.ts';
-import type { S3Settings } from '../s3/settings.ts';
+import type { Keys, S3Address } from '../s3/settings.ts';
+
+type S3Settings = S3Address & Keys;
 
 export interface Asked {
   method: string;
@@ -45,8 +47,11 @@ export type Fault =
   | { kind: 'silence' };
 
 export interface TestS3Options {
-  /** Whether the server supports If-None-Match. The default is true. */
-  conditional?: boolean;
+  /**
+   * Whether the server obeys If-None-Match (the default) or ignores it. Alibaba OSS refuses it, and
+   * has a header of its own, which it ignores in a bucket with versions.
+   */
+  conditional?: boolean | 'oss' | 'oss with versions';
   /** The number of objects in one page of a list. */
   page?: number;
 }
@@ -73,7 +78,6 @@ type Written = { size: number; md5: string };
 interface Files {
   getResourcePath: (bucket: string, key: string | undefined, resource: string) => string;
   putMetadata: (bucket: string, key: string, metadata: object, md5: string) => Promise<void>;
-  existsObject: (bucket: string, key: string) => Promise<boolean>;
   putObject: (object: Stored) => Promise<Written>;
   putPart: (bucket: string, id: string, part: string, content: Readable) => Promise<Written>;
   putObjectMultipart: (bucket: string, id: string, parts: { number: number }[]) => Promise<Written>;
@@ -218,13 +222,14 @@ export class TestS3 {
     if (md5 !== undefined && md5 !== createHash('md5').update(body).digest('base64'))
       return fail(context, 400, 'BadDigest');
     if (bucket !== BUCKET) return next();
-    if (
-      this.#options.conditional !== false &&
-      method === 'PUT' &&
-      headers['if-none-match'] === '*' &&
-      (await this.#server.store.existsObject(bucket, key))
-    )
-      return fail(context, 412, 'PreconditionFailed');
+    const { conditional = true } = this.#options;
+    const exists = (): boolean => method === 'PUT' && existsSync(this.file(key));
+    if (headers['if-none-match'] === '*') {
+      if (typeof conditional === 'string') return fail(context, 400, 'NotImplemented');
+      if (conditional && exists()) return fail(context, 412, 'PreconditionFailed');
+    }
+    if (conditional === 'oss' && headers['x-oss-forbid-overwrite'] === 'true' && exists())
+      return fail(context, 409, 'FileAlreadyExists');
     if (method === 'GET' && key === '' && query['list-type'] === '2') return this.#list(context);
     if (method === 'GET' && key === '' && 'uploads' in query) {
       const found = this.uploads().filter((one) => one.key.startsWith(query['prefix'] ?? ''));

@@ -4,6 +4,7 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { agentCommand } from '../../agent/process/launch.ts';
 import { ASKED_TO_END, HALT_SIGNAL } from '../../agent/process/run.ts';
+import { s3VariablesOfAgent } from '../../backup/s3/environment.ts';
 import type { AgentConfig } from '../../contract/home.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
@@ -27,7 +28,7 @@ export interface Unit {
  * name, and none is a secret.
  */
 const PASSED =
-  /^(PATH|HOME|LANG|LANGUAGE|LC_.*|TZ|LD_LIBRARY_PATH|PGORBIT_BACKUPS|PGORBIT_S3_(CONFIG|ENDPOINT|REGION|STYLE))$/;
+  /^(PATH|HOME|LANG|LANGUAGE|LC_.*|TZ|LD_LIBRARY_PATH|PGORBIT_BACKUPS|PGORBIT_S3_(CONFIG|(STS_|METADATA_)?ENDPOINT|REGION|STYLE|(EXTRA_)?CA|CREDENTIALS|PROFILE|ROLE_ARN|WEB_IDENTITY_TOKEN_FILE)|AWS_(ROLE_ARN|(CONFIG|SHARED_CREDENTIALS|WEB_IDENTITY_TOKEN)_FILE))$/;
 
 /** Generates a unit for each agent, and writes it unless `print` is set. Throws `permission`. */
 export async function installServices(
@@ -52,7 +53,7 @@ export async function installServices(
     // for that user.
     const other = root && owner !== 0;
     const environment = Object.fromEntries(
-      Object.entries(control.env).filter(
+      Object.entries({ ...control.env, ...s3VariablesOfAgent(control.env) }).filter(
         (entry): entry is [string, string] =>
           entry[1] !== undefined && PASSED.test(entry[0]) && !(other && entry[0] === 'HOME'),
       ),

@@ -70,7 +70,8 @@ export function archiverStep(
 const fixed = ({ cluster, clusterId, group, epoch, to }: ArchiverFile): string =>
   JSON.stringify([cluster, clusterId, group, epoch, to]);
 
-const S3_NAMES = /^(AWS_[A-Z0-9_]+|PGORBIT_S3_[A-Z0-9_]+|NODE_EXTRA_CA_CERTS)$/;
+/** AWS's profiles are below HOME. */
+const S3_NAMES = /^(AWS_[A-Z0-9_]+|PGORBIT_S3_[A-Z0-9_]+|NODE_EXTRA_CA_CERTS|HOME)$/;
 
 /**
  * The environment variables that an archiver gets from the agent: how to reach S3 stores. `config`
