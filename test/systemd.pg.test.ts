@@ -52,7 +52,12 @@ describe.skipIf(!possible)(
 
     beforeAll(async () => {
       cluster = await TestCluster.open({
-        env: { PGORBIT_S3_SECRET_ACCESS_KEY: SECRET, PGORBIT_S3_REGION: 'eu-west-1' },
+        env: {
+          PGORBIT_S3_SECRET_ACCESS_KEY: SECRET,
+          PGORBIT_S3_REGION: 'eu-west-1',
+          AWS_SECRET_ACCESS_KEY: SECRET,
+          AWS_CA_BUNDLE: '/etc/own-ca.pem',
+        },
       });
       const { folder, firstPort } = cluster;
       cgroup = join(CGROUPS!, basename(folder));
@@ -98,6 +103,7 @@ groups:
       expect(text).toContain(`RequiresMountsFor=${home} "${folder}/own disk"\n`);
       expect(text).toMatch(/^After=.*-backups\.mount$/m);
       expect(text).toContain('Environment=PGORBIT_S3_REGION=eu-west-1\n');
+      expect(text).toContain('Environment=PGORBIT_S3_EXTRA_CA=/etc/own-ca.pem\n');
       expect(text).not.toContain(SECRET);
       expect(result.stderr).toContain('s3.yaml');
       const verdict = await runProgram('systemd-analyze', [

@@ -90,6 +90,7 @@ describe('s3Settings', () => {
       ['credentials: container', {}, errorWith('usage', 'address of the metadata service')],
       ['', { PGORBIT_S3_CREDENTIALS: 'auto' }, { hint: expect.stringContaining('instance') }],
       ['stsEndpoint: https://a:hush@sts', KEYS, errorWith('usage', 'stsEndpoint')],
+      ['accessKeyId: "a\\n"', KEYS, errorWith('usage', 'invalid characters')],
       ['ca: none.pem', KEYS, errorWith('usage', join(dir, 'none.pem'))],
       ['ca: s3.yaml', KEYS, errorWith('usage', 'holds no certificate')],
     ] as const)

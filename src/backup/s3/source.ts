@@ -68,7 +68,16 @@ function fixedKeys({ own, file, aws }: Given, where: string): Keys {
     file.accessKeyId === accessKeyId
       ? file.sessionToken
       : (own.sessionToken ?? (own.accessKeyId ? undefined : aws.sessionToken));
-  return { accessKeyId, secretAccessKey, ...(sessionToken === undefined ? {} : { sessionToken }) };
+  // These two are sent in headers.
+  if (/[^ -~]/.test(`${accessKeyId}${sessionToken?.trim() ?? ''}`))
+    throw new PgorbitError('usage', `the keys for ${where} contain invalid characters`, {
+      hint: 'check the access key and the session token for line breaks and characters that are not ASCII',
+    });
+  return {
+    accessKeyId,
+    secretAccessKey,
+    ...(sessionToken && { sessionToken: sessionToken.trim() }),
+  };
 }
 
 const FULL_URI = 'AWS_CONTAINER_CREDENTIALS_FULL_URI';

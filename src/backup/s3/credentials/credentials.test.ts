@@ -37,6 +37,7 @@ beforeEach(async () => {
 [profile machine]\nrole_arn = ${ROLE}\ncredential_source = Ec2InstanceMetadata
 [profile chained]\nrole_arn = ${ROLE}\nsource_profile = machine
 [profile task]\nrole_arn = ${ROLE}\ncredential_source = EcsContainer
+[profile program]\ncredential_process = echo '{"Version":1,"AccessKeyId":"S3RVER","SecretAccessKey":"S3RVER","SessionToken":"printed"}'
 [profile failing]\ncredential_process = echo hush >&2; false\n`,
   );
 });
@@ -71,6 +72,7 @@ const tokens = (): unknown[] => s3.asked.map(({ headers }) => headers['x-amz-sec
 describe('keys', () => {
   it.each<[object, string, string[]]>([
     [{ profile: 'plain' }, 'stored', []],
+    [{ profile: 'program' }, 'printed', []],
     [{ profile: 'role' }, 'session-1', ['AssumeRole']],
     [{ profile: 'web' }, 'session-1', ['AssumeRoleWithWebIdentity first-token']],
     [{ credentials: 'instance' }, 'session-1', INSTANCE],
