@@ -236,6 +236,7 @@ export class Agent {
       ca: () => this.credentials.identity.ca,
       serverCertificate: () => this.#serverCertificate.current,
       clientOf: (host: string) => this.clientOf(host),
+      status: () => this.#bulletin.newest,
     };
     const current = (): boolean => this.#caughtUp;
     this.#addresses = addressKeeperOf(this, current, () => this.#server);
@@ -283,9 +284,8 @@ export class Agent {
       excused: () => this.#isTakingOver(),
       superseded: () => this.#gate.superseded(),
       placed: () => this.#addresses.placed(),
-      status: () => this.#bulletin.newest,
     });
-    this.services = servicesOf(common);
+    this.services = servicesOf(common, this);
     this.decider = new Decider({
       store,
       view: this.view,

@@ -24,7 +24,7 @@ import {
   type Fields,
 } from './schema.ts';
 
-const errorReport = objectOf<ErrorReport>({
+export const errorReport = objectOf<ErrorReport>({
   code: described(word(), 'a stable word: docs/errors.md explains each'),
   message: text,
   hint: optional(text),

@@ -7,6 +7,7 @@ import type {
   RouterReport,
 } from '../model/report.ts';
 import { eachIn, format, type Decoded } from './format.ts';
+import { backupStatus } from './backup-status.ts';
 import { archiveFields, errorOrNull, fork, position, promisedFields } from './parts.ts';
 import { FIRST_RELEASE } from './release.ts';
 import {
@@ -110,6 +111,7 @@ const archive = objectOf<ArchiveReport>({
   state: word(),
   behindMs: numberOrNull,
   error: errorOrNull,
+  backups: optional(backupStatus),
 });
 
 export const REPORT = format({

@@ -13,6 +13,7 @@ import type {
 } from '../model/api.ts';
 import type { SiteStatus } from '../model/site.ts';
 import { eachIn, format } from './format.ts';
+import { backupStatus } from './backup-status.ts';
 import { agentFields, archiveFields, errorOrNull, fork, position } from './parts.ts';
 import { operationResults } from './record.ts';
 import { FIRST_RELEASE } from './release.ts';
@@ -98,6 +99,7 @@ const group = objectOf<GroupStatus>({
       error: errorOrNull,
     }),
   ),
+  backups: optional(backupStatus),
   routers: list(
     objectOf({
       name: optional(text),

@@ -1,4 +1,5 @@
 /** The documents that the calls of the agents' API (agent/api/calls) take and return. */
+import type { BackupStatus } from './backups.ts';
 import type { ChangeProgress } from './change.ts';
 import type { ErrorReport } from '../system/errors.ts';
 import type { OperationResult } from './record.ts';
@@ -113,6 +114,8 @@ export interface GroupStatus {
   results: OperationResult[];
   /** Null if the manifest does not configure archiving. */
   archive: ArchiveStatus | null;
+  /** Absent without `backup` in the manifest, and until the archiving host has reported. */
+  backups?: BackupStatus;
   /** Empty if the manifest asks for no router. */
   routers: RouterStatus[];
   /** Present if the group is a gtm. Its routers are then the coordinators. */

@@ -1,4 +1,5 @@
 /** What an agent observes about a member and reports to the leading agent. */
+import type { BackupStatus } from './backups.ts';
 import type { ErrorReport } from '../system/errors.ts';
 import type { Goal, PromisedPosition, WalPosition, TimelineFork } from './record.ts';
 import type { Stall } from './stall.ts';
@@ -232,6 +233,7 @@ export interface ArchiveReport extends ArchiveProgress {
    */
   behindMs: number | null;
   error: ErrorReport | null;
+  backups?: BackupStatus;
 }
 
 export interface ArchiveGap {

@@ -34,6 +34,8 @@ export interface ManifestOptions extends CommonOptions {
 export interface QuorumManifestOptions extends CommonOptions {
   /** The `archive` of the group in the manifest. */
   archive?: string;
+  /** Its `backup`. */
+  backup?: string;
   electionTimeout?: string;
 }
 
@@ -72,6 +74,7 @@ export function quorumManifest(options: QuorumManifestOptions): string {
         ? []
         : [`    election_timeout: ${options.electionTimeout}`]),
       ...(options.archive === undefined ? [] : [`    archive: ${options.archive}`]),
+      ...(options.backup === undefined ? [] : [`    backup: ${options.backup}`]),
     ],
   );
 }

@@ -14,14 +14,17 @@ import type { Calls } from './calls.ts';
 type BackupCall = 'POST /v1/backup' | 'GET /v1/backups';
 
 /** The input of the backup process, which has no certificate and so can't query the agents. */
-export interface BackupJob {
-  call: BackupCall;
-  request: Calls['POST /v1/backup']['request'];
+export interface KnownCluster {
   home: string;
   authorities: string;
   status: StatusDocument;
   document: ClusterDocument;
   secrets: SecretsDocument;
+}
+
+export interface BackupJob extends KnownCluster {
+  call: BackupCall;
+  request: Calls['POST /v1/backup']['request'];
 }
 
 export type BackupResult<Answer> = ({ answer: Answer } | { error: ErrorReport }) & {

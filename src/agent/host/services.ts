@@ -1,6 +1,6 @@
 /**
  * Runs the services of this host: processes that serve a group without being members, such as its
- * archiver. They keep running when the agent exits.
+ * archiver. Except for scheduled backups, they keep running when the agent exits.
  */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -21,6 +21,14 @@ import { Lifecycle } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import { RELEASE } from '../../contract/release.ts';
 import { feedFolder } from '../../topology/lines.ts';
+import type { Agent } from '../agent.ts';
+import { ADMIN } from '../identity/ca.ts';
+import {
+  assignmentOf,
+  BackupRunner,
+  type Assignment,
+  type BackupRunnerOptions,
+} from './backups.ts';
 import type { ClusterView } from '../documents.ts';
 import { coordinatorId, coordinatorsOf } from '../../manifest/routers.ts';
 import type { ArchiverFile } from '../../contract/backups.ts';
@@ -70,6 +78,10 @@ class HostServices<O, R extends ServiceRunner<O>> {
 
   runners(): R[] {
     return [...this.#running.values()].map(({ runner }) => runner);
+  }
+
+  runner(group: string): R | undefined {
+    return this.#running.get(group)?.runner;
   }
 
   /** The names of the processes that may still belong to another build of pgorbit. */
@@ -152,17 +164,21 @@ export interface HostOptions {
 export type Services = ReturnType<typeof servicesOf>;
 
 /** All services of this host. A new kind of process needs one more row. */
-export const servicesOf = ({
-  home,
-  cluster,
-  host,
-  account,
-  view,
-  ca,
-  serverCertificate,
-  tell,
-  log,
-}: HostOptions) => ({
+export const servicesOf = (
+  {
+    home,
+    cluster,
+    host,
+    account,
+    view,
+    ca,
+    serverCertificate,
+    tell,
+    log,
+    status,
+  }: HostOptions & Pick<BackupRunnerOptions, 'status'>,
+  agent: Pick<Agent, 'call'>,
+) => ({
   archivers: new HostServices<ArchiverFile, ArchiverRunner>({
     view,
     log,
@@ -186,6 +202,31 @@ export const servicesOf = ({
         stopped: () => view.cluster?.document.stopped !== false,
         tell,
         log: log.child({ archiver: group }),
+      }),
+  }),
+  backups: new HostServices<Assignment, BackupRunner>({
+    view,
+    log,
+    dir: archivesDir(home, cluster, host),
+    orders: (_, known) => assignmentOf(host, known),
+    runner: (group) =>
+      new BackupRunner({
+        home,
+        group,
+        ca,
+        status,
+        tell,
+        noteCheck: (check) => {
+          const signal = new AbortController().signal;
+          agent
+            .call('POST /v1/page-check', check, {
+              caller: ADMIN,
+              via: null,
+              certificate: null,
+              signal,
+            })
+            .catch((err: unknown) => log.warn({ err, check }, 'could not record a check of pages'));
+        },
       }),
   }),
   routers: new HostServices<RouterConfig, RouterRunner>({
@@ -232,8 +273,13 @@ export const servicesOf = ({
 /** What this host reports about its services. */
 export const reportsOf = ({
   archivers,
+  backups,
   routers,
 }: Services): { archives: ArchiveReport[]; routers: RouterReport[] } => ({
-  archives: archivers.runners().flatMap((runner) => runner.report() ?? []),
+  archives: archivers.runners().flatMap((runner) => {
+    const report = runner.report();
+    const own = report && backups.runner(report.group)?.report();
+    return report === null ? [] : { ...report, ...(own && { backups: own }) };
+  }),
   routers: routers.runners().flatMap((runner) => runner.report() ?? []),
 });

@@ -13,6 +13,7 @@ import type {
   StatusDocument,
   VolumeStatus,
 } from '../../model/api.ts';
+import { backupTroubles } from '../../decide/cluster/backups.ts';
 import { progressOf } from '../../members/archiver/archiving.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import { FRESH_MS, type Seen } from '../../decide/group/context.ts';
@@ -136,12 +137,15 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     if (member.state === 'unknown' && !input.agents.some(({ host }) => host === member.host))
       member.step = `waiting for host ${member.host} to join`;
   const reports = new Map(Object.keys(record?.members ?? {}).map((name) => [name, reportOf(name)]));
-  const archive = archiveStatus(spec, record, input.archive?.(spec.name) ?? null, primary);
+  const archiver = input.archive?.(spec.name) ?? null;
+  const archive = archiveStatus(spec, record, archiver, primary);
+  const backups = spec.backup && archiver?.backups;
   const routers = routersOf(input, spec);
   const found = health({
     spec,
     routers,
     archive,
+    backups,
     record,
     members,
     reports,
@@ -163,6 +167,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     results: record?.results ?? [],
     ...(spec.sharding && { sharding: { datanodes: spec.sharding.datanodes } }),
     archive,
+    ...(backups && { backups }),
     routers,
     endpoints: endpointsOf(members, routers),
     members,
@@ -353,6 +358,7 @@ interface Look {
   record: GroupRecord | null;
   members: MemberStatus[];
   archive: ArchiveStatus | null;
+  backups: GroupStatus['backups'];
   /** The last report of each member; null if it is missing or too old. */
   reports: ReadonlyMap<string, MemberReport | null>;
   stopped: boolean;
@@ -481,7 +487,10 @@ function quorumReason(record: GroupRecord, primary: MemberReport | null): string
 }
 
 /** What differs from the manifest although the group works, one sentence for each difference. */
-function troubles({ spec, members, archive, routers }: Look, record: GroupRecord): string[] {
+function troubles(
+  { spec, members, archive, backups, routers }: Look,
+  record: GroupRecord,
+): string[] {
   const others = members.filter((member) => member.name !== record.primary);
   const wanted = others.filter(
     (member) => spec.members[member.name] !== undefined && member.stoppedSince === undefined,
@@ -523,6 +532,7 @@ function troubles({ spec, members, archive, routers }: Look, record: GroupRecord
     ),
     ...(archive?.error == null ? [] : [`WAL is not archived: ${archive.error.message}`]),
     ...(begins && record.voterChange === null ? ['the voters are still being chosen'] : []),
+    ...backupTroubles(backups),
   ];
 }
 

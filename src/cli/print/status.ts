@@ -9,6 +9,7 @@ import type {
 } from '../../model/api.ts';
 import { isUp, overallState } from '../../decide/cluster/health.ts';
 import { describeOutdated, outdated } from '../../decide/cluster/releases.ts';
+import { renderSchedule } from './backup-status.ts';
 import { localTime } from './events.ts';
 import type { Style } from './style.ts';
 import { renderTable, type Cells } from './table.ts';
@@ -153,6 +154,7 @@ function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): st
         : `  Router on ${host}: ${ROUTER_ENDPOINTS.map((endpoint) => `${endpoint} ${address}:${ports[endpoint]}`).join(', ')}${pid === null ? ', not running' : ''}\n`,
     );
   if (group.archive !== null) lines.push(...archiveLines(group.archive, style));
+  if (group.backups !== undefined) lines.push(renderSchedule(group, group.backups, style));
   return lines.join('');
 }
 

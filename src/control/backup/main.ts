@@ -1,12 +1,15 @@
 /**
- * The child process in which an agent takes or lists backups (agent/api/backups.ts). It runs one job.
- * If the API client disconnects or the agent exits, it removes the incomplete backup and exits.
+ * The child process in which an agent takes or lists backups (agent/api/backups.ts), or follows a
+ * group's schedule (agent/host/backups.ts). If the agent ends it or exits, it gives up an incomplete
+ * backup and exits.
  */
-import type { BackupJob, BackupResult } from '../../agent/api/backups.ts';
+import type { BackupJob, BackupResult, KnownCluster } from '../../agent/api/backups.ts';
+import type { ScheduleOrders } from '../../agent/host/backups.ts';
 import { toReport } from '../../system/errors.ts';
-import type { ClusterState } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { backUp } from './back-up.ts';
+import { stateOf } from './job.ts';
+import { Scheduler } from './scheduler.ts';
 import { placeOf } from './repository.ts';
 import { listStored, plainBackup } from './stored.ts';
 import { inheritBook } from '../../system/addresses.ts';
@@ -18,10 +21,9 @@ const checks: BackupResult<object>['checks'] = [];
 
 const ignore = (): void => {};
 
-async function carryOut(job: BackupJob): Promise<object> {
-  const { spec } = job.document;
-  const control: Control = {
-    home: job.home,
+function controlFor({ home, document: { spec } }: KnownCluster): Control {
+  return {
+    home,
     // The default repository must not depend on the shell in which the agent was started.
     env: { ...process.env, PGORBIT_BACKUPS: undefined },
     cwd: '/',
@@ -38,6 +40,11 @@ async function carryOut(job: BackupJob): Promise<object> {
       background: undefined,
     },
   };
+}
+
+async function carryOut(job: BackupJob): Promise<object> {
+  const { spec } = job.document;
+  const control = controlFor(job);
   const { group, repository: named, source, checkpoint = 'fast' } = job.request;
   if (job.call === 'GET /v1/backups') {
     const place = await placeOf(control, {
@@ -49,13 +56,7 @@ async function carryOut(job: BackupJob): Promise<object> {
     const list = await listStored(control, { from: place.where, ...(group && { group }) });
     return { ...list, backups: list.backups.map(plainBackup) };
   }
-  const cluster: ClusterState = {
-    name: spec.cluster,
-    authorities: job.authorities,
-    status: async () => job.status,
-    document: async () => job.document,
-    secrets: async () => job.secrets,
-  };
+  const cluster = stateOf(() => job);
   const incremental = job.request.incremental === true ? { from: null } : null;
   const request = { group, source, checkpoint, incremental, rate: job.request.rate ?? null };
   const parts = await backUp(
@@ -70,8 +71,20 @@ async function carryOut(job: BackupJob): Promise<object> {
 const reply = (result: object): unknown =>
   process.send?.({ ...result, checks }, () => process.exit());
 
+async function follow(first: ScheduleOrders): Promise<void> {
+  let orders = first;
+  process.on('message', (newer: ScheduleOrders) => (orders = newer));
+  let sent: Promise<unknown> = Promise.resolve();
+  const tell = (news: object): void =>
+    void (sent = new Promise((resolve) => process.send?.(news, resolve)));
+  await new Scheduler(controlFor(first), () => orders, tell).run();
+  await sent;
+  process.exit();
+}
+
 inheritBook();
-process.once('message', (job: BackupJob) => {
+process.once('message', (job: BackupJob | ScheduleOrders) => {
+  if (job.call === 'schedule') return void follow(job);
   carryOut(job).then(
     (answer) => reply({ answer }),
     (error: unknown) => reply({ error: toReport(error) }),

@@ -103,7 +103,7 @@ export async function takeOf(
  * Returns the server's time, rounded up to the next millisecond, so that the result is never
  * earlier than an event that has already happened.
  */
-async function serverNow(sql: SqlSession): Promise<Date> {
+export async function serverNow(sql: SqlSession): Promise<Date> {
   const [row] = await sql.query<{ ms: string }>(
     'select ceil(extract(epoch from clock_timestamp()) * 1000)::text as ms',
   );
@@ -112,7 +112,7 @@ async function serverNow(sql: SqlSession): Promise<Date> {
   return new Date(Number(row.ms));
 }
 
-const isDamaged = ({ problems }: MemberStatus): boolean =>
+export const isDamaged = ({ problems }: MemberStatus): boolean =>
   problems.some(({ code }) => code === PAGE_DAMAGED);
 
 /**

@@ -2,6 +2,7 @@
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, Role } from '../../model/spec.ts';
 import { PAGE_DAMAGED } from '../group/damage.ts';
+import { backupTroubles } from './backups.ts';
 import { stoppedReasons } from './maintenance.ts';
 import { beingRemoved } from './hosts.ts';
 
@@ -55,6 +56,8 @@ export function missing(
     const tolerated = [
       ...stoppedReasons(group.members),
       ...(despiteProblems || isOnlyDamaged(group) ? warnings(group.members) : []),
+      // The next change may be what mends them.
+      ...backupTroubles(group.backups),
     ];
     return group.state === 'healthy' || group.reason === tolerated.join('; ')
       ? []

@@ -1,0 +1,302 @@
+/**
+ * Supervises the process that takes a group's scheduled backups (control/backup/scheduler.ts). It
+ * runs on the archiving host, and ends with the agent. The agent only remembers failures, so that
+ * retries slow down, and never touches the repository itself.
+ */
+import { fork, type ChildProcess } from 'node:child_process';
+import { isOverdue, retryAfter, type DueBackup } from '../../decide/cluster/backups.ts';
+import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
+import type { BackupStatus, BackupSurvey, BackupTask } from '../../model/backups.ts';
+import type { GroupRecord } from '../../model/record.ts';
+import type { PageCheck } from '../../model/report.ts';
+import type { SecretsDocument } from '../../model/spec.ts';
+import type { ErrorReport } from '../../system/errors.ts';
+import type { EventDraft } from '../../system/event.ts';
+import { Bell, sleep, type Lifecycle } from '../../system/lifecycle.ts';
+import { programFile } from '../../system/programs.ts';
+import type { KnownCluster } from '../api/backups.ts';
+
+/** What the process is told when it starts, and again whenever something has changed. */
+export interface ScheduleOrders extends KnownCluster {
+  call: 'schedule';
+  group: string;
+  systemIdentifier: string;
+  /** The tasks that must not begin now. */
+  held: BackupTask[];
+  /** How many backups in a row have failed. */
+  failures: number;
+  /** What the previous process has last said about this. */
+  exposedSince: number | null;
+}
+
+export type ScheduleNews =
+  /** `exposedSince`: since when no backup leads to the present. */
+  | { survey: BackupSurvey; due: DueBackup | null; exposedSince: number | null }
+  | { running: BackupStatus['running'] }
+  | { ended: BackupTask; error: ErrorReport | null }
+  /** Another process holds a lock. That is no failure. */
+  | { waiting: BackupTask; error: ErrorReport }
+  | { event: EventDraft }
+  | { check: PageCheck & { group: string } };
+
+export interface Assignment {
+  document: ClusterDocument;
+  secrets: SecretsDocument;
+  systemIdentifier: string;
+}
+
+/** Null unless this host is to run the group's schedule. A standby site has none. */
+export function assignmentOf(
+  host: string,
+  known: { cluster: ClusterDocument; secrets: SecretsDocument; record: GroupRecord | undefined },
+): Assignment | null {
+  const { cluster: document, secrets, record } = known;
+  if (record?.systemIdentifier == null || record.standbySite === true || document.stopped)
+    return null;
+  const { archive, group, systemIdentifier } = record;
+  return archive?.host === host && archive.to === document.spec.groups[group]?.backup?.to
+    ? { document, secrets, systemIdentifier }
+    : null;
+}
+
+export interface BackupRunnerOptions {
+  home: string;
+  group: string;
+  ca: () => string;
+  /** The last status that the leading agent has sent. */
+  status: () => StatusDocument | null;
+  noteCheck: (check: PageCheck & { group: string }) => void;
+  tell: (event: EventDraft) => void;
+}
+
+const TICK_MS = 1_000;
+/** After this long without a status, another host may be in charge, and by another manifest. */
+const STALE_MS = 15_000;
+/** How long the process has for removing what it has begun. */
+const STOP_MS = 10_000;
+const AGE_STEP_MS = 5_000;
+
+const FAILED: Record<BackupTask, string> = {
+  backup: 'the scheduled backup has failed',
+  test: 'the test restore could not be made',
+  prune: 'old backups could not be removed',
+  look: 'the backups cannot be read',
+};
+
+const UNKNOWN: BackupSurvey = {
+  last: null,
+  restorableFrom: null,
+  next: null,
+  test: null,
+  nextTest: null,
+};
+
+export class BackupRunner {
+  readonly #options: BackupRunnerOptions;
+  readonly #bell = new Bell();
+  #wanted: Assignment | null = null;
+  #child: { process: ChildProcess; ended: Promise<void>; sent: unknown[] } | null = null;
+  #seen: { status: StatusDocument | null; at: number } = { status: null, at: 0 };
+  #known: Extract<ScheduleNews, { survey: unknown }> | null = null;
+  #running: BackupStatus['running'] = null;
+  /** `count` is 0 while the task only waits. `retryAt` is a time of performance.now(). */
+  readonly #failures = new Map<
+    BackupTask,
+    { count: number; retryAt: number; error: ErrorReport }
+  >();
+  #wasOverdue = false;
+  /** Set if the process serves a repository that is no longer the wanted one. */
+  #isSuperseded = false;
+
+  constructor(options: BackupRunnerOptions) {
+    this.#options = options;
+  }
+
+  start(life: Lifecycle): void {
+    life.run(`the backups of ${this.#options.group}`, async (signal) => {
+      while (!signal.aborted) {
+        if (this.#isSuperseded) await this.#forget();
+        if (this.#wanted !== null) this.#round(this.#wanted);
+        await this.#bell.wait(
+          this.#wanted === null && !this.#isSuperseded ? Infinity : TICK_MS,
+          signal,
+        );
+      }
+      await this.#forget();
+    });
+  }
+
+  obey(wanted: Assignment | null): void {
+    const [before, after] = [this.#wanted, wanted].map((one) => {
+      const { backup, archive } = one?.document.spec.groups[this.#options.group] ?? {};
+      return {
+        place: JSON.stringify([one?.systemIdentifier, backup?.to, archive?.packing?.keyFile]),
+        settings: JSON.stringify([backup, archive]),
+      };
+    });
+    this.#wanted = wanted;
+    if (before!.settings === after!.settings && before!.place === after!.place) return;
+    this.#isSuperseded ||= before!.place !== after!.place;
+    // The change may be the cure.
+    for (const failure of this.#failures.values()) failure.retryAt = 0;
+    this.#bell.ring();
+  }
+
+  /** The process is a child of this agent, and so of the same build. */
+  outdated(): null {
+    return null;
+  }
+
+  async halt(): Promise<void> {}
+
+  /** Undefined until the repository has been read, or that has failed. */
+  report(): BackupStatus | undefined {
+    if (this.#wanted === null || (this.#known === null && this.#failures.size === 0))
+      return undefined;
+    const { survey = UNKNOWN, due = null } = this.#known ?? {};
+    const now = Date.now();
+    const age = survey.last && Math.max(0, now - Date.parse(survey.last.stoppedAt));
+    const isFirstAttempt = this.#task() === 'backup' && !this.#failures.get('backup')?.count;
+    return {
+      ...survey,
+      ageMs: age === null ? null : age - (age % AGE_STEP_MS),
+      running: this.#running,
+      overdue: isOverdue(due, isFirstAttempt, now),
+      errors: [...this.#failures].map(([task, { error }]) => ({ task, error })),
+    };
+  }
+
+  #task(): BackupTask {
+    const task = this.#running?.task ?? 'look';
+    return task === 'full' || task === 'incremental' ? 'backup' : task;
+  }
+
+  #round(wanted: Assignment): void {
+    const { home, group, ca } = this.#options;
+    const status = this.#options.status();
+    const now = performance.now();
+    if (status !== this.#seen.status) this.#seen = { status, at: now };
+    this.#narrate();
+    const own = status?.groups.find(({ name }) => name === group);
+    if (status === null || own === undefined) return;
+    const held = [...this.#failures].flatMap(([task, { retryAt }]) => (retryAt > now ? task : []));
+    // The archiver creates the repository, and its WAL has to continue the first backup.
+    const isEarly = own.archive === null || ['unknown', 'starting'].includes(own.archive.state);
+    if (this.#child === null && (isEarly || held.includes('look'))) return;
+    const isDown = status.groups.some(
+      ({ name, state }) =>
+        state === 'down' && (name === group || own.sharding?.datanodes.includes(name)),
+    );
+    if (now - this.#seen.at > STALE_MS) held.push('backup', 'test', 'prune');
+    else if (isDown || isEarly) held.push('backup');
+    const child = (this.#child ??= this.#launch());
+    const parts = [status, wanted.document, wanted.secrets, held.join()];
+    if (parts.every((part, i) => part === child.sent[i])) return;
+    child.sent = parts;
+    const orders: ScheduleOrders = {
+      ...wanted,
+      call: 'schedule',
+      home,
+      authorities: ca(),
+      status,
+      group,
+      held,
+      failures: this.#failures.get('backup')?.count ?? 0,
+      exposedSince: this.#known?.exposedSince ?? null,
+    };
+    // If the process has exited, `ended` tells that.
+    child.process.send(orders, () => {});
+  }
+
+  #launch(): { process: ChildProcess; ended: Promise<void>; sent: unknown[] } {
+    const process = fork(programFile('backup'), { execArgv: [] });
+    const isOurs = (): boolean => this.#child?.process === process;
+    process.on('message', (news: ScheduleNews) => isOurs() && this.#hear(news));
+    const ended = new Promise<unknown>((resolve) => {
+      process.on('error', resolve);
+      process.once('close', (code, signal) =>
+        resolve(code === 0 ? null : (signal ?? `exit code ${code}`)),
+      );
+    }).then((reason) => {
+      if (!isOurs()) return;
+      if (reason !== null)
+        this.#fail(this.#task(), {
+          code: 'operation-failed',
+          message: `the backup process has ended (${String(reason)})`,
+          hint: "see the agent's log",
+        });
+      this.#child = this.#running = null;
+    });
+    return { process, ended, sent: [] };
+  }
+
+  #hear(news: ScheduleNews): void {
+    const failures = this.#failures;
+    if ('survey' in news) {
+      this.#known = news;
+      failures.delete('look');
+      // Somebody may have done it by hand, or have changed the manifest.
+      const { due, survey } = news;
+      if (due === null || due.at > Date.now()) failures.delete('backup');
+      if (survey.nextTest === null || Date.parse(survey.nextTest) > Date.now())
+        failures.delete('test');
+      if (this.#wanted?.document.spec.groups[this.#options.group]?.backup?.keep === null)
+        failures.delete('prune');
+    } else if ('running' in news) {
+      this.#running = news.running;
+      if (failures.get(this.#task())?.count === 0) failures.delete(this.#task());
+    } else if ('event' in news) this.#tell(news.event);
+    else if ('check' in news) this.#options.noteCheck(news.check);
+    else if ('waiting' in news)
+      failures.set(news.waiting, {
+        count: 0,
+        retryAt: 0,
+        ...failures.get(news.waiting),
+        error: news.error,
+      });
+    else if (news.error === null) failures.delete(news.ended);
+    else this.#fail(news.ended, news.error);
+  }
+
+  #fail(task: BackupTask, error: ErrorReport): void {
+    const before = this.#failures.get(task);
+    const count = (before?.count ?? 0) + 1;
+    const wait = retryAfter(task, count);
+    this.#failures.set(task, { count, retryAt: performance.now() + wait, error });
+    if (task === 'look' && before?.error.message === error.message) return;
+    this.#tell({
+      level: 'error',
+      kind: 'backup-failed',
+      message: `${FAILED[task]}: ${error.message}; the next attempt is in ${wait / 1000} s`,
+    });
+  }
+
+  #narrate(): void {
+    const { overdue = false, next } = this.report() ?? {};
+    if (overdue && !this.#wasOverdue)
+      this.#tell({
+        level: 'error',
+        kind: 'backup-overdue',
+        message: `the ${next!.kind} backup of ${next!.at} is overdue`,
+      });
+    this.#wasOverdue = overdue;
+  }
+
+  #tell(event: EventDraft): void {
+    this.#options.tell({ group: this.#options.group, ...event });
+  }
+
+  /** Ends the process, and forgets what it has said. */
+  async #forget(): Promise<void> {
+    const child = this.#child;
+    this.#child = this.#known = this.#running = null;
+    this.#failures.clear();
+    this.#isSuperseded = false;
+    if (child === null) return;
+    child.process.kill();
+    const waited = new AbortController();
+    await Promise.race([child.ended, sleep(STOP_MS, waited.signal)]);
+    waited.abort();
+    child.process.kill('SIGKILL');
+  }
+}

@@ -1,0 +1,58 @@
+/** Finds out which backups of a database system count, and how far back they reach. */
+import type { BackupInfo } from '../contract/backups.ts';
+import { hasCode } from '../system/errors.ts';
+import { parseLsn } from '../system/lsn.ts';
+import {
+  incompleteAmong,
+  isWhole,
+  readDatanodes,
+  readDescriptions,
+  readHorizon,
+  readTimelines,
+} from './holdings.ts';
+import { contains, usableAmong } from './prune.ts';
+import type { SystemFolder } from './repository.ts';
+import { chainOf } from './verify.ts';
+
+export interface Coverage {
+  /** The backups that are complete and have all that they build on, from old to new. */
+  usable: BackupInfo[];
+  /** Those of them from which the present can be restored. For a sharded cluster, all. */
+  current: BackupInfo[];
+  /** Whether the parts of a sharded cluster's newest backup may still be on their way. */
+  isUnsettled: boolean;
+}
+
+/** Judges by the names of the files, and reads no data. */
+export async function readCoverage(system: SystemFolder, isSharded: boolean): Promise<Coverage> {
+  const { infos } = await readDescriptions(system);
+  const incomplete = incompleteAmong(infos, await readDatanodes(system, infos));
+  const usable = usableAmong(infos, incomplete).filter((info) => !isSharded || isWhole(info));
+  return {
+    usable,
+    current: isSharded ? usable : await leadingToPresent(system, usable),
+    isUnsettled: incomplete.has(infos.at(-1)?.label ?? ''),
+  };
+}
+
+async function leadingToPresent(system: SystemFolder, infos: BackupInfo[]): Promise<BackupInfo[]> {
+  const { histories } = await readTimelines(system, infos);
+  const present = histories.toSorted((a, b) => b.timeline - a.timeline)[0];
+  const past = infos.filter((info) => present === undefined || contains(present, info));
+  const horizon = await readHorizon(system);
+  // Each chain lists the archive, so backups are skipped where the answer is certain.
+  let from = 0n;
+  for (const [i, info] of past.entries()) {
+    const stop = parseLsn(info.stopLsn);
+    if (stop < from || stop < (horizon.get(info.timeline) ?? 0n) - BigInt(info.segmentSize))
+      continue;
+    const chain = await chainOf(system, info).catch((error: unknown) => {
+      if (!hasCode(error, 'backup-damaged')) throw error;
+      return null;
+    });
+    if (chain === null || chain.pruned) continue;
+    if (chain.missing.length === 0) return past.slice(i);
+    from = chain.end;
+  }
+  return [];
+}

@@ -1,0 +1,65 @@
+/** Formats the state of a group's backups for `pgorbit status`. */
+import { formatBytes, formatMs } from '../../control/units.ts';
+import type { GroupStatus } from '../../model/api.ts';
+import type { BackupStatus, BackupTask } from '../../model/backups.ts';
+import { localTime } from './events.ts';
+import type { Style } from './style.ts';
+
+const RUNNING = {
+  full: 'a full backup',
+  incremental: 'an incremental backup',
+  test: 'a test restore',
+  prune: 'retention',
+};
+const TASKS: Record<BackupTask, string> = {
+  backup: 'backup',
+  test: 'test restore',
+  prune: 'retention',
+  look: 'backups',
+};
+const DAY_MS = 86_400_000;
+
+const timeOf = (iso: string): string => localTime(iso).slice(0, 19);
+
+const formatAge = (ms: number): string =>
+  ms < 2 * DAY_MS
+    ? formatMs(ms)
+        .replace(/^0 ms$/, 'a moment')
+        .replace('.0 s', ' s')
+    : `${Math.floor(ms / DAY_MS)} days`;
+
+export function renderSchedule(
+  { sharding }: Pick<GroupStatus, 'sharding'>,
+  { last, ageMs, restorableFrom, next, overdue, running, test, nextTest, errors }: BackupStatus,
+  style: Style,
+): string {
+  const backups = [
+    last === null
+      ? 'none yet'
+      : `the last ended ${formatAge(ageMs ?? 0)} ago (${last.label}, ${formatBytes(last.bytes)})`,
+    restorableFrom !== null &&
+      `${sharding === undefined ? 'restorable from' : 'the oldest is of'} ${localTime(restorableFrom)}`,
+    restorableFrom === null && last !== null && style.red('none can be restored to the present'),
+    next !== null &&
+      `the next (${next.kind}) is ${overdue ? style.red('overdue since') : 'due at'} ${timeOf(next.at)}`,
+  ];
+  const tests = [
+    test !== null &&
+      `${test.backup} ${test.failure === null ? style.green('passed') : style.red('failed')} at ${timeOf(test.startedAt)}, in ${formatMs(test.tookMs)}`,
+    nextTest !== null && `the next is due at ${timeOf(nextTest)}`,
+  ];
+  const line = (title: string, parts: (string | false)[]): string =>
+    parts.some(Boolean) ? `  ${title}: ${parts.filter(Boolean).join('; ')}\n` : '';
+  return [
+    line('Backups', backups),
+    line('Test restore', tests),
+    line('Running', [
+      running !== null && `${RUNNING[running.task]}, since ${timeOf(running.startedAt)}`,
+      running?.progress || false,
+    ]),
+    ...errors.map(
+      ({ task, error: { message, hint } }) =>
+        `  ${style.red('!')} ${TASKS[task]}: ${message}\n${hint === undefined ? '' : `    ${hint}\n`}`,
+    ),
+  ].join('');
+}

@@ -1,0 +1,11 @@
+/** The cluster as the backup process knows it: from its agent, because it has no certificate. */
+import type { KnownCluster } from '../../agent/api/backups.ts';
+import type { ClusterState } from '../cluster.ts';
+
+export const stateOf = (known: () => KnownCluster): ClusterState => ({
+  name: known().document.spec.cluster,
+  authorities: known().authorities,
+  status: async () => known().status,
+  document: async () => known().document,
+  secrets: async () => known().secrets,
+});

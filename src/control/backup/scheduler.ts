@@ -1,0 +1,265 @@
+/**
+ * Watches the repository of a group, and carries out what its `backup` in the manifest asks for. It
+ * runs in a child of the archiving host's agent (agent/host/backups.ts), which restarts it after a
+ * failure, and after each backup or test restore, so that their memory is released.
+ */
+import type { ScheduleNews, ScheduleOrders } from '../../agent/host/backups.ts';
+import { readCoverage, type Coverage } from '../../backup/coverage.ts';
+import { pruneBackups } from '../../backup/remove.ts';
+import { SystemFolder } from '../../backup/repository.ts';
+import {
+  chooseJob,
+  nextBackup,
+  nextTest,
+  type DueBackup,
+  type Job,
+} from '../../decide/cluster/backups.ts';
+import type { BackupStatus, BackupTask } from '../../model/backups.ts';
+import type { GroupSpec } from '../../model/spec.ts';
+import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
+import type { EventDraft } from '../../system/event.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import type { Control } from '../control.ts';
+import { formatBytes, formatMs } from '../units.ts';
+import { repositoryOf } from './repository.ts';
+import { takeScheduled } from './scheduled-backup.ts';
+import type { StoredOptions } from './stored.ts';
+import { failureOf, lastTest, testRestore } from './test-restore.ts';
+
+/** How often the names of the backups are read, so that those taken by hand count. */
+const LOOK_MS = { folder: 2_000, bucket: 20_000 };
+/** How often the whole archive is listed and pruned even if no backup has come or gone. */
+const REVIEW_MS = 3_600_000;
+
+const iso = (time: number): string => new Date(time).toISOString();
+
+export class Scheduler {
+  readonly #control: Control;
+  readonly #orders: () => ScheduleOrders;
+  readonly #tell: (news: ScheduleNews) => void;
+  #task: BackupTask = 'look';
+  #running: BackupStatus['running'] = null;
+  /** What the repository had when `key` described it, and whether it has been pruned since. */
+  #known: { key: string; at: number; coverage: Coverage; isPruned: boolean } | null = null;
+  #exposedSince: number | null;
+
+  /** @param orders returns the newest orders of the agent */
+  constructor(control: Control, orders: () => ScheduleOrders, tell: (news: ScheduleNews) => void) {
+    let step = '';
+    const show = (progress: string): void =>
+      this.#show(this.#running && { ...this.#running, progress });
+    this.#control = {
+      ...control,
+      progress: {
+        ...control.progress,
+        step: (text) => show((step = text)),
+        detail: (text) => show(`${step}: ${text}`),
+      },
+    };
+    this.#orders = orders;
+    this.#tell = tell;
+    this.#exposedSince = orders().exposedSince;
+  }
+
+  get #group(): GroupSpec & Required<Pick<GroupSpec, 'backup'>> {
+    const { document, group } = this.#orders();
+    const spec = document.spec.groups[group]!;
+    return { ...spec, backup: spec.backup! };
+  }
+
+  get #repository(): StoredOptions & { from: string } {
+    const { backup, archive } = this.#group;
+    const keyFile = archive?.packing?.keyFile;
+    return { from: backup.to, ...(keyFile != null && { keyFile }) };
+  }
+
+  /** Returns after a backup, a test restore or a failure, or when the signal aborts. */
+  async run(): Promise<void> {
+    const control = this.#control;
+    const { document, group, systemIdentifier } = this.#orders();
+    try {
+      const { from, ...options } = this.#repository;
+      const store = await repositoryOf(control, '--from', from, options);
+      const system = SystemFolder.of(store, document.spec.cluster, group, systemIdentifier);
+      const pause = store.local('.') === null ? LOOK_MS.bucket : LOOK_MS.folder;
+      while (!control.signal.aborted) {
+        const { job, due } = await this.#look(system);
+        if (job !== null && (await this.#attempt(system, job))) return;
+        const untilDue = (due?.at ?? Infinity) - Date.now();
+        if (job !== 'prune' || !this.#known?.isPruned)
+          await sleep(untilDue > 0 ? Math.min(pause, untilDue) : pause, control.signal);
+      }
+    } catch (error) {
+      if (!control.signal.aborted) this.#tell({ ended: this.#task, error: toReport(error) });
+    }
+  }
+
+  /** Tells the agent what the repository has, and returns what is to be done now. */
+  async #look(
+    system: SystemFolder,
+    except: Job[] = [],
+  ): Promise<{ job: Job | null; due: DueBackup | null }> {
+    this.#task = 'look';
+    const { name, backup: settings, sharding } = this.#group;
+    const { archive } = this.#orders().status.groups.find((one) => one.name === name) ?? {};
+    const key = JSON.stringify([
+      await system.labels(),
+      [archive?.state, archive?.timeline, archive?.gap, settings.keep, settings.timezone],
+    ]);
+    let known = this.#known;
+    if (known?.key !== key || known.coverage.isUnsettled || Date.now() - known.at > REVIEW_MS) {
+      const isPruned = known?.key === key && known.coverage.isUnsettled && known.isPruned;
+      const coverage = await readCoverage(system, sharding !== undefined);
+      known = this.#known = { key, at: Date.now(), coverage, isPruned };
+    }
+    const { usable, current } = known.coverage;
+    const test = await lastTest(system);
+    const now = Date.now();
+    const taken = usable.map(({ kind, startedAt }) => ({ kind, startedAt: Date.parse(startedAt) }));
+    this.#exposedSince = current.length > 0 ? null : (this.#exposedSince ?? now);
+    const due = nextBackup(settings, taken, this.#exposedSince, now);
+    const testAt = nextTest(settings, taken, test && Date.parse(test.startedAt), now);
+    const last = usable.at(-1);
+    const survey = {
+      last: last
+        ? { label: last.label, kind: last.kind, stoppedAt: last.stoppedAt, bytes: last.bytes }
+        : null,
+      restorableFrom: current[0]?.stoppedAt ?? null,
+      next: due && { kind: due.kind, at: iso(due.at) },
+      test: test && {
+        backup: test.backup,
+        startedAt: test.startedAt,
+        tookMs: Math.round(test.seconds.total * 1000),
+        failure: failureOf(test),
+      },
+      nextTest: testAt === null ? null : iso(testAt),
+    };
+    this.#tell({ survey, due, exposedSince: this.#exposedSince });
+    // Pruning comes first, because it is quick and may make the room that a backup needs.
+    const prune = settings.keep === null || known.isPruned ? null : 0;
+    const dueAt = { backup: due?.at ?? null, test: testAt, prune };
+    return { job: chooseJob(dueAt, [...this.#orders().held, ...except], now), due };
+  }
+
+  /** Returns true if this process has done enough. A locked repository is tried again later. */
+  async #attempt(system: SystemFolder, job: Job): Promise<boolean> {
+    this.#task = job;
+    try {
+      if (job !== 'prune') return await this.#exclusively(system, job);
+      await this.#prune(system);
+    } catch (error) {
+      if (!hasCode(error, 'locked')) throw error;
+      this.#tell({ waiting: job, error: toReport(error) });
+    }
+    return false;
+  }
+
+  /** An earlier archiving host may still be at work, or have finished just now. */
+  async #exclusively(system: SystemFolder, job: 'backup' | 'test'): Promise<boolean> {
+    const held = await system.store.lock(system.key('schedule.lock'), 'a scheduled job');
+    try {
+      this.#known = null;
+      const now = await this.#look(system, ['prune']);
+      if (now.job !== job) return false;
+      this.#task = job;
+      const control = {
+        ...this.#control,
+        signal: AbortSignal.any([this.#control.signal, held.lost]),
+      };
+      const event = await (job === 'backup'
+        ? this.#backUp(control, now.due!)
+        : this.#test(control, system));
+      this.#tell({ event });
+      await this.#look(system);
+      this.#tell({ ended: job, error: null });
+      return true;
+    } catch (error) {
+      held.lost.throwIfAborted();
+      throw error;
+    } finally {
+      this.#show(null);
+      await held.release();
+    }
+  }
+
+  async #backUp(control: Control, due: DueBackup): Promise<EventDraft> {
+    const began = performance.now();
+    this.#begin(due.kind);
+    const infos = await takeScheduled(control, this.#orders, {
+      due,
+      // A replica's backup may end before the WAL that is missing.
+      needsPrimary: this.#exposedSince !== null && this.#known!.coverage.usable.length > 0,
+      noteCheck: async (check) => this.#tell({ check }),
+    });
+    const { label, source } = infos[0]!;
+    const size = formatBytes(infos.reduce((sum, { bytes }) => sum + bytes, 0));
+    return {
+      level: 'info',
+      kind: 'backup-done',
+      message: `backup ${label} has copied ${size} from ${infos.map((one) => one.source).join(', ')} in ${formatMs(performance.now() - began)}`,
+      member: source,
+    };
+  }
+
+  async #test(control: Control, system: SystemFolder): Promise<EventDraft> {
+    this.#begin('test');
+    const { sql, database } = this.#group.backup.verify!;
+    const { usable, current } = this.#known!.coverage;
+    const { parts } = await testRestore(
+      { ...control, wantedCluster: system.name },
+      {
+        ...this.#repository,
+        backup: (current.at(-1) ?? usable.at(-1)!).label,
+        checks: sql.map((text) => ({ name: text, sql: text })),
+        database: database ?? undefined,
+        engine: this.#orders().document.spec.engine,
+      },
+    );
+    const { record } = parts[0]!;
+    // Without its record, the test would be repeated at once.
+    if ((await lastTest(system))?.startedAt !== record.startedAt)
+      throw new PgorbitError(
+        'operation-failed',
+        `its result could not be recorded in ${system.path()}`,
+      );
+    const failure = failureOf(record);
+    const what = `the test restore of ${record.backup}`;
+    return failure === null
+      ? {
+          level: 'info',
+          kind: 'backup-tested',
+          message: `${what} has passed in ${formatMs(record.seconds.total * 1000)}`,
+        }
+      : { level: 'error', kind: 'backup-test-failed', message: `${what} has failed: ${failure}` };
+  }
+
+  /** Takes the locks only if there is something to remove, because they refuse others meanwhile. */
+  async #prune(system: SystemFolder): Promise<void> {
+    const { keep, timezone } = this.#group.backup;
+    if (keep === null) return;
+    const policy = { keep, timezone, now: Date.now() };
+    const found = await pruneBackups(system, policy, { dryRun: true });
+    if (found.backups.length + found.segments.length > 0) {
+      const { progress, signal } = this.#control;
+      this.#begin('prune');
+      progress.step('remove');
+      const { backups, segments } = await pruneBackups(system, policy, {
+        signal,
+        onProgress: (done, total) => progress.detail(`${done} of ${total} WAL segments`),
+      }).finally(() => this.#show(null));
+      const message = `retention has removed ${backups.join(', ') || 'no backup'}, and ${segments.length} WAL segments`;
+      this.#tell({ event: { level: 'info', kind: 'backup-pruned', message } });
+    }
+    this.#known!.isPruned = true;
+    this.#tell({ ended: 'prune', error: null });
+  }
+
+  #begin(task: NonNullable<BackupStatus['running']>['task']): void {
+    this.#show({ task, startedAt: iso(Date.now()), progress: '' });
+  }
+
+  #show(running: BackupStatus['running']): void {
+    this.#running = running;
+    this.#tell({ running });
+  }
+}

@@ -1,0 +1,223 @@
+/** Clusters that take, prune and test their backups by themselves. */
+import { randomBytes } from 'node:crypto';
+import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { leaseFile } from '../src/backup/lock.ts';
+import type { PlainBackup } from '../src/control/backup/stored.ts';
+import type { GroupStatus } from '../src/model/api.ts';
+import type { BackupStatus } from '../src/model/backups.ts';
+import { askMember } from './support/ask.ts';
+import { TestCluster } from './support/cluster.ts';
+import { quorumManifest, shardedManifest } from './support/manifest.ts';
+import { longTest } from './support/versions.ts';
+
+const PERIOD_MS = 8_000;
+const OFTEN = 'every 8s';
+const RARELY = '"0 0 29 2 *"';
+
+/** Waits until the first group and its backups satisfy `check`. */
+async function until(
+  cluster: TestCluster,
+  check: (backups: BackupStatus, group: GroupStatus) => boolean,
+): Promise<GroupStatus & { backups: BackupStatus }> {
+  let group: GroupStatus | undefined;
+  const look = async (): Promise<unknown> => {
+    group = (await cluster.call('GET /v1/status', {}).catch(() => null))?.groups[0] ?? group;
+    return (group?.backups !== undefined && check(group.backups, group)) || JSON.stringify(group);
+  };
+  await expect.poll(look, { timeout: 120_000, interval: 100 }).toBe(true);
+  return { ...group!, backups: group!.backups! };
+}
+
+/** Waits for a backup that begins after now. */
+function another(cluster: TestCluster): ReturnType<typeof until> {
+  const now = new Date().toISOString().replaceAll(/[-:]|\.\d+/g, '');
+  return until(cluster, ({ last }) => last !== null && last.label.slice(0, 16) > now);
+}
+
+const listed = async (cluster: TestCluster): Promise<PlainBackup[]> =>
+  (await cluster.must<{ backups: PlainBackup[] }>('backup', 'ls')).backups;
+const kinds = async (cluster: TestCluster): Promise<string[]> =>
+  (await cluster.events()).map(({ kind }) => kind);
+
+describe('a quorum group with a schedule', () => {
+  let cluster: TestCluster;
+  let repository: string;
+  const up = (backup: string): Promise<unknown> =>
+    cluster.up(
+      quorumManifest({
+        cluster: 'quorum',
+        version: 18,
+        firstPort: cluster.firstPort,
+        backup: `{ to: ${repository}, ${backup} }`,
+        settings: { shared_buffers: '32MB' },
+      }),
+    );
+  const inSystem = (name: string): string =>
+    join(
+      repository,
+      readdirSync(repository).find((one) => one.startsWith('quorum-'))!,
+      name,
+    );
+
+  beforeAll(async () => {
+    cluster = await TestCluster.open();
+    repository = join(cluster.folder, 'backups');
+    await up(`full: ${RARELY}`);
+  });
+  afterAll(() => cluster?.destroy());
+
+  test('takes the first backup at once, and shows it', async () => {
+    const { backups } = await until(cluster, ({ last, running }) => last !== null && !running);
+    expect(backups).toMatchObject({
+      last: { kind: 'full' },
+      restorableFrom: backups.last!.stoppedAt,
+      next: { kind: 'full', at: expect.stringContaining('-02-29T00:00') },
+      overdue: false,
+      errors: [],
+    });
+    expect((await cluster.cli('status')).stdout).toMatch(
+      /Backups: the last ended .* ago .*; restorable from .*; the next \(full\) is due at/,
+    );
+  });
+
+  test('takes one backup for each time, through a failover and the loss of its agent', async () => {
+    const before = (await listed(cluster)).length;
+    await askMember(cluster, 'create table t as select 1 as n');
+    await up(`full: ${OFTEN}, rate: 20MB`);
+    await another(cluster);
+    expect((await listed(cluster)).at(-1)).toMatchObject({ source: 'n2' });
+    await cluster.kill('n1');
+    await until(cluster, (_, { primary, state }) => primary === 'n2' && state === 'healthy');
+    const { archive } = await until(
+      cluster,
+      ({ running }) => running?.progress.includes('%') === true,
+    );
+    await cluster.killAgent(archive!.host!);
+    expect((await another(cluster)).archive!.host).not.toBe(archive!.host);
+    await up(`full: ${RARELY}`);
+    await until(cluster, ({ running, next }) => running === null && next!.at.includes('-02-29'));
+    const all = await listed(cluster);
+    const periods = all
+      .slice(before)
+      .map((one) => Math.floor(Date.parse(one.startedAt) / PERIOD_MS));
+    expect(periods).toEqual([...new Set(periods)]);
+    expect(all.map(({ timeline }) => timeline)).toEqual(expect.arrayContaining([1, 2]));
+    expect(all.flatMap(({ walMissing }) => walMissing)).toEqual([]);
+    expect(await kinds(cluster)).toContain('backup-done');
+  });
+
+  test('removes old backups and WAL, and a pinned backup stays sound', async () => {
+    const [first, ...later] = await listed(cluster);
+    await cluster.must('backup', 'pin', first!.label);
+    // The second backup by hand begins in a later segment than any scheduled one.
+    await cluster.must('backup');
+    await cluster.must('backup');
+    await up(`full: ${RARELY}, keep: { monthly: 1 }`);
+    await expect.poll(() => kinds(cluster), { timeout: 60_000 }).toContain('backup-pruned');
+    const [pinned, newest, ...others] = await listed(cluster);
+    expect([pinned, others]).toMatchObject([
+      { label: first!.label, pinned: true, walPruned: true, walMissing: [] },
+      [],
+    ]);
+    await until(cluster, ({ restorableFrom }) => restorableFrom === newest!.stoppedAt);
+    expect(await cluster.must('backup', 'verify', first!.label)).toMatchObject({ sound: true });
+    expect(await cluster.cli('restore', '--as', 'old', '--to', later[0]!.startedAt)).toMatchObject({
+      stderr: expect.stringContaining('was removed as too old'),
+    });
+    expect((await cluster.cli('backup', 'rm', '--expired', '--dry-run')).stdout).toMatch(
+      /-full +pinned\n.*-full +newest, window, monthly\nThere is nothing to remove/,
+    );
+  });
+
+  longTest('restores the pinned backup without archived WAL', async () => {
+    const [pinned] = await listed(cluster);
+    expect(await cluster.must('backup', 'verify', '--restore', pinned!.label)).toMatchObject({
+      sound: true,
+    });
+  });
+
+  longTest('takes a backup when the archive has a gap', async () => {
+    await up(`full: ${RARELY}`);
+    for (let i = 0; i < 3; i += 1)
+      await askMember(cluster, "select pg_create_restore_point('p'), pg_switch_wal()");
+    const name = (await askMember(
+      cluster,
+      'select pg_walfile_name(pg_current_wal_lsn() - 20000000)',
+    ))!;
+    await until(cluster, (_, { archive }) => archive!.lagBytes === 0);
+    expect(existsSync(inSystem(`wal/${name}`))).toBe(true);
+    const taken = another(cluster);
+    rmSync(inSystem(`wal/${name}`));
+    // The archive is read again when its state or the retention changes, and each hour.
+    await up(`full: ${RARELY}, keep: { days: 1 }`);
+    const { backups } = await taken;
+    expect(backups.restorableFrom).toBe(backups.last!.stoppedAt);
+  });
+
+  longTest('is degraded while a backup is overdue, which hinders no operation', async () => {
+    const held = await leaseFile(inSystem('lock'), 'a backup by hand');
+    try {
+      await up(`full: ${RARELY}, incremental: ${OFTEN}`);
+      expect(
+        await until(cluster, ({ overdue }, { reason }) => overdue && reason.includes('by hand')),
+      ).toMatchObject({
+        state: 'degraded',
+      });
+      await cluster.must('up');
+      await cluster.must('switchover');
+      await cluster.must('restart');
+      await cluster.must('set', 'work_mem=8MB');
+    } finally {
+      await held.release();
+    }
+    await until(
+      cluster,
+      ({ last }, { state }) => last!.kind === 'incremental' && state === 'healthy',
+    );
+    expect(await kinds(cluster)).toContain('backup-overdue');
+  });
+
+  longTest('is degraded while its last test restore has failed', async () => {
+    const verify = (sql: string): Promise<unknown> =>
+      up(`full: ${RARELY}, verify: { schedule: ${OFTEN}, sql: '${sql}' }`);
+    await verify('select count(*) > 1 from t');
+    await until(cluster, (_, { reason }) =>
+      reason.includes('the last test restore has failed: select'),
+    );
+    await verify('select count(*) = 1 from t');
+    await until(
+      cluster,
+      (backups, { state }) => backups.test?.failure === null && state === 'healthy',
+    );
+    expect(await kinds(cluster)).toEqual(
+      expect.arrayContaining(['backup-test-failed', 'backup-tested']),
+    );
+  });
+});
+
+longTest(
+  'a sharded cluster takes, prunes and tests encrypted backups of all its groups',
+  async () => {
+    const cluster = await TestCluster.open();
+    onTestFinished(() => cluster.destroy());
+    const key = join(cluster.folder, 'key');
+    writeFileSync(key, `${randomBytes(32).toString('hex')}\n`, { mode: 0o600 });
+    const up = (backup: string): Promise<unknown> =>
+      cluster.up(
+        shardedManifest({ version: 18, firstPort: cluster.firstPort }).replace(
+          '    sharding:',
+          `    backup: { to: ${cluster.folder}/backups, compression: zstd, key_file: ${key}, ${backup} }\n    sharding:`,
+        ),
+      );
+    await up(`full: ${RARELY}, incremental: ${OFTEN}`);
+    await until(cluster, ({ last }) => last?.kind === 'incremental');
+    await up(`full: ${OFTEN}`);
+    await until(cluster, ({ last }) => last?.kind === 'full');
+    await up(`full: ${RARELY}, keep: { monthly: 1 }, verify: ${OFTEN}`);
+    const { backups } = await until(cluster, ({ test: tested }) => tested !== null);
+    expect(backups).toMatchObject({ test: { failure: null }, errors: [] });
+    expect((await listed(cluster)).map(({ group }) => group).sort()).toEqual(['dn1', 'dn2', 'gtm']);
+  },
+);
