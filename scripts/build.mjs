@@ -25,6 +25,7 @@ const PROGRAMS = {
   archiver: 'src/backup/archive/main.ts',
   backup: 'src/control/backup/main.ts',
   credentials: 'src/backup/s3/credentials/main.ts',
+  packer: 'src/backup/pack/worker.ts',
   router: 'src/router/main.ts',
   'router-worker': 'src/router/worker.ts',
   sharding: 'src/sharding/main.ts',

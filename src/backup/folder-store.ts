@@ -1,9 +1,19 @@
 /** A store in a folder: each value is a file. */
 import { createReadStream, type Dirent } from 'node:fs';
-import { link, mkdir, readFile, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
+import {
+  link,
+  mkdir,
+  opendir,
+  readFile,
+  readdir,
+  rename,
+  rm,
+  stat,
+  writeFile,
+} from 'node:fs/promises';
 import { randomBytes } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
-import { TEMPORARY, syncFolder, writeDurably } from '../system/durable.ts';
+import { TEMPORARY, exists, syncFolder, writeDurably } from '../system/durable.ts';
 import { FolderTarget } from '../engine/basebackup/folder-target.ts';
 import type { BackupTarget } from '../engine/basebackup/target.ts';
 import { errnoOf, PgorbitError, ifMissing } from '../system/errors.ts';
@@ -19,9 +29,18 @@ const FOLDER_MODE = 0o711;
 export class FolderStore implements Store {
   readonly where: string;
   readonly atOnce = 1;
+  #anchor: string | null = null;
 
   constructor(dir: string) {
     this.where = dir;
+  }
+
+  /**
+   * From now on no folder is created unless the value `key` exists. Otherwise the store would be
+   * created anew in the mount point of a file system that was unmounted meanwhile.
+   */
+  anchor(key: string): void {
+    this.#anchor = key;
   }
 
   path(key: string): string {
@@ -61,6 +80,7 @@ export class FolderStore implements Store {
 
   /** Creates the folder `key` and its parent folders, durably. */
   async makeFolder(key: string): Promise<void> {
+    if (this.#anchor !== null && !(await exists(this.path(this.#anchor)))) throw away(this.where);
     const made = await mkdir(this.path(key), { recursive: true, mode: FOLDER_MODE });
     if (made === undefined) return;
     for (let folder = this.path(key); folder.length >= made.length; folder = dirname(folder))
@@ -88,6 +108,14 @@ export class FolderStore implements Store {
       if (value !== null) found.push(value);
     }
     return found;
+  }
+
+  async *names(folder: string): AsyncIterable<string> {
+    const entries = await this.#do(folder, (path) =>
+      opendir(path, { bufferSize: 1024 }).catch(ifMissing([])),
+    );
+    for await (const entry of entries)
+      if (entry.isFile() && !entry.name.endsWith(TEMPORARY)) yield entry.name;
   }
 
   async listAll(folder: string): Promise<StoredValue[]> {
@@ -152,11 +180,21 @@ export class FolderStore implements Store {
     });
   }
 
-  async clear(folder: string): Promise<void> {
-    for (const name of await this.#folders(folder)) {
-      if (isHidden(name))
-        await this.#do(keyIn(folder, name), (path) => rm(path, { recursive: true, force: true }));
-    }
+  async unpublished(folder: string): Promise<{ name: string; key: string }[]> {
+    return (await this.#folders(folder)).flatMap((hidden) => {
+      const name = /^\.(.+)\.new$/.exec(hidden)?.[1];
+      return name === undefined ? [] : [{ name, key: keyIn(folder, hidden) }];
+    });
+  }
+
+  async clear(folder: string, kept?: string): Promise<void> {
+    for (const name of (await this.#folders(folder)).filter(isHidden))
+      await this.#do(keyIn(folder, name), async (path) => {
+        if (kept === undefined || name !== beside(kept, 'new'))
+          return rm(path, { recursive: true, force: true });
+        for (const file of await readdir(path, { recursive: true }))
+          if (file.endsWith(TEMPORARY)) await rm(join(path, file), { force: true });
+      });
   }
 
   target(folder: string): BackupTarget {
@@ -176,6 +214,12 @@ export class FolderStore implements Store {
     }
   }
 }
+
+/** The error for a repository that has been used, and is not there now. */
+export const away = (where: string, more = ''): PgorbitError =>
+  new PgorbitError('no-such-backup', `the repository ${where} is not there any more`, {
+    hint: `check that its file system is mounted on this host${more}`,
+  });
 
 /** Whether a folder is being created (`.NAME.new`) or removed (`.NAME.gone`). */
 const isHidden = (name: string): boolean => name.startsWith('.');

@@ -3,6 +3,8 @@ import { lstat, readlink, stat } from 'node:fs/promises';
 import { isAbsolute, join, resolve } from 'node:path';
 import { exists } from '../system/durable.ts';
 import { PgorbitError } from '../system/errors.ts';
+import { requireMounted } from './mounted.ts';
+import { readKey } from './pack/key.ts';
 import { openRepository, noBackupsIn } from './repository.ts';
 import { S3Store } from './s3/s3-store.ts';
 import { isS3, s3Settings, type S3Options } from './s3/settings.ts';
@@ -13,6 +15,8 @@ import { explainStore, FolderStore } from './folder-store.ts';
 export interface OpenOptions {
   /** Whether to create a repository if the location is empty or missing. */
   make: boolean;
+  /** The key of an encrypted repository. */
+  keyFile?: string | null | undefined;
   /** Relative paths are resolved against this folder. */
   cwd: string;
   s3: S3Options;
@@ -21,11 +25,12 @@ export interface OpenOptions {
   signal: AbortSignal;
 }
 
-/** Throws `usage`, `unsafe`, `not-ours`, `no-such-backup`, and the errors of an S3 store. */
+/** Throws `usage`, `unsafe`, `not-ours`, `no-such-backup`, `backup-key`, and the errors of an S3 store. */
 export async function openNamed(
   where: string,
-  { make, cwd, s3, env, signal }: OpenOptions,
+  { make, keyFile, cwd, s3, env, signal }: OpenOptions,
 ): Promise<Store> {
+  const key = keyFile ? await readKey(resolve(cwd, keyFile)) : null;
   if (isS3(where)) {
     const config = s3.config ?? env['PGORBIT_S3_CONFIG'];
     const settings = await s3Settings(
@@ -33,19 +38,20 @@ export async function openNamed(
       { ...s3, config: config ? resolve(cwd, config) : undefined },
       env,
     );
-    return openRepository(new S3Store(settings, { signal }), { make });
+    return openRepository(new S3Store(settings, { signal }), { make, key });
   }
   if (/^[a-z][a-z0-9+]*:\/\//i.test(where))
     throw new PgorbitError('usage', `${where} is neither a folder nor an S3 store`, {
       hint: 'backups go to folders and to s3://BUCKET/PREFIX; mount another store, and name the folder',
     });
   const folder = resolve(cwd, where);
+  await requireMounted(folder);
   const user = await postgresOsUser();
   if (user !== null)
     await requireProtected(folder, user, make).catch((error: unknown) => {
       throw explainStore(error, folder);
     });
-  return openRepository(folder, { make });
+  return openRepository(folder, { make, key });
 }
 
 /** In a folder with this mode bit, such as /tmp, nobody can replace the entries of other users. */

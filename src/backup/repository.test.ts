@@ -73,7 +73,7 @@ describe('openRepository', () => {
   });
 
   it('refuses a repository with an unknown format', async () => {
-    writeFileSync(join(dir, 'pgorbit-backups.json'), '{"format":2}');
+    writeFileSync(join(dir, 'pgorbit-backups.json'), '{"format":3}');
     expect(await errorOf(openRepository(dir))).toMatchObject({ code: 'newer-release' });
   });
 });

@@ -7,6 +7,7 @@
  *       lock, archive.lock                     locks for changing backups, and for archiving
  *       backups/<label>/backup.json            describes the backup (info.ts); written last
  *       backups/<label>/data/                  the copied data directory; pg_ctl can start it
+ *       backups/<label>/pieces/, index-*       in place of data/, if it is bundled (pack/pieces.ts)
  *       wal/                                   archived segments (.partial: incomplete), .history
  *       sums/<segment>                         CRC-32C of each archived segment
  *       complete.json                          the time up to which all commits are archived
@@ -16,42 +17,78 @@
 import { PgorbitError } from '../system/errors.ts';
 import { FolderStore } from './folder-store.ts';
 import { INFO_FILE, decodeInfo, isLabel, damaged } from './info.ts';
-import { nameOf, type Held, type Store } from './store.ts';
+import { encrypted } from './pack/encrypted-store.ts';
+import { fingerprintOf, type Key } from './pack/key.ts';
+import { findUnfinished } from './pack/unfinished.ts';
+import { decompress, isCompressed, NotZstd } from './pack/zstd.ts';
+import type { Held, Store } from './store.ts';
 import { REPOSITORY_MARK, type BackupInfo } from '../contract/backups.ts';
 import { decodeText } from '../contract/format.ts';
 
 const MARK = 'pgorbit-backups.json';
 
+export interface RepositoryWish {
+  /** Whether to create a repository if the location is empty or missing. */
+  make?: boolean;
+  /** A repository is encrypted if, and only if, it was created with a key. */
+  key?: Key | null;
+}
+
 /**
- * Opens the repository in a store, or in the folder with this name. With `make`, a repository is
- * created if the location is empty or missing. Throws PgorbitError `not-ours` if the location holds
- * something else, and `no-such-backup` if there is no repository.
+ * Opens the repository in a store, or in the folder with this name. Throws PgorbitError `not-ours`
+ * if the location holds something else, `no-such-backup` if there is no repository, and `backup-key`.
  */
 export async function openRepository(
   where: Store | string,
-  options: { make?: boolean } = {},
+  { make = false, key = null }: RepositoryWish = {},
 ): Promise<Store> {
   const store = typeof where === 'string' ? new FolderStore(where) : where;
-  const mark = await store.get(MARK);
-  if (mark !== null) {
-    decodeText(REPOSITORY_MARK, mark, store.path(MARK));
-    return store;
+  const mark = (await store.get(MARK)) ?? (await createMark(store, make, key));
+  requireKey(store.where, decodeText(REPOSITORY_MARK, mark, store.path(MARK)).key, key);
+  if (store instanceof FolderStore) store.anchor(MARK);
+  return key === null ? store : encrypted(store, key);
+}
+
+/** Returns the mark, which another process may have written a moment ago. */
+async function createMark(store: Store, make: boolean, key: Key | null): Promise<Buffer> {
+  const names = [...(await store.list('.')).map((one) => one.key), ...(await store.folders('.'))];
+  if (!names.includes(MARK)) {
+    if (names.some((name) => name !== 'lost+found'))
+      throw new PgorbitError(
+        'not-ours',
+        `${store.where} is not a backup repository, and it is not empty (${names.slice(0, 3).join(', ')})`,
+        { hint: 'name an empty folder, or one that does not exist' },
+      );
+    if (!make) throw noBackupsIn(store.where);
+    const form = key === null ? { format: 1 } : { format: 2, key: fingerprintOf(key) };
+    const mark = Buffer.from(`${JSON.stringify({ ...form, what: 'backups made by pgorbit' })}\n`);
+    if (await store.create(MARK, mark)) return mark;
   }
-  const names = [...(await store.list('.')).map(({ key }) => key), ...(await store.folders('.'))];
-  if (names.some((name) => name !== 'lost+found'))
-    throw new PgorbitError(
-      'not-ours',
-      `${store.where} is not a backup repository, and it is not empty (${names.slice(0, 3).join(', ')})`,
-      { hint: 'name an empty folder, or one that does not exist' },
-    );
-  if (options.make !== true) throw noBackupsIn(store.where);
-  await store.put(
-    MARK,
-    Buffer.from(
-      `${JSON.stringify({ format: REPOSITORY_MARK.version, what: 'backups made by pgorbit' })}\n`,
-    ),
-  );
-  return store;
+  const theirs = await store.get(MARK);
+  if (theirs === null) throw noBackupsIn(store.where);
+  return theirs;
+}
+
+/**
+ * A key is refused for a plain repository, because whoever can write to an encrypted one could
+ * otherwise replace it by plain files, or have later backups stored in the clear.
+ */
+function requireKey(where: string, fingerprint: string | undefined, key: Key | null): void {
+  if (fingerprint === (key === null ? undefined : fingerprintOf(key))) return;
+  const naming = 'with --key-file, PGORBIT_BACKUP_KEY_FILE or `key_file` in the manifest';
+  const [message, hint] =
+    key === null
+      ? [`${where} is encrypted, and no key was named`, `name its key file ${naming}`]
+      : fingerprint === undefined
+        ? [
+            `${where} is not encrypted, but the key ${key.file} was named for it`,
+            'a repository is encrypted from its beginning or not at all: name a new one, or no key',
+          ]
+        : [
+            `${key.file} is not the key of ${where}`,
+            `name the key with which the repository was created, ${naming}`,
+          ];
+  throw new PgorbitError('backup-key', message, { hint });
 }
 
 export const noBackupsIn = (where: string): PgorbitError =>
@@ -103,9 +140,25 @@ export class SystemFolder {
     return (await this.store.folders(this.key('backups'))).filter(isLabel);
   }
 
-  /** Names of the files in the WAL archive. */
+  /** The sorted names of the files in the WAL archive. */
   async archived(): Promise<string[]> {
-    return (await this.store.list(this.key('wal'))).map(({ key }) => nameOf(key));
+    const names: string[] = [];
+    for await (const name of this.store.names(this.key('wal'))) names.push(name);
+    return names.sort();
+  }
+
+  /**
+   * A file of the WAL archive as PostgreSQL wrote it, or null if it does not exist. Throws
+   * PgorbitError `backup-damaged`.
+   */
+  async wal(name: string): Promise<Buffer | null> {
+    const stored = await this.store.get(this.key('wal', name));
+    try {
+      return stored !== null && isCompressed(stored) ? decompress(stored) : stored;
+    } catch (error) {
+      if (!(error instanceof NotZstd)) throw error;
+      throw damaged(`${this.path('wal', name)} was changed: ${error.message}`);
+    }
   }
 
   /** Throws PgorbitError `no-such-backup`, or `backup-damaged` with the name of the file. */
@@ -122,12 +175,13 @@ export class SystemFolder {
 
   /**
    * Takes the lock that allows only one process at a time to take or remove backups. Then removes
-   * the incomplete backups that a killed process has left behind.
+   * the incomplete backups that a killed process has left behind, unless one can be continued.
    */
   async lock(what: string): Promise<Held> {
     const held = await this.store.lock(this.key('lock'), what);
     try {
-      await this.store.clear(this.key('backups'));
+      const backups = this.key('backups');
+      await this.store.clear(backups, (await findUnfinished(this.store, backups))?.label);
     } catch (error) {
       await held.release();
       throw error;

@@ -5,6 +5,7 @@
  * calls throw PgorbitError for problems that a person can solve.
  */
 import type { BackupTarget } from '../engine/basebackup/target.ts';
+import type { Key } from './pack/key.ts';
 
 export interface StoredValue {
   /** `a/b/c`, as it was put. */
@@ -34,6 +35,8 @@ export interface Store {
   readonly where: string;
   /** How many values should be read or written at the same time. */
   readonly atOnce: number;
+  /** Set if values are encrypted (pack/encrypted-store.ts). `inner` has them as they are stored. */
+  readonly encryption?: { key: Key; inner: Store };
   /** The name of a value in messages. */
   path(key: string): string;
   /** The file system path of `key`, or null if the store is not a folder. */
@@ -52,6 +55,8 @@ export interface Store {
 
   /** The values directly below `folder`, sorted by key. Empty if the folder does not exist. */
   list(folder: string): Promise<StoredValue[]>;
+  /** The names of the values directly below `folder`, in any order, with bounded memory. */
+  names(folder: string): AsyncIterable<string>;
   /** All values below `folder`, however deep. */
   listAll(folder: string): Promise<StoredValue[]>;
   /** The sorted names of the subfolders of `folder`, except those being created or removed. */
@@ -68,8 +73,13 @@ export interface Store {
    * deleted.
    */
   remove(key: string): Promise<void>;
-  /** Removes folders directly below `folder` that a killed process left incomplete. */
-  clear(folder: string): Promise<void>;
+  /** The folders directly below `folder` that were begun, by name, with what `begin` returned. */
+  unpublished(folder: string): Promise<{ name: string; key: string }[]>;
+  /**
+   * Removes folders directly below `folder` that a killed process left incomplete, except the
+   * unpublished one with the name `kept`.
+   */
+  clear(folder: string, kept?: string): Promise<void>;
   /** A target for base backups that stores the files below `folder`. */
   target(folder: string, signal: AbortSignal): BackupTarget;
 

@@ -1,23 +1,21 @@
 /** Takes a full or an incremental backup of a running server, and stores it in a repository. */
 import { type BaseBackupProgress, baseBackup } from '../engine/basebackup/basebackup.ts';
-import { MANIFEST_FILE } from '../engine/basebackup/manifest.ts';
-import { PgorbitError } from '../system/errors.ts';
+import { hasCode, PgorbitError } from '../system/errors.ts';
 import { type ArchiveSource, withSource } from './archive/session.ts';
+import { beginDraft, type Bundling } from './draft.ts';
 import { explainStore } from './folder-store.ts';
-import { generationAt } from './incremental/lineage.ts';
+import { generationIn } from './incremental/lineage.ts';
 import {
   askForIncremental,
   checkMade,
   chooseParent,
   explainRefusal,
 } from './incremental/parent.ts';
-import { INFO_FILE, encodeInfo, labelOf, sha256 } from './info.ts';
-import { nameOf, type Store } from './store.ts';
+import type { Store } from './store.ts';
 import { SystemFolder } from './repository.ts';
 import type { Lsn } from '../system/lsn.ts';
 import type { WalPoint } from '../wal/history.ts';
 import { identifyServer } from '../wal/receive.ts';
-import { sumOfPieces } from './sums.ts';
 import type { BackupInfo } from '../contract/backups.ts';
 
 export interface TakeOptions {
@@ -32,6 +30,10 @@ export interface TakeOptions {
    * it builds; null selects the newest suitable backup.
    */
   incremental: { from: string | null } | null;
+  /** Without this, the backup consists of plain files, unless the repository is encrypted. */
+  bundling?: Bundling | null | undefined;
+  /** Called with the label of an interrupted backup that this one continues. */
+  onContinue?: (label: string) => void;
   /** Bytes per second; null for no limit. */
   rate: number | null;
   /** The PostgreSQL settings in the group's manifest. They are stored with the backup. */
@@ -54,12 +56,6 @@ export interface TakeOptions {
 const CONNECT_MS = 10_000;
 
 /**
- * These files would make a server that is started on the backup a standby, or begin a targeted
- * recovery. They are removed from the backup. pg_verifybackup ignores them, too.
- */
-const SIGNALS = ['standby.signal', 'recovery.signal'];
-
-/**
  * Resolves when the backup is complete and durable in the repository. If it fails, no incomplete
  * backup is visible. Throws PgorbitError `needs-full-backup`, `no-such-backup` and `backup-damaged`
  * (about the backup on which an incremental one should build), `locked`, `volume-full`,
@@ -68,7 +64,7 @@ const SIGNALS = ['standby.signal', 'recovery.signal'];
  */
 export async function takeBackup(
   options: TakeOptions,
-): Promise<{ system: SystemFolder; info: BackupInfo }> {
+): Promise<{ system: SystemFolder; info: BackupInfo; reusedBytes: number }> {
   const { store, cluster, group, source } = options;
   const login = { ...source, applicationName: 'pgorbit backup', timeoutMs: CONNECT_MS };
   const { identity, history } = await withSource(login, options.signal, async (client) => {
@@ -88,17 +84,17 @@ export async function takeBackup(
     if (on !== undefined) options.onParent?.(on);
     const kind = on === undefined ? 'full' : 'incremental';
     const startedAt = await options.serverNow();
-    const label = await freeLabel(system, startedAt, kind);
+    const bundling = options.bundling ?? (store.encryption === undefined ? null : { zstd: null });
+    const draft = await beginDraft(system, { kind, at: startedAt, bundling }, signal);
+    const { label, target } = draft;
     const key = system.key('backups', label);
     try {
-      const fresh = await store.begin(key);
-      const data = `${fresh}/data`;
-      const target = store.target(data, signal);
+      if (draft.continues) options.onContinue?.(label);
       const { extend } = options;
       let extended: Pick<BackupInfo, 'sharded'> = {};
       const result = await baseBackup({
         source: { ...source, applicationName: 'pgorbit backup' },
-        dir: store.path(data),
+        dir: target.where,
         target,
         checkpoint: options.checkpoint,
         rate: options.rate,
@@ -117,9 +113,10 @@ export async function takeBackup(
       }).catch((error: unknown) => {
         throw on === undefined ? error : explainRefusal(error, source.member, on.label);
       });
-      for (const name of SIGNALS) await store.delete(`${data}/${name}`);
+      const { stored, reusedBytes } = await draft.finish();
+      const { format, ...files } = stored;
       const info: BackupInfo = {
-        format: 1,
+        format,
         label,
         kind,
         ...(on === undefined
@@ -138,63 +135,40 @@ export async function takeBackup(
         startedAt: startedAt.toISOString(),
         stoppedAt: (await options.serverNow()).toISOString(),
         bytes: result.bytes,
-        manifestSha256: sha256((await store.get(`${data}/${MANIFEST_FILE}`)) ?? ''),
-        wal: await walOf(store, `${data}/pg_wal`, signal),
+        ...files,
         settings: options.settings,
         ...options.access,
         ...extended,
-        ...(target.folders === undefined ? {} : { folders: target.folders }),
       };
-      if (parent !== null) await checkMade([...parent.lineage, generationAt(store, data, info)]);
-      signal.throwIfAborted();
-      await store.put(`${fresh}/${INFO_FILE}`, encodeInfo(info));
-      signal.throwIfAborted();
-      held.check();
-      await store.publish(key);
-      return { system, info };
-    } catch (error) {
+      if (parent !== null)
+        await checkMade([...parent.lineage, generationIn(store, draft.folder, info)]);
+      await draft.publish(info, () => {
+        signal.throwIfAborted();
+        held.check();
+      });
+      return { system, info, reusedBytes };
+    } catch (cause) {
+      const error = explainStore(cause, store.path(key));
+      // A full repository needs the space for WAL. After a lost lock, the folder may be another's.
+      const stays =
+        draft.canContinue &&
+        (held.lost.aborted || !hasCode(error, 'volume-full', 'needs-full-backup'));
       // If the removal fails too, the next backup removes the remaining files.
-      await store.remove(key).catch(() => {});
-      throw explainBreak(explainStore(error, store.path(key)));
+      if (!stays) await store.remove(key).catch(() => {});
+      throw explainBreak(error, stays);
+    } finally {
+      await draft.close();
     }
   } finally {
     await held.release();
   }
 }
 
-/** Rewords the error for a lost connection to say that the backup failed and was discarded. */
-function explainBreak(error: unknown): unknown {
-  if (!(error instanceof PgorbitError) || error.code !== 'host-unreachable') return error;
+/** Rewords the error for a lost connection to say that the backup failed, and what is left of it. */
+function explainBreak(error: unknown, stays: boolean): unknown {
+  if (!hasCode(error, 'host-unreachable')) return error;
   return new PgorbitError('host-unreachable', `the backup broke off: ${error.message}`, {
-    hint: 'nothing of it was kept; run it again once the server answers (`pgorbit status`)',
+    hint: `${stays ? 'the next one continues it' : 'nothing of it was kept'}; run it again once the server answers (\`pgorbit status\`)`,
     cause: error,
   });
-}
-
-async function freeLabel(
-  system: SystemFolder,
-  at: Date,
-  kind: BackupInfo['kind'],
-): Promise<string> {
-  const taken = await system.labels();
-  const label = labelOf(at, kind);
-  for (let number = 1; number < 100; number++) {
-    const wanted = number === 1 ? label : `${label}-${number}`;
-    if (!taken.includes(wanted)) return wanted;
-  }
-  throw new PgorbitError(
-    'operation-failed',
-    `${label} and all similar names are taken in ${system.path('backups')}`,
-  );
-}
-
-async function walOf(
-  store: Store,
-  folder: string,
-  signal: AbortSignal,
-): Promise<BackupInfo['wal']> {
-  const found: BackupInfo['wal'] = [];
-  for (const { key } of await store.list(folder))
-    found.push({ name: nameOf(key), ...(await sumOfPieces(store.read(key, signal))) });
-  return found.sort((a, b) => (a.name < b.name ? -1 : 1));
 }

@@ -4,11 +4,14 @@ import { MANIFEST_FILE } from '../engine/basebackup/manifest.ts';
 import { verifyBackup, verifyFiles } from '../engine/basebackup/verify.ts';
 import { errnoOf, PgorbitError, hasCode } from '../system/errors.ts';
 import { parseHistoryFileName } from '../wal/history.ts';
+import { readComplete } from './archive/complete.ts';
+import { lostEnd, withExactEnd } from './archive/end.ts';
+import { PARTIAL } from './archive/writer.ts';
 import { type Chain, walChain } from './chain.ts';
 import { FolderStore } from './folder-store.ts';
 import { HEADERS } from './incremental/header.ts';
-import { type Generation, checkLineage, generationAt, lineageOf } from './incremental/lineage.ts';
 import { readHorizon } from './holdings.ts';
+import { type Generation, checkLineage, generationIn, lineageOf } from './incremental/lineage.ts';
 import { sha256 } from './info.ts';
 import type { SystemFolder } from './repository.ts';
 import { StoredFiles } from './stored-files.ts';
@@ -41,6 +44,8 @@ export interface Verdict {
 
 export interface VerifyOptions {
   signal?: AbortSignal;
+  /** The number of threads that read a bundled backup. */
+  jobs?: number | undefined;
   /** Called with the number of bytes read so far, and the total. */
   onProgress?: (done: number, total: number) => void;
 }
@@ -81,18 +86,27 @@ export async function outlineStored(
     problems.push({ path: system.path('backups', label), kind: 'backup', message: error.message });
     return null;
   };
-  const alone = [generationAt(system.store, system.dataKey(info.label), info)];
+  const alone = [generationIn(system.store, system.key('backups', info.label), info)];
   const lineage = (await lineageOf(system, info).catch(noteDamage)) ?? alone;
   if (data !== undefined) {
     problems.push(...(await checkAll(system, lineage, data)));
     if (lineage.length > 1 && problems.length === 0) await checkLineage(lineage).catch(noteDamage);
   }
-  const chain = await chainOf(system, info).catch((error: unknown) => {
+  const complete = await readComplete(system).catch((error: unknown) => {
+    if (!hasCode(error, 'backup-damaged', 'state-corrupt')) throw error;
+    problems.push({ path: system.path('complete.json'), kind: 'wal', message: error.message });
+    return null;
+  });
+  const whole = await chainOf(system, info).catch((error: unknown) => {
     if (!hasCode(error, 'backup-damaged', 'wal-invalid')) throw error;
     problems.push({ path: system.path('wal'), kind: 'backup', message: error.message });
     return null;
   });
-  for (const name of chain?.missing ?? []) {
+  if (whole === null) return { info, lineage, chain: null, problems };
+  const chain = await withExactEnd(system, info, whole);
+  const lost = await lostEnd(system, whole, complete);
+  if (lost !== null) problems.push({ path: system.path('wal'), kind: 'wal', message: lost });
+  for (const name of chain.missing) {
     const path = system.path('wal', name);
     const message = `${path} is missing: WAL that was archived later can't be replayed without it`;
     problems.push({ path, kind: 'wal', message });
@@ -125,10 +139,11 @@ async function checkAll(
 export async function chainOf(system: SystemFolder, info: BackupInfo): Promise<Chain> {
   const archived = await system.archived();
   const histories = new Map<number, string>();
+  const { get } = generationIn(system.store, system.key('backups', info.label), info);
   for (const { name } of info.wal) {
     const timeline = parseHistoryFileName(name);
     if (timeline === null) continue;
-    const text = await system.store.get(system.key('backups', info.label, 'data', 'pg_wal', name));
+    const text = await get(`pg_wal/${name}`);
     if (text !== null) histories.set(timeline, text.toString('utf8'));
   }
   for (const name of archived) {
@@ -148,10 +163,13 @@ export async function chainOf(system: SystemFolder, info: BackupInfo): Promise<C
  */
 export async function checkData(
   system: SystemFolder,
-  { info }: Generation,
+  { info, bundle }: Generation,
   options: VerifyOptions,
   copy: string | null = null,
 ): Promise<StoredProblem[]> {
+  // The pieces were compared with the manifest when they arrived, and are named after their content.
+  if (bundle !== undefined)
+    return (await bundle.check(options)).map((problem) => ({ ...problem, kind: 'backup' }));
   const dir = system.dataDir(info.label);
   const store = copy === null ? system.store : new FolderStore(dirname(copy));
   const data = copy === null ? system.dataKey(info.label) : basename(copy);
@@ -203,8 +221,16 @@ async function checkArchive(
   const own = new Set(info.wal.map(({ name }) => name));
   for (const segment of chain.segments) {
     options.signal?.throwIfAborted();
-    if (!segment.archived || segment.partial) continue;
-    const problem = await checkSegment(system, segment.name);
+    if (!segment.archived) continue;
+    // An incomplete segment has no checksum, but it may fail to decrypt or to decompress.
+    const problem = await (
+      segment.partial
+        ? system.wal(`${segment.name}${PARTIAL}`).then(() => null)
+        : checkSegment(system, segment.name)
+    ).catch((error: unknown) => {
+      if (!hasCode(error, 'backup-damaged')) throw error;
+      return error.message;
+    });
     if (problem !== null)
       problems.push({
         path: system.path('wal', segment.name),
@@ -225,7 +251,7 @@ export async function checkSegment(
   content?: Buffer,
 ): Promise<string | null> {
   const file = system.path('wal', name);
-  const bytes = content ?? (await system.store.get(system.key('wal', name)));
+  const bytes = content ?? (await system.wal(name));
   if (bytes === null) return `${file} is missing`;
   const sum = (await system.store.get(system.key('sums', name)))?.toString('latin1').trim();
   if (sum === undefined) return `${system.path('sums', name)}, the checksum of ${file}, is missing`;

@@ -1,6 +1,11 @@
 /** Command line options that select a backup repository and the backups in it. */
 import type { Command } from './command.ts';
 import type { PlaceOption } from '../control/backup/repository.ts';
+import { parseCompression } from '../manifest/units.ts';
+import { PgorbitError } from '../system/errors.ts';
+import { parseCount } from './quantities.ts';
+
+const MOST_JOBS = 64;
 
 /**
  * Adds `--to` or `--from`, and the options for an S3 store. There is no option for the S3 keys,
@@ -16,6 +21,10 @@ export function repositoryOptions(
       `${option} <repository>`,
       `a folder, or s3://BUCKET/PREFIX (default: PGORBIT_BACKUPS${otherwise})`,
     )
+    .option(
+      '--key-file <file>',
+      "the key of an encrypted repository (default: the manifest's key_file, or PGORBIT_BACKUP_KEY_FILE)",
+    )
     .option('--s3-endpoint <url>', 'the server of an S3 store (default: AWS_ENDPOINT_URL, or AWS)')
     .option('--s3-region <name>', 'its region (default: AWS_REGION, or us-east-1)')
     .option(
@@ -30,4 +39,31 @@ export function storedOptions(command: Command): Command {
     '--group <name>',
     'the group (default: the only one that has backups)',
   );
+}
+
+/** Adds `--jobs`. */
+export function jobsOption(command: Command): Command {
+  return command.option(
+    '-j, --jobs <count>',
+    'the threads that pack or unpack a bundled backup (default: one for each core, up to 4)',
+    (text) => parseCount(text, '--jobs', 1, MOST_JOBS),
+  );
+}
+
+/** Adds `--compress`. */
+export function compressOption(command: Command, otherwise: string): Command {
+  return command.option(
+    '--compress <method>',
+    `zstd, zstd:LEVEL from 1 to 19, or none (default: ${otherwise})`,
+  );
+}
+
+/** The level that `--compress` names; null for none, undefined without the option. Throws `usage`. */
+export function levelOf(compress: string | undefined): number | null | undefined {
+  const level = compress === undefined ? undefined : parseCompression(compress);
+  if (level === null)
+    throw new PgorbitError('usage', `--compress is ${JSON.stringify(compress)}`, {
+      hint: 'it may be zstd, a level from zstd:1 to zstd:19, or none',
+    });
+  return level === 0 ? null : level;
 }

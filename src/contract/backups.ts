@@ -7,6 +7,7 @@ import {
   archiveGap,
   endpointFields,
   errorOrNull,
+  packing,
   positionFields,
   processFields,
   processId,
@@ -30,10 +31,13 @@ import {
   texts,
 } from './schema.ts';
 
-/** pgorbit-backups.json, which marks a repository. */
+/**
+ * pgorbit-backups.json, which marks a repository. Only an encrypted one has version 2, with the
+ * fingerprint of its key.
+ */
 export const REPOSITORY_MARK = format({
-  version: 1,
-  schema: object({ format: oneOf(1) }),
+  version: 2,
+  schema: object({ format: oneOf(1, 2), key: optional(text) }),
   damaged: { code: 'not-ours', hint: 'name another folder' },
 });
 
@@ -41,14 +45,18 @@ const lsn = matching(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/);
 /** A label becomes the name of a folder, so it must not be a path. */
 const label = matching(/^\w[\w.-]*$/);
 
+/** The key of the hash after which the pieces of one backup are named. */
+const salt = matching(/^[0-9a-f]{64}$/);
+
 /**
  * The field `backup` of backup.json. Its checksum covers the fields that a release knows, in the
- * order of this schema, so an earlier release rejects a backup that has a new field.
+ * order of this schema, so an earlier release rejects a backup that has a new field. Only a bundled
+ * backup has version 2.
  */
 export const BACKUP_INFO = format({
-  version: 1,
+  version: 2,
   schema: object({
-    format: oneOf(1),
+    format: oneOf(1, 2),
     /** The name of the backup's folder. */
     label,
     kind: oneOf('full', 'incremental'),
@@ -104,10 +112,27 @@ export const BACKUP_INFO = format({
         engine: optional(oneOf('postgres', 'citus')),
       }),
     ),
+    /** Set if the backup has pieces in place of `data` (backup/pack/pieces.ts). */
+    bundled: optional(
+      object({
+        /** The file that lists the pieces. Its name contains its SHA-256. */
+        index: matching(/^index-[0-9a-f]{64}$/),
+        salt,
+        /** The level of compression. */
+        zstd: numberOrNull,
+        encrypted: boolean,
+        /** The size of all pieces in the repository. */
+        storedBytes: integer,
+      }),
+    ),
   }),
   damaged: { code: 'backup-damaged', hint: 'use another backup: `pgorbit backup ls`' },
 });
 export type BackupInfo = Decoded<typeof BACKUP_INFO>;
+
+/** unfinished.json, in the folder of a bundled backup until that is complete. */
+export const UNFINISHED = format({ version: 1, schema: object({ salt, compressed: boolean }) });
+export type Unfinished = Decoded<typeof UNFINISHED>;
 
 /** gap.json: WAL that the archive lacks for good. */
 export const GAP = format({ version: 1, schema: archiveGap });
@@ -170,6 +195,7 @@ export const ARCHIVER_FILE = format({
     /** Whether to create the repository if there is none. */
     make: boolean,
     flushMs: number,
+    packing: optional(packing),
     /**
      * `slot` is the replication slot on the member, which the members' agents create and drop. Null
      * for a logger, which needs no slot.

@@ -55,7 +55,10 @@ it('has a new version for each format that an earlier release would misread', ()
 it('writes its version into each document of a later version than the first', () => {
   const unmarked = Object.entries(FORMATS).filter(
     ([name, { version, versionField = 'format' }]) =>
-      version > 1 && !now.includes(`${name}.${versionField} ${version}`),
+      version > 1 &&
+      !now.some((line) =>
+        new RegExp(`^${name}\\.${versionField} (\\d+\\|)*${version}$`).test(line),
+      ),
   );
   expect(unmarked).toEqual([]);
 });

@@ -64,7 +64,7 @@ export async function syncFolder(folder: string): Promise<void> {
 }
 
 /** Like writeDurably(), for a process that may block and is the only writer of the file. */
-export function writeDurablySync(file: string, text: string): void {
+export function writeDurablySync(file: string, text: string | Buffer): void {
   // Some versions of Node ignore `flush` if the content is a string.
   writeFileSync(file + TEMPORARY, Buffer.from(text), { mode: 0o600, flush: true });
   renameSync(file + TEMPORARY, file);

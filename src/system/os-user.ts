@@ -2,9 +2,8 @@
  * Chooses the user that runs PostgreSQL if pgorbit runs as root, because PostgreSQL refuses to run
  * as root.
  */
-import { lchown, readdir } from 'node:fs/promises';
+import { lchown } from 'node:fs/promises';
 import { userInfo } from 'node:os';
-import { join } from 'node:path';
 import { PgorbitError } from './errors.ts';
 import { run } from './programs.ts';
 
@@ -85,7 +84,5 @@ export async function giveTo(path: string, user: OsUser | null): Promise<void> {
  */
 export async function giveTree(path: string, user: OsUser | null): Promise<void> {
   if (user === null) return;
-  const entries = await readdir(path, { withFileTypes: true, recursive: true });
-  for (const entry of entries) await lchown(join(entry.parentPath, entry.name), user.uid, user.gid);
-  await lchown(path, user.uid, user.gid);
+  await run('chown', ['-hR', `+${user.uid}:+${user.gid}`, '--', path]);
 }

@@ -17,6 +17,7 @@ export const AGENTS_PROGRAMS = [
   'archiver',
   'backup',
   'credentials',
+  'packer',
   'router',
   'router-worker',
   'sharding',

@@ -12,6 +12,7 @@ import { dirname, join } from 'node:path';
 import { RELEASE } from '../../contract/release.ts';
 import { exists } from '../../system/durable.ts';
 import { ifMissing, PgorbitError } from '../../system/errors.ts';
+import { copyKoffi } from '../../system/koffi.ts';
 import { allPids, bootId, identify } from '../../system/proc.ts';
 import { AGENTS_PROGRAMS, INSTALLED, installedBuild, runsFrom } from '../../system/programs.ts';
 
@@ -36,6 +37,7 @@ export async function copyPrograms(agentDir: string, build: string): Promise<str
       await mkdir(dirname(join(aside, file)), { recursive: true, mode: 0o700 });
       await copyFile(join(INSTALLED, file), join(aside, file), constants.COPYFILE_FICLONE);
     }
+    await copyKoffi(aside);
     await writeFile(join(aside, 'package.json'), '{ "type": "module" }\n');
     if (installedBuild() !== build)
       throw new PgorbitError('agent-failed', 'pgorbit was installed while this agent started');

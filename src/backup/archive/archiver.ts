@@ -17,6 +17,8 @@ export interface ArchiverOptions {
   store: Store;
   cluster: string;
   group: string;
+  /** The level at which WAL is compressed. */
+  zstd?: number | null | undefined;
   /**
    * `source` is the member from which WAL is received now. `others` are members that may still have
    * a replication slot from the time when they were the source.
@@ -74,7 +76,9 @@ export async function runArchiver(options: ArchiverOptions): Promise<void> {
           signal,
           open: async ({ systemIdentifier, segmentSize }) => {
             await archive.lock(store, systemIdentifier);
-            return archive.newWriter(segmentSize, () => [source, ...others]);
+            return archive.newWriter(segmentSize, () => [source, ...others], {
+              zstd: options.zstd,
+            });
           },
           wanted: () => newestBackupEnd(archive.system!),
           onStreaming: ({ timeline }) => {

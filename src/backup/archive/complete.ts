@@ -2,7 +2,6 @@
  * Records in complete.json the time up to which an archive contains all commits. The WAL alone does
  * not show whether the commits of the last minutes are missing or the database was idle.
  */
-import { writeDurably } from '../../system/durable.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { identifyServer, startReplication } from '../../wal/receive.ts';
@@ -47,22 +46,22 @@ export function watchComplete(
   return life;
 }
 
-async function write(system: SystemFolder, complete: Complete): Promise<void> {
-  const bytes = Buffer.from(`${JSON.stringify(complete)}\n`);
-  const { store } = system;
-  const key = system.key(FILE);
-  const file = store.local(key);
-  // put() would create the folder again if the repository is no longer mounted.
-  await (file === null ? store.put(key, bytes) : writeDurably(file, bytes));
-}
+const write = (system: SystemFolder, complete: Complete): Promise<void> =>
+  system.store.put(system.key(FILE), Buffer.from(`${JSON.stringify(complete)}\n`));
 
-async function askPrimary(
+/** Null if no primary answers in time. */
+export async function askPrimary(
   servers: readonly ArchiveSource[],
   signal: AbortSignal,
+  timeoutMs: number = TIMEOUT_MS,
 ): Promise<Complete | null> {
   for (const server of servers) {
-    const limit = AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
+    // AbortSignal.any() lets the garbage collector remove an AbortSignal.timeout() before it fires.
+    const late = new AbortController();
+    const timer = setTimeout(() => late.abort(), timeoutMs);
+    const limit = AbortSignal.any([signal, late.signal]);
     const answer = await withSource(server, limit, ask).catch(() => null);
+    clearTimeout(timer);
     if (answer !== null) return answer;
   }
   return null;

@@ -38,6 +38,8 @@ export interface ContinuousOptions {
    * session that follows a failure.
    */
   open: (make: boolean) => Promise<Store>;
+  /** The level at which WAL is compressed. */
+  zstd?: number | null | undefined;
   /** The name of the repository in messages. */
   where: string;
   orders: () => ArchiveOrders;
@@ -171,7 +173,10 @@ class Continuous {
     if (await archive.lock(this.#store!, systemIdentifier))
       this.#tell({ gap: await readGap(archive.system!) });
     archive.held!.check();
-    return archive.newWriter(segmentSize, () => orders().sources, orders().flushMs);
+    return archive.newWriter(segmentSize, () => orders().sources, {
+      partialMs: orders().flushMs,
+      zstd: this.#options.zstd,
+    });
   }
 
   #streams(source: string, from: WalPoint): void {

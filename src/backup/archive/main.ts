@@ -83,12 +83,14 @@ async function main(file: string | undefined): Promise<void> {
       group: first.group,
       grant: { clusterId: first.clusterId, epoch: first.epoch },
       where: first.to,
+      zstd: first.packing?.zstd,
       signal: ending.signal,
       now: Date.now,
       open: async (make) => {
         const may = make && config.make;
         return openNamed(first.to, {
           make: may,
+          keyFile: first.packing?.keyFile,
           cwd: '/',
           s3: {},
           env: process.env,

@@ -1,12 +1,15 @@
 /** Locks the WAL archive of one database system, and creates the writer that suits its store. */
 import { mkdir } from 'node:fs/promises';
+import { requireZstd } from '../pack/zstd.ts';
 import { SystemFolder } from '../repository.ts';
 import { watchComplete } from './complete.ts';
 import type { ArchiveSource } from './session.ts';
 import { StoredArchive } from './stored.ts';
-import { type ArchiveWriter, FolderArchive } from './writer.ts';
+import { type ArchiveWriter, FolderArchive, newestNames } from './writer.ts';
 import type { Held, Store } from '../store.ts';
 import type { Lifecycle } from '../../system/lifecycle.ts';
+
+const FOLDER_PARTIAL_MS = 1_000;
 
 export interface OpenArchiveOptions<Lock> {
   cluster: string;
@@ -45,23 +48,26 @@ export class OpenArchive<Lock extends Held> {
   /**
    * To be called after lock().
    * @param servers the members, one of which is the primary
-   * @param partialMs how often an incomplete segment is uploaded to a store that is not a folder
+   * @param partialMs how often an incomplete segment is stored, unless it is a plain file
+   * @param zstd the level of compression, or null
    */
   async newWriter(
     segmentSize: number,
     servers: () => readonly ArchiveSource[],
-    partialMs?: number,
+    { partialMs, zstd = null }: { partialMs?: number; zstd?: number | null | undefined } = {},
   ): Promise<ArchiveWriter> {
     const system = this.system!;
     const { store } = system;
     const [wal, sums] = [store.local(system.key('wal')), store.local(system.key('sums'))];
-    if (wal === null || sums === null) {
+    const names = await newestNames(store.names(system.key('wal')));
+    if (wal === null || sums === null || zstd !== null || store.encryption !== undefined) {
       const { lost } = this.held!;
-      const names = await system.archived();
-      this.#writer = new StoredArchive({ system, segmentSize, names, lost, partialMs });
+      if (zstd !== null) requireZstd();
+      partialMs ??= wal === null ? undefined : FOLDER_PARTIAL_MS;
+      this.#writer = new StoredArchive({ system, segmentSize, names, lost, partialMs, zstd });
     } else {
       for (const folder of [wal, sums]) await mkdir(folder, { recursive: true, mode: 0o711 });
-      this.#writer = new FolderArchive(wal, sums, segmentSize);
+      this.#writer = new FolderArchive(wal, sums, segmentSize, names);
     }
     this.#complete = watchComplete(system, this.#writer, servers);
     return this.#writer;

@@ -1,15 +1,16 @@
 /**
- * Writes archived WAL to an object store (S3). Segments are buffered in memory until they are
+ * Writes archived WAL to an object store (S3), or compressed or encrypted to a folder. Segments are buffered in memory until they are
  * complete, and then uploaded in order. After an interruption, archiving resumes after the newest
  * stored segment, so uploading out of order could leave a gap. The incomplete segment is uploaded
  * from time to time as `.partial`. WAL counts as flushed only when the store has it; until then,
  * the replication slot retains it on the server. A complete segment is never replaced with
  * different content.
  */
-import { PgorbitError } from '../../system/errors.ts';
+import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { Bell, Lifecycle } from '../../system/lifecycle.ts';
 import { historyFileName, type TimelineHistory, type WalPoint } from '../../wal/history.ts';
 import { type Lsn, segmentName, segmentStart } from '../../system/lsn.ts';
+import { compress } from '../pack/zstd.ts';
 import type { SystemFolder } from '../repository.ts';
 import { sumOf } from '../sums.ts';
 import { type ArchiveWriter, PARTIAL, archiveEnd } from './writer.ts';
@@ -20,11 +21,21 @@ const MOST_WAITING = 64 * 1024 * 1024;
 /** The default of `partialMs`. The upload happens sooner if the server requests a reply. */
 const PARTIAL_MS = 10_000;
 const IDLE_MS = 500;
+/** Smaller frames would compress badly. */
+const FRAME_BYTES = 256 * 1024;
+
+/** An incomplete segment that can't be read is replaced. */
+function ifDamaged(error: unknown): null {
+  if (!hasCode(error, 'backup-damaged')) throw error;
+  return null;
+}
 
 export interface StoredArchiveOptions {
   system: SystemFolder;
   segmentSize: number;
-  /** Names of the files in the archive. */
+  /** The level at which segments are compressed, or null. */
+  zstd?: number | null | undefined;
+  /** Names of the files in the archive, or at least the newest of each timeline. */
   names: readonly string[];
   /** Aborts when another process may be writing to the archive. */
   lost: AbortSignal;
@@ -56,6 +67,8 @@ export class StoredArchive implements ArchiveWriter {
    * if there was no such file.
    */
   #earlier: { key: string; bytes: Buffer | null } | null = null;
+  /** The beginning of the current segment, compressed, so that each upload compresses only the rest. */
+  #frames: { of: Buffer; bytes: number; list: Buffer[] } | null = null;
 
   constructor(options: StoredArchiveOptions) {
     this.#options = options;
@@ -173,32 +186,52 @@ export class StoredArchive implements ArchiveWriter {
   async #putPart(): Promise<void> {
     const { system } = this.#options;
     const [timeline, end] = [this.timeline, this.written];
-    const bytes = Buffer.from(this.#segment!.subarray(0, Number(end - this.#start)));
+    const segment = this.#segment!;
+    const bytes = segment.subarray(0, Number(end - this.#start));
     this.#partAt = performance.now();
-    const name = segmentName(timeline, this.#start, this.segmentSize);
-    const key = system.key('wal', `${name}${PARTIAL}`);
+    const name = `${segmentName(timeline, this.#start, this.segmentSize)}${PARTIAL}`;
+    const key = system.key('wal', name);
     // A new connection receives the segment from its start. Skip the upload if the stored file
     // already begins with these bytes, because a shorter copy would discard archived WAL.
-    if (this.#earlier?.key !== key) this.#earlier = { key, bytes: await system.store.get(key) };
+    if (this.#earlier?.key !== key)
+      this.#earlier = { key, bytes: await system.wal(name).catch(ifDamaged) };
     const isStored = this.#earlier.bytes?.subarray(0, bytes.length).equals(bytes) ?? false;
-    if (!isStored) await system.store.put(key, bytes);
+    if (!isStored) await system.store.put(key, this.#packPart(segment, bytes.length));
     if (timeline === this.timeline && end > this.flushed) this.flushed = end;
+  }
+
+  #packPart(segment: Buffer, length: number): Buffer {
+    const { zstd = null } = this.#options;
+    if (zstd === null) return segment.subarray(0, length);
+    if (this.#frames?.of !== segment) this.#frames = { of: segment, bytes: 0, list: [] };
+    const frames = this.#frames;
+    const rest = Buffer.from(compress(segment.subarray(frames.bytes, length), zstd));
+    const packed = Buffer.concat([...frames.list, rest]);
+    if (length - frames.bytes >= FRAME_BYTES) {
+      frames.list.push(rest);
+      frames.bytes = length;
+    }
+    return packed;
   }
 
   /** The checksum is uploaded first, so that no complete segment lacks one. */
   async #put(task: Task): Promise<void> {
     const { system } = this.#options;
-    if (task.kind === 'segment')
-      await this.#keep(system.key('sums', task.name), Buffer.from(`${sumOf(task.bytes)}\n`));
-    await this.#keep(system.key('wal', task.name), task.bytes);
-    if (task.kind === 'segment')
-      await system.store.delete(system.key('wal', `${task.name}${PARTIAL}`));
+    const { store } = system;
+    const { name, bytes } = task;
+    const zstd = task.kind === 'segment' ? (this.#options.zstd ?? null) : null;
+    if (task.kind === 'segment') {
+      const [key, sum] = [system.key('sums', name), Buffer.from(`${sumOf(bytes)}\n`)];
+      if (!(await store.create(key, sum))) this.#requireSame(key, await store.get(key), sum);
+    }
+    const key = system.key('wal', name);
+    if (!(await store.create(key, zstd === null ? bytes : compress(bytes, zstd))))
+      this.#requireSame(key, await system.wal(name), bytes);
+    if (task.kind === 'segment') await store.delete(`${key}${PARTIAL}`);
   }
 
-  async #keep(key: string, bytes: Buffer): Promise<void> {
+  #requireSame(key: string, there: Buffer | null, bytes: Buffer): void {
     const { store } = this.#options.system;
-    if (await store.create(key, bytes)) return;
-    const there = await store.get(key);
     if (there === null || there.equals(bytes)) return;
     throw new PgorbitError(
       'wal-invalid',

@@ -12,7 +12,8 @@ beforeEach(() => {
   dir = temporaryFolder();
   for (const name of ['wal', 'sums']) mkdirSync(join(dir, name));
 });
-const open = (): FolderArchive => new FolderArchive(join(dir, 'wal'), join(dir, 'sums'), MB);
+const open = (): FolderArchive =>
+  new FolderArchive(join(dir, 'wal'), join(dir, 'sums'), MB, readdirSync(join(dir, 'wal')));
 const bytes = (length: number, value: number): Buffer => Buffer.alloc(length, value);
 
 describe('archiveEnd', () => {

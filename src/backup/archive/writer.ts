@@ -11,7 +11,6 @@ import {
   fstatSync,
   openSync,
   readFileSync,
-  readdirSync,
   renameSync,
   writeSync,
 } from 'node:fs';
@@ -19,6 +18,7 @@ import { join } from 'node:path';
 import { errnoOf } from '../../system/errors.ts';
 import { historyFileName, type TimelineHistory, type WalPoint } from '../../wal/history.ts';
 import { type Lsn, parseSegmentName, segmentName, segmentStart } from '../../system/lsn.ts';
+import { decompress, isCompressed, NotZstd } from '../pack/zstd.ts';
 import { formatSum } from '../sums.ts';
 import { flushSync, writeDurablySync } from '../../system/durable.ts';
 import { crc32c } from '../../wal/crc32c.ts';
@@ -58,6 +58,19 @@ export function archiveEnd(
   return end;
 }
 
+/** The names that archiveEnd() needs: the newest of each timeline. Memory does not grow with others. */
+export async function newestNames(
+  names: AsyncIterable<string> | Iterable<string>,
+): Promise<string[]> {
+  const newest = new Map<string, string>();
+  for await (const name of names) {
+    const match = /^([0-9A-F]{8})[0-9A-F]{16}(\.partial)?$/.exec(name);
+    const kind = `${match?.[1]}${match?.[2]}`;
+    if (match !== null && name > (newest.get(kind) ?? '')) newest.set(kind, name);
+  }
+  return [...newest.values()];
+}
+
 export interface ArchiveWriter {
   /** The location of the archive, for messages. */
   readonly dir: string;
@@ -90,6 +103,7 @@ export class FolderArchive implements ArchiveWriter {
   readonly full = false;
   readonly dir: string;
   readonly #sumsDir: string;
+  readonly #names: readonly string[];
   readonly segmentSize: number;
   timeline = 0;
   #fd: number | null = null;
@@ -98,14 +112,16 @@ export class FolderArchive implements ArchiveWriter {
   flushed: Lsn = 0n;
   #sum = 0;
 
-  constructor(dir: string, sumsDir: string, segmentSize: number) {
+  /** @param names those of the files in the archive, or at least the newest of each timeline */
+  constructor(dir: string, sumsDir: string, segmentSize: number, names: readonly string[]) {
     this.dir = dir;
+    this.#names = names;
     this.#sumsDir = sumsDir;
     this.segmentSize = segmentSize;
   }
 
   end(history: TimelineHistory | null = null): WalPoint | null {
-    return archiveEnd(readdirSync(this.dir), this.segmentSize, history);
+    return archiveEnd(this.#names, this.segmentSize, history);
   }
 
   begin(at: WalPoint): void {
@@ -171,6 +187,7 @@ export class FolderArchive implements ArchiveWriter {
     try {
       // An existing file is not truncated: its WAL, even from after a fork, stays until
       // overwritten.
+      expand(file);
       this.#fd = openSync(file, 'r+');
     } catch (error) {
       if (errnoOf(error) !== 'ENOENT') throw error;
@@ -188,5 +205,16 @@ export class FolderArchive implements ArchiveWriter {
     renameSync(join(this.dir, `${this.#name}${PARTIAL}`), join(this.dir, this.#name));
     flushSync(this.dir);
     this.flushed = this.written;
+  }
+}
+
+/** Decompresses an incomplete segment that was archived while compression was on. */
+function expand(file: string): void {
+  const stored = readFileSync(file);
+  try {
+    if (isCompressed(stored)) writeDurablySync(file, decompress(stored));
+  } catch (error) {
+    // The server sends the segment again from its start.
+    if (!(error instanceof NotZstd)) throw error;
   }
 }

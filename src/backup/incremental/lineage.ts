@@ -8,6 +8,7 @@ import { hasCode } from '../../system/errors.ts';
 import { historyFileName, isAncestor, parseHistory } from '../../wal/history.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { damaged, sha256 } from '../info.ts';
+import { Bundle } from '../pack/bundle.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Store } from '../store.ts';
 import { BLOCK_BYTES, standsFor } from './header.ts';
@@ -21,6 +22,8 @@ export interface Generation {
   dir: string;
   /** Reads a small file in the data directory; null if the file does not exist. */
   get: (path: string) => Promise<Buffer | null>;
+  /** Set if the files are in pieces, and not in `dir`. */
+  bundle?: Bundle;
 }
 
 /** The backup whose data directory is stored at `key`. */
@@ -30,6 +33,13 @@ export function generationAt(
   info: BackupInfo,
 ): Generation {
   return { info, dir: store.path(key), get: (path) => store.get(`${key}/${path}`) };
+}
+
+/** The backup, plain or bundled, whose folder in the repository is `folder`. */
+export function generationIn(store: Store, folder: string, info: BackupInfo): Generation {
+  if (info.bundled === undefined) return generationAt(store, `${folder}/data`, info);
+  const bundle = new Bundle(store, folder, info.bundled);
+  return { info, dir: store.path(folder), get: (path) => bundle.get(path), bundle };
 }
 
 /** A backup of a lineage with the content of the files that describe it. */
@@ -49,7 +59,7 @@ const CONTROL_FILE = 'global/pg_control';
  */
 export async function lineageOf(system: SystemFolder, info: BackupInfo): Promise<Generation[]> {
   const at = (one: BackupInfo): Generation =>
-    generationAt(system.store, system.dataKey(one.label), one);
+    generationIn(system.store, system.key('backups', one.label), one);
   const found: Generation[] = [at(info)];
   let child = info;
   while (child.parent !== undefined) {

@@ -54,6 +54,11 @@ export class WalExchange {
   readonly #options: ExchangeOptions;
   readonly #life: Lifecycle;
   readonly #edits: SegmentEdit[] = [];
+  /**
+   * The answers for files that were missing or incomplete. A second replay must get the same ones,
+   * or it could pass its target with WAL that was archived after the first.
+   */
+  readonly #unfinished = new Map<string, Buffer | null>();
   #segments = 0;
   #failure: unknown = null;
 
@@ -132,10 +137,12 @@ export class WalExchange {
 
   async #find(name: string): Promise<Buffer | null> {
     const { system } = this.#options;
+    const earlier = this.#unfinished.get(name);
+    if (earlier !== undefined) return earlier;
     // An incomplete segment may be completed between the first two attempts, so the complete one is
     // tried again.
     for (const key of [name, `${name}${PARTIAL}`, name]) {
-      const content = await system.store.get(system.key('wal', key));
+      const content = await system.wal(key);
       if (content === null) continue;
       const problem =
         key === name && name.length === 24 ? await checkSegment(system, name, content) : null;
@@ -143,8 +150,11 @@ export class WalExchange {
         throw new PgorbitError('backup-damaged', problem, {
           hint: 'restore to a moment before it, or from another copy of the repository',
         });
-      return key.endsWith(PARTIAL) ? filledUp(content) : content;
+      if (key === name) return content;
+      this.#unfinished.set(name, filledUp(content));
+      return this.#unfinished.get(name)!;
     }
+    this.#unfinished.set(name, null);
     return null;
   }
 }

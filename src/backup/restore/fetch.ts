@@ -1,10 +1,12 @@
-/** Downloads the files of a backup from an object store (S3) to a local data directory. */
+/** Writes a backup that is in an object store (S3), or is bundled, to a local data directory. */
 import { mkdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { eachOf } from '../../system/each-of.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { inside, syncTree } from '../../system/files.ts';
 import { explainStore } from '../folder-store.ts';
+import type { Bundle } from '../pack/bundle.ts';
+import { staysInside } from '../pack/entries.ts';
 import type { Store } from '../store.ts';
 import { pathOf } from '../stored-files.ts';
 import type { Destination } from './copy.ts';
@@ -33,16 +35,12 @@ export async function fetchData(options: FetchOptions): Promise<void> {
       key,
       path: pathOf(key.slice(from.length + 1)),
     }));
-    // Anyone with write access to the store can choose these names, and this process may be root.
-    for (const path of [...options.folders, ...files.map((file) => file.path)])
-      if (path.split('/').includes('..'))
-        throw new PgorbitError(
-          'backup-damaged',
-          `${store.path(from)} contains a name that leads out of the data directory: ${JSON.stringify(path)}`,
-          { hint: 'nothing was written; find out who can write to the repository' },
-        );
-    for (const folder of foldersOf([...options.folders, ...files.map(({ path }) => dirname(path))]))
-      await mkdir(inside(to, folder), { mode: 0o700 });
+    await makeFolders(
+      to,
+      store.path(from),
+      options.folders,
+      files.map(({ path }) => path),
+    );
     await eachOf(files, store.atOnce, async ({ key, path }, failed) => {
       signal.throwIfAborted();
       await withFile(inside(to, path), 'wx', async (handle) => {
@@ -57,6 +55,38 @@ export async function fetchData(options: FetchOptions): Promise<void> {
   } catch (error) {
     throw explainStore(error, to);
   }
+}
+
+/** Like fetchData(). Each piece is verified before its files are written. */
+export async function extractData(
+  options: Destination & Pick<FetchOptions, 'folders'> & { bundle: Bundle; from: string },
+): Promise<void> {
+  const { bundle, from, to, folders } = options;
+  try {
+    await makeFolders(to, from, folders, []);
+    await bundle.extract(to, options);
+    await syncTree(to);
+  } catch (error) {
+    throw explainStore(error, to);
+  }
+}
+
+async function makeFolders(
+  to: string,
+  from: string,
+  folders: readonly string[],
+  files: readonly string[],
+): Promise<void> {
+  // Anyone with write access to the store can choose these names, and this process may be root.
+  const outside = [...folders, ...files].find((path) => !staysInside(path));
+  if (outside !== undefined)
+    throw new PgorbitError(
+      'backup-damaged',
+      `${from} contains a name that leads out of the data directory: ${JSON.stringify(outside)}`,
+      { hint: 'nothing was written; find out who can write to the repository' },
+    );
+  for (const folder of foldersOf([...folders, ...files.map((path) => dirname(path))]))
+    await mkdir(inside(to, folder), { mode: 0o700 });
 }
 
 /** The folders `paths` and all their parent folders, parents first. Pure. */

@@ -203,6 +203,8 @@ function connect({ superuser }: RecoverOptions, socketDir: string, database: str
  * Returns the position that this replay must reach, or null if commits may be missing.
  */
 async function endAtTarget({ target, system, chain }: RecoverOptions): Promise<Lsn | null> {
+  // No record begins at or after the position, so all of them are wanted, if they reach it.
+  if (target.kind === 'lsn') return parseLsn(target.lsn);
   const complete = target.kind === 'time' ? await readComplete(system) : null;
   if (complete === null || target.kind !== 'time' || complete.at < target.ms) return null;
   const least = { timeline: complete.timeline, lsn: parseLsn(complete.lsn) };

@@ -2,12 +2,12 @@
 import { mkdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { verifyBackup } from '../../engine/basebackup/verify.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { combineBackups } from '../incremental/combine.ts';
 import { FolderStore } from '../folder-store.ts';
 import { type Generation, checkLineage, generationAt } from '../incremental/lineage.ts';
 import type { SystemFolder } from '../repository.ts';
-import { parseLsn } from '../../system/lsn.ts';
+import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import {
   type StoredProblem,
   type Verdict,
@@ -16,7 +16,7 @@ import {
   verifyStored,
 } from '../verify.ts';
 import { type Destination, copyData } from './copy.ts';
-import { fetchData } from './fetch.ts';
+import { extractData, fetchData } from './fetch.ts';
 import { recover, type Recovery } from './recover.ts';
 import { type Target, refuseTarget } from './target.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
@@ -25,6 +25,8 @@ export interface RestoreOptions extends Recovery {
   verdict: Verdict;
   /** The member's folder, which must exist. The folder `data` is created in it. */
   dir: string;
+  /** The number of threads that unpack a bundled backup. */
+  jobs?: number | undefined;
   onProgress: (progress: RestoreProgress) => void;
 }
 
@@ -33,8 +35,8 @@ export type RestoreProgress = { step: 'copy' | 'replay'; done: number; total: nu
 
 /**
  * Checks that a backup can be restored to the target. Throws PgorbitError `backup-damaged` with the
- * name of the file, and `target-unreachable`. Reads the whole backup if the store is a folder. With
- * any other store, restoreData verifies the data after fetching them, so that they are read only
+ * name of the file, and `target-unreachable`. Reads the whole backup if it consists of plain files in
+ * a folder. Otherwise restoreData verifies the data after fetching them, so that they are read only
  * once.
  */
 export async function checkRestorable(
@@ -43,7 +45,7 @@ export async function checkRestorable(
   target: Target,
   options: { signal: AbortSignal; onProgress: (done: number, total: number) => void },
 ): Promise<Verdict> {
-  const inFolder = system.store.local('.') !== null;
+  const inFolder = system.store.local('.') !== null && info.bundled === undefined;
   const verdict = inFolder
     ? await verifyStored(system, info.label, options)
     : await outlineStored(system, info.label);
@@ -53,7 +55,14 @@ export async function checkRestorable(
     throw new PgorbitError('internal', 'a backup without problems has no WAL');
   refuseTarget(info, verdict.chain, target);
   const [needed] = damagedBefore(verdict, target);
-  if (needed !== undefined) throw damaged(info, needed.message);
+  if (needed !== undefined)
+    throw needed.path.endsWith('/wal') || needed.path.endsWith('.json')
+      ? damaged(
+          info,
+          needed.message,
+          `\`--to ${formatLsn(verdict.chain.end)}\` restores what is there`,
+        )
+      : damaged(info, needed.message);
   return verdict;
 }
 
@@ -71,9 +80,13 @@ function damagedBefore({ problems, chain }: Verdict, target: Target): StoredProb
   });
 }
 
-function damaged({ label }: BackupInfo, message: string): PgorbitError {
+function damaged(
+  { label }: BackupInfo,
+  message: string,
+  hint = 'another backup may be sound: `pgorbit backup ls`, `pgorbit backup verify`',
+): PgorbitError {
   return new PgorbitError('backup-damaged', `backup ${label} can't be restored: ${message}`, {
-    hint: 'another backup may be sound: `pgorbit backup ls`, `pgorbit backup verify`',
+    hint,
   });
 }
 
@@ -90,11 +103,15 @@ export async function restoreData(options: RestoreOptions): Promise<{ timeline: 
   const sizes = lineage.map(({ info }) => info.bytes);
   // An estimate: combined backups are about as large as the largest of them. If the backups have to
   // be fetched before they are combined, their sizes are added.
-  const aside = lineage.length > 1 && system.store.local('.') === null ? sizes : [];
+  const aside =
+    lineage.length > 1
+      ? lineage.filter((one) => !isLocal(system, one)).map(({ info }) => info.bytes)
+      : [];
   const bytes = [...aside, Math.max(...sizes)].reduce((sum, size) => sum + size, 0);
   await makeData(system, lineage, {
     to: dataDir,
     signal,
+    jobs: options.jobs,
     onProgress: (done) => onProgress({ step: 'copy', done, total: Math.max(done, bytes) }),
   });
   return recover({
@@ -106,9 +123,13 @@ export async function restoreData(options: RestoreOptions): Promise<{ timeline: 
   });
 }
 
+/** Whether the backup's files can be read where they are. */
+const isLocal = ({ store }: SystemFolder, { bundle }: Generation): boolean =>
+  store.local('.') !== null && bundle === undefined;
+
 /**
- * Creates the data directory. If several backups have to be combined and the store is not a folder,
- * all of them are first fetched to a folder beside the data directory.
+ * Creates the data directory. If several backups have to be combined, those that are not local are
+ * first fetched to a folder beside the data directory.
  */
 async function makeData(
   system: SystemFolder,
@@ -117,11 +138,9 @@ async function makeData(
 ): Promise<void> {
   const { to } = target;
   const only = lineage.length === 1 ? lineage[0] : undefined;
-  const local = system.store.local(system.dataKey(lineage.at(-1)!.info.label));
-  if (only !== undefined && local === null) return fetchSound(system, only, only.info, target);
-  if (only !== undefined) await copyData({ ...target, from: local! });
-  else if (local !== null) await combineBackups({ ...target, lineage });
-  else await combineFetched(system, lineage, target);
+  if (only === undefined) await combineFetched(system, lineage, target);
+  else if (isLocal(system, only)) await copyData({ ...target, from: only.dir });
+  else return fetchSound(system, only, only.info, target);
   const [broken] = await verifyBackup(to, { signal: target.signal });
   if (broken !== undefined)
     throw new PgorbitError(
@@ -144,6 +163,10 @@ async function combineFetched(
     let before = 0;
     const onProgress = (done: number): void => target.onProgress(before + done);
     for (const one of lineage) {
+      if (isLocal(system, one)) {
+        fetched.push(one);
+        continue;
+      }
       await fetchSound(system, one, lineage.at(-1)!.info, {
         ...target,
         to: join(aside, one.info.label),
@@ -167,11 +190,17 @@ async function fetchSound(
   wanted: BackupInfo,
   target: Destination,
 ): Promise<void> {
+  const folders = one.info.folders ?? [];
+  const { bundle } = one;
+  if (bundle !== undefined)
+    return extractData({ ...target, bundle, from: one.dir, folders }).catch((error: unknown) => {
+      throw hasCode(error, 'backup-damaged') ? damaged(wanted, error.message) : error;
+    });
   await fetchData({
     ...target,
     store: system.store,
     from: system.dataKey(one.info.label),
-    folders: one.info.folders ?? [],
+    folders,
   });
   const [problem] = await checkData(system, one, { signal: target.signal }, target.to);
   if (problem !== undefined) throw damaged(wanted, problem.message);

@@ -92,6 +92,11 @@ export class S3Store implements Store {
     );
   }
 
+  async *names(folder: string): AsyncIterable<string> {
+    for await (const { values } of this.#client.pages(this.#below(folder), true))
+      yield* values.map(({ key }) => nameOf(key)).filter((name) => !name.startsWith('.'));
+  }
+
   async listAll(folder: string): Promise<StoredValue[]> {
     return (await this.#look(folder, false)).values;
   }
@@ -145,10 +150,18 @@ export class S3Store implements Store {
     else await this.delete(beside(key, 'new'));
   }
 
-  async clear(folder: string): Promise<void> {
+  async unpublished(folder: string): Promise<{ name: string; key: string }[]> {
+    const marks = marksOf((await this.#look(folder, true)).values);
+    return marks
+      .filter(({ name }) => !marks.some((mark) => mark.name === name && mark.what === 'gone'))
+      .map(({ name }) => ({ name, key: keyIn(folder, name) }));
+  }
+
+  async clear(folder: string, kept?: string): Promise<void> {
     const { values } = await this.#look(folder, true);
     for (const { name, what, value } of marksOf(values)) {
       const key = keyIn(folder, name);
+      if (name === kept) continue;
       if (what === 'new') await this.remove(key);
       else {
         await this.#empty(key);
@@ -186,14 +199,15 @@ export class S3Store implements Store {
     folder: string,
     flat: boolean,
   ): Promise<{ values: StoredValue[]; folders: string[] }> {
-    const { values, folders } = await this.#client.list(
-      folder === '.' ? this.#prefix : this.#full(`${folder}/`),
-      flat,
-    );
+    const { values, folders } = await this.#client.list(this.#below(folder), flat);
     return {
       values: values.map((value) => ({ ...value, key: value.key.slice(this.#prefix.length) })),
       folders,
     };
+  }
+
+  #below(folder: string): string {
+    return folder === '.' ? this.#prefix : this.#full(`${folder}/`);
   }
 
   #full(key: string): string {

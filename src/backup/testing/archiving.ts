@@ -13,8 +13,14 @@ export class TestArchiving {
   #error: unknown = null;
 
   /** @param source is called before each connection, so that a test can change the source */
-  constructor(store: Store, source: () => ArchiveSource, others: ArchiveSource[] = []) {
+  constructor(
+    store: Store,
+    source: () => ArchiveSource,
+    others: ArchiveSource[] = [],
+    zstd: number | null = null,
+  ) {
     this.#ended = runArchiver({
+      zstd,
       store,
       cluster: 'shop',
       group: 'main',

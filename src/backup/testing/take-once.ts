@@ -3,7 +3,10 @@ import { text } from 'node:stream/consumers';
 import { openRepository } from '../repository.ts';
 import { takeBackup, type TakeOptions } from '../take.ts';
 
-const input = JSON.parse(await text(process.stdin)) as Pick<TakeOptions, 'source' | 'rate'> & {
+const input = JSON.parse(await text(process.stdin)) as Pick<
+  TakeOptions,
+  'source' | 'rate' | 'bundling'
+> & {
   repository: string;
 };
 let told = false;

@@ -5,15 +5,22 @@ import { listStored, type StoredOptions, plainBackup } from '../../control/backu
 import { withCluster } from '../../control/cluster.ts';
 import { formatBytes } from '../../control/units.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { repositoryOptions, storedOptions } from '../backup-options.ts';
+import { keygen } from './backup-keygen.ts';
+import {
+  compressOption,
+  jobsOption,
+  levelOf,
+  repositoryOptions,
+  storedOptions,
+} from '../backup-options.ts';
 import { renderBackups } from '../print/backups.ts';
 import { parseSize } from '../quantities.ts';
 import { pin, remove } from './backup-rm.ts';
 import { verify } from './backup-verify.ts';
-import { backUp } from '../../control/backup/back-up.ts';
+import { backUp, type DestinationOptions } from '../../control/backup/back-up.ts';
 
-interface TakeOptions extends RepositoryOptions {
-  to?: string;
+interface TakeOptions extends DestinationOptions {
+  compress?: string;
   source?: string;
   rate?: string;
   checkpoint?: string;
@@ -43,8 +50,11 @@ export const define: Define = (command) => {
       '--checkpoint <pace>',
       'fast (the default) begins at once; spread spares the source, and waits up to checkpoint_timeout',
     );
+  jobsOption(compressOption(command, "the manifest's, or none"))
+    .option('--bundle', 'store the files in a few large ones; compression and encryption do so too')
+    .option('--new-repository', "create the manifest's repository again, after it was lost");
   command.example(
-    'pgorbit backup\npgorbit backup --to s3://backups/shop --source replica --rate 50MB\npgorbit backup --incremental --to /srv/backups',
+    'pgorbit backup\npgorbit backup --compress zstd --key-file backup.key --to /srv/backups\npgorbit backup --to s3://backups/shop --source replica --rate 50MB\npgorbit backup --incremental --to /srv/backups',
   );
   command.run<TakeOptions>(async (context, [group], options) => {
     const checkpoint = options.checkpoint ?? 'fast';
@@ -58,8 +68,9 @@ export const define: Define = (command) => {
       });
     const incremental = options.incremental === true ? { from: options.from ?? null } : null;
     const rate = options.rate === undefined ? null : parseSize(options.rate, '--rate');
+    const destination = { ...options, zstd: levelOf(options.compress) };
     await withCluster(context, async (cluster) => {
-      const taken = await backUp(context, cluster, options, {
+      const taken = await backUp(context, cluster, destination, {
         group,
         source: options.source,
         noteCheck: (check) => cluster.call('POST /v1/page-check', check),
@@ -77,16 +88,17 @@ export const define: Define = (command) => {
         return context.out.document({ repository: store.where, backup: parts[0], parts });
       }
       context.out.text(
-        `${info.label}: ${formatBytes(info.bytes)}${info.parent === undefined ? '' : ` that changed since ${info.parent.label},`} of ${info.source} (PostgreSQL ${info.version}), consistent at ${info.stopLsn} on timeline ${info.timeline}.\n`,
+        `${info.label}: ${formatBytes(info.bytes)}${info.parent === undefined ? '' : ` that changed since ${info.parent.label},`} of ${info.source} (PostgreSQL ${info.version}), consistent at ${info.stopLsn} on timeline ${info.timeline}${info.bundled === undefined ? '' : `; stored in ${formatBytes(info.bundled.storedBytes)}${info.bundled.encrypted ? ', encrypted' : ''}`}.\n`,
       );
       context.out.document({
         repository: store.where,
         path: system.path('backups', info.label),
-        data: system.dataDir(info.label),
+        data: info.bundled === undefined ? system.dataDir(info.label) : null,
         backup: info,
       });
     });
   });
+  keygen(command.sub('keygen', 'create the key for an encrypted repository'));
   archive(command.sub('archive', 'archive WAL continuously, until it is ended'));
   list(command.sub('ls', 'the backups of a repository, and to where each can be restored'));
   verify(command.sub('verify', 'read a backup and its WAL, and name what is damaged or missing'));
@@ -103,33 +115,35 @@ function archive(command: Command): void {
   repositoryOptions(command.argument('[group]', 'the group (default: the only one)'), '--to', '')
     .option('--source <role>', 'whose WAL: primary (the default) or logger')
     .option('--forget', 'stop archiving: drop the replication slot, so that no WAL is kept for it');
+  compressOption(command, 'none');
   command.example(
     'pgorbit backup archive --to /srv/backups\npgorbit backup archive --to /srv/backups --source logger',
   );
-  command.run<RepositoryOptions & { to?: string; source?: string; forget?: boolean }>(
-    async (context, [group], options) => {
-      const source = options.source ?? 'primary';
-      if (source !== 'primary' && source !== 'logger')
-        throw new PgorbitError('usage', `--source is ${JSON.stringify(source)}`, {
-          hint: 'WAL comes from the primary or from a logger',
-        });
-      await withCluster(context, async (cluster) => {
-        const store = await repositoryOf(context, '--to', options.to, options, true);
-        if (options.forget === true) {
-          const members = await forgetArchive(context, cluster, { store, group });
-          context.out.text(
-            members.length === 0
-              ? 'No member keeps WAL for this archive.\n'
-              : `${members.join(', ')} keeps no WAL for this archive any more.\n`,
-          );
-          return context.out.document({ repository: store.where, members });
-        }
-        await archiveOf(context, cluster, { store, group, source });
-        context.progress.done();
-        context.out.document({ repository: store.where });
+  command.run<
+    RepositoryOptions & { to?: string; source?: string; forget?: boolean; compress?: string }
+  >(async (context, [group], options) => {
+    const source = options.source ?? 'primary';
+    if (source !== 'primary' && source !== 'logger')
+      throw new PgorbitError('usage', `--source is ${JSON.stringify(source)}`, {
+        hint: 'WAL comes from the primary or from a logger',
       });
-    },
-  );
+    const zstd = levelOf(options.compress);
+    await withCluster(context, async (cluster) => {
+      const store = await repositoryOf(context, '--to', options.to, options, true);
+      if (options.forget === true) {
+        const members = await forgetArchive(context, cluster, { store, group });
+        context.out.text(
+          members.length === 0
+            ? 'No member keeps WAL for this archive.\n'
+            : `${members.join(', ')} keeps no WAL for this archive any more.\n`,
+        );
+        return context.out.document({ repository: store.where, members });
+      }
+      await archiveOf(context, cluster, { store, group, source, zstd });
+      context.progress.done();
+      context.out.document({ repository: store.where });
+    });
+  });
 }
 
 function list(command: Command): void {

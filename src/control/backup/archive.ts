@@ -13,6 +13,8 @@ export interface ArchiveRequest {
   store: Store;
   group: string | undefined;
   source: 'primary' | 'logger';
+  /** The level of compression. */
+  zstd?: number | null | undefined;
 }
 
 /**
@@ -32,6 +34,7 @@ export async function archiveOf(
     });
   await runArchiver({
     store: request.store,
+    zstd: request.zstd,
     cluster: cluster.name,
     group: first.name,
     signal: control.signal,

@@ -1,19 +1,32 @@
 /** Implements `pgorbit backup` and `POST /v1/backup`. */
+import { away } from '../../backup/folder-store.ts';
+import { isS3 } from '../../backup/s3/settings.ts';
+import { hasCode } from '../../system/errors.ts';
 import { chooseClientGroup } from '../../decide/cluster/names.ts';
 import { chooseGtm } from '../../decide/cluster/shards.ts';
 import type { ClusterState } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { takeSharded } from '../shards/backup.ts';
-import { placeOf, repositoryOf, type RepositoryOptions } from './repository.ts';
+import { archiveAt, placeOf, repositoryOf, type RepositoryOptions } from './repository.ts';
 import type { StoredBackup } from './stored.ts';
 import { takeOf, type TakeRequest } from './take.ts';
+
+/** Where and how a backup is stored. The manifest has the defaults for its own repository. */
+export interface DestinationOptions extends RepositoryOptions {
+  to?: string | undefined;
+  /** The level of compression, or null for none. */
+  zstd?: number | null | undefined;
+  bundle?: boolean | undefined;
+  /** Allows the manifest's repository to be created again. */
+  newRepository?: boolean | undefined;
+}
 
 /** Backs up one group, or all groups of a sharded cluster. Returns one backup for each group. */
 export async function backUp(
   control: Control,
   cluster: ClusterState,
-  repository: RepositoryOptions & { to?: string | undefined },
-  request: Omit<TakeRequest, 'store'>,
+  repository: DestinationOptions,
+  request: Omit<TakeRequest, 'store' | 'bundling'>,
 ): Promise<StoredBackup[]> {
   const { spec } = await cluster.document();
   const meant = chooseClientGroup(Object.values(spec.groups), request.group);
@@ -23,8 +36,25 @@ export async function backUp(
     group: request.group,
     spec: async () => spec,
   });
-  const store = await repositoryOf(control, '--to', where, repository, true);
+  const archive = archiveAt(spec, where, control.cwd, meant.name);
+  const { keyFile = null, ...packing } = archive?.packing ?? { zstd: null, bundle: false };
+  const { zstd = packing.zstd, bundle = packing.bundle, jobs } = repository;
+  // The archiver has created its folder. If that is empty now, its file system is not mounted.
+  const make = archive === undefined || isS3(where) || repository.newRepository === true;
+  const options = { ...repository, keyFile: repository.keyFile ?? keyFile ?? undefined };
+  const store = await repositoryOf(control, '--to', where, options, make).catch(
+    (error: unknown) => {
+      throw !make && hasCode(error, 'no-such-backup')
+        ? away(
+            where,
+            '; if it is lost for good, `pgorbit backup --new-repository` begins a new one',
+          )
+        : error;
+    },
+  );
+  const isBundled = bundle || zstd !== null || store.encryption !== undefined;
+  const whole = { ...request, store, bundling: isBundled ? { zstd, jobs } : null };
   return meant.sharding === undefined
-    ? [await takeOf(control, cluster, { ...request, store })]
-    : takeSharded(control, cluster, chooseGtm(spec, meant.name), { ...request, store });
+    ? [await takeOf(control, cluster, whole)]
+    : takeSharded(control, cluster, chooseGtm(spec, meant.name), whole);
 }

@@ -52,8 +52,13 @@ async function carryOut(job: BackupJob): Promise<object> {
       named,
       group,
       spec: async () => spec,
+      known: async () => spec,
     });
-    const list = await listStored(control, { from: place.where, ...(group && { group }) });
+    const list = await listStored(control, {
+      from: place.where,
+      keyFile: place.keyFile,
+      ...(group && { group }),
+    });
     return { ...list, backups: list.backups.map(plainBackup) };
   }
   const cluster = stateOf(() => job);

@@ -1,9 +1,10 @@
 /** A backup repository, and the cluster whose backups are used in it. */
+import { resolve } from 'node:path';
 import { homeS3Config, openNamed } from '../../backup/open-store.ts';
 import { isS3 } from '../../backup/s3/settings.ts';
 import type { Store } from '../../backup/store.ts';
 import { PgorbitError, hasCode } from '../../system/errors.ts';
-import type { ClusterSpec } from '../../model/spec.ts';
+import type { ArchiveSettings, ClusterSpec } from '../../model/spec.ts';
 import { readApplied } from '../machine/admin.ts';
 import { clusterName, withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
@@ -14,6 +15,8 @@ export interface Place {
   where: string;
   /** The cluster whose backups are used; undefined: any cluster. */
   cluster: string | undefined;
+  /** The key that the manifest names for this repository. */
+  keyFile?: string;
 }
 
 export type PlaceOption = '--to' | '--from';
@@ -29,20 +32,42 @@ export async function placeOf(
     named: string | undefined;
     group: string | undefined;
     spec: () => Promise<ClusterSpec>;
+    /** The manifest as far as it is known without an agent. It may have the key of a named repository. */
+    known?: () => Promise<ClusterSpec | null>;
   },
 ): Promise<Place> {
   const said = request.named ?? control.env['PGORBIT_BACKUPS'];
   if (said) {
     if (request.named === undefined)
       control.progress.note(`the repository is ${said} (PGORBIT_BACKUPS)`);
-    return { where: said, cluster: control.wantedCluster };
+    const known = (await request.known?.()) ?? null;
+    return { where: said, cluster: control.wantedCluster, ...keyIn(control, known, said) };
   }
   const spec = await request.spec();
   const { where, groups } = archivedTo(spec, request.group, request.option);
   control.progress.note(
     `the repository is ${where}, where cluster ${spec.cluster} archives ${groups.join(', ')}`,
   );
-  return { where, cluster: spec.cluster };
+  return { where, cluster: spec.cluster, ...keyIn(control, spec, where) };
+}
+
+function keyIn(control: Control, spec: ClusterSpec | null, where: string): Pick<Place, 'keyFile'> {
+  const keyFile = spec === null ? null : archiveAt(spec, where, control.cwd)?.packing?.keyFile;
+  return keyFile ? { keyFile } : {};
+}
+
+/** What the manifest says about the repository `where`, preferably for `group`. Pure. */
+export function archiveAt(
+  spec: ClusterSpec,
+  where: string,
+  cwd: string,
+  group?: string,
+): ArchiveSettings | undefined {
+  const plain = (name: string): string =>
+    isS3(name) ? name.replace(/\/+$/, '') : resolve(cwd, name);
+  return [spec.groups[group ?? ''], ...Object.values(spec.groups)]
+    .flatMap((one) => one?.archive ?? [])
+    .find(({ to }) => plain(to) === plain(where));
 }
 
 /**
@@ -54,7 +79,16 @@ export function placeOfBackups(
   named: string | undefined,
   group: string | undefined,
 ): Promise<Place> {
-  return placeOf(control, { option: '--from', named, group, spec: () => knownSpec(control) });
+  const known = async (): Promise<ClusterSpec | null> =>
+    (await readApplied(control.home, await clusterName(control)))?.spec ?? null;
+  return placeOf(control, {
+    option: '--from',
+    named,
+    group,
+    spec: () => knownSpec(control),
+    // A repository that is named needs no cluster.
+    known: () => known().catch(() => null),
+  });
 }
 
 export async function knownSpec(control: Control): Promise<ClusterSpec> {
@@ -115,6 +149,10 @@ export interface RepositoryOptions {
   s3Endpoint?: string;
   s3Region?: string;
   s3Config?: string;
+  /** Default: the manifest's `key_file` if it is for this repository, else PGORBIT_BACKUP_KEY_FILE. */
+  keyFile?: string | undefined;
+  /** The number of threads for a bundled backup. */
+  jobs?: number | undefined;
 }
 
 /**
@@ -147,5 +185,6 @@ export async function repositoryOf(
       `${wanted} is a folder, and the --s3 options are for s3://BUCKET/PREFIX`,
       { hint: 'omit them' },
     );
-  return openNamed(wanted, { make, cwd, s3, env, signal: control.signal });
+  const keyFile = options.keyFile ?? env['PGORBIT_BACKUP_KEY_FILE'];
+  return openNamed(wanted, { make, keyFile, cwd, s3, env, signal: control.signal });
 }

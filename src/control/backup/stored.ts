@@ -1,4 +1,5 @@
 /** Reads the backups in a repository. */
+import { withExactEnd } from '../../backup/archive/end.ts';
 import type { Chain } from '../../backup/chain.ts';
 import { readPins } from '../../backup/holdings.ts';
 import { lineageOf } from '../../backup/incremental/lineage.ts';
@@ -8,7 +9,7 @@ import { PgorbitError, hasCode } from '../../system/errors.ts';
 import type { Control } from '../control.ts';
 import { placeOfBackups, repositoryOf, type RepositoryOptions } from './repository.ts';
 import type { Store } from '../../backup/store.ts';
-import { formatLsn } from '../../system/lsn.ts';
+import { formatLsn, type Lsn } from '../../system/lsn.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
 export interface StoredOptions extends RepositoryOptions {
@@ -28,9 +29,9 @@ export async function openSelected(
   options: StoredOptions,
 ): Promise<{ store: Store; whose: Whose }> {
   const { from, group } = options;
-  const { where, cluster } = await placeOfBackups(control, from, group);
+  const { where, cluster, keyFile } = await placeOfBackups(control, from, group);
   return {
-    store: await repositoryOf(control, '--from', where, options),
+    store: await repositoryOf(control, '--from', where, { keyFile, ...options }),
     whose: { cluster, group },
   };
 }
@@ -55,6 +56,7 @@ export interface StoredList {
 export async function listStored(control: Control, options: StoredOptions): Promise<StoredList> {
   const { store, whose } = await openSelected(control, options);
   const backups: Listed[] = [];
+  const ends = new Map<string, Lsn | null>();
   const damaged: StoredList['damaged'] = [];
   for (const system of await systemsOf(await SystemFolder.all(store), whose)) {
     const pins = await readPins(system);
@@ -69,7 +71,9 @@ export async function listStored(control: Control, options: StoredOptions): Prom
       const lineage = await lineageOf(system, info).catch(note);
       backups.push({
         info,
-        chain: await chainOf(system, info).catch(() => null),
+        chain: await chainOf(system, info)
+          .then((chain) => withExactEnd(system, info, chain, ends))
+          .catch(() => null),
         lineage: lineage?.map((one) => one.info) ?? null,
         pinned: pins.has(label),
       });

@@ -16,7 +16,7 @@ import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import { formatBytes, formatMs } from '../units.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
-export interface TakeRequest extends Pick<TakeOptions, 'extend'> {
+export interface TakeRequest extends Pick<TakeOptions, 'extend' | 'bundling'> {
   store: Store;
   group: string | undefined;
   /** `primary`, `replica` or a member's name. By default the primary, unless it is damaged. */
@@ -61,6 +61,8 @@ export async function takeOf(
       checkpoint: request.checkpoint,
       incremental: request.incremental,
       rate: request.rate,
+      bundling: request.bundling,
+      onContinue: (label) => progress.note(`this continues the interrupted backup ${label}`),
       ...(request.extend && { extend: request.extend }),
       source: {
         member: member.name,
@@ -81,6 +83,7 @@ export async function takeOf(
     // An incremental backup reads only the pages that have changed.
     if (isDamaged(member) && made.info.kind === 'full') await note(null);
     progress.done();
+    if (made.reusedBytes > 0) progress.note(`${formatBytes(made.reusedBytes)} were stored already`);
     return made;
   } catch (error) {
     if (control.signal.aborted) throw new Interrupted();

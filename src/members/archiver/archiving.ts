@@ -43,6 +43,7 @@ export function archiverFile({
     to: archive.to,
     make: !archive.begun,
     flushMs: spec?.archive?.flushMs ?? 1_000,
+    ...(spec?.archive?.packing && { packing: spec.archive.packing }),
     account,
     ...(remoteTls && { remoteTls }),
     sources: archive.sources.map((source) => ({
@@ -67,8 +68,8 @@ export function archiverStep(
   return JSON.stringify(present) === JSON.stringify(wanted) ? null : 'write';
 }
 
-const fixed = ({ cluster, clusterId, group, epoch, to }: ArchiverFile): string =>
-  JSON.stringify([cluster, clusterId, group, epoch, to]);
+const fixed = ({ cluster, clusterId, group, epoch, to, packing }: ArchiverFile): string =>
+  JSON.stringify([cluster, clusterId, group, epoch, to, packing?.zstd, packing?.keyFile]);
 
 /** AWS's profiles are below HOME. */
 const S3_NAMES = /^(AWS_[A-Z0-9_]+|PGORBIT_S3_[A-Z0-9_]+|NODE_EXTRA_CA_CERTS|HOME)$/;

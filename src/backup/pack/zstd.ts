@@ -1,0 +1,103 @@
+/** Compresses with the system's libzstd, because Node 20 has no zstd. All calls block. */
+import { PgorbitError } from '../../system/errors.ts';
+import { loadKoffi } from '../../system/koffi.ts';
+
+/** From zstd.h. */
+const MAGIC = 0xfd2fb528;
+const PARAMETER = { level: 100, checksum: 201 };
+/** The largest WAL segment. Nothing larger is compressed in one piece. */
+const MOST_BYTES = 2 ** 30;
+
+/** A size_t. One that reports an error is too large for a number, and arrives as a bigint. */
+type Size = number | bigint;
+
+interface Library {
+  set: (parameter: number, value: number) => Size;
+  compress: (to: Uint8Array, from: Uint8Array) => Size;
+  decompress: (to: Uint8Array, from: Uint8Array) => Size;
+  frameBytes: (from: Uint8Array) => Size;
+  contentBytes: (from: Uint8Array) => Size;
+  explain: (error: Size) => string;
+}
+
+let loaded: Library | undefined;
+
+/** Throws PgorbitError `program-missing` if libzstd can't be used. */
+export function requireZstd(): Library {
+  try {
+    return (loaded ??= load());
+  } catch (cause) {
+    throw new PgorbitError(
+      'program-missing',
+      `libzstd is needed for compressed backups, and can't be loaded: ${(cause as Error).message}`,
+      { hint: 'install the package libzstd1 (Debian), libzstd (Red Hat) or zstd-libs', cause },
+    );
+  }
+}
+
+function load(): Library {
+  const library = loadKoffi().load('libzstd.so.1');
+  const compressor: unknown = library.func('void *ZSTD_createCCtx()')();
+  const decompressor: unknown = library.func('void *ZSTD_createDCtx()')();
+  const set = library.func('size_t ZSTD_CCtx_setParameter(void *, int, int)');
+  const convert = (name: string, context: unknown): Library['compress'] => {
+    const call = library.func(`size_t ${name}(void *, void *, size_t, const void *, size_t)`);
+    return (to, from) => call(context, to, to.length, from, from.length) as Size;
+  };
+  const measure = (name: string): Library['frameBytes'] => {
+    const call = library.func(`uint64_t ${name}(const void *, size_t)`);
+    return (from) => call(from, from.length) as Size;
+  };
+  set(compressor, PARAMETER.checksum, 1);
+  return {
+    set: (parameter, value) => set(compressor, parameter, value) as Size,
+    compress: convert('ZSTD_compress2', compressor),
+    decompress: convert('ZSTD_decompressDCtx', decompressor),
+    frameBytes: measure('ZSTD_findFrameCompressedSize'),
+    contentBytes: measure('ZSTD_getFrameContentSize'),
+    explain: library.func('const char *ZSTD_getErrorName(size_t)'),
+  };
+}
+
+/** The bytes are not what zstd wrote. */
+export class NotZstd extends Error {}
+
+function checked(size: Size): number {
+  if (typeof size === 'bigint') throw new NotZstd(requireZstd().explain(size).toLowerCase());
+  return size;
+}
+
+/** The most that `length` bytes can need after compression (ZSTD_COMPRESSBOUND, rounded up). */
+export const roomFor = (length: number): number => length + (length >>> 8) + 64;
+
+/** Returns one frame with a checksum, which is a part of `room`. */
+export function compress(
+  bytes: Uint8Array,
+  level: number,
+  room: Buffer = Buffer.allocUnsafeSlow(roomFor(bytes.length)),
+): Buffer {
+  const zstd = requireZstd();
+  checked(zstd.set(PARAMETER.level, level));
+  return room.subarray(0, checked(zstd.compress(room, bytes)));
+}
+
+export const isCompressed = (bytes: Buffer): boolean =>
+  bytes.length >= 4 && bytes.readUInt32LE(0) === MAGIC;
+
+/** Returns the content of one or more frames, which is a part of `room`. Throws NotZstd. */
+export function decompress(
+  bytes: Uint8Array,
+  room: Buffer = Buffer.allocUnsafeSlow(contentBytes(bytes)),
+): Buffer {
+  return room.subarray(0, checked(requireZstd().decompress(room, bytes)));
+}
+
+function contentBytes(bytes: Uint8Array): number {
+  const zstd = requireZstd();
+  let sum = 0;
+  for (let rest = bytes; rest.length > 0; rest = rest.subarray(checked(zstd.frameBytes(rest)))) {
+    sum += Number(zstd.contentBytes(rest));
+    if (sum > MOST_BYTES) throw new NotZstd('a frame has no valid size');
+  }
+  return sum;
+}
