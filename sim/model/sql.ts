@@ -131,7 +131,7 @@ export class ModelSql implements PostgresClient {
     (await this.#server()).data.slots.add(name);
   }
 
-  async syncSlots(wanted: readonly string[]): Promise<void> {
+  async syncSlots(wanted: readonly string[]): Promise<string[]> {
     const { data, streams } = await this.#server();
     for (const slot of data.slots) {
       if (wanted.includes(slot)) continue;
@@ -139,6 +139,7 @@ export class ModelSql implements PostgresClient {
       data.slots.delete(slot);
     }
     for (const slot of wanted) await this.makeSlot(slot);
+    return [];
   }
 
   async checkpoint(): Promise<void> {

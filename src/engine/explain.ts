@@ -209,3 +209,11 @@ export const replayFailed = (log: string): boolean =>
 /** The server's last message about a process that crashed, or null. */
 export const lastCrash = (log: string): string | null =>
   [...log.matchAll(CRASHED)].at(-1)?.[1] ?? null;
+
+/** The last WAL segment that a standby has requested from its upstream in vain, or null. */
+export const removedSegment = (log: string): string | null =>
+  [...log.matchAll(REMOVED)].at(-1)?.[1] ?? null;
+
+/** The server also logs the error without this beginning, when a follower of its own asks. */
+const REMOVED =
+  /could not receive data from WAL stream: ERROR:\s+requested WAL segment (\w+) has already been removed/g;

@@ -118,6 +118,16 @@ export function requireNext(lsn: Lsn, written: Lsn | null): void {
   throw new PgorbitError('wal-invalid', `received WAL at ${formatLsn(lsn)}, but expected ${due}`);
 }
 
+/** The error of a member whose upstream has removed the WAL `what`, which it needs next. */
+export const walGone = (upstream: string, what: string): PgorbitError =>
+  new PgorbitError(
+    'wal-invalid',
+    `${upstream} has already removed ${what}, which this member needs`,
+    {
+      hint: 'the member is reinitialized automatically; if this recurs, keep more WAL: `pgorbit set max_slot_wal_keep_size=SIZE`',
+    },
+  );
+
 /** The destination of received WAL. If a method throws, the stream ends. */
 export interface WalSink {
   /** Takes WAL that begins at `start`. `data` is valid until the next `afterRead` returns. */

@@ -267,10 +267,12 @@ export function reinitialize(context: Context): boolean {
       (followsOtherSite ? OTHER_SITE_FACTOR : 1) *
       REJOIN_MS *
       2 ** Math.min(member.reinitAttempts, 5);
+    // A standby that lacks WAL from before its consistent state never accepts connections.
+    const lacksWal = report.pid !== null && report.error?.code === 'wal-invalid';
     const silent =
       context.heldFor(
         `silent:${member.name}:${member.incarnation}`,
-        newDataMayHelp && report.ready && !streams(context, member.name),
+        newDataMayHelp && (report.ready || lacksWal) && !streams(context, member.name),
       ) > patience;
     // A server that dies in replay runs for a moment after each start.
     const broken =
@@ -280,15 +282,17 @@ export function reinitialize(context: Context): boolean {
         patience - REJOIN_MS &&
       report.pid === null;
     if (!silent && !broken) continue;
-    const why = broken
-      ? (report.error?.message ?? 'it does not start')
-      : `it has not streamed for ${Math.round(patience / 1000)} s`;
+    const why =
+      broken || lacksWal
+        ? (report.error?.message ?? 'it does not start')
+        : `it has not streamed for ${Math.round(patience / 1000)} s`;
     const rewinds = traitsOf(spec).rewinds || member.role === 'standby' || followsOtherSite;
     // On the primary's timeline a rewind finds no fork, and would take different WAL for the same.
     const hasNoFork =
       hasSeveralDisks(context) &&
       report.timeline === context.report(record.primary ?? '')?.timeline;
-    const reinitMethod = rewinds && member.reinitAttempts === 0 && !hasNoFork ? 'rewind' : 'copy';
+    const reinitMethod =
+      rewinds && member.reinitAttempts === 0 && !hasNoFork && !lacksWal ? 'rewind' : 'copy';
     startNewIncarnation(context, member.name, {
       reinitAttempts: member.reinitAttempts + 1,
       reinitMethod,

@@ -438,6 +438,15 @@ const TESTS: Record<string, () => void> = {
     expect(scene.decide().members['n3']?.incarnation).toBe(2);
     const dying = new Scene().report('n3', { ready: false, streamingFrom: null, failures: 3 });
     expect(dying.wait(60_000).members['n3']?.incarnation, 'this start may succeed').toBe(1);
+    const starting = new Scene().report('n2', {
+      ready: false,
+      streamingFrom: null,
+      error: { code: 'wal-invalid', message: 'n1 has already removed a segment' },
+    });
+    expect(starting.wait(11_000).members['n2']).toMatchObject({
+      incarnation: 2,
+      reinitMethod: 'copy',
+    });
     const apart = new Scene().report('n2', {
       streamingFrom: null,
       error: { code: 'host-unreachable', message: 'x' },

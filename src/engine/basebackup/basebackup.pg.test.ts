@@ -14,7 +14,7 @@ import { dirname, join } from 'node:path';
 import { postgresAccount, type Account } from '../../system/account.ts';
 import { makeData } from '../../volume/data-folder.ts';
 import { openDataDirectory } from '../data-directory.ts';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { PgorbitError } from '../../system/errors.ts';
 import { startLoad } from '../../wal/testing/load.ts';
 import {
@@ -40,7 +40,10 @@ import {
   openFilesBelow,
 } from '../../system/testing/fixtures.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { query, scratch } from '../../backup/testing/server.ts';
+import { longTest } from '../../system/testing/long-tests.ts';
+import { ReplicationClient } from '../../wire/replication-client.ts';
+import { FolderTarget } from './folder-target.ts';
+import { query, scratch, startCopy as startStandby } from '../../backup/testing/server.ts';
 
 const PASSWORD = "it's secret";
 const VERIFY = '/usr/lib/postgresql/15/bin/pg_verifybackup';
@@ -215,7 +218,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
           for (let n = 0; n < 8; n++) {
             await server.value(`insert into during values (${n})`);
             last = parseLsn(await server.value('select pg_switch_wal()'));
-            await expect.poll(() => server.value(behind)).toMatch(/^t/);
+            await expect.poll(() => server.value(behind), { timeout: 60_000 }).toMatch(/^t/);
             await server.value('checkpoint');
           }
           await server.value('create table too_late ()');
@@ -232,6 +235,47 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     expect(await query(await startCopy(version, dir), 'select count(*) from during')).toEqual([
       ['8'],
     ]);
+  });
+
+  it("needs only one WAL sender, and renews and advances a standby's slot", async () => {
+    await server.value("select pg_create_physical_replication_slot('own')");
+    cleanup.push(() => server.value("select pg_drop_replication_slot('own')"));
+    const others: ReplicationClient[] = [];
+    cleanup.push(() => others.forEach((client) => client.destroy()));
+    const senders = "select count(*) from pg_stat_activity where backend_type = 'walsender'";
+    await server.until(senders, '0');
+    const copying = options(server.port, { standby: { slot: 'own' } });
+    while (others.length < Number(await server.value('show max_wal_senders')) - 1)
+      others.push(await ReplicationClient.connect({ ...copying.source, timeoutMs: 30_000 }));
+    const { endLsn } = await baseBackup(copying);
+    await server.until(
+      `select count(*) from pg_replication_slots where not active and restart_lsn >= '${endLsn}'`,
+      '1',
+    );
+    expect(await query(await startCopy(version, copying.dir), 'select count(*) from big')).toEqual([
+      ['60000'],
+    ]);
+  });
+
+  longTest('follows a standby to a new timeline during the copy', async () => {
+    const first = options(server.port);
+    await baseBackup(first);
+    const upper = await startStandby(version, first.dir, cleanup, server.port);
+    const lower = await startStandby(version, first.dir, cleanup, upper.port);
+    const dir = join(scratch(cleanup), 'data');
+    const target = new FolderTarget(dir);
+    const promoted = "select count(*)::int from pg_class where relname = 'promoted'";
+    // This is called while the WAL is still being streamed.
+    vi.spyOn(target, 'sync').mockImplementationOnce(async () => {
+      await query(upper.port, 'select pg_promote()');
+      await query(upper.port, 'create table promoted ()');
+      await expect.poll(() => query(lower.port, promoted), { timeout: 60_000 }).toEqual([[1]]);
+    });
+    await copyHere(options(lower.port, { target, standby: { slot: null } }));
+    expect(readdirSync(join(dir, 'pg_wal'))).toContain('00000002.history');
+    rmSync(join(dir, 'standby.signal'));
+    const alone = await startStandby(version, dir, cleanup, await freePort());
+    await expect.poll(() => query(alone.port, promoted), { timeout: 60_000 }).toEqual([[1]]);
   });
 
   it('finds changed, missing and additional files in a copy', async () => {

@@ -4,7 +4,7 @@
  * src/backend/backup/basebackup.c.
  */
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
-import { type Lsn, minLsn, parseLsn, segmentEnd } from '../../system/lsn.ts';
+import { type Lsn, formatLsn, minLsn, parseLsn, segmentEnd } from '../../system/lsn.ts';
 import type { WalPoint } from '../../wal/history.ts';
 import { oneRow } from '../../wal/receive.ts';
 import { UpstreamError, type ConnectOptions } from '../../wire/client.ts';
@@ -37,10 +37,10 @@ export interface BaseBackupOptions {
    */
   wal: boolean;
   /**
-   * The slot of the standby that the copy becomes, in place of a temporary one. The copy then gets
-   * all WAL that the source has at the end, and the slot keeps what follows.
+   * For a copy that becomes a standby: it gets all WAL that the source has at the end. `slot` is its
+   * slot on the source, which is used in place of a temporary one and then keeps what follows.
    */
-  slot?: string;
+  standby?: { slot: string | null };
   /**
    * Called with the backup's end when the files are copied, while WAL is still being streamed. The
    * backup also gets the WAL up to the returned position on the same timeline.
@@ -66,6 +66,8 @@ export interface BaseBackupProgress {
   done: number;
   total: number;
   step: 'checkpoint' | 'copy' | 'sync';
+  /** With `standby`: the copy will not need the WAL before this position from anywhere else. */
+  walLsn?: string;
 }
 
 export interface BaseBackupResult {
@@ -87,6 +89,7 @@ const CONNECT_MS = 10_000;
 const READ_BYTES = 256 * 1024;
 /** The SQLSTATE object_not_in_prerequisite_state. */
 export const NOT_IN_PREREQUISITE_STATE = '55000';
+const TOO_MANY_CONNECTIONS = '53300';
 /** CRC32C is the cheapest checksum that a manifest supports, on the server and here. */
 const CHECKSUMS = 'CRC32C';
 
@@ -128,17 +131,15 @@ export async function baseBackup(options: BaseBackupOptions): Promise<BaseBackup
   try {
     signal.throwIfAborted();
     await target.prepare();
-    const wal = options.wal
-      ? new WalCopy({ connect, slot: options.slot, onFailure, signal })
-      : null;
-    const reserved = wal?.reserve().catch(onFailure);
-    let client: ReplicationClient | undefined;
-    const cut = (): void => client?.destroy();
+    const clients = await connectAll(options.wal ? 2 : 1, () => connect(signal));
+    const [client, second] = clients;
+    const { standby } = options;
+    const wal = options.wal ? new WalCopy({ connect, standby, onFailure, signal }) : null;
+    const cut = (): void => clients.forEach((one) => one.destroy());
     signal.addEventListener('abort', cut, { once: true });
     try {
-      client = await connect(signal);
-      await reserved;
       signal.throwIfAborted();
+      await wal?.reserve(second ?? client, second === undefined);
       return await copy({ ...options, signal }, target, client, wal);
     } catch (error) {
       // Closing the other connection causes errors too, which must not replace this one.
@@ -152,6 +153,23 @@ export async function baseBackup(options: BaseBackupOptions): Promise<BaseBackup
   } catch (error) {
     throw explain(error, target.where, where, signal);
   }
+}
+
+/** Returns fewer connections than `count` if the server has no more free WAL senders. */
+async function connectAll(
+  count: number,
+  connect: () => Promise<ReplicationClient>,
+): Promise<[ReplicationClient, ...ReplicationClient[]]> {
+  const tried = await Promise.allSettled(Array.from({ length: count }, connect));
+  const clients = tried.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+  for (const one of tried) {
+    if (one.status === 'fulfilled') continue;
+    const isFull = one.reason instanceof UpstreamError && one.reason.state === TOO_MANY_CONNECTIONS;
+    if (isFull && clients.length > 0) continue;
+    for (const client of clients) client.destroy();
+    throw one.reason;
+  }
+  return clients as [ReplicationClient];
 }
 
 async function copy(
@@ -170,7 +188,12 @@ async function copy(
 
   let done = 0;
   const report = (step: BaseBackupProgress['step']): void =>
-    onProgress({ done, total: Math.max(done, begin.total), step });
+    onProgress({
+      done,
+      total: Math.max(done, begin.total),
+      step,
+      ...(wal && options.standby && { walLsn: formatLsn(wal.received) }),
+    });
   report('copy');
   const { manifest, end, bytes } = await receive(
     client,
@@ -181,6 +204,11 @@ async function copy(
       report('copy');
     },
   );
+  if (options.standby !== undefined) {
+    // The long flush comes first, because the slot stands still from the end of the stream on.
+    report('sync');
+    await target.sync();
+  }
   await wal?.finish(
     await endOfWal(options, client, { ...end, lsn: parseLsn(end.lsn) }, wal.segmentSize),
   );
@@ -208,14 +236,14 @@ async function copy(
  * completed it, so it equals the segment in an archive.
  */
 async function endOfWal(
-  { slot, extend }: BaseBackupOptions,
+  { standby, extend }: BaseBackupOptions,
   client: ReplicationClient,
   end: WalPoint,
   segmentSize: number,
 ): Promise<WalPoint> {
   const [, timeline, position] = await oneRow(client, 'IDENTIFY_SYSTEM');
   const flushed = parseLsn(position ?? '');
-  if (slot !== undefined) return { timeline: Number(timeline), lsn: flushed };
+  if (standby !== undefined) return { timeline: Number(timeline), lsn: flushed };
   if (extend !== undefined) return { ...end, lsn: await extend(end) };
   const lsn = minLsn(flushed, segmentEnd(end.lsn - 1n, segmentSize));
   return lsn > end.lsn ? { ...end, lsn } : end;

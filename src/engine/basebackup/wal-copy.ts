@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { formatLsn, segmentStart } from '../../system/lsn.ts';
+import { type Lsn, formatLsn, segmentStart } from '../../system/lsn.ts';
 import { successorOf, type TimelineHistory, type WalPoint } from '../../wal/history.ts';
 import {
   WalStream,
@@ -22,8 +22,8 @@ import { WalFiles } from './wal-files.ts';
 
 export interface WalCopyOptions {
   connect: (signal: AbortSignal) => Promise<ReplicationClient>;
-  /** A permanent slot of the source. Without one, a temporary slot is used. */
-  slot: string | undefined;
+  /** As in BaseBackupOptions. */
+  standby: { slot: string | null } | undefined;
   /** Called with the first error. The signal must be aborted then. */
   onFailure: (error: unknown) => void;
   signal: AbortSignal;
@@ -44,6 +44,7 @@ export class WalCopy {
   /** History files that were fetched, and whose timelines the stream has not reached yet. */
   readonly #fetched = new Map<number, string>();
   #link: { client: ReplicationClient; slot: string } | null = null;
+  #isShared = false;
   #segmentSize = 0;
   #tree: Tree | null = null;
   #files: WalFiles | null = null;
@@ -68,9 +69,17 @@ export class WalCopy {
     return this.#files?.bytes ?? 0;
   }
 
-  /** Connects and reserves WAL. This precedes the backup's checkpoint, where its WAL begins. */
-  async reserve(): Promise<void> {
-    const { client } = await this.#connect();
+  get received(): Lsn {
+    return this.#at.lsn;
+  }
+
+  /**
+   * Reserves WAL. This precedes the backup's checkpoint, where its WAL begins.
+   * @param isShared the files arrive over `client` too, so the stream has to wait for `finish`.
+   */
+  async reserve(client: ReplicationClient, isShared: boolean): Promise<void> {
+    this.#isShared = isShared;
+    await this.#use(client);
     this.#segmentSize = (await identifyServer(client)).segmentSize;
   }
 
@@ -79,21 +88,23 @@ export class WalCopy {
     const { onFailure } = this.#options;
     const tree = target.open(() => {
       if (tree.backlog > tree.limits.resume) return;
-      this.#link?.client.resume();
+      if (!this.#isShared || this.#until !== null) this.#link?.client.resume();
       this.#onDrained?.();
     }, onFailure);
     this.#tree = tree;
     this.#files = new WalFiles(tree, this.#segmentSize, start, () => this.#drained(tree));
     this.#at = { timeline: start.timeline, lsn: segmentStart(start.lsn, this.#segmentSize) };
-    this.#running = this.#keepStreaming().catch(onFailure);
+    if (!this.#isShared) this.#running = this.#keepStreaming().catch(onFailure);
   }
 
   /** Resolves when the WAL up to `until` is written. The rest of its segment may be zeros. */
   async finish(until: WalPoint): Promise<void> {
     // A standby's slot has let go of all WAL that was received.
-    this.#until = this.#options.slot !== undefined && reaches(this.#at, until) ? this.#at : until;
+    this.#until =
+      this.#options.standby !== undefined && reaches(this.#at, until) ? this.#at : until;
     this.#files!.endAt(this.#until);
     this.#endIfComplete();
+    if (this.#isShared) this.#running = this.#keepStreaming().catch(this.#options.onFailure);
     await this.#running;
     this.#options.signal.throwIfAborted();
     await this.#files!.pad();
@@ -127,13 +138,13 @@ export class WalCopy {
     });
   }
 
-  async #connect(): Promise<{ client: ReplicationClient; slot: string }> {
-    const client = await this.#options.connect(this.#signal);
+  async #use(client: ReplicationClient): Promise<{ client: ReplicationClient; slot: string }> {
+    const own = this.#options.standby?.slot;
     // The name must not begin with `pgorbit_`: agents drop such slots if they belong to no member.
-    const slot = this.#options.slot ?? `copy_${randomBytes(6).toString('hex')}`;
+    const slot = own ?? `copy_${randomBytes(6).toString('hex')}`;
     this.#link = { client, slot };
     if (this.#signal.aborted) client.destroy();
-    if (this.#options.slot === undefined)
+    if (slot !== own)
       await client.command(`CREATE_REPLICATION_SLOT "${slot}" TEMPORARY PHYSICAL ( RESERVE_WAL )`);
     return this.#link;
   }
@@ -146,12 +157,13 @@ export class WalCopy {
     for (let failures = 0; ;) {
       const before = this.#at;
       try {
-        const { client, slot } = this.#link ?? (await this.#connect());
-        if (this.#options.slot !== undefined) await renewIfLost(client, slot);
+        const { client, slot } =
+          this.#link ?? (await this.#use(await this.#options.connect(this.#signal)));
+        if (slot === this.#options.standby?.slot) await renewIfLost(client, slot);
         await this.#followTimelines(client, slot);
       } catch (error) {
         if (this.#signal.aborted) return;
-        if (isMissingFile(error)) throw walGone(this.#at, error);
+        if (isMissingFile(error)) throw fellBehind(this.#at, error);
         failures = this.#at === before ? failures + 1 : 0;
         const mayPass = error instanceof UpstreamError || hasCode(error, 'host-unreachable');
         if (!mayPass || failures === ATTEMPTS) throw error;
@@ -250,7 +262,7 @@ async function renewIfLost(client: ReplicationClient, slot: string): Promise<voi
   await client.command(`CREATE_REPLICATION_SLOT "${slot}" PHYSICAL ( RESERVE_WAL )`);
 }
 
-function walGone(at: WalPoint, cause: UpstreamError): PgorbitError {
+function fellBehind(at: WalPoint, cause: UpstreamError): PgorbitError {
   return new PgorbitError(
     'operation-failed',
     `the copy could not keep up with the WAL of its source, which has removed the WAL from ${formatLsn(at.lsn)} on: ${cause.message}`,

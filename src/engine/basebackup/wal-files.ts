@@ -18,7 +18,7 @@ const ZEROS = Buffer.alloc(256 * 1024);
 type Piece = (WalPoint & { data: Buffer }) | { timeline: number; history: Buffer };
 
 export class WalFiles {
-  readonly #tree: Tree;
+  readonly #tree: Pick<Tree, 'folder' | 'file'>;
   readonly #segmentSize: number;
   readonly #drained: () => Promise<void>;
   readonly #held: Piece[] = [];
@@ -31,7 +31,12 @@ export class WalFiles {
   bytes = 0;
 
   /** @param drained resolves when the tree takes more data. */
-  constructor(tree: Tree, segmentSize: number, start: WalPoint, drained: () => Promise<void>) {
+  constructor(
+    tree: Pick<Tree, 'folder' | 'file'>,
+    segmentSize: number,
+    start: WalPoint,
+    drained: () => Promise<void>,
+  ) {
     this.#tree = tree;
     this.#segmentSize = segmentSize;
     this.#drained = drained;

@@ -140,9 +140,10 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
       if (member.orders.goal.kind === 'follow') await member.settle();
       return inStep(IDLE_MS, this.clock.now());
     }
-    // A full disk needs an administrator and is reported as an event. Other errors, such as an
-    // upstream that is still starting, are usually transient and are only shown in the status.
-    if (upstream?.state === 'disk-full' && upstream.error !== null) this.complain(upstream.error);
+    // A full disk and WAL that is gone are reported as events. Other errors, such as an upstream
+    // that is still starting, are usually transient and are only shown in the status.
+    const lasts = upstream?.state === 'disk-full' || upstream?.error?.code === 'wal-invalid';
+    if (lasts && upstream.error !== null) this.complain(upstream.error);
     else
       this.error =
         upstream?.state === 'failed' || this.waited() >= UNREACHED_MS

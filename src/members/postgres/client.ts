@@ -36,7 +36,8 @@ export interface PostgresClient extends Sql {
   accountsAreSet(secrets: SecretsDocument): Promise<boolean>;
   setUpAccounts(secrets: SecretsDocument): Promise<void>;
   makeSlot(name: string): Promise<void>;
-  syncSlots(wanted: readonly string[]): Promise<void>;
+  /** @returns the wanted slots that had lost their WAL */
+  syncSlots(wanted: readonly string[]): Promise<string[]>;
   checkpoint(): Promise<void>;
   /**
    * Makes the server load its configuration files. When this resolves, the server has signaled all
@@ -92,7 +93,7 @@ export class SqlClient extends SqlSession implements PostgresClient {
     return makeSlot(this, name);
   }
 
-  syncSlots(wanted: readonly string[]): Promise<void> {
+  syncSlots(wanted: readonly string[]): Promise<string[]> {
     return syncSlots(this, wanted);
   }
 

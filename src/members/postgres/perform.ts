@@ -112,9 +112,16 @@ export async function perform(
       await holdAtLogger(member);
       await member.configurator.reload();
       return null;
-    case 'sync-slots':
-      await member.sql().syncSlots('slots' in orders.goal ? (orders.goal.slots ?? []) : []);
+    case 'sync-slots': {
+      const wanted = 'slots' in orders.goal ? (orders.goal.slots ?? []) : [];
+      for (const slot of await member.sql().syncSlots(wanted))
+        member.tell({
+          level: 'warning',
+          kind: 'slot-invalidated',
+          message: `${member.place.member}: PostgreSQL has invalidated the slot ${slot}, which was behind by more than max_slot_wal_keep_size; it is created again, but the WAL that it kept may be gone`,
+        });
       return null;
+    }
     case 'mark-term':
       await member.folder.markTerm(orders.term);
       return null;

@@ -2,11 +2,14 @@
  * Runs a member that has a data directory and a PostgreSQL server, in the loop of members/loop.ts.
  */
 import { inStep } from '../../system/lifecycle.ts';
+import { displayName } from '../../decide/group/goals.ts';
+import type { ErrorReport } from '../../system/errors.ts';
 import type { Goal } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { MemberLoop, UNREACHED_MS, type Rest } from '../loop.ts';
 import type { MemberEnvironment, Orders } from '../base.ts';
 import { unlessPaused } from '../paused.ts';
+import { LackingWal } from './lacking-wal.ts';
 import { mustStop } from './may-write.ts';
 import { Member } from './member.ts';
 import { examine, type Examined } from './examine.ts';
@@ -34,6 +37,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
    */
   #asks = { change: -1, since: 0 };
   readonly #reach: Reach;
+  readonly #lacking: LackingWal;
   readonly #ports: Ports;
   readonly #watch: StallWatch;
   readonly #upstream: UpstreamWatch;
@@ -51,6 +55,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       { ...environment, wake: () => this.woken(), progressed: () => this.tell() },
       orders,
     );
+    this.#lacking = new LackingWal(environment.machine, place.logFile);
     this.#ports = new Ports(environment.machine.knock);
     this.#watch = new StallWatch(this.member);
     this.#upstream = new UpstreamWatch(this.member);
@@ -189,6 +194,13 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   protected async rest(step: Rest): Promise<number> {
     const { member } = this;
     member.nowDoing(null, { publish: false });
+    const lacked = this.#lacking.isFound;
+    const lacking = await this.#lookForWal();
+    if (lacking !== null) {
+      this.complain(lacking);
+      return this.pause();
+    }
+    if (lacked) this.error = null;
     if (!step.reached) {
       if (step.error !== undefined) this.complain(step.error);
       return step.error === undefined ? this.pause() : IDLE_MS;
@@ -208,6 +220,19 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       restAsPrimary(goal, member.observation?.followers.length ?? 0, now - this.#asks.since),
       now,
     );
+  }
+
+  /** The error of a standby that can't get its next WAL. Each attempt streams for a moment. */
+  async #lookForWal(): Promise<ErrorReport | null> {
+    const { orders, observation, server } = this.member;
+    const streams = observation?.streamingFrom != null && !this.#lacking.isFound;
+    if (orders.goal.kind !== 'follow' || server.pid === null || streams) {
+      this.#lacking.forget();
+      return null;
+    }
+    const upstream = displayName(orders.goal.upstream);
+    const progress = `${server.pid} ${upstream} ${orders.term} ${observation?.received}`;
+    return this.#lacking.look(upstream, progress, this.clock.now());
   }
 
   protected release(): Promise<void> {

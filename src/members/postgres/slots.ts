@@ -28,8 +28,9 @@ export const LEFT_OVER_SLOT =
  * - A slot that has lost its WAL (max_slot_wal_keep_size) can't be used again. It is dropped and
  *   created again.
  * - Other slots belong to somebody else and are kept.
+ * @returns the wanted slots that had lost their WAL
  */
-export async function syncSlots(sql: Sql, wanted: readonly string[]): Promise<void> {
+export async function syncSlots(sql: Sql, wanted: readonly string[]): Promise<string[]> {
   const present = await sql.query<{ name: string; lost: boolean }>(
     `select slot_name as name, wal_status is not distinct from 'lost' as lost from pg_replication_slots s where (slot_type = 'physical' and slot_name like 'pgorbit\\_%' and not temporary) or ${LEFT_OVER_SLOT}`,
   );
@@ -37,6 +38,7 @@ export async function syncSlots(sql: Sql, wanted: readonly string[]): Promise<vo
     if (slot.lost || !wanted.includes(slot.name)) await dropSlot(sql, slot.name);
   for (const name of wanted)
     if (!present.some((one) => one.name === name && !one.lost)) await makeSlot(sql, name);
+  return wanted.filter((name) => present.some((one) => one.name === name && one.lost));
 }
 
 /** SQLSTATE object_in_use. */

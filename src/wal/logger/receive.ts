@@ -6,7 +6,7 @@
 import { PgorbitError, isFull, hasCode, toReport } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { ConnectOptions } from '../../wire/client.ts';
-import { ReplicationClient } from '../../wire/replication-client.ts';
+import { ReplicationClient, isMissingFile } from '../../wire/replication-client.ts';
 import { type TimelineHistory, successorOf, switchpointOf } from '../history.ts';
 import {
   type Identity,
@@ -14,6 +14,7 @@ import {
   fetchHistory,
   identifyServer,
   startReplication,
+  walGone,
 } from '../receive.ts';
 import { formatLsn, parseLsn, segmentStart } from '../../system/lsn.ts';
 import { Gather } from './gather.ts';
@@ -62,6 +63,8 @@ export class Receiver {
   #client: ReplicationClient | null = null;
   #state: ReceiverState = 'connecting';
   #error: PgorbitError | null = null;
+  /** Whether the upstream lacked the next WAL. It says so only after a stream has begun. */
+  #wasGone = false;
   #present: WalStream | null = null;
   #done: Promise<void> = Promise.resolve();
 
@@ -134,6 +137,12 @@ export class Receiver {
       return;
     }
     this.#state = hasCode(error, 'host-unreachable') ? 'connecting' : 'failed';
+    this.#wasGone = isMissingFile(error) && this.#store.flushed !== null;
+    if (this.#wasGone) {
+      const { host, port } = this.upstream;
+      this.#error = walGone(`${host}:${port}`, `the WAL at ${formatLsn(this.#store.flushed!)}`);
+      return;
+    }
     const text = `${dir}: ${toReport(error).message}`;
     this.#error =
       error instanceof PgorbitError
@@ -246,6 +255,12 @@ export class Receiver {
     );
     if (answer.kind !== 'copy-both') return; // the timeline ends at this position
     const gathered = new Gather((start, data) => store.write(start, data));
+    const streams = (): void => {
+      this.#wasGone = false;
+      if (!acknowledge) return;
+      this.#state = 'streaming';
+      this.#error = null;
+    };
     let flushDue = false;
     const flush = (): void => {
       if (!flushDue) return;
@@ -260,6 +275,7 @@ export class Receiver {
       client,
       {
         write: (start, data) => {
+          if (this.#wasGone) streams();
           gathered.add(start, data);
           flushDue = true;
         },
@@ -288,10 +304,7 @@ export class Receiver {
       { isCut: () => this.#isCut, silenceMs: SILENCE_MS, statusMs: 1000 },
     );
     this.#present = stream;
-    if (acknowledge) {
-      this.#state = 'streaming';
-      this.#error = null;
-    }
+    if (!this.#wasGone) streams();
     await stream.run();
   }
 }

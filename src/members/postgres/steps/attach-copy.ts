@@ -1,8 +1,9 @@
 /**
  * Creates a new member's data by a base backup. This is used for local storage, and if the upstream
  * is on another site. The source is the upstream, or the member that the goal names as `base`.
- * The slot is created before the backup, so that no WAL after the backup is lost. The marker file
- * is completed last, so that only a complete copy counts.
+ * The slot is created before the backup, so that no WAL after the backup is lost, and advances with
+ * the WAL that the backup streams. The marker file is completed last, so that only a complete copy
+ * counts.
  */
 import type { BaseBackupProgress } from '../../../engine/basebackup/basebackup.ts';
 import type { Member } from '../member.ts';
@@ -25,34 +26,68 @@ export async function attachByCopy(
   await member.storage.create(member.folder.marker(0, order.term));
   member.nowDoing(`waiting for a ${order.checkpoint} checkpoint of ${source.member}`);
   const { user, password } = environment.secrets.replication;
-  // The last restartpoint of another member may be older than the slot at the upstream, so the
-  // backup has to include WAL.
-  const wal = source.member !== upstream.member;
+  const isUpstream = source.member === upstream.member;
+  // A logger keeps the WAL of its slots without a limit.
+  const keeper =
+    isUpstream || order.goal.makesSlot === true ? null : slotKeeper(member, order.goal);
   const started = member.now();
   await volume.makeData(place.dir);
-  const { durations } = await member.copies.take(
-    source,
-    {
-      source: {
-        host: source.address,
-        port: source.port,
-        user,
-        password,
-        applicationName: `${name} base backup`,
-        remoteTls,
+  const { durations } = await member.copies
+    .take(
+      source,
+      {
+        source: {
+          host: source.address,
+          port: source.port,
+          user,
+          password,
+          applicationName: `${name} base backup`,
+          remoteTls,
+        },
+        checkpoint: order.checkpoint,
+        rate: order.rate,
+        wal: true,
+        standby: { slot: isUpstream ? slot : null },
+        label: `pgorbit ${slot}`,
       },
-      checkpoint: order.checkpoint,
-      rate: order.rate,
-      wal,
-      label: `pgorbit ${slot}`,
-    },
-    (progress) => member.nowDoing(describe(source.member, progress, member.now() - started)),
-    signal,
-  );
+      (progress) => {
+        if (progress.walLsn !== undefined) keeper?.advance(progress.walLsn);
+        member.nowDoing(describe(source.member, progress, member.now() - started));
+      },
+      signal,
+    )
+    .finally(() => keeper?.close());
   await member.storage.releaseLeftWal();
   await member.configurator.becomeStandby();
   await member.folder.writeMarker(order.incarnation, order.term);
   return { checkpoint: durations.checkpoint, clone: durations.copy + durations.sync };
+}
+
+const ADVANCE =
+  'select pg_replication_slot_advance(slot_name, $2::pg_lsn) from pg_replication_slots where slot_name = $1 and not active and restart_lsn < $2::pg_lsn';
+
+/**
+ * Advances the slot at the upstream while another member sends the WAL. A failure only leaves the
+ * slot behind until the next call.
+ */
+function slotKeeper(
+  member: Member,
+  { upstream, slot }: AttachOrder['goal'],
+): { advance: (lsn: string) => void; close: () => Promise<void> } {
+  const session = member.connections.to(upstream);
+  let running: Promise<unknown> | null = null;
+  return {
+    advance(lsn) {
+      running ??= session
+        .query(ADVANCE, [slot, lsn])
+        .catch((error: unknown) => member.environment.log.debug({ err: error }, 'a slot stays'))
+        .finally(() => (running = null));
+    },
+    async close() {
+      await running;
+      await session.close();
+    },
+  };
 }
 
 const MB = 1024 * 1024;
