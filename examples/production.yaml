@@ -14,6 +14,13 @@ groups:
     storage: local
     commit: quorum
     router: { rw: 6432, ro: 6433, split: 6434 }
+    # backup:
+    #   to: /mnt/backups/shop # the same folder on all hosts, or s3://BUCKET/PREFIX
+    #   full: sunday 02:30
+    #   incremental: daily 02:30
+    #   keep: { days: 14, monthly: 12 }
+    #   compression: zstd
+    #   verify: saturday 04:00
     members:
       n1: { host: h1, role: primary, port: 5433 }
       n2: { host: h2, role: replica, port: 5433 }
