@@ -1,9 +1,9 @@
 /** Clusters that take, prune and test their backups by themselves. */
-import { randomBytes } from 'node:crypto';
-import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { leaseFile } from '../src/backup/lock.ts';
+import { createKey } from '../src/backup/pack/key.ts';
 import type { PlainBackup } from '../src/control/backup/stored.ts';
 import type { GroupStatus } from '../src/model/api.ts';
 import type { BackupStatus } from '../src/model/backups.ts';
@@ -203,7 +203,7 @@ longTest(
     const cluster = await TestCluster.open();
     onTestFinished(() => cluster.destroy());
     const key = join(cluster.folder, 'key');
-    writeFileSync(key, `${randomBytes(32).toString('hex')}\n`, { mode: 0o600 });
+    await createKey(key);
     const up = (backup: string): Promise<unknown> =>
       cluster.up(
         shardedManifest({ version: 18, firstPort: cluster.firstPort }).replace(

@@ -3,7 +3,13 @@ import { PRUNED, type BackupInfo } from '../contract/backups.ts';
 import { decodeText } from '../contract/format.ts';
 import { hasCode, type PgorbitError } from '../system/errors.ts';
 import { formatLsn, type Lsn, parseLsn, parseSegmentName } from '../system/lsn.ts';
-import { parseHistory, parseHistoryFileName, type WalPoint } from '../wal/history.ts';
+import {
+  parseHistory,
+  parseHistoryFileName,
+  type TimelineHistory,
+  type WalPoint,
+} from '../wal/history.ts';
+import { generationIn } from './incremental/lineage.ts';
 import type { Holdings } from './prune.ts';
 import { SystemFolder } from './repository.ts';
 import { nameOf } from './store.ts';
@@ -74,25 +80,23 @@ export async function readTimelines(
   system: SystemFolder,
   infos: readonly BackupInfo[],
 ): Promise<Pick<Holdings, 'histories' | 'lastSegment'>> {
-  const keys = new Map<number, string>();
-  const note = (name: string, ...folder: string[]): void => {
+  const found = new Map<number, TimelineHistory>();
+  const note = async (name: string, read: () => Promise<Buffer | null>): Promise<void> => {
     const timeline = parseHistoryFileName(name);
-    if (timeline !== null) keys.set(timeline, system.key(...folder, name));
+    const text = timeline === null || found.has(timeline) ? null : await read();
+    if (text !== null) found.set(timeline!, parseHistory(timeline!, text.toString('utf8')));
   };
-  for (const { label, wal } of infos)
-    for (const { name } of wal) note(name, 'backups', label, 'data', 'pg_wal');
   let last = '';
-  for await (const name of await system.archived()) {
-    note(name, 'wal');
-    if (/^[0-9A-F]{24}(\.partial)?$/.test(name) && name > last) last = name;
+  for await (const name of system.store.names(system.key('wal'))) {
+    if (!/^[0-9A-F]{24}(\.partial)?$/.test(name)) await note(name, () => system.wal(name));
+    else if (name > last) last = name;
   }
-  const histories = [];
-  for (const [timeline, key] of keys) {
-    const text = await system.store.get(key);
-    if (text !== null)
-      histories.push(parseHistory(timeline, text.toString('utf8'), system.store.path(key)));
+  for (const info of infos) {
+    const { get } = generationIn(system.store, system.key('backups', info.label), info);
+    for (const { name } of info.wal) await note(name, () => get(`pg_wal/${name}`));
   }
-  return { histories, lastSegment: infos[0] ? startOf(last, infos[0].segmentSize) : null };
+  const lastSegment = infos[0] ? startOf(last, infos[0].segmentSize) : null;
+  return { histories: [...found.values()], lastSegment };
 }
 
 /** The timeline and the first position of a segment, complete or not; null for other names. */

@@ -232,7 +232,7 @@ class Removal {
   /** Removes the WAL before the window of `policy`; none if a history file is damaged. */
   async walBefore(infos: readonly BackupInfo[], policy: Policy): Promise<string[]> {
     const timelines = await readTimelines(this.#system, infos).catch((error: unknown) => {
-      if (!hasCode(error, 'wal-invalid')) throw error;
+      if (!hasCode(error, 'wal-invalid', 'backup-damaged')) throw error;
       return null;
     });
     if (timelines === null) return [];
@@ -245,7 +245,8 @@ class Removal {
   async wal(infos: readonly BackupInfo[], isUnneeded: Pruning['isUnneeded']): Promise<string[]> {
     const system = this.#system;
     const names: string[] = [];
-    for await (const name of await system.archived()) if (isUnneeded(name)) names.push(name);
+    for await (const name of system.store.names(system.key('wal')))
+      if (isUnneeded(name)) names.push(name);
     if (names.length === 0) return names;
     const size = infos[0]!.segmentSize;
     const horizon = await readHorizon(system);

@@ -60,6 +60,7 @@ class Life {
       put: (key: string, value: Buffer) => change(() => this.files.set(key, value)),
       delete: (key: string) => change(() => this.files.delete(key)),
       remove: (key: string) => change(() => this.files.delete(`${key}/backup.json`)),
+      unpublished: async () => [],
       clear: async () => {},
       lock: async () => ({ check() {}, async release() {} }),
     };

@@ -80,6 +80,8 @@ const argumentsFor = (folder: string): Record<string, string> => ({
   'backup ls': '',
   'backup verify': '',
   'backup rm': '--keep 5',
+  'backup pin': 'latest',
+  'backup unpin': 'latest',
   restore: '--as test',
 });
 
