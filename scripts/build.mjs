@@ -26,6 +26,7 @@ const PROGRAMS = {
   backup: 'src/control/backup/main.ts',
   credentials: 'src/backup/s3/credentials/main.ts',
   packer: 'src/backup/pack/worker.ts',
+  restore: 'src/control/backup/prepare/main.ts',
   router: 'src/router/main.ts',
   'router-worker': 'src/router/worker.ts',
   sharding: 'src/sharding/main.ts',

@@ -8,6 +8,7 @@ import { Prng } from './kernel/prng.ts';
 import { Violation } from './kernel/violation.ts';
 import { startClients } from './people/load.ts';
 import { startMaintainer } from './people/maintainer.ts';
+import { startRestorer } from './people/restorer.ts';
 import { Users, type Wishes } from './people/users.ts';
 import { drawTopology, type TopologyName } from './world/topology.ts';
 import { World, type WorldOptions } from './world/world.ts';
@@ -46,6 +47,8 @@ const PEACE_MS = 1_200_000;
 /** The group must then stay healthy for this long. */
 const CALM_MS = 15_000;
 const LOOK_MS = 100;
+/** The share of the runs with restores in place. */
+const RESTORING = 0.2;
 
 export async function runSeed(options: RunOptions): Promise<Outcome> {
   const { seed } = options;
@@ -83,6 +86,9 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
     const maintainer = new Prng(seed, 'maintainer');
     const isFree = options.wishes === undefined && options.faults === undefined;
     if (isFree && maintainer.chance(0.3)) startMaintainer(world, maintainer);
+    const restorer = new Prng(seed, 'restorer');
+    const mayRestore = isFree && storageHost === null && Object.values(world.rules).every(Boolean);
+    if (mayRestore && restorer.chance(RESTORING)) startRestorer(world, restorer);
     await world.clock.run(world.clock.now + random.int(20_000, 60_000));
     if (options.checkRecovery === false) return outcome(null);
     users.stop();

@@ -46,6 +46,8 @@ export class Invariants {
   readonly #hung = new Set<number>();
   #record: GroupRecord | null = null;
   #excused = false;
+  /** The term that the last restore in place has begun. Earlier commits are given up. */
+  #restoredIn = 0;
 
   constructor(world: World) {
     this.#world = world;
@@ -256,6 +258,11 @@ export class Invariants {
         `the record's term goes from ${before.term} back to ${record.term}`,
       );
     this.#voters(before, record);
+    if (record.restores !== before?.restores && record.restores !== undefined) {
+      this.#restoredIn = record.term;
+      this.acknowledged = [];
+      this.forfeited.length = 0;
+    }
     const broken = this.#maintenance.look(before, record, this.#world.spec);
     if (broken !== null) throw this.#violation('maintenance', broken);
     if ((record.stallFailovers ?? 0) > (before?.stallFailovers ?? 0))
@@ -357,7 +364,7 @@ export class Invariants {
    */
   acknowledge(server: Server, record: WalRecord, at: number): void {
     const { term } = server.folder.marker;
-    this.acknowledged.push({ record, at, term });
+    if (term >= this.#restoredIn) this.acknowledged.push({ record, at, term });
     if (this.#world.spec.storage === 'shared') this.alone(server);
     if (this.#mayLose) return;
     for (const other of this.#world.disks.servers) {

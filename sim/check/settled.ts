@@ -1,4 +1,5 @@
 /** The liveness check: has the group recovered completely after all faults have ended? */
+import { PREPARED } from '../../src/members/storage/folders.ts';
 import { isAside, isKept } from '../world/disks.ts';
 import { ModelLogger } from '../model/logger.ts';
 import type { World } from '../world/world.ts';
@@ -9,6 +10,7 @@ export function unsettled(world: World): string | null {
   if (record === null) return 'there is no record';
   const { primary, promotion, operation, members, term, voters, voterChange } = record.value;
   if (record.value.pausedSince !== undefined) return 'the group is paused';
+  if (record.value.restore !== undefined) return 'a restore is in progress';
   if (operation !== null) return `${operation.kind} ${operation.id} is in progress`;
   if (promotion !== null) return `${promotion.candidate} is being promoted (${promotion.phase})`;
   if (primary === null) return 'there is no primary';
@@ -19,7 +21,10 @@ export function unsettled(world: World): string | null {
     if (reason !== null) return `${name} ${reason}`;
   }
   for (const [path, { marker }] of world.disks.folders)
-    if (marker.incarnation > 0 && ((isAside(path) && !isKept(path)) || !wanted.has(marker.member)))
+    if (
+      path.includes(PREPARED) ||
+      (marker.incarnation > 0 && ((isAside(path) && !isKept(path)) || !wanted.has(marker.member)))
+    )
       return `${path} still exists`;
   for (const name of world.storage?.images.keys() ?? [])
     if (!wanted.has(name) && !isKept(name)) return `the image ${name} still exists`;

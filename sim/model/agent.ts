@@ -12,6 +12,7 @@ import type { Step as LoggerStep } from '../../src/members/logger/next-step.ts';
 import { LoggerRunner } from '../../src/members/logger/runner.ts';
 import type { MemberEnvironment, Orders } from '../../src/members/base.ts';
 import type { Step as MemberStep } from '../../src/members/postgres/next-step.ts';
+import type { GroupRequest } from '../../src/decide/group/request.ts';
 import { pauseOf } from '../../src/members/paused.ts';
 import { placeOf } from '../../src/members/place.ts';
 import { MemberRunner } from '../../src/members/postgres/runner.ts';
@@ -21,7 +22,6 @@ import type {
   GroupRecord,
   MaintenanceRequest,
   MemberRecord,
-  OperateRequest,
 } from '../../src/model/record.ts';
 import type { Account, GroupSpec, SecretsDocument } from '../../src/model/spec.ts';
 import type { Account as OsAccount } from '../../src/system/account.ts';
@@ -197,7 +197,7 @@ export class ModelAgent {
   }
 
   /** Begins an operation that a user requests. */
-  operate(request: OperateRequest): void {
+  operate(request: GroupRequest): void {
     this.#ask(request, () => this.#decider.operate(request));
   }
 
@@ -333,6 +333,7 @@ export class ModelAgent {
       term: record.term,
       record: member,
       pause: pauseOf(record, name),
+      ...(record.restore?.member === name && { restore: { wanted: record.restore, home: '/' } }),
       spec,
       systemIdentifier: record.systemIdentifier,
       addresses: NO_ADDRESSES,

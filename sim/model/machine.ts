@@ -11,6 +11,7 @@ import { parentOf } from '../world/disks.ts';
 import type { ModelAgent } from './agent.ts';
 import { attachmentsOf } from './attachments.ts';
 import { processesOf } from './processes.ts';
+import { restoresOf } from './restore.ts';
 import { dataDirectoryOf, folderAt } from './storage.ts';
 import { positionOnDisk } from './wal.ts';
 import type { PromiseFile } from '../../src/contract/member-files.ts';
@@ -25,6 +26,7 @@ export function machineOf(agent: ModelAgent): Machine {
   return {
     clock: agent.process,
     ...processesOf(agent),
+    ...restoresOf(agent),
 
     readMarker: async (dir) => disks.at(dir)?.marker ?? null,
     async writeMarker(dir, marker) {

@@ -197,4 +197,5 @@ const isImage = (path: string): boolean => parentOf(path) === IMAGES;
 export const isAside = (path: string): boolean => basename(path).includes('.aside-');
 
 /** Whether these data are kept until a person deletes them. */
-export const isKept = (path: string): boolean => basename(path).includes('.aside-kept-');
+export const isKept = (path: string): boolean =>
+  /\.aside-(kept|before-restore)-/.test(basename(path));

@@ -1,5 +1,7 @@
 import { describe, expect, it } from 'vitest';
+import { formatHistory, parseHistory } from '../wal/history.ts';
 import { walChain } from './chain.ts';
+import { withAbandonment, type Abandonment } from './restore/abandoned.ts';
 
 const MB = 1 << 20;
 const seg = (timeline: number, number: number): string =>
@@ -72,5 +74,48 @@ describe('walChain', () => {
     expect(() =>
       walChain({ backup: { ...backup, timeline: 2 }, own, archived: [], histories: new Map() }),
     ).toThrow(expect.objectContaining({ code: 'backup-damaged' }));
+  });
+});
+
+describe('walChain after restores in place', () => {
+  const at = (hour: number): number => Date.UTC(2026, 10, 21, hour);
+  const restored = (timeline: number, fork: string, left: Abandonment): [number, string] => [
+    timeline,
+    formatHistory(withAbandonment(parseHistory(timeline, `1\t${fork}\tbefore noon\n`), left)),
+  ];
+  // Timeline 3 replaced timeline 1 at 10:00, and timeline 4 replaced it at 12:00.
+  const histories = [
+    restored(3, '0/400100', { timeline: 1, lsn: '0/600200', ms: at(10) }),
+    restored(4, '0/500100', { timeline: 3, lsn: null, ms: at(12) }),
+  ];
+  const archived = [seg(1, 4), seg(1, 5), seg(1, 6), seg(3, 4), seg(4, 5)];
+
+  it.each([
+    [{}, 4, undefined],
+    [{ ms: at(9) }, 1, 0x600200n],
+    [{ ms: at(11) }, 3, undefined],
+    [{ ms: at(13) }, 4, undefined],
+    [{ timeline: 3 }, 3, undefined],
+  ])('follows the timeline that the cluster was on at %o', (moment, timeline, closedAt) => {
+    const found = chain(archived, histories, { moment });
+    expect([found.history.timeline, found.closedAt, found.abandoned, found.missing]).toEqual([
+      timeline,
+      closedAt,
+      undefined,
+      [],
+    ]);
+  });
+
+  it('marks a backup from after the fork as abandoned, except for a time before the restore', () => {
+    const late = { backup: { ...backup, startLsn: '0/600028', stopLsn: '0/600100' }, own: [] };
+    expect(chain(archived, histories, late).abandoned).toBe(true);
+    expect(chain(archived, histories, { ...late, moment: { ms: at(11) } }).abandoned).toBe(true);
+    expect(chain(archived, histories, { ...late, moment: { ms: at(9) } })).not.toHaveProperty(
+      'abandoned',
+    );
+  });
+
+  it('lacks the first segment of the new timeline until that is archived', () => {
+    expect(chain(archived.slice(0, -1), histories).missing).toEqual([seg(4, 5)]);
   });
 });

@@ -2,6 +2,7 @@
 import { PgorbitError } from '../system/errors.ts';
 import { segmentTimeline } from '../wal/files.ts';
 import { type TimelineHistory, isAncestor, parseHistory } from '../wal/history.ts';
+import { type Moment, abandonmentIn, timelineOf } from './restore/abandoned.ts';
 import { type Lsn, parseLsn, parseSegmentName, segmentName, segmentStart } from '../system/lsn.ts';
 
 export interface ChainInput {
@@ -14,11 +15,17 @@ export interface ChainInput {
   histories: ReadonlyMap<number, string>;
   /** For each timeline, the position before which retention has removed its archived WAL. */
   horizon?: ReadonlyMap<number, Lsn>;
+  /** After a restore in place, the target decides which timeline is followed. */
+  moment?: Moment | undefined;
 }
 
 export interface Chain {
   /** The newest timeline whose history contains the backup's end. */
   history: TimelineHistory;
+  /** Present if the cluster was on a timeline without this backup at `ChainInput.moment`. */
+  abandoned?: true;
+  /** Where the WAL of `history` ends for good, if a restore in place came after that moment. */
+  closedAt?: Lsn;
   /**
    * The segments that a restore replays, in order. `archived` is false for a segment that only the
    * backup itself has. `partial` is true for an incomplete segment.
@@ -44,7 +51,7 @@ export interface Chain {
 export function walChain(input: ChainInput): Chain {
   const { backup } = input;
   const size = backup.segmentSize;
-  const history = newestHistory(input);
+  const { history, ...line } = newestHistory(input);
   const archived = new Set(input.archived);
   const own = new Set(input.own);
   // An interrupted removal leaves some of these segments, and the next one takes them away.
@@ -74,7 +81,9 @@ export function walChain(input: ChainInput): Chain {
   const first = segmentStart(parseLsn(backup.startLsn), size);
   // A backup that ends at a segment boundary does not need the segment that begins there.
   const least = segmentStart(parseLsn(backup.stopLsn) - 1n, size);
-  const stop = last > least ? last : least;
+  // Without the first segment after a restore in place, PostgreSQL would replay the abandoned one.
+  const fork = history.parents.findLast((entry) => abandonmentIn(entry) !== null)?.switchpoint;
+  const stop = [last, least, segmentStart(fork ?? 0n, size)].reduce((a, b) => (a > b ? a : b));
   // The backup's copy of its last segment may be incomplete, so only a new timeline continues it.
   const isCutOff = (start: Lsn): boolean =>
     start > least &&
@@ -83,7 +92,8 @@ export function walChain(input: ChainInput): Chain {
       (isPruned(start - BigInt(size)) &&
         !history.parents.some(({ switchpoint }) => switchpoint === start)));
   for (let start = first; start <= stop; start += BigInt(size)) {
-    if (isCutOff(start)) return { history, segments, missing, end: end ?? start, pruned: true };
+    if (isCutOff(start))
+      return { history, ...line, segments, missing, end: end ?? start, pruned: true };
     const found = find(start);
     if (typeof found === 'string') {
       missing.push(found);
@@ -97,11 +107,24 @@ export function walChain(input: ChainInput): Chain {
     }
   }
   const next = stop + BigInt(size);
-  return { history, segments, missing, end: end ?? next, ...(isCutOff(next) && { pruned: true }) };
+  return {
+    history,
+    ...line,
+    segments,
+    missing,
+    end: end ?? next,
+    ...(isCutOff(next) && { pruned: true }),
+  };
 }
 
 /** The newest timeline whose history contains the backup's end. Timeline 1 has no history file. */
-function newestHistory({ backup, histories, own, horizon }: ChainInput): TimelineHistory {
+function newestHistory({
+  backup,
+  histories,
+  own,
+  horizon,
+  moment = {},
+}: ChainInput): Pick<Chain, 'history' | 'abandoned' | 'closedAt'> {
   // A timeline that begins within the backup's WAL needs its own copy of that segment.
   const isPruned = (history: TimelineHistory, name: string): boolean => {
     const id = parseSegmentName(name, backup.segmentSize);
@@ -113,15 +136,21 @@ function newestHistory({ backup, histories, own, horizon }: ChainInput): Timelin
   const parsed = [...histories]
     .map(([timeline, text]) => parseHistory(timeline, text))
     .sort((a, b) => b.timeline - a.timeline);
+  const wanted = timelineOf(parsed, moment);
+  const last = Math.max(backup.timeline, wanted?.timeline ?? Infinity);
   const found = parsed.find(
-    (one) => isAncestor(one, point) && !own.some((name) => isPruned(one, name)),
+    (one) =>
+      one.timeline <= last && isAncestor(one, point) && !own.some((name) => isPruned(one, name)),
   );
-  if (found !== undefined) return found;
-  if (backup.timeline > 1)
+  if (found === undefined && backup.timeline > 1)
     throw new PgorbitError(
       'backup-damaged',
       `the history of timeline ${backup.timeline} is missing: nobody can tell which WAL belongs to it`,
       { hint: 'use another backup' },
     );
-  return { timeline: backup.timeline, parents: [] };
+  const history = found ?? { timeline: backup.timeline, parents: [] };
+  if (wanted === null) return { history };
+  if (wanted.timeline !== history.timeline) return { history, abandoned: true };
+  const end = wanted.left?.timeline === history.timeline ? wanted.left.lsn : null;
+  return end === null ? { history } : { history, closedAt: parseLsn(end) };
 }

@@ -14,6 +14,7 @@ import { readHorizon } from './holdings.ts';
 import { type Generation, checkLineage, generationIn, lineageOf } from './incremental/lineage.ts';
 import { sha256 } from './info.ts';
 import type { SystemFolder } from './repository.ts';
+import type { Moment } from './restore/abandoned.ts';
 import { StoredFiles } from './stored-files.ts';
 import { sumOf, sumOfPieces } from './sums.ts';
 import type { BackupInfo } from '../contract/backups.ts';
@@ -43,6 +44,8 @@ export interface Verdict {
 }
 
 export interface VerifyOptions {
+  /** Selects the timeline whose WAL is checked. Default: the present one. */
+  moment?: Moment;
   signal?: AbortSignal;
   /** The number of threads that read a bundled backup. */
   jobs?: number | undefined;
@@ -78,6 +81,7 @@ export async function outlineStored(
   system: SystemFolder,
   label: string,
   data?: VerifyOptions,
+  moment: Moment | undefined = data?.moment,
 ): Promise<Verdict> {
   const info = await system.info(label);
   const problems: StoredProblem[] = [];
@@ -97,7 +101,7 @@ export async function outlineStored(
     problems.push({ path: system.path('complete.json'), kind: 'wal', message: error.message });
     return null;
   });
-  const whole = await chainOf(system, info).catch((error: unknown) => {
+  const whole = await chainOf(system, info, moment).catch((error: unknown) => {
     if (!hasCode(error, 'backup-damaged', 'wal-invalid')) throw error;
     problems.push({ path: system.path('wal'), kind: 'backup', message: error.message });
     return null;
@@ -136,7 +140,11 @@ async function checkAll(
  * Determines the WAL that follows a backup, by the names of the archived files and the timeline
  * histories.
  */
-export async function chainOf(system: SystemFolder, info: BackupInfo): Promise<Chain> {
+export async function chainOf(
+  system: SystemFolder,
+  info: BackupInfo,
+  moment?: Moment,
+): Promise<Chain> {
   const archived = await system.archived();
   const histories = new Map<number, string>();
   const { get } = generationIn(system.store, system.key('backups', info.label), info);
@@ -152,7 +160,14 @@ export async function chainOf(system: SystemFolder, info: BackupInfo): Promise<C
     if (timeline !== null && text !== null) histories.set(timeline, text.toString('utf8'));
   }
   const own = info.wal.map(({ name }) => name);
-  return walChain({ backup: info, own, archived, histories, horizon: await readHorizon(system) });
+  return walChain({
+    backup: info,
+    own,
+    archived,
+    histories,
+    moment,
+    horizon: await readHorizon(system),
+  });
 }
 
 /**

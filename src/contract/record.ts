@@ -10,7 +10,8 @@ import type {
   Promotion,
 } from '../model/record.ts';
 import { eachIn, format } from './format.ts';
-import { endpoint, fork, position, positionFields } from './parts.ts';
+import { endpoint, errorReport, fork, position, positionFields } from './parts.ts';
+import { abandoned, replacedData, restore } from './restore.ts';
 import {
   boolean,
   flag,
@@ -64,6 +65,7 @@ const goal = open(
       verify: flag,
       slots: texts,
     },
+    restore: { suffix: text, writers: texts, abandoned },
     checkpoint: {},
     drain: { patient: boolean },
     stop: {},
@@ -95,6 +97,8 @@ const member = objectOf<MemberRecord>({
   checked: optional(text),
   caughtUp: optional(text),
   unheard: optional(loss),
+  replaced: optional(replacedData),
+  hasPrepared: flag,
   kept: optional(
     objectOf<NonNullable<MemberRecord['kept']>>({
       number,
@@ -147,7 +151,13 @@ const operation = variants<Operation>({
 });
 
 export const operationResults = list(
-  objectOf<OperationResult>({ id: text, kind: word(), ok: boolean, message: text }),
+  objectOf<OperationResult>({
+    id: text,
+    kind: word(),
+    ok: boolean,
+    message: text,
+    error: optional(errorReport),
+  }),
 );
 
 export const GROUP_RECORD = format({
@@ -180,6 +190,8 @@ export const GROUP_RECORD = format({
       }),
     ),
     operation: nullable(operation),
+    restore: optional(restore),
+    restores: optional(number),
     results: operationResults,
   }),
   // The first release had other names for two fields. The second one did not read them, and may

@@ -1,4 +1,5 @@
 /** What an agent reports to the leading agent. model/report.ts explains the fields. */
+import { keptFolders, restoreReport } from './restore.ts';
 import type {
   ArchiveReport,
   MemberProblem,
@@ -90,6 +91,8 @@ const member = objectOf<MemberReport>({
   check: optional(objectOf({ member: text, page: textOrNull, time: text })),
   stall,
   upstreamStall: stall,
+  restore: optional(restoreReport),
+  keptData: optional(keptFolders),
   reaches: optional(map(boolean)),
   reached: nullable(word()),
   goalTerm: number,

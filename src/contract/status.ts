@@ -18,6 +18,7 @@ import { agentFields, archiveFields, errorOrNull, fork, position } from './parts
 import { operationResults } from './record.ts';
 import { FIRST_RELEASE } from './release.ts';
 import { postgresRelease, problems } from './reports.ts';
+import { keptData, restoreStatus } from './restore.ts';
 import {
   boolean,
   described,
@@ -73,6 +74,7 @@ const member = objectOf<MemberStatus>({
     'of PostgreSQL: the one that runs, and the one that is installed on its host',
   ),
   problems,
+  keptData: optional(described(keptData, 'its data from before restores in place')),
   error: errorOrNull,
 });
 
@@ -87,6 +89,7 @@ const group = objectOf<GroupStatus>({
   engine: textOrNull,
   operation: described(textOrNull, 'the operation that runs'),
   results: described(operationResults, 'of finished operations, the latest last'),
+  restore: optional(described(restoreStatus, 'the restore in place that runs')),
   archive: nullable(
     objectOf({
       ...archiveFields,

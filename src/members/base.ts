@@ -1,6 +1,7 @@
 /** What every member has, whatever its role: its place, its storage, its agent's services, and its orders. */
 import type { Engine } from '../engine/find.ts';
 import type { Endpoint, Goal, MemberRecord } from '../model/record.ts';
+import type { Restore } from '../model/restore.ts';
 import type { GroupSpec, SecretsDocument } from '../model/spec.ts';
 import type { Account } from '../system/account.ts';
 import type { EventDraft } from '../system/event.ts';
@@ -88,6 +89,8 @@ export interface Orders {
   isClusterStopped?: true;
   /** Present while the group is paused. */
   pause?: Pause | undefined;
+  /** Present while this member carries out a restore in place. `home` is PGORBIT_HOME. */
+  restore?: { wanted: Restore; home: string };
 }
 
 /** Certificates and keys for the member's connections to and from other machines, in PEM format. */

@@ -9,9 +9,11 @@ import { Bell, sleep, type Lifecycle } from '../system/lifecycle.ts';
 import { same } from '../system/same.ts';
 import type { MemberProblem, MemberReport } from '../model/report.ts';
 import { isNews } from '../decide/group/report-filter.ts';
+import type { KeptFolder } from '../model/restore.ts';
 import type { SecretsDocument } from '../model/spec.ts';
 import type { MemberBase, Orders } from './base.ts';
 import { keptProblems } from './kept.ts';
+import { ReplacedFolders } from './replaced.ts';
 
 /** There is no step to take: the goal is reached (`reached`), or the member has to wait. */
 export interface Rest {
@@ -60,7 +62,10 @@ export abstract class MemberLoop<F, S extends { do: string }> {
   protected halted = false;
   /** The problem that data with lost WAL are kept, if there are any. */
   protected kept: MemberProblem[] = [];
+  /** See `MemberReport.keptData`. They are never older than `facts`. */
+  protected keptData: KeptFolder[] | undefined;
   protected readonly clock: Clock;
+  readonly #replaced = new ReplacedFolders();
   readonly #bell: Bell;
   readonly #publish: (report: MemberReport) => void;
   #aborter: AbortController | null = null;
@@ -184,9 +189,11 @@ export abstract class MemberLoop<F, S extends { do: string }> {
       const { kept } = orders.record;
       if (kept !== undefined && known === null)
         this.kept = await keptProblems(member, kept, this.kept);
+      const keptData = orders.record.replaced && (await this.#replaced.look(member));
       // There are newer orders, or the loop is being stopped: begin no step.
       if (member.orders !== orders || signal.aborted) return 0;
       this.facts = facts;
+      this.keptData = keptData;
       this.seenUnder = orders;
       const step = this.decide(orders, facts);
       this.step = step;

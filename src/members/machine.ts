@@ -5,10 +5,13 @@
  */
 import { mkdir, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { noteAbandonment } from '../backup/restore/straighten.ts';
 import { openDataDirectory } from '../engine/data-directory.ts';
 import { fence, type FenceResult } from '../engine/fence.ts';
 import { findPostmaster, killPostgres, startPostgres, stopPostgres } from '../engine/postmaster.ts';
 import type { SqlTarget } from '../engine/sql.ts';
+import type { Abandoned } from '../model/restore.ts';
+import type { Account } from '../system/account.ts';
 import { activityOf, blockedChildOf } from '../system/activity.ts';
 import { findCgroup, openCgroup } from '../system/cgroup.ts';
 import { CLOCK } from '../system/clock.ts';
@@ -61,6 +64,7 @@ import {
   writePromotionAsked,
   writeRuntime,
 } from './postgres/runtime.ts';
+import { prepareRestore } from './postgres/restore-process.ts';
 import { makeLoggerSlot } from './postgres/slots.ts';
 import type { Marker, PromiseFile, Runtime, LockOwner } from '../contract/member-files.ts';
 
@@ -151,6 +155,14 @@ export const MACHINE = {
   /** Kills all processes of a server, whoever has started them. */
   fence: async (dataDir: string, cgroup: string): Promise<FenceResult> =>
     fence(dataDir, await findCgroup(cgroup)),
+
+  prepareRestore,
+  /** Records in prepared data which timeline they replace from now on. */
+  noteAbandonment: async (account: Account, dataDir: string, left: Abandoned): Promise<void> =>
+    account.run(noteAbandonment, {
+      dataDir: await reach(dataDir, account.user),
+      left: { ...left, ms: Date.now() },
+    }),
 
   adoptLogger,
   lookAtLogger,

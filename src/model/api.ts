@@ -1,5 +1,6 @@
 /** The documents that the calls of the agents' API (agent/api/calls) take and return. */
 import type { BackupStatus } from './backups.ts';
+import type { KeptDataStatus, RestoreStatus } from './restore.ts';
 import type { ChangeProgress } from './change.ts';
 import type { ErrorReport } from '../system/errors.ts';
 import type { OperationResult } from './record.ts';
@@ -112,6 +113,8 @@ export interface GroupStatus {
   /** A description of the running operation, or null. */
   operation: string | null;
   results: OperationResult[];
+  /** Present during `pgorbit restore --in-place` or `--undo`. */
+  restore?: RestoreStatus;
   /** Null if the manifest does not configure archiving. */
   archive: ArchiveStatus | null;
   /** Absent without `backup` in the manifest, and until the archiving host has reported. */
@@ -182,6 +185,8 @@ export interface MemberStatus {
   /** Null if the server does not answer, and for a logger. */
   release: Release | null;
   problems: MemberProblem[];
+  /** The member's data from before restores in place, until they are discarded. */
+  keptData?: KeptDataStatus[];
   error: ErrorReport | null;
 }
 export interface VolumeStatus {

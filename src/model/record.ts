@@ -1,6 +1,8 @@
 /**
  * What the cluster has decided about a group. The agents' state holds one such document per group.
  */
+import type { ErrorReport } from '../system/errors.ts';
+import type { Abandoned, ReplacedData, Restore } from './restore.ts';
 import type { Role } from './spec.ts';
 
 /** Where a member's PostgreSQL listens. */
@@ -96,6 +98,11 @@ export type Goal =
       verify?: true;
       slots: string[];
     }
+  /**
+   * Stop, set the member's data aside, and put the prepared ones in their place. On a shared volume,
+   * fence the `writers` first.
+   */
+  | { kind: 'restore'; suffix: string; writers: string[]; abandoned: Abandoned }
   /**
    * Run a checkpoint, so that the shutdown that follows is short. The member's role does not
    * change.
@@ -204,6 +211,10 @@ export interface MemberRecord {
    * are then never deleted by a reinitialization. `number` counts such findings in the group.
    */
   kept?: { number: number; incarnation: number; loss: Loss; message: string };
+  /** The member's data that restores in place have replaced, oldest first. */
+  replaced?: ReplacedData[];
+  /** Present once the member was asked to prepare a restore, which may have left a folder. */
+  hasPrepared?: true;
 }
 
 /**
@@ -307,9 +318,11 @@ export type Operation =
 /** The result of a finished operation. The CLI waits for it. */
 export interface OperationResult {
   id: string;
-  kind: Operation['kind'] | 'reload';
+  kind: Operation['kind'] | 'reload' | 'restore';
   ok: boolean;
   message: string;
+  /** Why a restore has failed on its member's host. */
+  error?: ErrorReport;
 }
 
 /**
@@ -384,7 +397,10 @@ export interface GroupRecord {
   voterChanges: number;
   /** How many primaries in a row were replaced because they hung. Absent if none was of late. */
   stallFailovers?: number;
-  /** The highest timeline that a diverged member has begun. Its standbys may still be on it. */
+  /**
+   * The highest timeline that a restore or a diverged member has begun. The standbys of such a
+   * member may still be on it.
+   */
   strayTimeline?: number;
   /** Where each timeline that a promotion began forks from its parent, oldest first. */
   timelines: TimelineFork[];
@@ -394,6 +410,10 @@ export interface GroupRecord {
   /** Absent if the cluster has never archived WAL for this group. */
   archive?: ArchiveRecord;
   operation: Operation | null;
+  /** The restore in place that is in progress. Unlike an operation, it outlasts a failover. */
+  restore?: Restore;
+  /** How many restores in place have replaced the group's data. */
+  restores?: number;
   results: OperationResult[];
 }
 

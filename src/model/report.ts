@@ -2,6 +2,7 @@
 import type { BackupStatus } from './backups.ts';
 import type { ErrorReport } from '../system/errors.ts';
 import type { Goal, PromisedPosition, WalPosition, TimelineFork } from './record.ts';
+import type { KeptFolder, RestoreReport } from './restore.ts';
 import type { Stall } from './stall.ts';
 
 export type MemberState =
@@ -161,6 +162,10 @@ export interface MemberReport {
   problems: MemberProblem[];
   /** What this member has found when it last copied another one. */
   check?: PageCheck | undefined;
+  /** Present while the member prepares a restore in place. */
+  restore?: RestoreReport | undefined;
+  /** The folders of `MemberRecord.replaced` that exist. Absent if the record has none. */
+  keptData?: KeptFolder[] | undefined;
   /** Present while the server is a primary and hangs. */
   stall?: Stall;
   /** Present while the goal has the member watch the primary, and that hangs. */

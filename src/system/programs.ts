@@ -18,6 +18,7 @@ export const AGENTS_PROGRAMS = [
   'backup',
   'credentials',
   'packer',
+  'restore',
   'router',
   'router-worker',
   'sharding',

@@ -4,8 +4,9 @@
  * account can neither change these files nor replace `data`. The contents of `data` belong to
  * PostgreSQL's account, and only that account reads or writes them.
  */
-import { chmod, chown, mkdir, readdir, rm, rmdir, unlink } from 'node:fs/promises';
-import { join } from 'node:path';
+import { removeTree } from '../system/files.ts';
+import { chmod, chown, lstat, mkdir, readdir, rm, rmdir, unlink } from 'node:fs/promises';
+import { basename, join } from 'node:path';
 import type { Account } from '../system/account.ts';
 import { syncFolder } from '../system/durable.ts';
 import { errnoOf } from '../system/errors.ts';
@@ -43,6 +44,8 @@ export async function deleteMemberFolder(dir: string, account: Account): Promise
   for (const entry of entries) {
     const path = join(dir, entry.name);
     if (!entry.isDirectory()) await unlink(path);
+    // An interrupted restore leaves folders that it has not given to PostgreSQL's account.
+    else if (await isOwnWork(path)) await removeTree(path);
     else {
       if (entry.name === DATA) await account.run(emptyData, { data: await dataIn(dir, account) });
       await rmdir(path);
@@ -50,6 +53,11 @@ export async function deleteMemberFolder(dir: string, account: Account): Promise
   }
   await rmdir(dir);
 }
+
+const RESTORE_FOLDERS = new Set([DATA, `${DATA}.fetched`, 'restore']);
+
+const isOwnWork = async (path: string): Promise<boolean> =>
+  RESTORE_FOLDERS.has(basename(path)) && (await lstat(path)).uid === process.getuid?.();
 
 /**
  * Deletes what concerns only the source from an atomic clone of a member's folder, except the marker.

@@ -16,6 +16,7 @@ import * as enrolment from './calls/enrolment.ts';
 import * as host from './calls/host.ts';
 import * as images from './calls/images.ts';
 import * as maintenance from './calls/maintenance.ts';
+import * as restore from './calls/restore.ts';
 import * as routers from './calls/routers.ts';
 import * as sites from './calls/sites.ts';
 import * as status from './calls/status.ts';
@@ -31,6 +32,7 @@ const MODULES = [
   images,
   routers,
   backups,
+  restore,
   enrolment,
   sites,
 ] as const;

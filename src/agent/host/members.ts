@@ -281,6 +281,9 @@ export class HostMembers {
       term: record.term,
       record: member,
       pause: pauseOf(record, member.name),
+      ...(record.restore?.member === member.name && {
+        restore: { wanted: record.restore, home: this.#options.home },
+      }),
       ...(stopped && { isClusterStopped: true }),
       spec: group,
       systemIdentifier: record.systemIdentifier,

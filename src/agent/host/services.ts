@@ -4,6 +4,7 @@
  */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { isSwitching } from '../../decide/group/restore-goals.ts';
 import { homeS3Config } from '../../backup/open-store.ts';
 import { archiverFile, s3Environment } from '../../members/archiver/archiving.ts';
 import { ArchiverRunner, archivesDir } from '../../members/archiver/runner.ts';
@@ -199,7 +200,9 @@ export const servicesOf = (
         host,
         dir,
         environment: async () => s3Environment(process.env, await homeS3Config(home)),
-        stopped: () => view.cluster?.document.stopped !== false,
+        stopped: () =>
+          view.cluster?.document.stopped !== false ||
+          isSwitching(view.groups.get(group)?.record ?? {}),
         tell,
         log: log.child({ archiver: group }),
       }),

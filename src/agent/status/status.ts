@@ -39,6 +39,7 @@ import { readersAmong } from '../../decide/cluster/readers.ts';
 import { clientGroups } from '../../decide/cluster/names.ts';
 import { stoppedReasons } from '../../decide/cluster/maintenance.ts';
 import { electionObstacles, pauseStatus, restrictions } from './maintenance.ts';
+import { keptDataOf, restoreReason, restoreStatus } from './restore.ts';
 import { RELEASE } from '../../contract/release.ts';
 import { nameTroubles, withNames } from './names.ts';
 import { byPreference, CONNECT_TIMEOUT } from '../../decide/cluster/routers.ts';
@@ -128,6 +129,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
   const members = Object.values(record?.members ?? {}).map((member): MemberStatus => ({
     ...memberStatus(member, record!, reportOf, primary),
     ...restrictions(member, spec),
+    ...keptDataOf(member, reportOf(member.name)),
   }));
   for (const wanted of Object.values(spec.members)) {
     if (record?.members[wanted.name] === undefined)
@@ -164,6 +166,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     reason,
     engine: engineOf(input.engine, members),
     operation: operationOf(record),
+    ...restoreStatus(record, reportOf),
     results: record?.results ?? [],
     ...(spec.sharding && { sharding: { datanodes: spec.sharding.datanodes } }),
     archive,
@@ -373,6 +376,8 @@ function health(look: Look): Health {
   const { record, members } = look;
   if (look.stopped) return { state: 'down', reason: 'the cluster was stopped by `pgorbit down`' };
   if (record === null) return { state: 'down', reason: 'the group is still being created' };
+  const restoring = restoreReason(record);
+  if (restoring !== null) return { state: 'down', reason: restoring };
   if (!look.settled && record.primary !== null)
     return { state: 'degraded', reason: 'the manifest has just been changed' };
   if (record.promotion !== null)

@@ -13,7 +13,7 @@ import { readTail, removeTree, replaceFile } from '../../system/files.ts';
 import type { Engine } from '../../engine/find.ts';
 import type { Account } from '../../system/account.ts';
 import { giveTree } from '../../system/os-user.ts';
-import { formatHistory, isAncestor } from '../../wal/history.ts';
+import { formatHistory, isAncestor, parseHistory } from '../../wal/history.ts';
 import { type Postmaster, startPostgres, stopPostgres } from '../../engine/postmaster.ts';
 import { isAlive } from '../../system/proc.ts';
 import { reach } from '../../system/reach.ts';
@@ -26,9 +26,10 @@ import { type Lsn, parseLsn } from '../../system/lsn.ts';
 import { readComplete } from '../archive/complete.ts';
 import { isolation } from '../copy/isolation.ts';
 import type { Chain } from '../chain.ts';
-import type { SystemFolder } from '../repository.ts';
+import { FolderStore } from '../folder-store.ts';
+import { SystemFolder } from '../repository.ts';
 import { WalExchange } from './exchange.ts';
-import { straightenHistory } from './straighten.ts';
+import { reopenData, straightenHistory } from './straighten.ts';
 import { type Target, describeTarget, targetSettings } from './target.ts';
 
 export interface Recovery {
@@ -45,6 +46,10 @@ export interface Recovery {
    */
   settle: (connect: (database: string) => SqlSession) => Promise<void>;
   signal: AbortSignal;
+  /** The lowest number for the new timeline. Default: the next one that the archive lacks. */
+  timeline?: number;
+  /** Settings for the recovering server only. */
+  settings?: Record<string, string>;
 }
 
 export interface RecoverOptions extends Recovery {
@@ -70,6 +75,38 @@ const LONGEST_SOCKET = 107;
  * `target-unreachable`, `backup-damaged`, or the error that stopped PostgreSQL.
  */
 export async function recover(options: RecoverOptions): Promise<{ timeline: number }> {
+  const { dataDir } = options;
+  await rm(join(dataDir, 'standby.signal'), { force: true });
+  await stripAutoConf(dataDir);
+  await replaceFile(join(dataDir, 'recovery.signal'), '');
+  await giveTree(dataDir, options.account.user);
+  return replayAndStop(options);
+}
+
+/**
+ * Like recover(), for the data of a stopped server in `dir`/data, which belong to PostgreSQL's
+ * account. Only their own WAL is replayed.
+ */
+export async function beginTimeline(
+  options: Omit<Recovery, 'system' | 'target'> & { dir: string },
+): Promise<{ timeline: number }> {
+  const { dir, account } = options;
+  const [dataDir, exchangeDir] = [join(dir, 'data'), join(dir, 'restore')];
+  const own = await account.run(reopenData, { dataDir: await reach(dataDir, account.user) });
+  return replayAndStop({
+    ...options,
+    dataDir,
+    exchangeDir,
+    system: new SystemFolder(new FolderStore(exchangeDir), 'empty'),
+    target: { kind: 'latest' },
+    chain: { history: parseHistory(own.timeline, own.text), segments: [], missing: [], end: 0n },
+    // The archive may still lack some of this WAL.
+    settings: { ...options.settings, wal_keep_size: '1TB' },
+    onProgress: () => {},
+  });
+}
+
+async function replayAndStop(options: RecoverOptions): Promise<{ timeline: number }> {
   const { dataDir, account, signal } = options;
   const { user } = account;
   let socketDir = '';
@@ -78,10 +115,11 @@ export async function recover(options: RecoverOptions): Promise<{ timeline: numb
   /** The position that recovery must reach if there is no commit after the target. */
   let least: Lsn | null = null;
   try {
-    await rm(join(dataDir, 'standby.signal'), { force: true });
-    await stripAutoConf(dataDir);
-    await replaceFile(join(dataDir, 'recovery.signal'), '');
-    await giveTree(dataDir, user);
+    if (options.timeline !== undefined)
+      await openDataDirectory(account, dataDir).reserveTimelines(
+        options.chain.history.timeline,
+        options.timeline,
+      );
     const total = options.chain.segments.filter((segment) => segment.archived).length;
     exchange = await WalExchange.open({
       dir: options.exchangeDir,
@@ -189,6 +227,7 @@ async function start(
       log_statement: 'none',
       log_min_duration_statement: '-1',
       log_min_error_statement: 'panic',
+      ...options.settings,
     },
   });
 }
@@ -198,13 +237,16 @@ function connect({ superuser }: RecoverOptions, socketDir: string, database: str
 }
 
 /**
- * Called when replay has found no commit after the target time. If complete.json shows that the
- * archive has all commits up to that time, replaying the whole archive gives the requested state.
+ * Called when replay has found no commit after the target time. If complete.json, or the end of an
+ * abandoned timeline, shows that the archive has all commits up to that time, replaying the whole
+ * archive gives the requested state.
  * Returns the position that this replay must reach, or null if commits may be missing.
  */
 async function endAtTarget({ target, system, chain }: RecoverOptions): Promise<Lsn | null> {
   // No record begins at or after the position, so all of them are wanted, if they reach it.
   if (target.kind === 'lsn') return parseLsn(target.lsn);
+  if (target.kind === 'time' && chain.closedAt !== undefined)
+    return chain.missing.length === 0 ? chain.closedAt : null;
   const complete = target.kind === 'time' ? await readComplete(system) : null;
   if (complete === null || target.kind !== 'time' || complete.at < target.ms) return null;
   const least = { timeline: complete.timeline, lsn: parseLsn(complete.lsn) };

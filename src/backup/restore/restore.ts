@@ -18,7 +18,7 @@ import {
 import { type Destination, copyData } from './copy.ts';
 import { extractData, fetchData } from './fetch.ts';
 import { recover, type Recovery } from './recover.ts';
-import { type Target, refuseTarget } from './target.ts';
+import { type Target, momentOf, refuseTarget } from './target.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
 export interface RestoreOptions extends Recovery {
@@ -47,8 +47,8 @@ export async function checkRestorable(
 ): Promise<Verdict> {
   const inFolder = system.store.local('.') !== null && info.bundled === undefined;
   const verdict = inFolder
-    ? await verifyStored(system, info.label, options)
-    : await outlineStored(system, info.label);
+    ? await verifyStored(system, info.label, { ...options, moment: momentOf(target) })
+    : await outlineStored(system, info.label, undefined, momentOf(target));
   const damage = verdict.problems.find((problem) => problem.kind === 'backup');
   if (damage !== undefined) throw damaged(info, damage.message);
   if (verdict.chain === null)

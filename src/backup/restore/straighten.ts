@@ -1,12 +1,16 @@
 /**
- * Corrects the history file of the timeline that a restore begins. PostgreSQL writes that the new
+ * Tasks for the timeline that a restore begins. Its history file has to be corrected: PostgreSQL writes that the new
  * timeline branches off from the timeline that recovery was told to follow (writeTimeLineHistory()
  * with recoveryTargetTLI), even if recovery stopped before that timeline began. Then the switch
  * points are not in ascending order, so they do not show which timeline a position belongs to.
  */
-import { readFile } from 'node:fs/promises';
+import { readFile, rm } from 'node:fs/promises';
 import { task } from '../../system/account.ts';
 import { join } from 'node:path';
+import { readControlFile } from '../../engine/control.ts';
+import { timelinesOf } from '../../engine/wal-end.ts';
+import { readHistory } from '../../wal/files.ts';
+import { type Abandonment, withAbandonment } from './abandoned.ts';
 import { replaceFile } from '../../system/files.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import {
@@ -71,5 +75,31 @@ export const straightenHistory = task(
     const right = formatHistory(history);
     if (right !== text) await replaceFile(file, right);
     return formatLsn(history.parents.at(-1)!.switchpoint);
+  },
+);
+
+/**
+ * Prepares a stopped server's data for a recovery that only replays their own WAL.
+ * @returns their timeline, and the text of its history file
+ */
+export const reopenData = task('reopen-data', async ({ dataDir }: { dataDir: string }) => {
+  const { walSegmentSize } = await readControlFile(dataDir);
+  const walDir = join(dataDir, 'pg_wal');
+  const [timeline = 1] = await timelinesOf(walDir, walSegmentSize);
+  for (const name of ['standby.signal', 'postmaster.pid'])
+    await rm(join(dataDir, name), { force: true });
+  await replaceFile(join(dataDir, 'recovery.signal'), '');
+  const text = timeline === 1 ? '' : formatHistory(await readHistory(walDir, timeline));
+  return { timeline, text };
+});
+
+/** Records in the history of a cleanly stopped server that its timeline replaces another one. */
+export const noteAbandonment = task(
+  'note-abandonment',
+  async ({ dataDir, left }: { dataDir: string; left: Abandonment }) => {
+    const { timeline } = await readControlFile(dataDir);
+    const walDir = join(dataDir, 'pg_wal');
+    const history = withAbandonment(await readHistory(walDir, timeline), left);
+    await replaceFile(join(walDir, historyFileName(timeline)), formatHistory(history));
   },
 );

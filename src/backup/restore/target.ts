@@ -2,9 +2,13 @@
 import { PgorbitError } from '../../system/errors.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import type { Chain } from '../chain.ts';
+import type { Moment } from './abandoned.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
-export type Target =
+/** `timeline` is the one to follow. By default, it is the one that the cluster was on. */
+export type Target = Point & { timeline?: number };
+
+type Point =
   /** The end of the archived WAL. */
   | { kind: 'latest' }
   /**
@@ -27,7 +31,12 @@ const TIME =
 const LONGEST_NAME = 63;
 
 /** A time without a time zone is in the time zone of this machine. Throws PgorbitError `usage`. */
-export function parseTarget(text: string): Target {
+export const parseTarget = (text: string, timeline?: number): Target => ({
+  ...parsePoint(text),
+  ...(timeline !== undefined && { timeline }),
+});
+
+function parsePoint(text: string): Point {
   if (text === 'latest') return { kind: 'latest' };
   if (LSN.test(text)) return { kind: 'lsn', lsn: formatLsn(parseLsn(text)) };
   if (/^\d{4}-\d{2}-\d{2}/.test(text)) return parseTime(text);
@@ -92,6 +101,9 @@ export function chooseBackup(infos: readonly BackupInfo[], target: Target): Back
  */
 export function refuseTarget(info: BackupInfo, chain: Chain, target: Target): void {
   if (before(info, target) !== null) throw tooEarly(info, target);
+  // A backup that is named may lead to the end of an abandoned timeline, but not to a wrong time.
+  if (chain.abandoned && (target.kind === 'time' || target.timeline !== undefined))
+    throw offTimeline(`backup ${info.label} does not lead`, target);
   const isBeyond =
     target.kind === 'time' || (target.kind === 'lsn' && parseLsn(target.lsn) > chain.end);
   if (chain.pruned && isBeyond)
@@ -131,6 +143,14 @@ function before(info: BackupInfo, target: Target): string | null {
   return null;
 }
 
+/** @param subject such as "no backup leads" */
+export const offTimeline = (subject: string, target: Target): PgorbitError =>
+  new PgorbitError(
+    'target-unreachable',
+    `${subject} to ${describeTarget(target)} on ${target.timeline === undefined ? 'the timeline that the cluster was on' : `timeline ${target.timeline}`}`,
+    { hint: '`pgorbit backup ls` shows the timelines; --timeline follows another one' },
+  );
+
 function tooEarly(info: BackupInfo, target: Target): PgorbitError {
   return new PgorbitError(
     'target-unreachable',
@@ -138,6 +158,11 @@ function tooEarly(info: BackupInfo, target: Target): PgorbitError {
     { hint: 'an older backup reaches it: `pgorbit backup ls`' },
   );
 }
+
+export const momentOf = (target: Target): Moment => ({
+  ...(target.kind === 'time' && { ms: target.ms }),
+  ...(target.timeline !== undefined && { timeline: target.timeline }),
+});
 
 /** The settings that stop recovery at the target (documentation, "Recovery Target"). */
 export function targetSettings(target: Target): Record<string, string> {

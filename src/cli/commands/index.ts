@@ -95,7 +95,7 @@ const SUMMARIES: Record<string, Partial<Record<keyof typeof FILES, string>>> = {
     events: 'what happened in the cluster',
     volume: 'create, measure and check shared volumes',
     backup: 'back up, archive WAL, and manage the backups',
-    restore: 'create a cluster from a backup, at any point in time',
+    restore: 'go back to any point in time, as a new cluster or in place',
     wal: "look into a logger's or server's WAL",
     verify: 'check and repair the rows of a sharded cluster',
     doctor: 'what this machine lacks, and the command that fixes it',

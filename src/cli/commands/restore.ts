@@ -1,16 +1,25 @@
 import { describeTarget, parseTarget } from '../../backup/restore/target.ts';
 import { storedOptions } from '../backup-options.ts';
 import type { StoredOptions } from '../../control/backup/stored.ts';
+import { discardKept, restoreInPlace, type Confirm } from '../../control/backup/in-place.ts';
 import { chooseRestore, restoreAs } from '../../control/backup/restore.ts';
 import type { Define } from '../command.ts';
 import { requireName } from '../../manifest/names.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { confirm } from '../confirm.ts';
 import { primaryUri } from '../connect.ts';
+import type { Context } from '../context.ts';
 import { asPort } from '../quantities.ts';
 
 interface Options extends StoredOptions {
-  as: string;
-  to: string;
+  as?: string;
+  inPlace?: boolean;
+  undo?: boolean;
+  discard?: boolean;
+  to?: string;
+  timeline?: number;
   port?: number;
+  yes?: boolean;
 }
 
 export const define: Define = (command) => {
@@ -21,38 +30,131 @@ export const define: Define = (command) => {
       'latest',
     ),
   )
-    .requiredOption('--as <cluster>', 'the name of the new cluster')
+    .option('--as <cluster>', 'restore as a new cluster with this name')
+    .option('--in-place', "replace this cluster's data, and keep the present ones aside")
+    .option('--undo', 'put back the data that the last restore in place has kept')
+    .option('--discard', 'delete the data that restores in place have kept')
     .option(
       '--to <target>',
-      "a time ('2026-11-21 11:30:00+01'), a WAL position, the name of a restore point, or latest",
-      'latest',
+      "a time ('2026-11-21 11:30:00+01'), a WAL position, the name of a restore point, or latest (the default)",
     )
-    .option('-p, --port <port>', 'the port of PostgreSQL (default: a free one)', asPort);
+    .option('--timeline <number>', 'the one to follow (default: where the cluster was)', asTimeline)
+    .option('-p, --port <port>', 'with --as: the port of PostgreSQL (default: a free one)', asPort)
+    .option('-y, --yes', 'do not ask');
   command.example(
-    "pgorbit restore --as rescue\npgorbit restore --from /srv/backups --as rescue --to '2026-11-21 11:30:00'",
+    "pgorbit restore --as rescue\npgorbit restore --from /srv/backups --as rescue --to '2026-11-21 11:30:00'\npgorbit restore --in-place --to '2026-11-21 11:30:00'",
   );
-  command.run<Options>(async (context, [wanted = 'latest'], options) => {
-    requireName(options.as, 'cluster', '--as');
-    const { port = null } = options;
-    const { parts, target } = await chooseRestore(
-      context,
-      options,
-      wanted,
-      parseTarget(options.to),
-    );
-    const { system, info } = parts[0]!;
-    const { status } = await restoreAs(context, { parts, target, cluster: options.as, port });
-    const uri = await primaryUri(context, options.as, status);
-    context.out.text(
-      `Cluster ${options.as} runs with what ${info.cluster} had at ${describeTarget(target)}:\n\n  ${uri}\n\nYou can change it like any other cluster, for example with \`pgorbit --cluster ${options.as} add replica\`.\n`,
-    );
-    context.out.document({
-      cluster: options.as,
-      repository: system.store.where,
-      backup: info,
-      target,
-      status,
-      uri,
-    });
+  command.run<Options>((context, [backup = 'latest'], options) => {
+    checkUse(backup, options);
+    if (options.as !== undefined) return asNewCluster(context, backup, options.as, options);
+    return options.discard === true ? discard(context, options) : inPlace(context, backup, options);
   });
 };
+
+function asTimeline(text: string): number {
+  if (/^[1-9]\d{0,8}$/.test(text)) return Number(text);
+  throw new PgorbitError('usage', `${JSON.stringify(text)} is not the number of a timeline`, {
+    hint: '`pgorbit backup ls` shows the timelines',
+  });
+}
+
+function checkUse(backup: string, options: Options): void {
+  const { as, inPlace: isInPlace, undo, discard: discards, port, from, to, timeline } = options;
+  if ([as, isInPlace, undo, discards].filter((one) => one !== undefined).length !== 1)
+    throw new PgorbitError('usage', 'one of --as, --in-place, --undo and --discard is needed', {
+      hint: "--as NAME creates a new cluster, and --in-place replaces this cluster's data",
+    });
+  if (port !== undefined && as === undefined)
+    throw new PgorbitError('usage', '--port is for a new cluster', { hint: 'omit it' });
+  const namesData = backup !== 'latest' || [from, to, timeline].some((one) => one !== undefined);
+  if (namesData && (undo ?? discards) === true)
+    throw new PgorbitError('usage', '--undo and --discard take no backup and no target', {
+      hint: 'to restore a backup, use --in-place',
+    });
+}
+
+async function asNewCluster(
+  context: Context,
+  backup: string,
+  cluster: string,
+  options: Options,
+): Promise<void> {
+  requireName(cluster, 'cluster', '--as');
+  const { port = null, to = 'latest', timeline } = options;
+  const { parts, target } = await chooseRestore(
+    context,
+    options,
+    backup,
+    parseTarget(to, timeline),
+  );
+  const { system, info } = parts[0]!;
+  const { status } = await restoreAs(context, { parts, target, cluster, port });
+  const uri = await primaryUri(context, cluster, status);
+  context.out.text(
+    `Cluster ${cluster} runs with what ${info.cluster} had at ${describeTarget(target)}:\n\n  ${uri}\n\nYou can change it like any other cluster, for example with \`pgorbit --cluster ${cluster} add replica\`.\n`,
+  );
+  context.out.document({
+    cluster,
+    repository: system.store.where,
+    backup: info,
+    target,
+    status,
+    uri,
+  });
+}
+
+/** As with `destroy`, a script has to confirm, too. */
+const confirmer =
+  (context: Context, options: Options): Confirm =>
+  async (consequences) => {
+    await confirm(context, consequences, options);
+    if (options.yes !== true && !context.interactive)
+      throw new PgorbitError('unsafe', 'nothing was changed, because this was not confirmed', {
+        hint: 'run the command again with --yes',
+      });
+  };
+
+async function inPlace(context: Context, backup: string, options: Options): Promise<void> {
+  const target =
+    options.undo === true ? null : parseTarget(options.to ?? 'latest', options.timeline);
+  const { group, prepared, status } = await restoreInPlace(
+    context,
+    options,
+    target && { backup, target },
+    confirmer(context, options),
+  );
+  const subscriptions = prepared?.subscriptions ?? [];
+  if (subscriptions.length > 0)
+    context.progress.warn(
+      `subscriptions were disabled, because their publishers will not send the lost changes again: ${subscriptions.join(', ')}`,
+    );
+  if (group.state !== 'healthy') context.progress.warn(group.reason);
+  const kept = group.members.flatMap(({ host, keptData = [] }) =>
+    keptData.flatMap(({ path }) => (path === null ? [] : `  ${path} on ${host}\n`)),
+  );
+  const what = target === null ? 'before its last restore' : `at ${describeTarget(target)}`;
+  context.out.text(
+    `Cluster ${status.cluster} runs with what it had ${what}.\n${kept.length === 0 ? '' : `\nIts former data are kept:\n\n${kept.join('')}\n\`pgorbit restore --undo\` puts the last ones back, and \`pgorbit restore --discard\` deletes them all.\n`}`,
+  );
+  context.out.document({
+    cluster: status.cluster,
+    group: group.name,
+    backup: prepared?.backup ?? null,
+    target,
+    timeline: group.members.find(({ role }) => role === 'primary')?.timeline ?? null,
+    disabledSubscriptions: subscriptions,
+    status,
+  });
+}
+
+async function discard(context: Context, options: Options): Promise<void> {
+  const result = await discardKept(context, options.group, confirmer(context, options));
+  const lines = [
+    ...result.discarded.map((one) => `Deleted ${one}.\n`),
+    ...result.later.map((one) => `When its agent is back, it deletes ${one}.\n`),
+  ];
+  context.out.text(
+    lines.join('') || `Group ${result.group} keeps no data from before a restore.\n`,
+  );
+  context.out.document(result);
+}

@@ -134,6 +134,10 @@ function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): st
       lines.push(
         `  ${level === 'warning' ? style.red('!') : style.yellow('!')} ${member.name}: ${message} (since ${localTime(since)})\n    ${hint}\n`,
       );
+    for (const { path, since, discarded } of member.keptData ?? [])
+      lines.push(
+        `  ${style.yellow('!')} ${member.name}: its data from before the restore of ${localTime(since)} are ${discarded ? 'being deleted' : 'kept'}${path === null ? '' : ` in ${path}`} on ${member.host}${discarded ? '' : ' (`pgorbit restore --discard`)'}\n`,
+      );
     if (member.stoppedSince !== undefined)
       lines.push(
         `  ${style.yellow('!')} ${member.name} is stopped on request since ${localTime(member.stoppedSince)} (\`pgorbit start ${member.name}\`)\n`,

@@ -3,18 +3,24 @@ import { postgresAccount } from '../../system/account.ts';
 import { chmod, mkdir } from 'node:fs/promises';
 import { placeIn } from '../../agent/host/storage.ts';
 import { dirname, join } from 'node:path';
-import { checkRestorable, restoreData } from '../../backup/restore/restore.ts';
+import { checkRestorable, restoreData, type RestoreOptions } from '../../backup/restore/restore.ts';
 import { settleCopy } from '../../backup/restore/settle.ts';
-import { type Target, chooseBackup, describeTarget } from '../../backup/restore/target.ts';
-import type { Verdict } from '../../backup/verify.ts';
+import {
+  type Target,
+  chooseBackup,
+  describeTarget,
+  momentOf,
+  offTimeline,
+} from '../../backup/restore/target.ts';
+import { chainOf, type Verdict } from '../../backup/verify.ts';
 import { findEngine } from '../../engine/find.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
 import { writeMarker } from '../../volume/marker.ts';
 import { openVolume } from '../../volume/volume.ts';
-import { Interrupted, type Control } from '../control.ts';
+import { Interrupted, type Control, type Progress } from '../control.ts';
 import { drawSecrets } from '../machine/identity.ts';
 import { parseManifest } from '../change/manifest.ts';
-import { formatBytes } from '../units.ts';
+import { formatBytes, formatMs } from '../units.ts';
 import type { Outcome } from '../change/apply.ts';
 import { applyManifest } from '../change/change.ts';
 import { restoredManifest } from '../plan/first-manifest.ts';
@@ -27,7 +33,7 @@ import {
 } from './restoring.ts';
 import { openSelected, type StoredBackup, type StoredOptions } from './stored.ts';
 import { awaitTransactions } from '../shards/restore.ts';
-import { chooseSystem } from '../../backup/repository.ts';
+import { chooseSystem, type SystemFolder } from '../../backup/repository.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { findSharded } from '../shards/stored.ts';
 import type { Marker } from '../../contract/member-files.ts';
@@ -65,10 +71,27 @@ export async function chooseRestore(
     return { parts, target: { kind: 'name', name: parts[0]!.info.sharded!.point } };
   }
   const system = await chooseSystem(store, whose);
-  if (wanted !== 'latest') return { parts: [{ system, info: await system.info(wanted) }], target };
+  return { parts: [{ system, info: await backupFor(system, wanted, target) }], target };
+}
+
+/**
+ * The backup `wanted`. `latest` is the newest one that ended before the target, on the timeline
+ * that leads to the target. Throws `no-such-backup`, `backup-damaged`, `target-unreachable`.
+ */
+export async function backupFor(
+  system: SystemFolder,
+  wanted: string,
+  target: Target,
+): Promise<BackupInfo> {
+  if (wanted !== 'latest') return system.info(wanted);
   const infos: BackupInfo[] = [];
   for (const label of await system.labels()) infos.push(await system.info(label));
-  return { parts: [{ system, info: chooseBackup(infos, target) }], target };
+  for (;;) {
+    const info = chooseBackup(infos, target);
+    if (!(await chainOf(system, info, momentOf(target))).abandoned) return info;
+    infos.length = infos.indexOf(info);
+    if (infos.length === 0) throw offTimeline('no backup leads', target);
+  }
 }
 
 /**
@@ -175,14 +198,7 @@ async function makeData(
   };
   await (await openVolume(dirname(place.dir), 'copy', account)).createMember(place.dir, marker);
   await chmod(place.dir, 0o755);
-  const bytes = formatBytes(verdict.lineage.reduce((sum, one) => sum + one.info.bytes, 0));
-  progress.step(
-    verdict.lineage.length === 1
-      ? `copy ${info.label} (${bytes})`
-      : `combine ${info.label} with what it builds on (${bytes} in ${verdict.lineage.length} backups)`,
-  );
-  let replaying = false;
-  await restoreData({
+  await restoreShowing(progress, {
     system,
     verdict,
     target,
@@ -199,20 +215,46 @@ async function makeData(
           `subscriptions were disabled, because their publishers would take this cluster for the original: ${disabled.join(', ')}`,
         );
     },
-    onProgress: ({ step, done, total }) => {
-      if (step === 'replay' && !replaying) progress.step(`replay WAL to ${describeTarget(target)}`);
-      replaying = step === 'replay';
-      progress.detail(
-        replaying
-          ? `${done} of ${total} segments`
-          : `${Math.floor((100 * done) / Math.max(1, total))} %`,
-      );
-    },
   });
-  progress.done();
   await writeMarker(place.dir, {
     ...marker,
     incarnation: 1,
     systemIdentifier: info.systemIdentifier,
   });
+}
+
+/** restoreData(), with steps and the remaining time. */
+export async function restoreShowing(
+  progress: Progress,
+  options: Omit<RestoreOptions, 'onProgress'>,
+): Promise<{ timeline: number }> {
+  const { info, lineage } = options.verdict;
+  const bytes = formatBytes(lineage.reduce((sum, one) => sum + one.info.bytes, 0));
+  progress.step(
+    lineage.length === 1
+      ? `copy ${info.label} (${bytes})`
+      : `combine ${info.label} with what it builds on (${bytes} in ${lineage.length} backups)`,
+  );
+  let replaying = false;
+  let began = performance.now();
+  const result = await restoreData({
+    ...options,
+    onProgress: ({ step, done, total }) => {
+      if (step === 'replay' && !replaying) {
+        progress.step(`replay WAL to ${describeTarget(options.target)}`);
+        began = performance.now();
+      }
+      replaying = step === 'replay';
+      const ms = ((performance.now() - began) * (total - done)) / Math.max(1, done);
+      // Replay may reach its target before the last segment.
+      const left = ms < 1_000 ? '' : `, ${replaying ? 'at most ' : ''}${formatMs(ms)} left`;
+      progress.detail(
+        replaying
+          ? `${done} of ${total} segments${left}`
+          : `${Math.floor((100 * done) / Math.max(1, total))} %${left}`,
+      );
+    },
+  });
+  progress.done();
+  return result;
 }

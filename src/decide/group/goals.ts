@@ -6,6 +6,7 @@ import { same } from '../../system/same.ts';
 import { covers, FRESH_MS, positionOf, type Context } from './context.ts';
 import { followerName, startNewIncarnation } from './proof.ts';
 import { synchronousNames } from './quorum.ts';
+import { restoreGoal } from './restore-goals.ts';
 import { baseOf, upstreamOf } from './source.ts';
 import { hasSeveralDisks } from './witnesses.ts';
 import type { Endpoint, Goal, MemberRecord } from '../../model/record.ts';
@@ -55,6 +56,8 @@ const hasStopped = (context: Context, { name, goal, stoppedSince }: MemberRecord
 function goalOf(context: Context, member: MemberRecord): Goal {
   const { record, spec } = context;
   const operation = record.operation;
+  const restoring = restoreGoal(context, member);
+  if (restoring !== null) return restoring;
   // Not in the manifest any more: remove it, unless the group still depends on it.
   if (spec.members[member.name] === undefined && !isNeeded(context, member.name))
     return { kind: 'remove' };

@@ -9,6 +9,7 @@ import { finish } from './finish.ts';
 import { settleGoals } from './goals.ts';
 import { startPromotion } from './promotion.ts';
 import { acknowledgementsOf } from './quorum.ts';
+import { refuseDuringSwitch } from './restore-request.ts';
 import { hasSeveralDisks, voterSets } from './witnesses.ts';
 import type { GroupRecord, MaintenanceRequest, OperateRequest } from '../../model/record.ts';
 
@@ -24,6 +25,7 @@ export function acceptMaintenance(
   request: MaintenanceRequest,
 ): { record: GroupRecord; events: Context['events'] } {
   const context = new Context(input, record);
+  if (request.kind !== 'resume') refuseDuringSwitch(context);
   if (request.kind === 'resume') resume(context);
   else if (record.systemIdentifier === null)
     throw new PgorbitError('state-conflict', `group ${record.group} is still being created`, {

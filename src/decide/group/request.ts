@@ -18,14 +18,19 @@ import { isDamaged, noteCheck } from './damage.ts';
 import { beginReinit } from './reinit.ts';
 import { finish, RESULTS_KEPT } from './finish.ts';
 import { refuseForMaintenance } from './maintenance.ts';
+import { acceptRestore, refuseDuringSwitch } from './restore-request.ts';
 import { cannotHandOver, isFailoverDue } from './stall.ts';
 import type { GroupRecord, OperateRequest, Operation } from '../../model/record.ts';
 import { IMAGE_DELETED } from '../../model/images.ts';
 import type { MemberProblem, PageCheck } from '../../model/report.ts';
+import type { RestoreAction } from '../../model/restore.ts';
 import { traitsOf } from '../../model/storage.ts';
 
-/** An operation, or the result of a backup's check of the pages. */
-export type GroupRequest = OperateRequest | ({ kind: 'check'; group: string } & PageCheck);
+/** An operation, a step of a restore in place, or the result of a backup's check of the pages. */
+export type GroupRequest =
+  | OperateRequest
+  | ({ kind: 'check'; group: string } & PageCheck)
+  | { kind: 'restore'; group: string; action: RestoreAction };
 
 /**
  * @returns the record with the operation
@@ -42,6 +47,11 @@ export function acceptRequest(
     noteCheck(context, request);
     return { record: context.record, events: context.events };
   }
+  if (request.kind === 'restore') {
+    acceptRestore(context, request.action, id);
+    return { record: context.record, events: context.events };
+  }
+  if (request.kind !== 'reload') refuseDuringSwitch(context);
   refuseForSite(context, request);
   refuseForMaintenance(context, request);
   // A change of settings, of which a reset is a part, does not wait for operations.

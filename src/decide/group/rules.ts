@@ -21,6 +21,8 @@ import { startRequested } from './maintenance.ts';
 import { operationRules } from './operations.ts';
 import { primaryDown, primarySilent, promoted, promotionFailed } from './promotion.ts';
 import { proven } from './proof.ts';
+import { forgetReplaced, restoreInPlace } from './restore.ts';
+import { isSwitching } from './restore-goals.ts';
 import { primaryHung } from './stall.ts';
 import { demoted, leaderLost, takeOverSite } from './standby-site.ts';
 import { learnTimelines } from './timelines.ts';
@@ -30,7 +32,7 @@ import { caughtUp } from './witnesses.ts';
 /** Selects the rules that apply now. A primary that is stopped on request pauses its group. */
 export function rulesFor(context: Context): readonly Rule[] {
   const { pausedSince, primary } = context.record;
-  const rules = rulesOfSite(context);
+  const rules = isSwitching(context.record) ? SWITCH_RULES : rulesOfSite(context);
   return pausedSince === undefined && !isStopped(context, primary)
     ? rules
     : rules.filter(({ whilePaused }) => whilePaused);
@@ -63,6 +65,10 @@ export const RULES: Rule[] = [
   { name: 'amend', apply: amend },
   // A member that is no longer in the manifest has been removed.
   { name: 'forget', whilePaused: true, apply: forget },
+  // The next step of a restore in place is due, or the restore has failed.
+  { name: 'restore', whilePaused: true, apply: restoreInPlace },
+  // Data that a restore has replaced no longer exist.
+  { name: 'forget-replaced', whilePaused: true, apply: forgetReplaced },
   // Local storage: enough members have promised the term, so it is known who has the most WAL.
   { name: 'elect', whilePaused: true, apply: elect },
   // The candidate accepts writes in this term and becomes the primary.
@@ -106,6 +112,9 @@ export const RULES: Rule[] = [
 ];
 
 const named = (...names: string[]): Rule[] => RULES.filter((rule) => names.includes(rule.name));
+
+/** While a restore stops the group and switches its data, nobody is restarted or promoted. */
+const SWITCH_RULES: Rule[] = named('restore', 'archive');
 
 /**
  * The rules on a standby site, where the group follows the same group of the other site. There are

@@ -26,7 +26,7 @@ export interface ArchiverRunnerOptions {
   dir: string;
   /** The environment variables that the process needs for S3 stores. */
   environment: () => Promise<Record<string, string>>;
-  /** Whether the cluster is stopped. Then nothing is archived, and that is no error to report. */
+  /** Whether the group is stopped. Then nothing is archived, and that is no error to report. */
   stopped: () => boolean;
   tell: (event: EventDraft) => void;
   log: Log;

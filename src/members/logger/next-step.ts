@@ -104,6 +104,7 @@ export function nextStep(input: StepInput): Step {
     case 'create':
     case 'primary':
     case 'promote':
+    case 'restore':
       return refused(
         `${member.name} is a logger: it holds WAL and no data, and can never be the primary`,
         'name a replica',

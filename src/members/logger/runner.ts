@@ -91,6 +91,7 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
       error: this.error,
       failures: this.failures,
     });
+    if (this.keptData !== undefined) report.keptData = this.keptData;
     return Object.assign(report, this.#ports.found);
   }
 

@@ -135,7 +135,9 @@ function runtimeOf(
     orders.goal.kind === 'follow' &&
     (data?.incarnation ?? 0) < (orders.record.reinit?.incarnation ?? 0);
   const isNeeded =
-    server.postmaster === null && !replaced && !['stop', 'remove'].includes(orders.goal.kind);
+    server.postmaster === null &&
+    !replaced &&
+    !['stop', 'remove', 'restore'].includes(orders.goal.kind);
   return isNeeded ? reading : reading.catch(ifRuntimeDamaged(orders.record));
 }
 

@@ -57,6 +57,8 @@ function after(before: Facts, step: Step): Facts {
       return { ...before, accounts: true };
     case 'attach':
       return { ...before, data: made(TERM, true), debris: false, fencedTerm: null, slots: true };
+    case 'switch-data':
+      return { ...before, data: made(TERM, false), debris: false, verified: true };
     case 'rewind':
       return { ...before, data: made(TERM, true) };
     case 'promise':

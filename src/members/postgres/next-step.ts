@@ -114,6 +114,7 @@ export type Step =
   | { do: 'mark-term' }
   | { do: 'checkpoint' }
   | { do: 'take-over' }
+  | { do: 'switch-data' }
   | { do: 'remove' };
 
 type Of<K extends Goal['kind']> = Extract<Goal, { kind: K }>;
@@ -172,6 +173,11 @@ export function nextStep(input: StepInput): Step {
       return promise(input, goal);
     case 'promote':
       return promote(input, goal);
+    case 'restore':
+      if (facts.process !== 'none') return { do: 'stop', mode: 'fast' };
+      return facts.data?.incarnation === input.member.incarnation && facts.verified
+        ? reached
+        : { do: 'switch-data' };
     case 'checkpoint':
       if (facts.process !== 'ready') return waiting;
       return facts.checkpointed ? reached : { do: 'checkpoint' };

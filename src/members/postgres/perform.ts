@@ -13,6 +13,7 @@ import { attach, type AttachTimes } from './steps/attach.ts';
 import { attachByCopy } from './steps/attach-copy.ts';
 import { createSystem } from './steps/create.ts';
 import { awaitStatements } from './steps/drain.ts';
+import { switchData } from './steps/restore.ts';
 import { rewindMember } from './steps/rewind.ts';
 import { start } from './steps/start.ts';
 import { stopServer } from './steps/stop.ts';
@@ -153,6 +154,10 @@ export async function perform(
         });
       return null;
     }
+    case 'switch-data':
+      await replaceDamagedRuntime(member);
+      if (orders.goal.kind === 'restore') await switchData(member, orders.goal, signal);
+      return null;
     case 'remove':
       member.nowDoing('removing its files');
       if (member.server.postmaster !== null)

@@ -15,6 +15,7 @@ import { Member } from './member.ts';
 import { examine, type Examined } from './examine.ts';
 import { dataProven, nextStep, type Step } from './next-step.ts';
 import { perform, type Attached } from './perform.ts';
+import { Preparation } from './preparation.ts';
 import { Reach } from './reach.ts';
 import { reportOf } from './report.ts';
 import type { Place } from '../place.ts';
@@ -41,6 +42,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   readonly #ports: Ports;
   readonly #watch: StallWatch;
   readonly #upstream: UpstreamWatch;
+  readonly #preparation: Preparation;
 
   constructor(
     place: Place,
@@ -59,6 +61,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.#ports = new Ports(environment.machine.knock);
     this.#watch = new StallWatch(this.member);
     this.#upstream = new UpstreamWatch(this.member);
+    this.#preparation = new Preparation(this.member);
   }
 
   override obey(orders: Orders): void {
@@ -123,6 +126,8 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     });
     if (stall !== null) report.stall = stall;
     if (upstreamStall !== null) report.upstreamStall = upstreamStall;
+    if (this.keptData !== undefined) report.keptData = this.keptData;
+    if (this.#preparation.report !== undefined) report.restore = this.#preparation.report;
     return Object.assign(report, this.#ports.found);
   }
 
@@ -145,6 +150,8 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
 
   protected async examine(): Promise<Examined> {
     const { member } = this;
+    // First, because a restore is also the remedy for data that can't be examined.
+    this.#preparation.look();
     const facts = await examine(member);
     if (this.facts?.absence !== undefined && facts.absence === undefined) this.error = null;
     this.#watch.look();
@@ -235,10 +242,11 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     return this.#lacking.look(upstream, progress, this.clock.now());
   }
 
-  protected release(): Promise<void> {
+  protected async release(): Promise<void> {
     this.#reach.stop();
     this.#ports.stop();
     this.#watch.stop();
+    if (this.member.orders.record.hasPrepared) await this.#preparation.stop();
     return this.member.release();
   }
 

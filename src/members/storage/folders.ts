@@ -4,8 +4,10 @@
  */
 import { basename, dirname, join } from 'node:path';
 import type { MemberRecord } from '../../model/record.ts';
+import type { KeptFolder } from '../../model/restore.ts';
 import { ifMissing, PgorbitError } from '../../system/errors.ts';
 import { lockedError } from '../../volume/lock.ts';
+import { folderOfLeftover } from '../../volume/member-folder.ts';
 import { judgeSpace, type SpaceFacts } from '../../volume/space.ts';
 import type { MemberEnvironment, Orders } from '../base.ts';
 import { holdingOf, type Place } from '../place.ts';
@@ -22,6 +24,10 @@ export type StorageEnvironment = Pick<
 export const ASIDE = '.aside-';
 /** Data that only a person may delete are set aside as `<member>.aside-kept-<number>`. */
 const KEPT = `${ASIDE}kept-`;
+/** The data that a restore in place has replaced. The number of the restore follows. */
+export const REPLACED = `${ASIDE}before-restore-`;
+/** The data that a restore in place prepares. A random name follows. */
+export const PREPARED = `${ASIDE}restoring-`;
 
 export abstract class Folders {
   protected readonly place: Place;
@@ -68,6 +74,8 @@ export abstract class Folders {
     const incarnation =
       holding.kind === 'debris' ? 0 : (holding.marker.rewinding ?? holding.marker.incarnation);
     if (incarnation === 0) return this.discard();
+    const replaced = this.orders().record.replaced?.find((one) => incarnation <= one.incarnation);
+    if (replaced !== undefined) return this.moveAside(`${REPLACED}${replaced.number}`, false);
     if (kept === undefined || incarnation > kept.incarnation)
       return this.moveAside(`${ASIDE}${incarnation}`, true);
     const taken = new Set(await this.asides());
@@ -85,7 +93,35 @@ export abstract class Folders {
   }
 
   async dropAside(): Promise<void> {
-    for (const suffix of await this.asides()) if (!isKept(suffix)) await this.drop(suffix);
+    for (const suffix of await this.asides())
+      if (![KEPT, REPLACED, PREPARED].some((kind) => suffix.startsWith(kind)))
+        await this.drop(suffix);
+  }
+
+  async replaced(): Promise<KeptFolder[]> {
+    return (await this.asides())
+      .filter((suffix) => suffix.startsWith(REPLACED))
+      .map((suffix) => ({
+        number: Number(suffix.slice(REPLACED.length)),
+        path: this.pathOf(suffix),
+      }))
+      .filter(({ number }) => Number.isInteger(number));
+  }
+
+  dropReplaced(number: number): Promise<void> {
+    return this.drop(`${REPLACED}${number}`);
+  }
+
+  async dropPrepared(except: string | undefined): Promise<void> {
+    const { machine, volume } = this.environment;
+    const parent = dirname(this.place.dir);
+    for (const name of await machine.list(parent)) {
+      // A crash may also have interrupted the creation or the deletion of such a folder.
+      const dir = folderOfLeftover(join(parent, name)) ?? join(parent, name);
+      if (!dir.startsWith(this.pathOf(PREPARED)) || dir === this.pathOf(except ?? '')) continue;
+      await machine.fence(join(dir, 'data'), this.place.cgroupOf(basename(dir)));
+      await volume.removeMember(dir);
+    }
   }
 
   async remove(): Promise<void> {
@@ -154,6 +190,21 @@ export function requireRoomIn(volume: string, space: SpaceFacts): void {
       'volume-full',
       `the volume ${volume} has no room for another member: ${sentence}`,
       { hint: 'pgorbit volume reclaim, or pgorbit volume grow' },
+    );
+}
+
+/** What a restore leaves free, for the WAL that it replays and for the server that still runs. */
+const SPARE = { share: 0.1, bytes: 256 * 2 ** 20 };
+
+/** @throws `volume-full` unless `bytes` of restored data fit beside the present ones */
+export function requireFree(dir: string, bytes: number, free: number): void {
+  const needed = bytes * (1 + SPARE.share) + SPARE.bytes;
+  const mb = (size: number): string => `${Math.ceil(size / 2 ** 20)} MB`;
+  if (free < needed)
+    throw new PgorbitError(
+      'volume-full',
+      `the restored data need ${mb(needed)} in ${dirname(dir)}, where ${mb(free)} are free`,
+      { hint: 'free some space, for example with `pgorbit restore --discard`' },
     );
 }
 

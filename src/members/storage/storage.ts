@@ -5,6 +5,7 @@
  */
 import type { LeftWal, Successor } from '../../engine/left-wal.ts';
 import type { Endpoint, MemberRecord } from '../../model/record.ts';
+import type { KeptFolder } from '../../model/restore.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import type { MemberProblem } from '../../model/report.ts';
@@ -69,6 +70,11 @@ export interface MemberStorage {
   setAside(kept?: MemberRecord['kept']): Promise<void>;
   /** Where the data are that remain in this way. */
   kept(): Promise<string[]>;
+  /** The data that restores in place have replaced. Only dropReplaced() deletes them. */
+  replaced(): Promise<KeptFolder[]>;
+  dropReplaced(number: number): Promise<void>;
+  /** Deletes the folders in which restores were prepared, except the one with this suffix. */
+  dropPrepared(except: string | undefined): Promise<void>;
   /** Whether data may exist that the member's folder does not show, such as those set aside. */
   hasAside(): Promise<boolean>;
   /**

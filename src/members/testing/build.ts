@@ -32,6 +32,7 @@ export const GOAL = {
   },
   checkpoint: { kind: 'checkpoint' },
   drain: { kind: 'drain', patient: true },
+  restore: { kind: 'restore', suffix: '.new', writers: [], abandoned: { timeline: 1, lsn: null } },
   stop: { kind: 'stop' },
   remove: { kind: 'remove' },
 } satisfies { [kind in Goal['kind']]: Extract<Goal, { kind: kind }> };

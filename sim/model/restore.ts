@@ -1,0 +1,45 @@
+/** The data of a restore in place: a part of some member's WAL, followed by a new timeline. */
+import { dirname } from 'node:path';
+import type { Machine } from '../../src/members/machine.ts';
+import { PgorbitError } from '../../src/system/errors.ts';
+import type { Data } from '../world/disks.ts';
+import type { ModelAgent } from './agent.ts';
+import { folderAt, newData } from './storage.ts';
+import { historyOf, timelineOf, type WalRecord } from './wal.ts';
+
+/** The first records of timelines that no server has used. Such a number may be used again. */
+const unused = new WeakSet<WalRecord>();
+
+export function restoresOf(agent: ModelAgent): Pick<Machine, 'prepareRestore' | 'noteAbandonment'> {
+  const { disks, random, invariants } = agent.world;
+  const archived = (): Data => {
+    const sources = disks
+      .inUse()
+      .flatMap(({ data }) => (data?.accounts && data.logger === null && data.flushed ? data : []))
+      .filter(({ wal }) => !wal.some((record) => invariants.strays.has(record)));
+    if (sources.length === 0) throw new PgorbitError('no-such-backup', 'there is no backup');
+    const { wal, flushed } = random.pick(sources);
+    return { ...newData(), accounts: true, wal: wal.slice(0, random.int(1, flushed)) };
+  };
+  return {
+    async prepareRestore(job, signal) {
+      const base = job.source === null ? folderAt(disks, job.dir).data : archived();
+      await agent.pause(job.source === null ? 500 : 4_000, 100, signal);
+      signal.throwIfAborted();
+      if (base === null || random.chance(0.1))
+        throw new PgorbitError('target-unreachable', 'the target lies beyond the archived WAL');
+      const timeline = Math.max(job.timeline, timelineOf(base.wal) + 1);
+      const begin = { timeline, commit: null };
+      const wal = [...base.wal, begin];
+      unused.add(begin);
+      folderAt(disks, job.dir).data = { ...newData(), accounts: true, wal, flushed: wal.length };
+      return { timeline, timelines: historyOf(wal), backup: null, subscriptions: [] };
+    },
+    async noteAbandonment(_, dataDir) {
+      await agent.pause();
+      const { data, marker } = folderAt(disks, dirname(dataDir));
+      for (const record of data?.wal ?? [])
+        if (unused.delete(record)) invariants.timelineMade(record.timeline, marker.member);
+    },
+  };
+}

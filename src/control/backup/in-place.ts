@@ -1,0 +1,202 @@
+/** `pgorbit restore --in-place`, `--undo` and `--discard`: asks the agents, and shows their progress. */
+import { resolve } from 'node:path';
+import { describeTarget, type Target } from '../../backup/restore/target.ts';
+import { isS3 } from '../../backup/s3/settings.ts';
+import { groupAmong } from '../../decide/cluster/names.ts';
+import { whyNotInPlace } from '../../decide/cluster/restore.ts';
+import type { GroupStatus, StatusDocument } from '../../model/api.ts';
+import type { PreparedData, RestoreAction } from '../../model/restore.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { isSilence } from '../../agent/site/peer-line.ts';
+import { requireRelease } from '../../contract/release.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { type Cluster, withCluster } from '../cluster.ts';
+import { type Control, Deadline } from '../control.ts';
+import { waitFor } from '../observe/wait.ts';
+import { COPY_TIMEOUT_MS } from '../operate/operate.ts';
+import { placeOf } from './repository.ts';
+import type { StoredOptions } from './stored.ts';
+
+/** Gets sentences about what will be lost, and throws unless the user agrees. */
+export type Confirm = (consequences: string[]) => Promise<void>;
+
+export interface RestoredInPlace {
+  group: GroupStatus;
+  /** Null if the agents that reported them were lost before the command could ask. */
+  prepared: PreparedData | null;
+  status: StatusDocument;
+}
+
+/** How long an interrupted command tries to cancel the preparation. */
+const CANCEL_MS = 5_000;
+/** How long the members get to confirm a deletion. */
+const DISCARD_MS = 600_000;
+
+/** @param wanted null to put back the data from before the last restore */
+export function restoreInPlace(
+  control: Control,
+  options: StoredOptions,
+  wanted: { backup: string; target: Target } | null,
+  confirm: Confirm,
+): Promise<RestoredInPlace> {
+  return withCluster(control, async (cluster) => {
+    const before = await cluster.status();
+    const { name } = groupAmong(before.groups, options.group);
+    const { spec } = await cluster.document();
+    requireRelease(before.agents, '0.2.0', 'a restore in place');
+    const refusal = whyNotInPlace(spec, name, before.site !== undefined);
+    if (refusal !== null) throw refusal;
+    let action: RestoreAction = { do: 'undo' };
+    if (wanted !== null) {
+      const known = async (): Promise<ClusterSpec> => spec;
+      const request = { named: options.from, group: name, spec: known, known };
+      const place = await placeOf(control, { option: '--from', ...request });
+      const keyFile = options.keyFile ?? place.keyFile ?? control.env['PGORBIT_BACKUP_KEY_FILE'];
+      const source = sourceOf(control, place.where, { ...options, keyFile }, wanted);
+      action = { do: 'begin', source };
+    }
+    await confirm(consequencesOf(cluster.name, name, wanted?.target ?? null));
+    return carryOut(control, cluster, name, action);
+  });
+}
+
+function sourceOf(
+  { cwd }: Control,
+  where: string,
+  { s3Endpoint, s3Region, s3Config, keyFile, jobs }: StoredOptions,
+  { backup, target }: { backup: string; target: Target },
+): Extract<RestoreAction, { do: 'begin' }>['source'] {
+  const { kind, timeline } = target;
+  return {
+    kind: 'backup',
+    repository: isS3(where) ? where : resolve(cwd, where),
+    backup,
+    target:
+      kind === 'time'
+        ? target.text
+        : kind === 'lsn'
+          ? target.lsn
+          : kind === 'name'
+            ? target.name
+            : kind,
+    ...(timeline !== undefined && { timeline }),
+    ...(jobs !== undefined && { jobs }),
+    options: {
+      ...(s3Endpoint !== undefined && { s3Endpoint }),
+      ...(s3Region !== undefined && { s3Region }),
+      ...(s3Config !== undefined && { s3Config: resolve(cwd, s3Config) }),
+      ...(keyFile !== undefined && { keyFile: resolve(cwd, keyFile) }),
+    },
+  };
+}
+
+const consequencesOf = (cluster: string, group: string, target: Target | null): string[] => [
+  target === null
+    ? `group ${group} of cluster ${cluster} gets back the data from before its last restore: every transaction since that restore is lost`
+    : `group ${group} of cluster ${cluster} goes back to ${describeTarget(target)}: every later transaction is lost, also those that commit during the restore`,
+  'clients are disconnected, all other members are copied again, logical slots are dropped, and subscriptions are disabled',
+  'the present data are kept aside until `pgorbit restore --discard`',
+];
+
+async function carryOut(
+  control: Control,
+  cluster: Cluster,
+  group: string,
+  action: RestoreAction,
+): Promise<RestoredInPlace> {
+  const { progress, signal } = control;
+  const deadline = new Deadline(control, COPY_TIMEOUT_MS);
+  const groupIn = (status: StatusDocument): GroupStatus => groupAmong(status.groups, group);
+  const { id } = await cluster.call('POST /v1/restore', { group, action }, { signal });
+  let prepared: PreparedData | null = null;
+  let doing = '';
+  const follow = async (status: StatusDocument): Promise<string[]> => {
+    const { restore, results } = groupIn(status);
+    const result = results.find((one) => one.id === id);
+    if (result?.ok === false)
+      throw new PgorbitError(result.error?.code ?? 'operation-failed', result.message, {
+        hint: result.error?.hint ?? 'see `pgorbit events` and `pgorbit status`',
+      });
+    if (result !== undefined) return [];
+    if (restore?.id !== id) return ['it has not begun'];
+    if (restore.doing !== doing) progress.step(restore.doing);
+    doing = restore.doing;
+    prepared = restore.prepared ?? prepared;
+    if (restore.step === 'prepare' && restore.prepared !== null) {
+      progress.background = `The switch to the restored data continues without this command: \`pgorbit status\` shows it.`;
+      const go = { do: 'switch', id, at: new Date().toISOString() } as const;
+      await cluster.call('POST /v1/restore', { group, action: go }, { signal }).catch(unlessAgain);
+    }
+    return [restore.detail];
+  };
+  try {
+    await waitFor(control, cluster, deadline, `for the restore of group ${group}`, follow);
+  } catch (error) {
+    // If this request fails, the agents give the restore up by themselves.
+    const limit = { signal: AbortSignal.timeout(CANCEL_MS) };
+    await cluster
+      .call('POST /v1/restore', { group, action: { do: 'cancel', id } }, limit)
+      .catch(() => undefined);
+    throw error;
+  }
+  progress.step('start the primary, and copy the other members');
+  progress.background = `The data are restored. The members of group ${group} are copied without this command: \`pgorbit status\` shows them.`;
+  const status = await waitFor(control, cluster, deadline, `for group ${group}`, (now) =>
+    awaited(groupIn(now)),
+  );
+  progress.done();
+  progress.background = undefined;
+  return { group: groupIn(status), prepared, status };
+}
+
+/** A new leading agent has no report of the prepared data yet, and is asked again. */
+function unlessAgain(error: unknown): void {
+  if (!isSilence(error) && !(error instanceof PgorbitError && error.code === 'state-conflict'))
+    throw error;
+}
+
+/** What the group lacks, apart from members that are absent, fail, or are stopped on request. */
+function awaited({ state, reason, members, archive }: GroupStatus): string[] {
+  if (state === 'down') return [reason];
+  const copied = members
+    .filter((one) => !['running', 'streaming', 'unknown'].includes(one.state))
+    .filter(({ stoppedSince, state: own }) => stoppedSince === undefined && own !== 'failed')
+    .map(({ name, state: own, step }) => `${name}: ${step ?? own}`);
+  const { timeline } = members.find(({ role }) => role === 'primary') ?? {};
+  const isArchived = archive?.timeline === timeline && archive?.lsn != null;
+  const hasFailed = archive?.error != null && archive.error.code !== 'host-unreachable';
+  return archive === null || isArchived || hasFailed
+    ? copied
+    : [...copied, `timeline ${timeline} is not archived yet`];
+}
+
+/** Deletes the data that restores have kept. @returns their folders, and those on absent hosts */
+export function discardKept(
+  control: Control,
+  wanted: string | undefined,
+  confirm: Confirm,
+): Promise<{ group: string; discarded: string[]; later: string[] }> {
+  return withCluster(control, async (cluster) => {
+    const { name: group, members } = groupAmong((await cluster.status()).groups, wanted);
+    const folders = (isKnown: boolean): string[] =>
+      members.flatMap(({ name, host, keptData = [] }) =>
+        keptData
+          .filter(({ path }) => (path !== null) === isKnown)
+          .map(({ path }) => `${path ?? `the former data of ${name}`} on ${host}`),
+      );
+    const [discarded, later] = [folders(true), folders(false)];
+    if (discarded.length + later.length === 0) return { group, discarded, later };
+    await confirm([...discarded, ...later].map((one) => `this permanently deletes ${one}`));
+    const { signal, progress } = control;
+    await cluster.call('POST /v1/restore', { group, action: { do: 'discard' } }, { signal });
+    progress.step('delete the kept data');
+    const deadline = new Deadline(control, DISCARD_MS);
+    await waitFor(control, cluster, deadline, 'for the deletion', ({ groups }) =>
+      groupAmong(groups, group).members.flatMap(({ keptData = [] }) =>
+        keptData.flatMap(({ path, discarded: isDue }) => (isDue && path !== null ? path : [])),
+      ),
+    );
+    progress.done();
+    return { group, discarded, later };
+  });
+}

@@ -1,0 +1,107 @@
+/** Makes the data with which a group continues after a restore in place. */
+import { join } from 'node:path';
+import { SystemFolder } from '../../../backup/repository.ts';
+import { beginTimeline, type Recovery } from '../../../backup/restore/recover.ts';
+import { checkRestorable } from '../../../backup/restore/restore.ts';
+import { settleCopy } from '../../../backup/restore/settle.ts';
+import { parseTarget } from '../../../backup/restore/target.ts';
+import { outlineStored } from '../../../backup/verify.ts';
+import { ARCHIVE_SLOT } from '../../../decide/group/goals.ts';
+import { openDataDirectory } from '../../../engine/data-directory.ts';
+import type { SqlSession } from '../../../engine/sql.ts';
+import type { PreparationJob } from '../../../members/postgres/restore-process.ts';
+import { requireFree } from '../../../members/storage/folders.ts';
+import type { PreparedData } from '../../../model/restore.ts';
+import { postgresAccount } from '../../../system/account.ts';
+import { PgorbitError } from '../../../system/errors.ts';
+import { readSpace } from '../../../volume/space.ts';
+import { parseHistoryFileName } from '../../../wal/history.ts';
+import type { Control } from '../../control.ts';
+import { formatBytes } from '../../units.ts';
+import { repositoryOf } from '../repository.ts';
+import { backupFor, restoreShowing } from '../restore.ts';
+
+type Base = Omit<Recovery, 'system' | 'target'> & { dir: string; timeline: number };
+
+export async function prepareData(
+  control: Control,
+  job: PreparationJob,
+): Promise<Omit<PreparedData, 'suffix'>> {
+  const { source, dir, secrets } = job;
+  const account = await postgresAccount();
+  let subscriptions: string[] = [];
+  const base: Base = {
+    engine: job.engine,
+    logFile: job.logFile,
+    timeline: job.timeline,
+    dir,
+    account,
+    superuser: secrets.agent.user,
+    signal: control.signal,
+    // The primary runs on the same machine, and has the memory that the settings ask for.
+    settings: { shared_buffers: '256MB', huge_pages: 'off' },
+    settle: async (connect) => {
+      await resetSlots(connect('postgres'));
+      subscriptions = await settleCopy(connect, secrets);
+    },
+  };
+  if (source === null) control.progress.step('begin a new timeline');
+  const { timeline, backup = null } =
+    source === null
+      ? { ...(await beginTimeline(base)), backup: null }
+      : await fromBackup(control, job, source, base);
+  const timelines = await openDataDirectory(account, join(dir, 'data')).history(timeline);
+  return { timeline, timelines, backup, subscriptions };
+}
+
+/**
+ * Drops the slots of the former data, whose consumers have received what is now abandoned. The
+ * archive's slot keeps the beginning of the new timeline until the archiver has it.
+ */
+async function resetSlots(sql: SqlSession): Promise<void> {
+  try {
+    await sql.query('select pg_drop_replication_slot(slot_name) from pg_replication_slots');
+    await sql.query('select pg_create_physical_replication_slot($1, true)', [ARCHIVE_SLOT]);
+  } finally {
+    await sql.close();
+  }
+}
+
+async function fromBackup(
+  control: Control,
+  { cluster, group, systemIdentifier }: PreparationJob,
+  source: NonNullable<PreparationJob['source']>,
+  base: Base,
+): Promise<{ timeline: number; backup: string }> {
+  const { progress, signal } = control;
+  progress.step('choose a backup');
+  const store = await repositoryOf(control, '--from', source.repository, source.options);
+  const system = SystemFolder.of(store, cluster, group, systemIdentifier);
+  if ((await system.labels()).length === 0)
+    throw new PgorbitError('no-such-backup', `${system.path()} holds no backup`, {
+      hint: 'only a backup of this very group can be restored in place; `pgorbit restore --as NAME` restores any other',
+    });
+  const target = parseTarget(source.target, source.timeline);
+  const info = await backupFor(system, source.backup, target);
+  const { lineage } = await outlineStored(system, info.label);
+  // Backups that can't be read where they are have to be fetched before they are combined.
+  const bytes = lineage
+    .filter(({ bundle }) => lineage.length > 1 && (bundle !== undefined || !store.local('.')))
+    .reduce((sum, one) => sum + one.info.bytes, Math.max(...lineage.map((one) => one.info.bytes)));
+  requireFree(base.dir, bytes, (await readSpace(base.dir)).free);
+  progress.step(`check backup ${info.label}`);
+  const verdict = await checkRestorable(system, info, target, {
+    signal,
+    onProgress: (done, total) => progress.detail(`${formatBytes(done)} of ${formatBytes(total)}`),
+  });
+  const archived = (await system.archived()).flatMap((name) => parseHistoryFileName(name) ?? []);
+  const { timeline } = await restoreShowing(progress, {
+    ...base,
+    jobs: source.jobs,
+    timeline: Math.max(base.timeline, ...archived.map((one) => one + 1)),
+    system,
+    verdict,
+    target,
+  });
+  return { timeline, backup: info.label };
+}

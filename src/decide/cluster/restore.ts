@@ -1,0 +1,41 @@
+/** Which groups can be restored in place, and which changes the kept data rule out. Pure. */
+import type { StatusDocument } from '../../model/api.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { PgorbitError } from '../../system/errors.ts';
+
+/** @returns null if the group can be restored in place */
+export function whyNotInPlace(
+  spec: ClusterSpec,
+  name: string,
+  hasOtherSite: boolean,
+): PgorbitError | null {
+  const group = spec.groups[name];
+  const refusal = (why: string, more = ''): PgorbitError =>
+    new PgorbitError('unsafe', `group ${name} can't be restored in place: ${why}`, {
+      hint: `\`pgorbit restore --as NAME\` restores it as a new cluster${more}`,
+    });
+  if (group?.sharding !== undefined || group?.isDatanode === true)
+    return refusal('the groups of a sharded cluster have to go back together');
+  if (hasOtherSite)
+    return refusal('the other site has the later data', ', which can get a second site again');
+  return spec.volumes[group?.volume ?? '']?.host === undefined
+    ? null
+    : refusal('it is on a network volume');
+}
+
+/** A member's files are deleted with it. @throws `unsafe` if a restore has kept some of them */
+export function refuseLosingKept({ groups }: StatusDocument, after: ClusterSpec): void {
+  for (const { name: group, members } of groups)
+    for (const { name, host, keptData = [] } of members) {
+      // No agent deletes the files of a machine that is removed while it does not answer.
+      const kept = keptData.find(
+        ({ path, discarded }) => !discarded && (path !== null || host in after.hosts),
+      );
+      if (kept !== undefined && after.groups[group]?.members[name] === undefined)
+        throw new PgorbitError(
+          'unsafe',
+          `${name} keeps data from before a restore in ${kept.path ?? `a folder on ${host}`}`,
+          { hint: 'delete them first with `pgorbit restore --discard`, or move that folder away' },
+        );
+    }
+}

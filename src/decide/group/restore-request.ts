@@ -1,0 +1,167 @@
+/** Checks the requests of `pgorbit restore --in-place`, `--undo` and `--discard`. */
+import type { Restore, RestoreAction, RestoreSource } from '../../model/restore.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { isMember, type Context } from './context.ts';
+import { finish } from './finish.ts';
+import { endRestore, failRestore, PATIENCE_MS, preparationOf } from './restore.ts';
+import { isSwitching } from './restore-goals.ts';
+import { newestTimeline, nextTimeline } from './timelines.ts';
+
+/** @throws PgorbitError if the request has to be refused */
+export function acceptRestore(context: Context, action: RestoreAction, id: string): void {
+  const { restore } = context.record;
+  switch (action.do) {
+    case 'begin':
+      return begin(context, id, chooseMember(context), action.source);
+    case 'undo':
+      return undo(context, id);
+    case 'switch':
+      // A request can be repeated, and the result tells its sender if the restore has failed.
+      if (restore?.id === action.id && restore.step === 'prepare')
+        stopWriters(context, restore, action.at);
+      return;
+    case 'cancel':
+      if (restore?.id === action.id && restore.step === 'prepare')
+        failRestore(context, 'the command was interrupted');
+      return;
+    case 'discard':
+      return discard(context);
+  }
+}
+
+/** @throws `state-conflict` while a restore has stopped the group */
+export function refuseDuringSwitch({ record }: Context): void {
+  if (isSwitching(record))
+    throw new PgorbitError(
+      'state-conflict',
+      `group ${record.group} is busy: a restore is switching to the restored data`,
+      { hint: 'Try again when it is done; `pgorbit status` shows its progress.' },
+    );
+}
+
+function refuseIfPaused({ record }: Context): void {
+  if (record.pausedSince !== undefined)
+    throw new PgorbitError(
+      'paused',
+      'a restore gives all members new data, and nothing is repaired while the cluster is paused',
+      { hint: 'Run `pgorbit resume` first.' },
+    );
+}
+
+const answers = (context: Context, name: string): boolean =>
+  isMember(context, name) && context.report(name) !== null;
+
+/** The primary, even if its data are lost. If its agent is silent, a replica. */
+function chooseMember(context: Context): string {
+  const { primary, promotion, members, voters, group } = context.record;
+  const former = primary ?? promotion?.primary ?? '';
+  const replicas = Object.keys(members)
+    .filter((name) => members[name]?.role === 'replica')
+    .filter((name) => context.spec.members[name]?.promote !== false)
+    .sort((a, b) => Number(voters.includes(b)) - Number(voters.includes(a)) || a.localeCompare(b));
+  const found = [former, ...replicas].find((name) => answers(context, name));
+  if (found !== undefined) return found;
+  throw new PgorbitError(
+    'host-unreachable',
+    `no member of group ${group} that may be the primary has an agent that reports`,
+    { hint: 'Start such an agent, or restore as a new cluster: `pgorbit restore --as NAME`.' },
+  );
+}
+
+function undo(context: Context, id: string): void {
+  const { members, group } = context.record;
+  const [newest] = Object.values(members)
+    .flatMap(({ name, replaced = [] }) => replaced.map((data) => ({ name, ...data })))
+    .filter(({ discarded }) => !discarded)
+    .sort((a, b) => b.number - a.number || Number(!a.ofPrimary) - Number(!b.ofPrimary));
+  if (!newest?.ofPrimary)
+    throw new PgorbitError(
+      'usage',
+      `group ${group} has not kept the data that its primary had before a restore`,
+      { hint: '`pgorbit restore --in-place --to TIME` also reaches a time before a restore.' },
+    );
+  if (!answers(context, newest.name))
+    throw new PgorbitError(
+      'host-unreachable',
+      `the data are kept on ${context.member(newest.name).host}, whose agent does not report`,
+      { hint: 'Start that agent first.' },
+    );
+  begin(context, id, newest.name, { kind: 'kept', number: newest.number });
+}
+
+function begin(context: Context, id: string, member: string, source: RestoreSource): void {
+  const { restore, systemIdentifier, group, promotion } = context.record;
+  if (systemIdentifier === null)
+    throw new PgorbitError('state-conflict', `group ${group} is still being created`, {
+      hint: 'Try again when `pgorbit status` shows its primary.',
+    });
+  refuseIfPaused(context);
+  if (restore !== undefined) replace(context, restore);
+  // Candidates on a shared volume may have chosen their timelines themselves, one each.
+  const unknown = promotion?.timeline === null ? promotion.attempts + 1 : 0;
+  const timeline = nextTimeline(context) + unknown;
+  // As a stray timeline, the number is not assigned to a promotion.
+  context.change({
+    restore: { id, member, source, step: 'prepare', timeline },
+    strayTimeline: timeline,
+  });
+  context.changeMember(member, { hasPrepared: true });
+  context.tell({
+    level: 'info',
+    kind: 'restore-prepare',
+    member,
+    operation: id,
+    message: `preparing ${source.kind === 'kept' ? 'the data from before the last restore' : `a restore to ${source.target}`} beside the data of ${member}`,
+  });
+}
+
+/** A switch gives way only if it can't be completed, because its member has failed. */
+function replace(context: Context, { step, member }: Restore): void {
+  if (step === 'prepare') return void failRestore(context, 'another restore was requested');
+  const hasFailed =
+    context.silence(member) > PATIENCE_MS || (context.report(member)?.failures ?? 0) > 0;
+  if (step !== 'switch' || !hasFailed) refuseDuringSwitch(context);
+  endRestore(context, false, `${member} could not switch, and another restore was requested`);
+}
+
+function stopWriters(context: Context, restore: Restore, at: string): void {
+  refuseIfPaused(context);
+  const { prepared } = preparationOf(context, restore) ?? {};
+  if (prepared === undefined)
+    throw new PgorbitError('state-conflict', `${restore.member} has not prepared the data yet`, {
+      hint: '`pgorbit status` shows its progress.',
+    });
+  // After a failover during the preparation, the data need one more timeline.
+  const newest = newestTimeline(context.record, context.input.seen);
+  const isOvertaken = newest > restore.timeline && newest >= prepared.timeline;
+  if (isOvertaken && prepared.timeline !== restore.timeline)
+    return void failRestore(context, `a failover may have used timeline ${prepared.timeline}`);
+  const timeline = isOvertaken ? nextTimeline(context) : prepared.timeline;
+  finish(context, false, 'canceled by a restore');
+  context.change({
+    restore: { ...restore, step: 'stop', prepared, at, timeline },
+    strayTimeline: timeline,
+  });
+}
+
+function discard(context: Context): void {
+  const { restore, members, primary } = context.record;
+  if (restore !== undefined || primary === null)
+    throw new PgorbitError(
+      'state-conflict',
+      `the kept data may still be needed: ${restore === undefined ? 'the group has no primary' : 'a restore is in progress'}`,
+      { hint: 'Try again when `pgorbit status` shows a running primary.' },
+    );
+  for (const { name, replaced } of Object.values(members)) {
+    if (replaced === undefined || replaced.every(({ discarded }) => discarded)) continue;
+    context.changeMember(name, {
+      replaced: replaced.map((data) => ({ ...data, discarded: true })),
+    });
+    context.tell({
+      level: 'info',
+      kind: 'restore-discard',
+      member: name,
+      message: `deleting the data that ${name} had before a restore, as requested`,
+    });
+  }
+}

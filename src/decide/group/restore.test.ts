@@ -1,0 +1,119 @@
+import { describe, expect, it } from 'vitest';
+import type { RestoreAction, RestoreReport } from '../../model/restore.ts';
+import { down, Scene } from './testing/build.ts';
+
+const BEGIN: RestoreAction = {
+  do: 'begin',
+  source: { kind: 'backup', repository: '/b', backup: 'latest', target: 'x', options: {} },
+};
+const END = { timeline: 1, lsn: '0/900' };
+const STOPPED = { ...down(true), reached: 'stop', stoppedAt: END } as const;
+
+const ask = (scene: Scene, action: RestoreAction): void =>
+  scene.ask({ kind: 'restore', group: 'main', action });
+
+function ready(timeline: number): RestoreReport {
+  const timelines = [{ timeline, begin: '0/50' }];
+  const prepared = { suffix: '.new', timeline, timelines, backup: 'b', subscriptions: [] };
+  return { id: 'op', doing: '', detail: '', prepared, final: true };
+}
+
+/** A quorum group whose restore has reached the step `stop`. */
+function stopping(change: (scene: Scene) => void = () => {}): Scene {
+  const scene = new Scene();
+  scene.spec = { ...scene.spec, storage: 'local', volume: null, commit: 'quorum' };
+  scene.record!.voters = ['n1', 'n2', 'n3'];
+  change(scene);
+  ask(scene, BEGIN);
+  const { member, timeline } = scene.record!.restore!;
+  scene.report(member, { restore: ready(timeline) });
+  ask(scene, { do: 'switch', id: 'op', at: 'now' });
+  scene.decide();
+  return scene;
+}
+
+const switched = { ...down(true), reached: 'restore', goalTerm: 2, incarnation: 2 } as const;
+const goals = (scene: Scene): string[] =>
+  Object.values(scene.record!.members).map(({ goal }) => goal.kind);
+
+describe('a restore in place', () => {
+  it('gives up the data of all members in one change, after the primary has stopped', () => {
+    const scene = stopping();
+    expect(goals(scene)).toEqual(['stop', 'follow', 'follow']);
+    expect(scene.record!.term).toBe(1);
+    expect(scene.report('n1', STOPPED).decide()).toMatchObject({
+      term: 2,
+      primary: null,
+      voters: ['n1', 'n2', 'n3'],
+      members: {
+        n1: { incarnation: 2, replaced: [{ number: 1, incarnation: 1, ofPrimary: true }] },
+        n2: { incarnation: 2, joined: false, reinitMethod: 'copy' },
+        n3: { incarnation: 2, joined: false, reinitMethod: 'copy' },
+      },
+    });
+    expect(scene.member('n2').replaced).toBeUndefined();
+    expect(goals(scene)).toEqual(['restore', 'stop', 'stop']);
+    scene.report('n1', switched);
+    for (const name of ['n2', 'n3']) scene.report(name, { ...down(true), goalTerm: 2 });
+    scene.decide();
+    expect(scene.member('n1').goal).toMatchObject({ synchronousNames: 'ANY 1 ("n2@2", "n3@2")' });
+    expect(scene.record!.results).toMatchObject([{ kind: 'restore', ok: true }]);
+  });
+
+  it('keeps the data of every member if the primary did not stop cleanly', () => {
+    const scene = stopping();
+    scene.report('n1', { ...down(false), reached: 'stop' }).decide();
+    for (const name of ['n1', 'n2', 'n3']) expect(scene.member(name).replaced).toHaveLength(1);
+  });
+
+  it('does not switch while a replica hears from a primary whose agent is silent', () => {
+    const scene = stopping((one) => {
+      one.quiet('n1').now += 5_000;
+    });
+    expect(scene.record!.restore).toMatchObject({ member: 'n2', step: 'stop' });
+    expect(scene.wait(121_000).results).toMatchObject([{ ok: false }]);
+    expect(scene.record).toMatchObject({ term: 1, primary: 'n1' });
+  });
+
+  it('waits for a majority of the voters to stop if the old primary is silent', () => {
+    const scene = stopping((one) => {
+      one.quiet('n1').now += 60_000;
+      for (const name of ['n2', 'n3']) one.report(name, { streamingFrom: null });
+    });
+    expect(scene.report('n2', switched).quiet('n3').wait(60_000).primary).toBeNull();
+    expect(scene.report('n3', { ...down(true), goalTerm: 2 }).decide().primary).toBe('n2');
+  });
+
+  it('is given up if its command does not ask for the switch', () => {
+    const scene = new Scene();
+    ask(scene, BEGIN);
+    const record = scene.report('n1', { restore: ready(2) }).wait(61_000);
+    expect(record).toMatchObject({ term: 1, primary: 'n1', results: [{ ok: false }] });
+    expect(record.restore).toBeUndefined();
+  });
+
+  it('needs a timeline after that of a failover during the preparation', () => {
+    const scene = new Scene();
+    ask(scene, BEGIN);
+    scene.report('n1', { ...down(false), restore: ready(2) });
+    expect(scene.decide().promotion?.timeline).toBe(3);
+    ask(scene, { do: 'switch', id: 'op', at: 'now' });
+    expect(scene.record!.restore).toMatchObject({ step: 'stop', timeline: 4 });
+  });
+
+  it('keeps the timeline of data that were prepared after that failover was archived', () => {
+    const scene = new Scene();
+    ask(scene, BEGIN);
+    scene.report('n1', { ...down(false), restore: ready(4) }).decide();
+    ask(scene, { do: 'switch', id: 'op', at: 'now' });
+    expect(scene.record!.restore).toMatchObject({ step: 'stop', timeline: 4 });
+  });
+
+  it('refuses other requests during the switch, and --undo without kept data', () => {
+    const scene = stopping();
+    expect(() => scene.ask({ kind: 'switchover', group: 'main', to: null })).toThrow('is busy');
+    expect(() => scene.maintain({ kind: 'pause', group: 'main', at: '' })).toThrow('is busy');
+    expect(() => ask(scene, { do: 'discard' })).toThrow('may still be needed');
+    expect(() => ask(new Scene(), { do: 'undo' })).toThrow('has not kept');
+  });
+});

@@ -1,0 +1,183 @@
+/**
+ * Prepares the data of a restore in place beside the member's folder, while its server runs on. The
+ * work is done by a child process (restore-process.ts). Progress is kept in memory only:
+ * the next agent begins again in a new folder, and deletes every folder that nothing refers to.
+ */
+import { randomBytes } from 'node:crypto';
+import { join } from 'node:path';
+import type { Restore, RestoreReport } from '../../model/restore.ts';
+import type { SecretsDocument } from '../../model/spec.ts';
+import { PgorbitError, toReport } from '../../system/errors.ts';
+import { same } from '../../system/same.ts';
+import { PREPARED, REPLACED, requireFree } from '../storage/folders.ts';
+import type { Member } from './member.ts';
+import type { PreparationJob } from './restore-process.ts';
+
+/** The pause after folders could not be deleted. */
+const RETRY_MS = 5_000;
+
+interface Attempt {
+  report: RestoreReport;
+  suffix: string;
+  aborter: AbortController;
+  /** The passwords that the prepared data have. */
+  secrets: SecretsDocument | null;
+}
+
+export class Preparation {
+  readonly #member: Member;
+  #attempt: Attempt | null = null;
+  /** One piece of work at a time, in the background of the member's loop. */
+  #work: Promise<void> | null = null;
+  #isTidy = false;
+  #isStopped = false;
+
+  constructor(member: Member) {
+    this.#member = member;
+  }
+
+  get report(): RestoreReport | undefined {
+    return this.#attempt?.report;
+  }
+
+  /** Begins or ends work as the orders require. Called in each round of the member's loop. */
+  look(): void {
+    const { orders, environment } = this.#member;
+    if (orders.record.hasPrepared !== true || !environment.current() || this.#isStopped) return;
+    const restore = orders.restore?.wanted;
+    if (this.#attempt !== null && this.#attempt.report.id !== restore?.id) this.#abandon();
+    if (this.#work !== null) return;
+    const work = this.#next(restore);
+    if (work === null) return;
+    this.#work = work.finally(() => {
+      this.#work = null;
+      environment.wake();
+    });
+  }
+
+  /** Ends the child process, and deletes its folder unless the record refers to it. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    if (this.#attempt === null) return;
+    const { prepared } = this.#attempt.report;
+    this.#abandon();
+    await this.#work;
+    // Once the data were reported, the next agent has to ask the record.
+    if (prepared === undefined) await this.#tidy().catch(() => undefined);
+  }
+
+  #abandon(): void {
+    this.#attempt?.aborter.abort();
+    this.#attempt = null;
+    this.#isTidy = false;
+  }
+
+  #next(restore: Restore | undefined): Promise<void> | null {
+    const attempt = this.#attempt;
+    if (attempt === null && !this.#isTidy)
+      return this.#tidy().catch(async (err: unknown) => {
+        this.#member.environment.log.warn({ err }, 'could not delete the data of a restore');
+        await this.#member.sleep(RETRY_MS);
+      });
+    if (restore === undefined) return null;
+    if (attempt === null) return this.#begin(restore);
+    const { error, final } = attempt.report;
+    return restore.step === 'stop' && error === undefined && !final
+      ? this.#guarded(attempt, () => this.#finish(attempt, restore))
+      : null;
+  }
+
+  async #tidy(): Promise<void> {
+    const { storage, orders } = this.#member;
+    await storage.dropPrepared(orders.restore?.wanted.prepared?.suffix);
+    this.#isTidy = true;
+  }
+
+  #begin(restore: Restore): Promise<void> {
+    const attempt: Attempt = {
+      report: { id: restore.id, doing: 'begin', detail: '' },
+      suffix: `${PREPARED}${randomBytes(4).toString('hex')}`,
+      aborter: new AbortController(),
+      secrets: null,
+    };
+    this.#attempt = attempt;
+    return restore.step === 'prepare'
+      ? this.#guarded(attempt, () => this.#prepare(attempt, restore))
+      : Promise.resolve();
+  }
+
+  async #guarded(attempt: Attempt, work: () => Promise<void>): Promise<void> {
+    await work().catch((error: unknown) => this.#tell(attempt, { error: toReport(error) }));
+  }
+
+  #tell(attempt: Attempt, news: Partial<RestoreReport>): void {
+    attempt.report = { ...attempt.report, ...news };
+    this.#member.environment.progressed();
+  }
+
+  async #prepare(attempt: Attempt, { source, timeline }: Restore): Promise<void> {
+    const { place, folder, environment } = this.#member;
+    const { volume } = environment;
+    const dir = `${place.dir}${attempt.suffix}`;
+    const marker = folder.marker(0, 0);
+    await folder.prepareHome();
+    if (source.kind === 'backup') {
+      await volume.createMember(dir, marker);
+      return this.#run(attempt, source, timeline);
+    }
+    const kept = `${place.dir}${REPLACED}${source.number}`;
+    this.#tell(attempt, { doing: `copy ${kept}` });
+    if (volume.driver === 'copy') {
+      const { logical, free } = await volume.usage([{ name: place.member, dir: kept }]);
+      requireFree(dir, logical, free);
+    }
+    await volume.cloneMember(kept, dir, {
+      marker,
+      signal: attempt.aborter.signal,
+      onProgress: (done, total) => {
+        attempt.report = { ...attempt.report, detail: `${Math.floor((100 * done) / total)} %` };
+      },
+    });
+    return this.#run(attempt, null, timeline);
+  }
+
+  /** Makes up for a failover or new passwords since the data were prepared. */
+  async #finish(attempt: Attempt, restore: Restore): Promise<void> {
+    const { prepared } = attempt.report;
+    if (prepared === undefined || prepared.suffix !== restore.prepared?.suffix)
+      throw new PgorbitError('operation-failed', `the agent of ${restore.member} was restarted`, {
+        hint: 'run the command again',
+      });
+    const { secrets } = this.#member.environment;
+    if (prepared.timeline < restore.timeline || !same(attempt.secrets, secrets))
+      await this.#run(attempt, null, Math.max(restore.timeline, prepared.timeline + 1));
+    this.#tell(attempt, { final: true });
+  }
+
+  async #run(attempt: Attempt, source: PreparationJob['source'], timeline: number): Promise<void> {
+    const { place, orders, environment } = this.#member;
+    const { secrets } = environment;
+    const job: PreparationJob = {
+      source,
+      home: orders.restore?.home ?? '',
+      cluster: place.cluster,
+      group: place.group,
+      systemIdentifier: orders.systemIdentifier ?? '',
+      dir: `${place.dir}${attempt.suffix}`,
+      logFile: join(place.homeDir, 'log', 'restore.log'),
+      timeline,
+      engine: orders.engine,
+      secrets,
+    };
+    const made = await environment.machine.prepareRestore(job, attempt.aborter.signal, (news) =>
+      this.#tell(attempt, news),
+    );
+    const { backup, subscriptions } = attempt.report.prepared ?? made;
+    attempt.secrets = secrets;
+    this.#tell(attempt, {
+      doing: 'wait for the switch',
+      detail: '',
+      prepared: { ...made, backup, subscriptions, suffix: attempt.suffix },
+    });
+  }
+}

@@ -1,0 +1,32 @@
+/** Puts the prepared data of a restore in place of the member's own. No server runs meanwhile. */
+import type { Goal } from '../../../model/record.ts';
+import { PgorbitError } from '../../../system/errors.ts';
+import type { Member } from '../member.ts';
+
+/** After a crash between the two renames, the member has no folder, and the step is repeated. */
+export async function switchData(
+  member: Member,
+  goal: Extract<Goal, { kind: 'restore' }>,
+  signal: AbortSignal,
+): Promise<void> {
+  const { place, orders, storage, folder } = member;
+  const { machine, volume, account } = member.environment;
+  const holding = await folder.holding();
+  member.nowDoing('switching to the restored data');
+  if (holding.kind !== 'data' || holding.marker.incarnation !== orders.record.incarnation) {
+    const prepared = `${place.dir}${goal.suffix}`;
+    if ((await machine.readMarker(prepared)) === null)
+      throw new PgorbitError('operation-failed', `the restored data in ${prepared} are gone`, {
+        hint: 'run `pgorbit restore --in-place` again, or `pgorbit restore --undo`',
+      });
+    if (place.storage === 'shared')
+      for (const writer of goal.writers) await storage.fence(writer, orders.term, true);
+    await machine.noteAbandonment(account, `${prepared}/data`, goal.abandoned);
+    await machine.writeMarker(prepared, folder.marker(orders.record.incarnation, orders.term));
+    await storage.releaseLeftWal();
+    await storage.setAside();
+    await volume.moveMember(prepared, place.dir);
+  }
+  // Nothing has been acknowledged in this term, so the data can't have gone back in time.
+  member.memory.noteVerified(orders.term, await member.data.walEnd(null, signal));
+}
