@@ -35,7 +35,9 @@ export const INSTALLED = fileURLToPath(new URL('../../dist', import.meta.url));
 /** An agent is always started from the installation. */
 export const AGENT_PROGRAM = join(INSTALLED, 'agent', 'main.js');
 
-let folder = INSTALLED;
+/** A built program starts those beside it: an archiver, for example, runs from the agent's copy. */
+const SELF = fileURLToPath(import.meta.url);
+let folder = SELF.endsWith('.ts') ? INSTALLED : dirname(dirname(SELF));
 
 /** Makes this process start its programs from a copy (agent/process/own-programs.ts). */
 export function useProgramsIn(copy: string): void {

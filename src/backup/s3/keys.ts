@@ -3,8 +3,6 @@
  * renewed before they expire. A short-lived program fetches them (credentials/main.ts).
  */
 import { execFile } from 'node:child_process';
-import { existsSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { programFile } from '../../system/programs.ts';
 import { PassingError } from './explain.ts';
@@ -97,9 +95,7 @@ export function supplyOf(settings: S3Settings): KeySupply {
 }
 
 async function fetchKeys(order: KeysOrder, env: NodeJS.ProcessEnv): Promise<FetchedKeys> {
-  // An archiver runs from the agent's copy of the programs, which this one is part of.
-  const beside = fileURLToPath(new URL('../credentials/main.js', import.meta.url));
-  const program = existsSync(beside) ? beside : programFile('credentials');
+  const program = programFile('credentials');
   const result = await new Promise<KeysResult>((resolve, reject) => {
     const options = { env, timeout: FETCH_WITHIN_MS };
     const child = execFile(process.execPath, [program], options, (error, output) => {
