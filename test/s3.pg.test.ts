@@ -1,6 +1,6 @@
 /**
- * A cluster whose repository is in a real S3 server, behind TLS with a private authority, with the
- * short-lived keys of an instance's role. The metadata service is a mock.
+ * A cluster whose compressed and encrypted repository is in a real S3 server, behind TLS with a
+ * private authority, with the short-lived keys of an instance's role. The metadata service is a mock.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,17 +11,21 @@ import {
   SEAWEED_KEYS,
   SEAWEEDFS,
   seaweedSettings,
+  seaweedStore,
 } from '../src/backup/testing/seaweedfs.ts';
 import { parseLsn } from '../src/system/lsn.ts';
 import { cleanUpIn, temporaryFolder } from '../src/system/testing/fixtures.ts';
+import { longTest } from '../src/system/testing/long-tests.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 
 describe.skipIf(!HAS_SEAWEEDFS)(`a repository in ${SEAWEEDFS}`, () => {
   const cleanup = cleanUpIn(afterAll);
   const dir = temporaryFolder(afterAll);
-  const { bucket, prefix, endpoint: plain } = seaweedSettings();
+  const settings = seaweedSettings();
+  const { bucket, prefix, endpoint: plain } = settings;
   const repository = `s3://${bucket}/${prefix}`;
+  const key = join(dir, 'backup.key');
   let service: TestKeyService;
   let env: NodeJS.ProcessEnv;
   let cluster: TestCluster;
@@ -37,6 +41,7 @@ describe.skipIf(!HAS_SEAWEEDFS)(`a repository in ${SEAWEEDFS}`, () => {
     env = { PGORBIT_S3_CONFIG: config, NODE_EXTRA_CA_CERTS: ca };
     cluster = await TestCluster.open({ env });
     cleanup.push(() => cluster.destroy());
+    await cluster.must('backup', 'keygen', key);
     await cluster.up(`cluster: test
 hosts:
   h1: { address: 127.0.0.1, port: ${cluster.firstPort} }
@@ -44,9 +49,11 @@ groups:
   main:
     storage: local
     archive: { to: ${JSON.stringify(repository)}, flush: 1s }
+    backup: { compression: zstd, key_file: ${key} }
     members:
       n1: { host: h1, role: primary, port: ${cluster.firstPort + 20} }
 `);
+    await askMember(cluster, 'create table t as select generate_series(1, 300000) as n');
   });
 
   async function archived(): Promise<void> {
@@ -56,8 +63,14 @@ groups:
       .toSatisfy(({ lsn }) => lsn !== null && parseLsn(lsn) >= end);
   }
 
+  async function rowsIn(...from: string[]): Promise<string | null> {
+    const copy = await TestCluster.open({ env });
+    onTestFinished(() => copy.destroy());
+    await copy.must('restore', '--as', 'test', '--from', ...from);
+    return askMember(copy, 'select count(*) from t');
+  }
+
   test("the agent's archiver and backups use it, and a restore has all commits", async () => {
-    await askMember(cluster, 'create table t as select generate_series(1, 300000) as n');
     await archived();
     const { pid } = (await cluster.group()).archive!;
     // So far, only the archiver has keys. It renews them.
@@ -70,10 +83,26 @@ groups:
     await archived();
     expect((await cluster.group()).archive).toMatchObject({ pid, error: null });
 
-    const copy = await TestCluster.open({ env });
-    onTestFinished(() => copy.destroy());
-    await copy.must('restore', '--from', repository, '--as', 'test');
-    expect(await askMember(copy, 'select count(*) from t')).toBe('300001');
+    expect(await rowsIn(repository, '--key-file', key)).toBe('300001');
+
+    const store = seaweedStore(settings);
+    const stored = (await store.listAll('.')).filter((one) => /\/wal\/|\/backups\//.test(one.key));
+    expect(stored.reduce((sum, { size }) => sum + size, 0)).toBeLessThan(20 << 20);
+    const large = stored.filter(({ size }) => size > 100_000);
+    expect(large.length).toBeGreaterThan(1);
+    for (const one of large)
+      expect((await store.get(one.key))!.toString('latin1', 0, 18)).toBe('age-encryption.org');
+  });
+
+  longTest('a plain backup, with a file in several parts, is restored and removed', async () => {
+    const to = `${repository}-plain`;
+    const { backup } = await cluster.must<{ backup: { label: string } }>('backup', '--to', to);
+    expect(await rowsIn(to)).toBe(await askMember(cluster, 'select count(*) from t'));
+    await cluster.must('backup', 'rm', backup.label, '--from', to);
+    expect(await cluster.must('backup', 'ls', '--from', to)).toMatchObject({
+      backups: [],
+      damaged: [],
+    });
   });
 
   test('a wrong secret key is refused', async () => {
