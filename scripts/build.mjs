@@ -27,6 +27,7 @@ const PROGRAMS = {
   credentials: 'src/backup/s3/credentials/main.ts',
   packer: 'src/backup/pack/worker.ts',
   restore: 'src/control/backup/prepare/main.ts',
+  branch: 'src/control/branch/main.ts',
   router: 'src/router/main.ts',
   'router-worker': 'src/router/worker.ts',
   sharding: 'src/sharding/main.ts',

@@ -1,4 +1,5 @@
 /** What is stored about writable copies: the results of test restores, and branches. */
+import type { BranchData } from '../model/branch.ts';
 import type { CheckResult } from '../model/report.ts';
 import { format, type Decoded } from './format.ts';
 import { errorOrNull } from './parts.ts';
@@ -12,6 +13,7 @@ import {
   oneOf,
   text,
   textOrNull,
+  texts,
 } from './schema.ts';
 
 /** How far WAL was replayed, and the time of the last transaction in it, if it had one. */
@@ -49,3 +51,36 @@ export const TEST_RESTORE = format({
   damaged: { code: 'backup-damaged', hint: '`pgorbit backup verify --restore` replaces it' },
 });
 export type TestRecord = Decoded<typeof TEST_RESTORE>;
+
+/** branch.json, which only the agent of the branch's host can read. */
+export const BRANCH = format({
+  version: 1,
+  schema: object({
+    format: oneOf(1),
+    name: text,
+    group: text,
+    port: number,
+    /** The passwords of all roles derive from it. */
+    secret: text,
+    from: textOrNull,
+    at: textOrNull,
+    expiresAt: textOrNull,
+    /** `creating` and `removing` are recorded before the work begins. */
+    state: oneOf('creating', 'ready', 'failed', 'removing'),
+    /** The volume that has the data. If it is null, they are beside this file. */
+    volume: nullable(object({ name: text, path: text })),
+    data: nullable(
+      objectOf<BranchData>({
+        how: oneOf('snapshot', 'clone', 'copy', 'backup'),
+        source: text,
+        lsn: text,
+        madeAt: text,
+        notes: texts,
+      }),
+    ),
+    /** The roles that have got a password. */
+    roles: texts,
+    error: errorOrNull,
+  }),
+});
+export type BranchFile = Decoded<typeof BRANCH>;

@@ -19,7 +19,11 @@ export const NAME_RULE =
  * @param option the option with which the user chooses the name
  * @throws PgorbitError `usage`
  */
-export function requireName(name: string, of: 'cluster' | 'member', option: string): void {
+export function requireName(
+  name: string,
+  of: 'cluster' | 'member' | 'branch',
+  option: string,
+): void {
   if (!NAME.test(name))
     throw new PgorbitError('usage', `${JSON.stringify(name)} is not a valid ${of} name`, {
       hint: `choose a name with ${option}: ${NAME_RULE}`,

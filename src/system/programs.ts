@@ -19,6 +19,7 @@ export const AGENTS_PROGRAMS = [
   'credentials',
   'packer',
   'restore',
+  'branch',
   'router',
   'router-worker',
   'sharding',

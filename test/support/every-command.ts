@@ -83,6 +83,11 @@ const argumentsFor = (folder: string): Record<string, string> => ({
   'backup pin': 'latest',
   'backup unpin': 'latest',
   restore: '--as test',
+  'branch create': 'try',
+  'branch ls': '',
+  'branch uri': 'try',
+  'branch reset': 'try',
+  'branch rm': 'try',
 });
 
 /** Expects each command to work, or to refuse with a proper error and an unchanged manifest. */

@@ -10,6 +10,7 @@ import type { Agent } from '../agent.ts';
 import { byLeader } from '../leading/leader.ts';
 import type { CallContext, Route } from '../rpc/server.ts';
 import * as backups from './calls/backups.ts';
+import * as branches from './calls/branches.ts';
 import * as change from './calls/change.ts';
 import * as cluster from './calls/cluster.ts';
 import * as enrolment from './calls/enrolment.ts';
@@ -33,6 +34,7 @@ const MODULES = [
   routers,
   backups,
   restore,
+  branches,
   enrolment,
   sites,
 ] as const;

@@ -31,6 +31,7 @@ import {
   type BackupRunnerOptions,
 } from './backups.ts';
 import type { ClusterView } from '../documents.ts';
+import { HostBranches, type BranchNeeds } from './branches.ts';
 import { coordinatorId, coordinatorsOf } from '../../manifest/routers.ts';
 import type { ArchiverFile } from '../../contract/backups.ts';
 import { addressBook } from '../../system/addresses.ts';
@@ -178,8 +179,9 @@ export const servicesOf = (
     log,
     status,
   }: HostOptions & Pick<BackupRunnerOptions, 'status'>,
-  agent: Pick<Agent, 'call'>,
+  agent: Pick<Agent, 'call'> & BranchNeeds,
 ) => ({
+  branches: new HostBranches({ home, cluster, host, account, view, ca, serverCertificate, tell, log }, agent),
   archivers: new HostServices<ArchiverFile, ArchiverRunner>({
     view,
     log,

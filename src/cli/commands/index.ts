@@ -46,6 +46,7 @@ const FILES = {
   volume: () => import('./volume.ts'),
   backup: () => import('./backup.ts'),
   restore: () => import('./restore.ts'),
+  branch: () => import('./branch.ts'),
   wal: () => import('./wal.ts'),
   doctor: () => import('./doctor.ts'),
   version: () => import('./version.ts'),
@@ -69,6 +70,7 @@ const SUMMARIES: Record<string, Partial<Record<keyof typeof FILES, string>>> = {
     psql: "run PostgreSQL's own psql, connected",
     uri: 'print a connection URI that works, password included',
     password: 'change the password of postgres',
+    branch: 'writable copies of the data, as they are or as they were',
   },
   'Members:': {
     add: 'add a member, a datanode or a coordinator',

@@ -52,7 +52,7 @@ export async function attachByCopy(
       },
       (progress) => {
         if (progress.walLsn !== undefined) keeper?.advance(progress.walLsn);
-        member.nowDoing(describe(source.member, progress, member.now() - started));
+        member.nowDoing(describeCopy(source.member, progress, member.now() - started));
       },
       signal,
     )
@@ -93,7 +93,7 @@ function slotKeeper(
 const MB = 1024 * 1024;
 
 /** Describes the progress: the bytes copied, the rate and the remaining time. Pure. */
-function describe(source: string, { done, total, step }: BaseBackupProgress, ms: number): string {
+export function describeCopy(source: string, { done, total, step }: BaseBackupProgress, ms: number): string {
   if (step === 'checkpoint') return `waiting for a checkpoint of ${source}`;
   if (step === 'sync') return `writing the copy of ${source} through to the disk`;
   const rate = done / Math.max(1, ms / 1000);

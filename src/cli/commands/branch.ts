@@ -1,0 +1,155 @@
+import { parseTarget } from '../../backup/restore/target.ts';
+import {
+  branchUri,
+  createBranch,
+  listBranches,
+  removeBranch,
+  resetBranch,
+  type WhichBranch,
+} from '../../control/branch/branches.ts';
+import { requireName } from '../../manifest/names.ts';
+import type { BranchStatus } from '../../model/branch.ts';
+import type { Command, Define } from '../command.ts';
+import type { Context } from '../context.ts';
+import { psqlMajor } from '../../control/machine/machine.ts';
+import { renderTable } from '../print/table.ts';
+import { asPort, parseSpan } from '../quantities.ts';
+
+interface Options {
+  from?: string;
+  at?: string;
+  ttl?: string;
+  group?: string;
+  host?: string;
+  port?: number;
+  user?: string;
+  db?: string;
+}
+
+const TTL = ['--ttl <span>', 'remove it after this time from now, such as 90min or 2d'] as const;
+
+export const define: Define = (command) => {
+  create(command.sub('create', 'make a writable copy, with its own port and passwords'));
+  list(command.sub('ls', 'the branches of all hosts'));
+  uri(named(command.sub('uri', "print a branch's connection URI, password included")));
+  reset(named(command.sub('reset', 'replace its data by a new copy; the URI stays')));
+  remove(named(command.sub('rm', 'remove a branch and its data')));
+};
+
+const named = (command: Command): Command =>
+  command
+    .argument('<name>', 'the branch')
+    .option('--host <name>', 'its host, if two hosts have a branch of this name');
+
+function which(name = '', { host }: Options): WhichBranch {
+  requireName(name, 'branch', 'the argument');
+  return { name, ...(host !== undefined && { host }) };
+}
+
+const lifeOf = ({ ttl }: Options): { ttlSeconds?: number } =>
+  ttl === undefined ? {} : { ttlSeconds: parseSpan(ttl, '--ttl') / 1000 };
+
+function create(command: Command): void {
+  command
+    .argument('<name>', 'the name of the branch')
+    .option('--from <member>', 'the member to copy (default: the primary)')
+    .option('--at <target>', 'restore a backup to this time, WAL position or restore point')
+    .option(...TTL)
+    .option('-g, --group <name>', 'the group, where the cluster has several')
+    .option('--host <name>', 'where it runs (default: with its member, or where WAL is archived)')
+    .option('--port <number>', 'its port (default: the first free one from 8433)', asPort);
+  command.example(
+    "pgorbit branch create try --ttl 2d\npgorbit branch create rescue --at '2026-11-21 11:30:00'",
+  );
+  command.run<Options>(async (context, [name], options) => {
+    const { from, at, group, port } = options;
+    // A time without a zone is meant in that of this machine, not of the agent's.
+    const target = at === undefined ? null : parseTarget(at);
+    const request = {
+      ...which(name, options),
+      ...lifeOf(options),
+      ...(from !== undefined && { from }),
+      ...(at !== undefined && { at: target?.kind === 'time' ? target.text : at }),
+      ...(group !== undefined && { group }),
+      ...(port !== undefined && { port }),
+    };
+    show(context, await createBranch(context, request));
+  });
+}
+
+function reset(command: Command): void {
+  command.option(...TTL).example('pgorbit branch reset try');
+  command.run<Options>(async (context, [name], options) =>
+    show(context, await resetBranch(context, { ...which(name, options), ...lifeOf(options) })),
+  );
+}
+
+function list(command: Command): void {
+  command.example('pgorbit branch ls');
+  command.run(async (context) => {
+    const { branches, unreachable } = await listBranches(context);
+    context.out.text(
+      branches.length === 0
+        ? 'There is no branch.\n'
+        : renderTable(branches, (branch) => ({
+            name: branch.name,
+            group: branch.group,
+            host: branch.host,
+            port: { right: String(branch.port) },
+            state: branch.state,
+            data: sourceOf(branch),
+            made: minute(branch.data?.madeAt ?? null),
+            expires: minute(branch.expiresAt),
+            note: branch.error?.message ?? branch.step?.detail ?? branch.step?.text ?? '',
+          })),
+    );
+    if (unreachable.length > 0)
+      context.progress.warn(`the branches of ${unreachable.join(', ')} are not known: no answer`);
+    context.out.document({ branches, unreachable });
+  });
+}
+
+function uri(command: Command): void {
+  command
+    .option('-U, --user <role>', 'the role (default: postgres)')
+    .option('-d, --db <name>', 'the database', 'postgres');
+  command.example('psql "$(pgorbit branch uri try)"\npgorbit branch uri try --user app --db shop');
+  command.run<Options>(async (context, [name], options) => {
+    const { user, db: database = 'postgres' } = options;
+    const found = await branchUri(
+      context,
+      { ...which(name, options), ...(user !== undefined && { user }) },
+      { database, requireAuth: ((await psqlMajor(context.env)) ?? 0) >= 16 },
+    );
+    context.out.text(`${found}\n`);
+    context.out.document({ uri: found });
+  });
+}
+
+function remove(command: Command): void {
+  command.example('pgorbit branch rm try');
+  command.run<Options>(async (context, [name], options) => {
+    await removeBranch(context, which(name, options));
+    context.out.text(`Branch ${name} is removed.\n`);
+    context.out.document({ removed: name });
+  });
+}
+
+function show(context: Context, branch: BranchStatus): void {
+  const { name, host, port, expiresAt, data } = branch;
+  for (const note of data?.notes ?? []) context.progress.note(note);
+  const until = expiresAt === null ? '' : `, until ${minute(expiresAt)}`;
+  context.out.text(
+    `Branch ${name} (${sourceOf(branch)}) runs on ${host}, port ${port}${until}.\nConnect with: psql "$(pgorbit branch uri ${name})"\n`,
+  );
+  context.out.document({ branch });
+}
+
+function sourceOf({ data, at }: BranchStatus): string {
+  if (data === null) return '';
+  if (data.how !== 'backup') return `${data.how} of ${data.source}`;
+  return `backup ${data.source} to ${at ?? 'latest'}`;
+}
+
+const minute = (iso: string | null): string =>
+  iso === null ? '' : `${iso.slice(0, 16).replace('T', ' ')} UTC`;

@@ -1,0 +1,77 @@
+/** Who may connect to a branch, and with which password. */
+import { createHmac } from 'node:crypto';
+import { isIP } from 'node:net';
+import { PATIENT } from '../../backup/copy/cut-off.ts';
+import { tokensOfRule, type Token } from '../../engine/access-rules.ts';
+import { setPassword, setUpAccounts } from '../../engine/accounts.ts';
+import type { Sql } from '../../engine/sql.ts';
+import type { Account, Accounts } from '../../model/spec.ts';
+
+const SCRAM = 'scram-sha-256';
+
+/** A role's account on the branch with this secret. One password tells nothing about another. */
+export const accountOn = (secret: string, user: string): Account => ({
+  user,
+  password: createHmac('sha256', secret).update(user).digest('base64url').slice(0, 24),
+});
+
+/**
+ * Replaces every password in the copy, so that no client of the source gets in by mistake.
+ * @param source names the accounts of pgorbit
+ * @returns the roles that have a password now
+ */
+export async function replacePasswords(
+  session: Sql,
+  secret: string,
+  source: Accounts,
+): Promise<string[]> {
+  const sql: Sql = {
+    query: (text, params) => session.query(text, params, PATIENT),
+    close: () => session.close(),
+  };
+  const own = {
+    superuser: accountOn(secret, source.superuser.user),
+    agent: accountOn(secret, source.agent.user),
+    replication: accountOn(secret, source.replication.user),
+    monitor: accountOn(secret, source.monitor.user),
+  };
+  await sql.query('begin');
+  await setUpAccounts(sql, own);
+  const rows = await sql.query<{ name: string }>(
+    'select rolname as name from pg_authid where rolpassword is not null or rolcanlogin order by 1',
+  );
+  const isOwn = (name: string): boolean => Object.values(own).some(({ user }) => user === name);
+  for (const { name } of rows) if (!isOwn(name)) await setPassword(sql, accountOn(secret, name));
+  await sql.query('set local synchronous_commit = on');
+  await sql.query('commit');
+  return rows.map(({ name }) => name);
+}
+
+/**
+ * pg_hba.conf of a branch. Whoever the manifest's rules reject is rejected. All others need the
+ * branch's password, whichever method admits them to the source. Pure.
+ * @param tls whether other machines must use TLS
+ */
+export function branchHba(rules: readonly string[], agentUser: string, tls: boolean): string {
+  const lines = [
+    `local all "${agentUser}" ${SCRAM}`,
+    ...rules.flatMap(withPassword),
+    `local all all ${SCRAM}`,
+    `host all all 127.0.0.1/32 ${SCRAM}`,
+    `host all all ::1/128 ${SCRAM}`,
+    `${tls ? 'hostssl' : 'host'} all all all ${SCRAM}`,
+  ];
+  return `${lines.join('\n')}\n`;
+}
+
+function withPassword(rule: string): string[] {
+  const fields = tokensOfRule(rule);
+  if ('message' in fields) return [];
+  const word = (at: number): string => fields[at]?.[0]?.text ?? '';
+  // An IP address is followed by its mask.
+  const method = word(0) === 'local' ? 3 : isIP(word(3)) === 0 ? 4 : 5;
+  const written = ({ text, isQuoted }: Token): string =>
+    isQuoted ? `"${text.replaceAll('"', '""')}"` : text;
+  const match = fields.slice(0, method).map((field) => field.map(written).join(','));
+  return [[...match, word(method) === 'reject' ? 'reject' : SCRAM].join(' ')];
+}
