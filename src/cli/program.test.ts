@@ -55,8 +55,9 @@ describe('the command line', () => {
     'site switchover',
     'site promote',
     'site detach',
+    ...['create', 'ls', 'uri', 'reset', 'rm'].map((sub) => `branch ${sub}`),
   ];
-  const parents = new Set(['add', 'volume', 'wal', 'host', 'rotate', 'standby', 'site']);
+  const parents = new Set(['add', 'volume', 'wal', 'host', 'rotate', 'standby', 'site', 'branch']);
   const single = COMMANDS.map(({ name }) => name).filter((name) => !parents.has(name));
 
   it.each([...single, ...nested])('has help with an example for %s', async (name) => {

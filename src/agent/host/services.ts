@@ -181,7 +181,10 @@ export const servicesOf = (
   }: HostOptions & Pick<BackupRunnerOptions, 'status'>,
   agent: Pick<Agent, 'call'> & BranchNeeds,
 ) => ({
-  branches: new HostBranches({ home, cluster, host, account, view, ca, serverCertificate, tell, log }, agent),
+  branches: new HostBranches(
+    { home, cluster, host, account, view, ca, serverCertificate, tell, log },
+    agent,
+  ),
   archivers: new HostServices<ArchiverFile, ArchiverRunner>({
     view,
     log,
