@@ -12,6 +12,7 @@ import { renderRows } from './lib/table.ts';
 
 const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   attach: () => import('./attach.ts'),
+  backup: () => import('./backup.ts'),
   basebackup: () => import('./basebackup.ts'),
   branch: () => import('./branch.ts'),
   space: () => import('./space.ts'),
