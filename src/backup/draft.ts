@@ -15,8 +15,6 @@ import type { BackupInfo } from '../contract/backups.ts';
 export interface Bundling {
   /** The level of compression, or null. */
   zstd: number | null;
-  /** The number of threads. */
-  jobs?: number | undefined;
 }
 
 type Stored = Pick<BackupInfo, 'format' | 'manifestSha256' | 'wal' | 'folders' | 'bundled'>;
@@ -116,8 +114,8 @@ function bundledDraft(
   },
 ): Draft {
   const { store } = system;
-  const { label, folder, jobs } = options;
-  const target = new BundleTarget({ ...options, store, jobs, without: SIGNALS });
+  const { label, folder } = options;
+  const target = new BundleTarget({ ...options, store, without: SIGNALS });
   const key = system.key('backups', label);
   return {
     label,

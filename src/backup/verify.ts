@@ -47,8 +47,6 @@ export interface VerifyOptions {
   /** Selects the timeline whose WAL is checked. Default: the present one. */
   moment?: Moment;
   signal?: AbortSignal;
-  /** The number of threads that read a bundled backup. */
-  jobs?: number | undefined;
   /** Called with the number of bytes read so far, and the total. */
   onProgress?: (done: number, total: number) => void;
 }

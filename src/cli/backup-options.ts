@@ -1,4 +1,5 @@
 /** Command line options that select a backup repository and the backups in it. */
+import { useJobs } from '../backup/pack/pool.ts';
 import type { Command } from './command.ts';
 import type { PlaceOption } from '../control/backup/repository.ts';
 import { parseCompression } from '../manifest/units.ts';
@@ -41,12 +42,12 @@ export function storedOptions(command: Command): Command {
   );
 }
 
-/** Adds `--jobs`. */
+/** Adds `--jobs`, which takes effect when it is parsed. */
 export function jobsOption(command: Command): Command {
   return command.option(
     '-j, --jobs <count>',
     'the threads that pack or unpack a bundled backup (default: one for each core, up to 4)',
-    (text) => parseCount(text, '--jobs', 1, MOST_JOBS),
+    (text) => useJobs(parseCount(text, '--jobs', 1, MOST_JOBS)),
   );
 }
 

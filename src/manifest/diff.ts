@@ -200,7 +200,7 @@ function groupChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[
     ...fixed('storage', b.storage, a.storage),
     ...(a.storage === b.storage ? fixed('volume', b.volume ?? 'none', a.volume ?? 'none') : []),
     ...Object.entries(freeFields(b)).flatMap(([field, from]) =>
-      compare(field, from, wanted[field] ?? from),
+      compare(field, from, wanted[field] ?? from, field === 'backup.key_file' ? refuseKey(b, a) : null),
     ),
     ...settingChanges(b, a, major),
     ...pairs(
@@ -282,6 +282,16 @@ function refuseDatanodes(
   return {
     reason: `datanode ${kept} cannot become an ordinary group`,
     instead: `remove group ${kept} from the manifest as well`,
+  };
+}
+
+/** The archiver would stop. The path of the key may change. */
+function refuseKey({ archive: before }: GroupSpec, { archive: after }: GroupSpec): Refusal | null {
+  if (before === null || before.to !== after?.to) return null;
+  if (Boolean(before.packing?.keyFile) === Boolean(after.packing?.keyFile)) return null;
+  return {
+    reason: `the repository ${before.to} is encrypted from its beginning or not at all`,
+    instead: 'name a new repository in the same change, and take a backup there',
   };
 }
 

@@ -1,9 +1,11 @@
 import fs, { existsSync, mkdirSync, readFileSync, readdirSync } from 'node:fs';
+import * as fc from 'fast-check';
+import { segmentName } from '../../system/lsn.ts';
 import { syncBuiltinESMExports } from 'node:module';
 import { join, basename } from 'node:path';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { sumOf } from '../sums.ts';
-import { FolderArchive, archiveEnd } from './writer.ts';
+import { FolderArchive, archiveEnd, newestNames } from './writer.ts';
 import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const MB = 1 << 20;
@@ -109,4 +111,23 @@ describe('FolderArchive', () => {
     );
     expect(existsSync(join(dir, 'wal', '000000010000000000000003.partial'))).toBe(false);
   });
+});
+
+it('the newest names give the same end as all names', async () => {
+  const name = fc
+    .tuple(
+      fc.integer({ min: 1, max: 3 }),
+      fc.bigInt(1n, 5000n),
+      fc.constantFrom('', '.partial', '.tmp'),
+    )
+    .map(([timeline, number, suffix]) => segmentName(timeline, number * BigInt(MB), MB) + suffix);
+  const history = { timeline: 2, parents: [{ timeline: 1, switchpoint: 1n, reason: '' }] };
+  await fc.assert(
+    fc.asyncProperty(fc.array(name, { maxLength: 60 }), async (names) => {
+      const newest = await newestNames(names);
+      expect(newest.length).toBeLessThanOrEqual(6);
+      for (const one of [null, history])
+        expect(archiveEnd(newest, MB, one)).toEqual(archiveEnd(names, MB, one));
+    }),
+  );
 });

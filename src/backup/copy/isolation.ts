@@ -21,6 +21,8 @@ export const isolation = (major: number): Record<string, string> => ({
   'citus.node_conninfo': 'sslmode=disable',
   // A hot standby would need as many senders and workers as its source.
   hot_standby: 'off',
+  // By default, a server that recovers first flushes each of its files by itself.
+  recovery_init_sync_method: 'syncfs',
   // An older backup may lack this setting.
   allow_in_place_tablespaces: 'on',
   ssl: 'off',

@@ -83,15 +83,15 @@ describe('an encrypted repository', () => {
     expect(chain!.end).toBeLessThanOrEqual(await server.flushed());
     expect((await restoreTo(system, full, formatLsn(chain!.end), COUNT)).rows).toEqual([[103]]);
 
-    const key = system.key('complete.json');
+    const file = system.key('complete.json');
     const later = { at: Date.now(), timeline: 1, lsn: formatLsn(chain!.end + (1n << 24n)) };
-    const sound = (await system.store.get(key))!;
-    await system.store.put(key, Buffer.from(JSON.stringify(later)));
+    const sound = (await system.store.get(file))!;
+    await system.store.put(file, Buffer.from(JSON.stringify(later)));
     expect(await errorOf(restoreTo(system, full, 'latest'))).toMatchObject({
       message: expect.stringContaining('lacks its newest files'),
       hint: `\`--to ${formatLsn(chain!.end)}\` restores what is there`,
     });
-    await system.store.put(key, sound);
+    await system.store.put(file, sound);
   });
 
   it('holds nothing in the clear but its mark', () => {
@@ -211,7 +211,7 @@ it('the archive continues when compression is turned on and off', async () => {
 });
 
 describe('an interrupted backup', () => {
-  const bundling = { zstd: 1, jobs: 1 };
+  const bundling = { zstd: 1 };
 
   async function expectContinued(options: TakeOptions, label: string) {
     const system = (await SystemFolder.all(options.store))[0]!;

@@ -10,8 +10,6 @@ import type { BackupInfo } from '../../contract/backups.ts';
 
 export interface ReadOptions {
   signal?: AbortSignal | undefined;
-  /** The number of threads. */
-  jobs?: number | undefined;
   /** Called with the number of bytes that were unpacked so far, and the total. */
   onProgress?: ((done: number, total: number) => void) | undefined;
 }
@@ -69,12 +67,12 @@ export class Bundle {
 
   async #unpack(
     to: string | null,
-    { signal, jobs, onProgress }: ReadOptions,
+    { signal, onProgress }: ReadOptions,
     onDamage: (error: PgorbitError, path: string) => void,
   ): Promise<void> {
     const pieces = await this.#list();
     const total = pieces.reduce((sum, { bytes }) => sum + bytes, 0);
-    const pool = new Pool({ ...this.#settings, stored: [] }, jobs);
+    const pool = new Pool({ ...this.#settings, stored: [] });
     let done = 0;
     try {
       // Pieces are fetched, and written ones are flushed, while the threads work on others.

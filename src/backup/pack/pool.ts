@@ -7,7 +7,12 @@ import type { CodecSettings } from './codec.ts';
 import type { Piece } from './pieces.ts';
 
 /** A backup usually runs on a host of the database, which must keep cores for its clients. */
-const defaultJobs = (): number => Math.min(4, availableParallelism());
+let jobs = Math.min(4, availableParallelism());
+
+/** Sets the number of threads for each backup that this process writes or reads. */
+export function useJobs(count: number): void {
+  jobs = count;
+}
 
 export interface PoolSettings extends CodecSettings {
   /** The names of pieces that need not be packed again. */
@@ -50,16 +55,15 @@ interface Thread {
 }
 
 export class Pool {
-  readonly jobs: number;
+  readonly jobs = jobs;
   readonly #settings: PoolSettings;
   readonly #threads: Thread[] = [];
   #failure: Error | null = null;
   #next = 0;
 
   /** Threads start when there is work for them. */
-  constructor(settings: PoolSettings, jobs: number = defaultJobs()) {
+  constructor(settings: PoolSettings) {
     this.#settings = settings;
-    this.jobs = jobs;
   }
 
   async pack(memory: ArrayBuffer, length: number): Promise<Packed> {

@@ -17,7 +17,6 @@ export interface BundleOptions {
   folder: string;
   salt: string;
   zstd: number | null;
-  jobs: number | undefined;
   /** The sizes of the pieces that an interrupted backup has left in the folder, by name. */
   stored: ReadonlyMap<string, number>;
   /** Files that the backup leaves out. */
@@ -50,7 +49,7 @@ export class BundleTarget implements BackupTarget {
     this.#options = options;
     this.#raw = store.encryption?.inner ?? store;
     this.#sizes = new Map(stored);
-    this.#pool = new Pool({ salt, zstd, secret, stored: [...stored.keys()] }, options.jobs);
+    this.#pool = new Pool({ salt, zstd, secret, stored: [...stored.keys()] });
   }
 
   async prepare(): Promise<void> {}

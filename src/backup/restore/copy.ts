@@ -16,8 +16,6 @@ export interface Destination {
   to: string;
   /** Called with the number of bytes written so far. */
   onProgress: (done: number) => void;
-  /** The number of threads that unpack a bundled backup. */
-  jobs?: number | undefined;
   signal: AbortSignal;
 }
 

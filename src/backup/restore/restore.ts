@@ -25,8 +25,6 @@ export interface RestoreOptions extends Recovery {
   verdict: Verdict;
   /** The member's folder, which must exist. The folder `data` is created in it. */
   dir: string;
-  /** The number of threads that unpack a bundled backup. */
-  jobs?: number | undefined;
   onProgress: (progress: RestoreProgress) => void;
 }
 
@@ -111,7 +109,6 @@ export async function restoreData(options: RestoreOptions): Promise<{ timeline: 
   await makeData(system, lineage, {
     to: dataDir,
     signal,
-    jobs: options.jobs,
     onProgress: (done) => onProgress({ step: 'copy', done, total: Math.max(done, bytes) }),
   });
   return recover({

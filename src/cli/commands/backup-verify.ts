@@ -2,12 +2,13 @@ import { lineageOf } from '../../backup/incremental/lineage.ts';
 import { verifyStored } from '../../backup/verify.ts';
 import type { TestRecord } from '../../contract/copies.ts';
 import { failureOf, testRestore } from '../../control/backup/test-restore.ts';
+import { pace } from '../../control/backup/restore-copy.ts';
 import type { StoredOptions } from '../../control/backup/stored.ts';
 import { findBackup } from '../../control/shards/stored.ts';
 import { formatBytes, formatMs } from '../../control/units.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { formatLsn } from '../../system/lsn.ts';
-import { storedOptions } from '../backup-options.ts';
+import { jobsOption, storedOptions } from '../backup-options.ts';
 import { checkOptions, checksOf, renderChecks, type CheckOptions } from '../checks.ts';
 import type { Command } from '../command.ts';
 import type { Context } from '../context.ts';
@@ -19,7 +20,7 @@ interface Options extends StoredOptions, CheckOptions {
 
 export function verify(command: Command): void {
   checkOptions(
-    storedOptions(command.argument('[backup]', 'its name, or latest', 'latest'))
+    jobsOption(storedOptions(command.argument('[backup]', 'its name, or latest', 'latest')))
       .option('--restore', 'restore it into a temporary copy, and run amcheck and the checks there')
       .option('--dir <folder>', 'where the copy is made (default: PGORBIT_HOME)'),
   );
@@ -35,10 +36,10 @@ export function verify(command: Command): void {
       });
     const { system, label, datanodes } = await findBackup(context, options, wanted);
     context.progress.step(`read backup ${label}`);
+    const describe = pace(formatBytes);
     const { info, lineage, chain, problems } = await verifyStored(system, label, {
       signal: context.signal,
-      onProgress: (done, total) =>
-        context.progress.detail(`${formatBytes(done)} of ${formatBytes(total)}`),
+      onProgress: (done, total) => context.progress.detail(describe(done, total)),
     });
     for (const part of datanodes) {
       context.progress.step(`read its part of ${part.info.group}`);

@@ -1,5 +1,5 @@
 import { describeTarget, parseTarget } from '../../backup/restore/target.ts';
-import { storedOptions } from '../backup-options.ts';
+import { jobsOption, storedOptions } from '../backup-options.ts';
 import type { StoredOptions } from '../../control/backup/stored.ts';
 import { discardKept, restoreInPlace, type Confirm } from '../../control/backup/in-place.ts';
 import { chooseRestore, restoreAs } from '../../control/backup/restore.ts';
@@ -41,6 +41,7 @@ export const define: Define = (command) => {
     .option('--timeline <number>', 'the one to follow (default: where the cluster was)', asTimeline)
     .option('-p, --port <port>', 'with --as: the port of PostgreSQL (default: a free one)', asPort)
     .option('-y, --yes', 'do not ask');
+  jobsOption(command);
   command.example(
     "pgorbit restore --as rescue\npgorbit restore --from /srv/backups --as rescue --to '2026-11-21 11:30:00'\npgorbit restore --in-place --to '2026-11-21 11:30:00'",
   );

@@ -38,7 +38,7 @@ export async function backUp(
   });
   const archive = archiveAt(spec, where, control.cwd, meant.name);
   const { keyFile = null, ...packing } = archive?.packing ?? { zstd: null, bundle: false };
-  const { zstd = packing.zstd, bundle = packing.bundle, jobs } = repository;
+  const { zstd = packing.zstd, bundle = packing.bundle } = repository;
   // The archiver has created its folder. If that is empty now, its file system is not mounted.
   const make = archive === undefined || isS3(where) || repository.newRepository === true;
   const options = { ...repository, keyFile: repository.keyFile ?? keyFile ?? undefined };
@@ -53,7 +53,7 @@ export async function backUp(
     },
   );
   const isBundled = bundle || zstd !== null || store.encryption !== undefined;
-  const whole = { ...request, store, bundling: isBundled ? { zstd, jobs } : null };
+  const whole = { ...request, store, bundling: isBundled ? { zstd } : null };
   return meant.sharding === undefined
     ? [await takeOf(control, cluster, whole)]
     : takeSharded(control, cluster, chooseGtm(spec, meant.name), whole);

@@ -151,8 +151,6 @@ export interface RepositoryOptions {
   s3Config?: string;
   /** Default: the manifest's `key_file` if it is for this repository, else PGORBIT_BACKUP_KEY_FILE. */
   keyFile?: string | undefined;
-  /** The number of threads for a bundled backup. */
-  jobs?: number | undefined;
 }
 
 /**

@@ -29,7 +29,8 @@ export async function requireRoomFor(
 ): Promise<void> {
   const lineage = (await lineageOf(system, info)).map((one) => one.info);
   // Backups that are combined may have to be fetched first.
-  const fetched = lineage.length > 1 && system.store.local('.') === null;
+  const isRemote = system.store.local('.') === null;
+  const fetched = lineage.length > 1 && (isRemote || lineage.some(({ bundled }) => bundled));
   const bytes = bytesOf(lineage) * (fetched ? 2 : 1);
   await requireRoom(folder, bytes + Math.min(bytes, WAL_BYTES), hint);
 }
