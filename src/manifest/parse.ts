@@ -112,6 +112,11 @@ function explain({ code, message }: YAMLError): { message: string; expected: str
   if (code === 'MULTIPLE_DOCS')
     return { message: 'a second YAML document starts here', expected: EXPECTED[code]! };
   const plain = `invalid YAML: ${message.replace(/\s+/g, ' ').replace(/\.$/, '')}`;
+  if (/^(Unexpected alias|Alias cannot be an empty)/.test(message))
+    return {
+      message: plain,
+      expected: 'quotes around text that starts with `*`, such as a schedule',
+    };
   const bracket = /^Flow (?:map|sequence).* end with a (\S)/.exec(message)?.[1];
   return {
     message: plain,

@@ -13,7 +13,10 @@ type Schedule = { everyMs: number } | { cron: string };
 
 function parse(written: string): Schedule | null {
   const text = written.trim().toLowerCase().replaceAll(/\s+/g, ' ');
-  const everyMs = parseDuration(/^every (.+)$/.exec(text)?.[1] ?? '');
+  const interval = /^every (.+)$/.exec(text)?.[1] ?? '';
+  const everyMs = parseDuration(
+    interval.replace(/(second|minute|hour|day)s?$/, (unit) => unit[0]!),
+  );
   if (everyMs !== null) return everyMs >= SHORTEST_MS ? { everyMs } : null;
   const [, days, hour, minute] = /^(?:every )?(.+?) (?:at )?(\d\d?):(\d\d)$/.exec(text) ?? [];
   if (days === undefined) return /^[\w*,/#-]+( [\w*,/#-]+){4}$/.test(text) ? { cron: text } : null;
