@@ -30,10 +30,18 @@ export async function readCoverage(system: SystemFolder, isSharded: boolean): Pr
   const usable = usableAmong(infos, incomplete).filter((info) => !isSharded || isWhole(info));
   return {
     usable,
-    current: isSharded ? usable : await leadingToPresent(system, usable),
+    current: isSharded ? usable : await leadingToPresent(system, usable).catch(ifDamaged([])),
     isUnsettled: incomplete.has(infos.at(-1)?.label ?? ''),
   };
 }
+
+/** Damage must not keep new backups from being taken. */
+export const ifDamaged =
+  <T>(instead: T) =>
+  (error: unknown): T => {
+    if (!hasCode(error, 'backup-damaged', 'wal-invalid')) throw error;
+    return instead;
+  };
 
 async function leadingToPresent(system: SystemFolder, infos: BackupInfo[]): Promise<BackupInfo[]> {
   const { histories } = await readTimelines(system, infos);
@@ -46,10 +54,7 @@ async function leadingToPresent(system: SystemFolder, infos: BackupInfo[]): Prom
     const stop = parseLsn(info.stopLsn);
     if (stop < from || stop < (horizon.get(info.timeline) ?? 0n) - BigInt(info.segmentSize))
       continue;
-    const chain = await chainOf(system, info).catch((error: unknown) => {
-      if (!hasCode(error, 'backup-damaged')) throw error;
-      return null;
-    });
+    const chain = await chainOf(system, info).catch(ifDamaged(null));
     if (chain === null || chain.pruned) continue;
     if (chain.missing.length === 0) return past.slice(i);
     from = chain.end;

@@ -141,6 +141,7 @@ export const GAP = format({ version: 1, schema: archiveGap });
 export const PRUNED = format({
   version: 1,
   schema: object({ before: list(object({ timeline: integer, lsn })) }),
+  damaged: { code: 'backup-damaged', hint: 'delete it; removed WAL then counts as missing' },
 });
 
 /**

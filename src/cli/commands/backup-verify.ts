@@ -52,11 +52,14 @@ export function verify(command: Command): void {
     const sound = problems.length === 0;
     const others = lineage.slice(0, -1).map((one) => one.info.label);
     const builds = others.length === 0 ? '' : `, and so is what it builds on, ${others.join(', ')}`;
+    const reach = chain?.pruned
+      ? 'retention has removed the WAL after it, so it can be restored only to its end'
+      : `with its WAL it can be restored to any moment from ${info.stopLsn} to ${formatLsn(chain?.end ?? 0n)}`;
     context.out.text(
       sound && datanodes.length > 0
         ? `${label} is ${context.style.green('sound')}, with the parts of all datanodes.\n`
         : sound
-          ? `${label} is ${context.style.green('sound')}${builds}; with its WAL it can be restored to any moment from ${info.stopLsn} to ${formatLsn(chain!.end)}.\n`
+          ? `${label} is ${context.style.green('sound')}${builds}; ${reach}.\n`
           : `${label} is ${context.style.red('damaged')}:\n${problems.map(({ message }) => `  ${message}\n`).join('')}`,
     );
     context.out.document({

@@ -4,7 +4,7 @@
  * failure, and after each backup or test restore, so that their memory is released.
  */
 import type { ScheduleNews, ScheduleOrders } from '../../agent/host/backups.ts';
-import { readCoverage, type Coverage } from '../../backup/coverage.ts';
+import { ifDamaged, readCoverage, type Coverage } from '../../backup/coverage.ts';
 import { pruneBackups } from '../../backup/remove.ts';
 import { SystemFolder } from '../../backup/repository.ts';
 import {
@@ -39,8 +39,9 @@ export class Scheduler {
   readonly #tell: (news: ScheduleNews) => void;
   #task: BackupTask = 'look';
   #running: BackupStatus['running'] = null;
-  /** What the repository had when `key` described it, and whether it has been pruned since. */
-  #known: { key: string; at: number; coverage: Coverage; isPruned: boolean } | null = null;
+  /** What the repository had when `key` described it. */
+  #known: { key: string; until: number; coverage: Coverage } | null = null;
+  #pruneAt = 0;
   #exposedSince: number | null;
 
   /** @param orders returns the newest orders of the agent */
@@ -86,7 +87,7 @@ export class Scheduler {
         const { job, due } = await this.#look(system);
         if (job !== null && (await this.#attempt(system, job))) return;
         const untilDue = (due?.at ?? Infinity) - Date.now();
-        if (job !== 'prune' || !this.#known?.isPruned)
+        if (job !== 'prune' || this.#pruneAt < Date.now())
           await sleep(untilDue > 0 ? Math.min(pause, untilDue) : pause, control.signal);
       }
     } catch (error) {
@@ -106,14 +107,14 @@ export class Scheduler {
       await system.labels(),
       [archive?.state, archive?.timeline, archive?.gap, settings.keep, settings.timezone],
     ]);
-    let known = this.#known;
-    if (known?.key !== key || known.coverage.isUnsettled || Date.now() - known.at > REVIEW_MS) {
-      const isPruned = known?.key === key && known.coverage.isUnsettled && known.isPruned;
+    if (this.#known?.key !== key) this.#pruneAt = 0;
+    if (this.#known?.key !== key || Date.now() > this.#known.until) {
       const coverage = await readCoverage(system, sharding !== undefined);
-      known = this.#known = { key, at: Date.now(), coverage, isPruned };
+      const mayMend = coverage.isUnsettled || coverage.current.length === 0;
+      this.#known = { key, until: Date.now() + (mayMend ? LOOK_MS.bucket : REVIEW_MS), coverage };
     }
-    const { usable, current } = known.coverage;
-    const test = await lastTest(system);
+    const { usable, current } = this.#known.coverage;
+    const test = await lastTest(system).catch(ifDamaged(null));
     const now = Date.now();
     const taken = usable.map(({ kind, startedAt }) => ({ kind, startedAt: Date.parse(startedAt) }));
     this.#exposedSince = current.length > 0 ? null : (this.#exposedSince ?? now);
@@ -135,8 +136,8 @@ export class Scheduler {
       nextTest: testAt === null ? null : iso(testAt),
     };
     this.#tell({ survey, due, exposedSince: this.#exposedSince });
-    // Pruning comes first, because it is quick and may make the room that a backup needs.
-    const prune = settings.keep === null || known.isPruned ? null : 0;
+    // Pruning comes first, because it may make the room that a backup needs.
+    const prune = settings.keep === null || now < this.#pruneAt ? null : 0;
     const dueAt = { backup: due?.at ?? null, test: testAt, prune };
     return { job: chooseJob(dueAt, [...this.#orders().held, ...except], now), due };
   }
@@ -158,7 +159,7 @@ export class Scheduler {
   async #exclusively(system: SystemFolder, job: 'backup' | 'test'): Promise<boolean> {
     const held = await system.store.lock(system.key('schedule.lock'), 'a scheduled job');
     try {
-      this.#known = null;
+      this.#known!.until = 0;
       const now = await this.#look(system, ['prune']);
       if (now.job !== job) return false;
       this.#task = job;
@@ -250,7 +251,7 @@ export class Scheduler {
       const message = `retention has removed ${backups.join(', ') || 'no backup'}, and ${segments.length} WAL segments`;
       this.#tell({ event: { level: 'info', kind: 'backup-pruned', message } });
     }
-    this.#known!.isPruned = true;
+    this.#pruneAt = Date.now() + REVIEW_MS;
     this.#tell({ ended: 'prune', error: null });
   }
 

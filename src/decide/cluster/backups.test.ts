@@ -68,6 +68,11 @@ describe('the next backup', () => {
     expect(nextBackup({ ...SETTINGS, full: null, incremental: null }, [], now, now)).toBe(null);
   });
 
+  it('waits for the schedule if further backups have not helped', () => {
+    const taken = [full('01 12:01'), full('01 12:02')];
+    expect(nextBackup(SETTINGS, taken, at('01 12:00'), at('01 12:03'))?.at).toBe(at('02 02:30'));
+  });
+
   it('is overdue after an hour, or when the next is due while its first attempt runs', () => {
     const due = nextBackup(SETTINGS, [full('01 02:30')], null, at('02 02:30'));
     const times = ['02 03:29', '02 03:31', '03 02:31'].map(at);

@@ -11,6 +11,8 @@ import type { BackupSettings } from '../../model/spec.ts';
 /** A backup that is further in the future comes from a wrong clock, and must not stop the others. */
 export const CLOCK_TOLERANCE_MS = 600_000;
 const GRACE_MS = 3_600_000;
+/** If this many backups do not lead to the present either, more would only fill the repository. */
+const URGENT_BACKUPS = 2;
 
 export interface Taken {
   kind: BackupKind;
@@ -46,7 +48,10 @@ export function nextBackup(
   const past = taken.filter(({ startedAt }) => startedAt <= now + CLOCK_TOLERANCE_MS);
   const fullAt = after(full, past.findLast(({ kind }) => kind === 'full')?.startedAt ?? 0);
   const scheduled = Math.min(fullAt, after(incremental, past.at(-1)?.startedAt ?? 0));
-  const isUrgent = exposedSince !== null && (past.length === 0 || exposedSince < scheduled);
+  const isUrgent =
+    exposedSince !== null &&
+    (past.length === 0 || exposedSince < scheduled) &&
+    past.filter(({ startedAt }) => startedAt >= exposedSince).length < URGENT_BACKUPS;
   const at = isUrgent ? exposedSince : scheduled;
   // An urgent backup gets at least a whole period, like the others.
   const missedAt = anyAfter(isUrgent ? anyAfter(at) : at);
@@ -99,6 +104,9 @@ export function backupTroubles(status: BackupStatus | undefined): string[] {
     ...(unread === undefined ? [] : [`the backups cannot be read: ${unread}`]),
     ...(status.overdue
       ? [`the backup of ${status.next?.at} is overdue${cause === undefined ? '' : `: ${cause}`}`]
+      : []),
+    ...(status.last !== null && status.restorableFrom === null
+      ? ['no backup can be restored to the present: see `pgorbit backup verify`']
       : []),
     ...(failure == null ? [] : [`the last test restore has failed: ${failure}`]),
   ];
