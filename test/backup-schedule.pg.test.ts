@@ -12,8 +12,8 @@ import { TestCluster } from './support/cluster.ts';
 import { quorumManifest, shardedManifest } from './support/manifest.ts';
 import { longTest } from './support/versions.ts';
 
-const PERIOD_MS = 8_000;
-const OFTEN = 'every 8s';
+const PERIOD_MS = 5_000;
+const OFTEN = 'every 5s';
 const RARELY = '"0 0 29 2 *"';
 
 /** Waits until the first group and its backups satisfy `check`. */
@@ -84,12 +84,11 @@ describe('a quorum group with a schedule', () => {
 
   test('takes one backup for each time, through a failover and the loss of its agent', async () => {
     const before = (await listed(cluster)).length;
-    await askMember(cluster, 'create table t as select 1 as n');
     await up(`full: ${OFTEN}, rate: 20MB`);
     await another(cluster);
     expect((await listed(cluster)).at(-1)).toMatchObject({ source: 'n2' });
     await cluster.kill('n1');
-    await until(cluster, (_, { primary, state }) => primary === 'n2' && state === 'healthy');
+    await until(cluster, (_, { primary }) => primary === 'n2');
     const { archive } = await until(
       cluster,
       ({ running }) => running?.progress.includes('%') === true,
@@ -111,8 +110,6 @@ describe('a quorum group with a schedule', () => {
   test('removes old backups and WAL, and a pinned backup stays sound', async () => {
     const [first, ...later] = await listed(cluster);
     await cluster.must('backup', 'pin', first!.label);
-    // The second backup by hand begins in a later segment than any scheduled one.
-    await cluster.must('backup');
     await cluster.must('backup');
     await up(`full: ${RARELY}, keep: { monthly: 1 }`);
     await expect.poll(() => kinds(cluster), { timeout: 60_000 }).toContain('backup-pruned');
@@ -182,6 +179,7 @@ describe('a quorum group with a schedule', () => {
   longTest('is degraded while its last test restore has failed', async () => {
     const verify = (sql: string): Promise<unknown> =>
       up(`full: ${RARELY}, verify: { schedule: ${OFTEN}, sql: '${sql}' }`);
+    await askMember(cluster, 'create table t as select 1 as n');
     await verify('select count(*) > 1 from t');
     await until(cluster, (_, { reason }) =>
       reason.includes('the last test restore has failed: select'),

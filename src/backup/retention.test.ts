@@ -2,17 +2,24 @@
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import type { BackupInfo } from '../contract/backups.ts';
+import { backupFor } from '../control/backup/restore.ts';
 import type { Retention } from '../model/spec.ts';
 import { formatLsn, type Lsn, parseLsn, segmentName, segmentStart } from '../system/lsn.ts';
+import { EVERYTHING } from '../system/testing/long-tests.ts';
 import { segmentTimeline } from '../wal/files.ts';
-import { formatHistory, historyFileName, type TimelineHistory } from '../wal/history.ts';
-import { walChain } from './chain.ts';
-import { readDescriptions, readHorizon } from './holdings.ts';
+import {
+  formatHistory,
+  historyFileName,
+  isAncestor,
+  type TimelineHistory,
+} from '../wal/history.ts';
+import { readDescriptions } from './holdings.ts';
 import { encodeInfo } from './info.ts';
 import { contains, usableAmong } from './prune.ts';
 import { pruneBackups, setPinned } from './remove.ts';
 import { SystemFolder } from './repository.ts';
-import { chooseBackup, refuseTarget, type Target } from './restore/target.ts';
+import { withAbandonment } from './restore/abandoned.ts';
+import { momentOf, refuseTarget, type Target } from './restore/target.ts';
 import type { Store } from './store.ts';
 import { basedOn, described } from './testing/described.ts';
 import { chainOf } from './verify.ts';
@@ -37,6 +44,8 @@ class Life {
   /** The moments that could be restored when they were the present. */
   moments: Moment[] = [];
   now: Moment = { time: Date.UTC(2026, 0, 25), history: { timeline: 1, parents: [] }, lsn: 40n };
+  /** Those that a failover has undone. A restore has to name their timeline. */
+  readonly lost = new Set<Moment>();
   newest = '';
   /** How many more changes the repository accepts. */
   changes = Infinity;
@@ -107,11 +116,20 @@ class Life {
   }
 
   /** Begins a new timeline from a position of any history. */
-  async fork({ timeline, parents }: TimelineHistory, lsn: Lsn): Promise<void> {
-    const history = {
-      timeline: this.now.history.timeline + 1,
-      parents: [...parents, { timeline, switchpoint: lsn, reason: 'fork' }],
+  async fork(
+    { timeline, parents }: TimelineHistory,
+    lsn: Lsn,
+    by: 'failover' | 'restore',
+  ): Promise<void> {
+    const left = { ms: this.now.time + 1, timeline: this.now.history.timeline, lsn: null };
+    const begun = {
+      timeline: left.timeline + 1,
+      parents: [...parents, { timeline, switchpoint: lsn, reason: by }],
     };
+    const history = by === 'restore' ? withAbandonment(begun, left) : begun;
+    for (const moment of this.moments)
+      if (by === 'failover' && moment.history.timeline === timeline && moment.lsn > lsn)
+        this.lost.add(moment);
     this.histories.push(history);
     this.files.set(
       `s/wal/${historyFileName(history.timeline)}`,
@@ -121,26 +139,17 @@ class Life {
     await this.work(1000, 8);
   }
 
-  /** Why the moment can't be restored; null if it can. */
-  async obstacle({ time, history, lsn }: Moment): Promise<string | null> {
-    const target: Target = { kind: 'time', text: '', ms: time };
-    const infos = await this.infos();
+  /** Why `pgorbit restore` can't reach the moment; null if it can. */
+  async obstacle(moment: Moment): Promise<string | null> {
+    const { time, history, lsn } = moment;
+    const timeline = this.lost.has(moment) && { timeline: history.timeline };
+    const target: Target = { kind: 'time', text: '', ms: time, ...timeline };
     try {
-      const backup = chooseBackup(
-        infos.filter((one) => contains(history, one)),
-        target,
-      );
-      const chain = walChain({
-        backup,
-        own: backup.wal.map(({ name }) => name),
-        archived: await this.system.archived(),
-        histories: new Map(
-          history.timeline === 1 ? [] : [[history.timeline, formatHistory(history)]],
-        ),
-        horizon: await readHorizon(this.system),
-      });
+      const backup = await backupFor(this.system, 'latest', target);
+      const chain = await chainOf(this.system, backup, momentOf(target));
       refuseTarget(backup, chain, target);
-      refuseTarget(backup, chain, { kind: 'lsn', lsn: formatLsn(lsn) });
+      if (!isAncestor(chain.history, { timeline: history.timeline, lsn }) || chain.end < lsn)
+        throw new Error(`${backup.label} leads elsewhere`);
       return null;
     } catch (error) {
       return `${new Date(time).toISOString()} on timeline ${history.timeline}: ${String(error)}`;
@@ -179,16 +188,16 @@ async function play(life: Life, step: Exclude<Step, { prune: number }>): Promise
   else if ('failover' in step) {
     const begin = history.parents.at(-1)?.switchpoint ?? 0n;
     const kept = lsn - BigInt(step.failover);
-    await life.fork(history, kept > begin ? kept : lsn);
+    await life.fork(history, kept > begin ? kept : lsn, 'failover');
   } else if ('restoreMoment' in step) {
     const moment = pick(life.moments, step.restoreMoment);
-    if (moment !== undefined) await life.fork(moment.history, moment.lsn);
+    if (moment !== undefined) await life.fork(moment.history, moment.lsn, 'restore');
   } else {
     const info = pick(await life.infos(), 'pin' in step ? step.pin : step.restoreBackup);
     if (info === undefined) return;
     if ('restoreBackup' in step) {
       const own = life.histories.find(({ timeline }) => timeline === info.timeline);
-      return life.fork(own ?? { timeline: 1, parents: [] }, parseLsn(info.stopLsn));
+      return life.fork(own ?? { timeline: 1, parents: [] }, parseLsn(info.stopLsn), 'restore');
     }
     const pinned = !life.pins.delete(info.label);
     if (pinned) life.pins.add(info.label);
@@ -239,10 +248,10 @@ it('leaves every moment of the window restorable, whatever has happened', async 
         }
       },
     ),
-    { numRuns: 100 },
+    { numRuns: EVERYTHING ? 500 : 60 },
   );
   expect(Math.min(...Object.values(seen))).toBeGreaterThan(100);
-}, 120_000);
+}, 600_000);
 
 it('keeps little WAL for a year of monthly backups, and refuses the times between them', async () => {
   const life = new Life();
@@ -257,5 +266,17 @@ it('keeps little WAL for a year of monthly backups, and refuses the times betwee
   const time = Date.parse(infos[3]!.stoppedAt) + HOUR;
   expect(await life.obstacle({ ...life.now, time })).toContain(
     `the WAL after backup ${infos[3]!.label} was removed as too old`,
+  );
+});
+
+it('restores the present from an older backup if a failover has undone the newest', async () => {
+  const life = new Life();
+  await life.backUp(false, 0, SIZE);
+  const { history, lsn } = life.now;
+  await life.backUp(false, 0, SIZE);
+  await life.fork(history, lsn, 'failover');
+  expect(await life.obstacle(life.now)).toBe(null);
+  expect(await backupFor(life.system, 'latest', { kind: 'latest' })).toEqual(
+    (await life.infos())[0],
   );
 });

@@ -3,10 +3,13 @@ import { postgresAccount } from '../../system/account.ts';
 import { chmod, mkdir } from 'node:fs/promises';
 import { placeIn } from '../../agent/host/storage.ts';
 import { dirname, join } from 'node:path';
+import { readTimelines } from '../../backup/holdings.ts';
+import { timelineOf } from '../../backup/restore/abandoned.ts';
 import { checkRestorable, restoreData, type RestoreOptions } from '../../backup/restore/restore.ts';
 import { settleCopy } from '../../backup/restore/settle.ts';
 import {
   type Target,
+  before,
   chooseBackup,
   describeTarget,
   momentOf,
@@ -86,12 +89,23 @@ export async function backupFor(
   if (wanted !== 'latest') return system.info(wanted);
   const infos: BackupInfo[] = [];
   for (const label of await system.labels()) infos.push(await system.info(label));
-  for (;;) {
-    const info = chooseBackup(infos, target);
-    if (!(await chainOf(system, info, momentOf(target))).abandoned) return info;
+  const { histories } = await readTimelines(system, infos);
+  const present = Math.max(...histories.map(({ timeline }) => timeline));
+  const isChosen = timelineOf(histories, momentOf(target)) !== null;
+  // A backup whose end a failover has undone lacks all later commits, so it is the last resort.
+  let undone: BackupInfo | undefined;
+  for (let info: BackupInfo | undefined = chooseBackup(infos, target); info !== undefined;) {
+    const chain = await chainOf(system, info, momentOf(target));
+    if (!chain.abandoned) {
+      if (isChosen || chain.history.timeline >= present)
+        return chain.pruned ? (undone ?? info) : info;
+      undone ??= info;
+    }
     infos.length = infos.indexOf(info);
-    if (infos.length === 0) throw offTimeline('no backup leads', target);
+    info = infos.findLast((one) => before(one, target) === null);
   }
+  if (undone === undefined) throw offTimeline('no backup leads', target);
+  return undone;
 }
 
 /**
