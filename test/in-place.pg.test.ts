@@ -1,5 +1,5 @@
 /** `pgorbit restore --in-place`: a running cluster goes back in time, and stays the same cluster. */
-import { existsSync, readdirSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { Client } from 'pg';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
@@ -170,6 +170,28 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i with a router', (v
     await expectWhole('a b x w');
   });
 
+  longTest('puts the former data back on local storage', async () => {
+    const time = await note('u');
+    await note('v');
+    const before = (await notes())!;
+    await restore('--in-place', '--to', time);
+    await restore('--undo');
+    await expectWhole(before);
+  });
+
+  longTest('is restored when no member can start, and all of them keep their data', async () => {
+    await note('s');
+    const before = (await notes())!;
+    const kept = keptPaths(await group()).length;
+    await cluster.must('down');
+    for (const name of ['n1', 'n2'])
+      writeFileSync(join(dirOf(name), 'data', 'global', 'pg_control'), Buffer.alloc(8192, 1));
+    await cluster.cli('up', '--timeout', '8s');
+    await restore('--in-place');
+    await expectWhole(before);
+    expect(keptPaths(await group())).toHaveLength(kept + 3);
+  });
+
   longTest('leaves nothing behind if the command is interrupted', async () => {
     const { term, primary } = await group();
     const running = cluster.start(['restore', '--in-place', '--yes', '--to', times['b']!]);
@@ -215,53 +237,57 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i with a router', (v
   });
 });
 
-describe.each(onVersion(18))('a group of PostgreSQL %i on a shared volume', (version) => {
-  let time: string;
+describe.each(onVersion(18))(
+  'a group of PostgreSQL %i on a shared volume, with encrypted backups',
+  (version) => {
+    let time: string;
 
-  beforeAll(async () => {
-    cluster = await TestCluster.open();
-    const { firstPort, folder, volume } = cluster;
-    const manifest = sharedManifest({
-      version,
-      firstPort,
-      volume,
-      replicas: 1,
-      settings: SETTINGS,
+    beforeAll(async () => {
+      cluster = await TestCluster.open();
+      const { firstPort, folder, volume } = cluster;
+      const manifest = sharedManifest({
+        version,
+        firstPort,
+        volume,
+        replicas: 1,
+        settings: SETTINGS,
+      });
+      const key = join(folder, 'backup.key');
+      await cluster.must('backup', 'keygen', key);
+      const backup = `{ to: ${join(folder, 'backups')}, compression: zstd, key_file: ${key} }`;
+      await cluster.up(manifest.replace('    members:', `    backup: ${backup}\n$&`));
+      await note('a');
+      await backUp();
+      time = await note('b');
+      await note('c');
     });
-    await cluster.up(
-      manifest.replace('    members:', `    archive: ${join(folder, 'backups')}\n$&`),
-    );
-    await note('a');
-    await backUp();
-    time = await note('b');
-    await note('c');
-  });
-  afterAll(() => cluster?.destroy());
+    afterAll(() => cluster?.destroy());
 
-  test('goes back, and --undo brings back what was lost', async () => {
-    const first = await restore('--in-place', '--to', time);
-    await expectWhole('a b');
-    const second = await restore('--undo');
-    await expectWhole('a b c');
-    expect(second.timeline).toBeGreaterThan(first.timeline);
-    expect(keptPaths(await group())).toHaveLength(2);
-    await note('d');
-  });
-
-  longTest('is restored when no member has data any more', async () => {
-    await cluster.must('down');
-    for (const name of ['n1', 'n2'])
-      rmSync(join(cluster.volume, 'test', 'main', name), { recursive: true });
-    await cluster.cli('up', '--timeout', '5s');
-    await restore('--in-place');
-    await expectWhole('a b c d');
-  });
-
-  longTest('does not remove a member that keeps data', async () => {
-    await cluster.must('switchover', '--to', 'n2');
-    expect(await cluster.cli('remove', 'n1')).toMatchObject({
-      code: 3,
-      stderr: expect.stringContaining('restore --discard'),
+    test('goes back, and --undo brings back what was lost', async () => {
+      const first = await restore('--in-place', '--jobs', '1', '--to', time);
+      await expectWhole('a b');
+      const second = await restore('--undo');
+      await expectWhole('a b c');
+      expect(second.timeline).toBeGreaterThan(first.timeline);
+      expect(keptPaths(await group())).toHaveLength(2);
+      await note('d');
     });
-  });
-});
+
+    longTest('is restored when no member has data any more', async () => {
+      await cluster.must('down');
+      for (const name of ['n1', 'n2'])
+        rmSync(join(cluster.volume, 'test', 'main', name), { recursive: true });
+      await cluster.cli('up', '--timeout', '5s');
+      await restore('--in-place');
+      await expectWhole('a b c d');
+    });
+
+    longTest('does not remove a member that keeps data', async () => {
+      await cluster.must('switchover', '--to', 'n2');
+      expect(await cluster.cli('remove', 'n1')).toMatchObject({
+        code: 3,
+        stderr: expect.stringContaining('restore --discard'),
+      });
+    });
+  },
+);

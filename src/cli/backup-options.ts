@@ -47,7 +47,11 @@ export function jobsOption(command: Command): Command {
   return command.option(
     '-j, --jobs <count>',
     'the threads that pack or unpack a bundled backup (default: one for each core, up to 4)',
-    (text) => useJobs(parseCount(text, '--jobs', 1, MOST_JOBS)),
+    (text) => {
+      const count = parseCount(text, '--jobs', 1, MOST_JOBS);
+      useJobs(count);
+      return count;
+    },
   );
 }
 

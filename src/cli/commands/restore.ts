@@ -1,7 +1,11 @@
 import { describeTarget, parseTarget } from '../../backup/restore/target.ts';
 import { jobsOption, storedOptions } from '../backup-options.ts';
-import type { StoredOptions } from '../../control/backup/stored.ts';
-import { discardKept, restoreInPlace, type Confirm } from '../../control/backup/in-place.ts';
+import {
+  discardKept,
+  restoreInPlace,
+  type Confirm,
+  type InPlaceOptions,
+} from '../../control/backup/in-place.ts';
 import { chooseRestore, restoreAs } from '../../control/backup/restore.ts';
 import type { Define } from '../command.ts';
 import { requireName } from '../../manifest/names.ts';
@@ -11,7 +15,7 @@ import { primaryUri } from '../connect.ts';
 import type { Context } from '../context.ts';
 import { asPort } from '../quantities.ts';
 
-interface Options extends StoredOptions {
+interface Options extends InPlaceOptions {
   as?: string;
   inPlace?: boolean;
   undo?: boolean;

@@ -20,6 +20,11 @@ import type { StoredOptions } from './stored.ts';
 /** Gets sentences about what will be lost, and throws unless the user agrees. */
 export type Confirm = (consequences: string[]) => Promise<void>;
 
+export interface InPlaceOptions extends StoredOptions {
+  /** The number of threads that unpack a bundled backup. */
+  jobs?: number;
+}
+
 export interface RestoredInPlace {
   group: GroupStatus;
   /** Null if the agents that reported them were lost before the command could ask. */
@@ -35,7 +40,7 @@ const DISCARD_MS = 600_000;
 /** @param wanted null to put back the data from before the last restore */
 export function restoreInPlace(
   control: Control,
-  options: StoredOptions,
+  options: InPlaceOptions,
   wanted: { backup: string; target: Target } | null,
   confirm: Confirm,
 ): Promise<RestoredInPlace> {
@@ -63,7 +68,7 @@ export function restoreInPlace(
 function sourceOf(
   { cwd }: Control,
   where: string,
-  { s3Endpoint, s3Region, s3Config, keyFile, jobs }: StoredOptions,
+  { s3Endpoint, s3Region, s3Config, keyFile, jobs }: InPlaceOptions,
   { backup, target }: { backup: string; target: Target },
 ): Extract<RestoreAction, { do: 'begin' }>['source'] {
   const { kind, timeline } = target;

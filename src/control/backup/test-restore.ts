@@ -23,6 +23,7 @@ import { Deadline, Interrupted, type Control } from '../control.ts';
 import { readApplied } from '../machine/admin.ts';
 import { findBackup } from '../shards/stored.ts';
 import { formatBytes } from '../units.ts';
+import { backupFor } from './restore.ts';
 import { pace, requireRoomFor, restoreCopy, SUPERUSER } from './restore-copy.ts';
 import type { StoredBackup, StoredOptions } from './stored.ts';
 
@@ -72,7 +73,11 @@ export async function testRestore(control: Control, options: TestOptions): Promi
     options,
     options.backup ?? 'latest',
   );
-  const info = await system.info(label);
+  // The newest backup may be on a timeline that a restore in place has abandoned.
+  const info =
+    datanodes.length === 0
+      ? await backupFor(system, options.backup ?? 'latest', { kind: 'latest' })
+      : await system.info(label);
   const target: Target =
     datanodes.length === 0 ? { kind: 'latest' } : { kind: 'name', name: info.sharded!.point };
   const account = await postgresAccount();

@@ -1,5 +1,6 @@
 /** Makes the data with which a group continues after a restore in place. */
 import { join } from 'node:path';
+import { useJobs } from '../../../backup/pack/pool.ts';
 import { SystemFolder } from '../../../backup/repository.ts';
 import { beginTimeline, type Recovery } from '../../../backup/restore/recover.ts';
 import { checkRestorable } from '../../../backup/restore/restore.ts';
@@ -74,6 +75,7 @@ async function fromBackup(
   base: Base,
 ): Promise<{ timeline: number; backup: string }> {
   const { progress, signal } = control;
+  if (source.jobs !== undefined) useJobs(source.jobs);
   progress.step('choose a backup');
   const store = await repositoryOf(control, '--from', source.repository, source.options);
   const system = SystemFolder.of(store, cluster, group, systemIdentifier);
@@ -97,7 +99,6 @@ async function fromBackup(
   const archived = (await system.archived()).flatMap((name) => parseHistoryFileName(name) ?? []);
   const { timeline } = await restoreShowing(progress, {
     ...base,
-    jobs: source.jobs,
     timeline: Math.max(base.timeline, ...archived.map((one) => one + 1)),
     system,
     verdict,
