@@ -12,6 +12,7 @@ import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf, type Target } from './support/connect.ts';
 import { describeLeftovers } from './support/leftovers.ts';
+import { sharedManifest } from './support/manifest.ts';
 import { mustRun } from './support/program.ts';
 import { EVERYTHING, ONLY_WITH_ALL } from './support/versions.ts';
 import { whyNoImages } from './support/volume.ts';
@@ -342,3 +343,31 @@ describe.skipIf(!EVERYTHING)(`a branch without a volume (${ONLY_WITH_ALL})`, () 
     expect(await ask(await targetOf('cut'), 'select count(*) from orders')).toBe('101');
   });
 });
+
+describe.skipIf(!EVERYTHING || noImages !== null)(
+  `a branch of a network volume (${ONLY_WITH_ALL})`,
+  () => {
+    afterAll(() => cluster?.destroy());
+
+    test('is a base backup', async () => {
+      cluster = await TestCluster.open();
+      const { volume, firstPort } = cluster;
+      const settings = { shared_buffers: '16MB' };
+      await cluster.up(
+        sharedManifest({
+          volume,
+          firstPort,
+          settings,
+          version: 15,
+          size: '1GB',
+          storedOn: 'h2',
+          hosts: 2,
+          replicas: 0,
+        }),
+      );
+      await askMember(cluster, 'create table t as select 7 as a');
+      expect(await create('try')).toMatchObject({ host: 'h1', data: { how: 'copy' } });
+      expect(await ask(await targetOf('try'), 'table t')).toBe(7);
+    });
+  },
+);

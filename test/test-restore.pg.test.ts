@@ -47,26 +47,31 @@ groups:
 });
 afterAll(() => cluster?.destroy());
 
-longTest(
-  'passes for a sound backup, and removes what a killed test has left',
-  async () => {
-    const dir = join(cluster.folder, 'room');
-    await mkdir(dir, { mode: 0o700 });
-    const killed = cluster.start(['backup', 'verify', '--restore', '--dir', dir, '-c', 'select pg_sleep(600)']);
-    const server = async () =>
-      existsSync(join(cluster.home, '.test-restore', 'run', 'pg_hba.conf'))
-        ? postgresProcessesIn(join(dir, (await readdir(dir))[0]!, 'data'))
-        : [];
-    await expect.poll(async () => (await server()).length, WAIT).toBeGreaterThan(2);
-    const left = await server();
-    await killed.stop('SIGKILL');
-    expect(await recorded()).toBeNull();
-    expect(await cluster.must('backup', 'verify', '--restore')).toMatchObject({ sound: true });
-    expect(await recorded()).toMatchObject({ passed: true, error: null });
-    expect(left.filter(isAlive)).toEqual([]);
-    expect(await readdir(dir)).toEqual([]);
-  },
-);
+longTest('passes for a sound backup, and removes what a killed test has left', async () => {
+  const dir = join(cluster.folder, 'room');
+  await mkdir(dir, { mode: 0o700 });
+  const killed = cluster.start([
+    'backup',
+    'verify',
+    '--restore',
+    '--dir',
+    dir,
+    '-c',
+    'select pg_sleep(600)',
+  ]);
+  const server = async () =>
+    existsSync(join(cluster.home, '.test-restore', 'run', 'pg_hba.conf'))
+      ? postgresProcessesIn(join(dir, (await readdir(dir))[0]!, 'data'))
+      : [];
+  await expect.poll(async () => (await server()).length, WAIT).toBeGreaterThan(2);
+  const left = await server();
+  await killed.stop('SIGKILL');
+  expect(await recorded()).toBeNull();
+  expect(await cluster.must('backup', 'verify', '--restore')).toMatchObject({ sound: true });
+  expect(await recorded()).toMatchObject({ passed: true, error: null });
+  expect(left.filter(isAlive)).toEqual([]);
+  expect(await readdir(dir)).toEqual([]);
+});
 
 test('finds a corrupt index and a failing query in the WAL after the backup, without a cluster', async () => {
   await askMember(
@@ -77,7 +82,12 @@ test('finds a corrupt index and a failing query in the WAL after the backup, wit
   await cluster.must('down');
   const queries = ['select count(*) = 101 from t', 'select count(*) = 100 from t', 'table nothing'];
   const { code, json } = await cluster.cli(
-    ...['backup', 'verify', '--restore', '--from', repository, '--json'],
+    'backup',
+    'verify',
+    '--restore',
+    '--from',
+    repository,
+    '--json',
     ...queries.flatMap((sql) => ['-c', sql]),
   );
   expect(code).toBe(3);
@@ -111,5 +121,56 @@ test('refuses options that make no sense', async () => {
   expect(await cluster.cli(...verify, '--restore', '--dir', 'missing')).toMatchObject({
     code: 2,
     stderr: expect.stringContaining('is not a folder'),
+  });
+});
+
+longTest('tests each part of a sharded backup, of which there are no branches', async () => {
+  await cluster.destroy();
+  cluster = await TestCluster.open();
+  const port = cluster.firstPort;
+  const group = (member: string, at: number): string =>
+    `storage: local, settings: { shared_buffers: 16MB }, members: { ${member}: { host: h1, role: primary, port: ${port + at} } }`;
+  await cluster.up(`
+cluster: test
+engine: { kind: postgres, version: 15 }
+hosts: { h1: { address: 127.0.0.1, port: ${port} } }
+groups:
+  gtm: { ${group('g', 20)}, sharding: { datanodes: [dn1], coordinators: { co1: { host: h1, port: ${port + 30} } } } }
+  dn1: { ${group('d', 21)} }
+`);
+  await cluster.must(
+    'sql',
+    '-c',
+    'create table t (a int primary key)',
+    '-c',
+    'insert into t values (1), (2)',
+  );
+  const to = join(cluster.folder, 'backups');
+  await cluster.must('backup', '--to', to);
+  const checks = ['-c', 'select count(*) = 2 from t', '-c', 'select false'];
+  const { json } = await cluster.cli(
+    'backup',
+    'verify',
+    '--restore',
+    '--from',
+    to,
+    ...checks,
+    '--json',
+  );
+  const amchecks = [{ ok: true }, { ok: true }];
+  expect(json).toMatchObject({
+    sound: false,
+    tests: [
+      {
+        group: 'gtm',
+        passed: false,
+        checks: [...amchecks, { name: 'the part of dn1', ok: false }],
+      },
+      { group: 'dn1', passed: false, checks: [...amchecks, { ok: true }, { ok: false }] },
+    ],
+  });
+  expect(await cluster.cli('branch', 'create', 'try')).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('pgorbit restore --as'),
   });
 });

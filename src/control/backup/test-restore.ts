@@ -21,14 +21,13 @@ import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import { controls, mountPoints, reach, release } from '../../system/reach.ts';
 import { Deadline, Interrupted, type Control } from '../control.ts';
 import { readApplied } from '../machine/admin.ts';
-import { findBackup } from '../shards/stored.ts';
 import { formatBytes } from '../units.ts';
-import { backupFor } from './restore.ts';
 import { pace, requireRoomFor, restoreCopy, SUPERUSER } from './restore-copy.ts';
+import { chooseRestore } from './restore.ts';
 import type { StoredBackup, StoredOptions } from './stored.ts';
 
 export interface TestOptions extends StoredOptions {
-  /** A label; default: `latest`. */
+  /** A label; default: the one that a restore would choose. */
   backup?: string | undefined;
   /** The user's queries. In a sharded backup they run on each datanode. */
   checks?: readonly DrillCheck[] | undefined;
@@ -68,18 +67,12 @@ export function failureOf({ error, checks }: TestRecord): string | null {
  * `volume-full`. Nothing is recorded then.
  */
 export async function testRestore(control: Control, options: TestOptions): Promise<TestResult> {
-  const { system, label, datanodes } = await findBackup(
-    control,
-    options,
-    options.backup ?? 'latest',
-  );
   // The newest backup may be on a timeline that a restore in place has abandoned.
-  const info =
-    datanodes.length === 0
-      ? await backupFor(system, options.backup ?? 'latest', { kind: 'latest' })
-      : await system.info(label);
-  const target: Target =
-    datanodes.length === 0 ? { kind: 'latest' } : { kind: 'name', name: info.sharded!.point };
+  const chosen = await chooseRestore(control, options, options.backup ?? 'latest', {
+    kind: 'latest',
+  });
+  const { target } = chosen;
+  const { info } = chosen.parts[0]!;
   const account = await postgresAccount();
   const folder = await folderOf(control, options.dir, account);
   const engine = await engineFor(control, info, options.engine);
@@ -88,11 +81,11 @@ export async function testRestore(control: Control, options: TestOptions): Promi
   const parts: TestResult['parts'] = [];
   let used: string[] = [];
   try {
-    for (const part of [{ system, info }, ...datanodes]) {
+    for (const part of chosen.parts) {
       const copy = await scratch.create(folder, markerOf(part.info));
       used = [copy.place.dir, copy.place.runDir, engine.bin];
       // The gtm has none of the rows.
-      const isGtm = datanodes.length > 0 && part.system === system;
+      const isGtm = chosen.parts.length > 1 && part.info === info;
       const own = { ...options, ...(isGtm && { checks: [] }) };
       parts.push({ ...part, record: await test(control, copy, { ...part, target, engine }, own) });
     }

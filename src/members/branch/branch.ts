@@ -12,7 +12,7 @@ import { BRANCH, type BranchFile } from '../../contract/copies.ts';
 import { decodeText } from '../../contract/format.ts';
 import type { BranchStatus } from '../../model/branch.ts';
 import { exists, readText, writeDurably } from '../../system/durable.ts';
-import { hasCode, PgorbitError, toReport, type ErrorReport } from '../../system/errors.ts';
+import { hasCode, isFull, PgorbitError, toReport, type ErrorReport } from '../../system/errors.ts';
 import { removeTree } from '../../system/files.ts';
 import { memberDir, volumeMemberDir } from '../../system/home.ts';
 import { rotateLog } from '../../system/rotate.ts';
@@ -117,7 +117,7 @@ export class Branch {
   /** Begins the removal, which continues after a restart. Resolves when that is recorded. */
   remove(): Promise<void> {
     return this.#first(
-      () => this.#save({ state: 'removing', error: null }),
+      () => this.#markRemoving(),
       () => this.#remove(),
     );
   }
@@ -127,7 +127,7 @@ export class Branch {
     if (this.#isGone) return;
     if (this.#isExpired && this.#file.state === 'creating') this.#work?.abort.abort();
     if (this.#work !== null || performance.now() < (this.#problem?.retryAt ?? 0)) return;
-    this.#begin(async () => this.#steps[await this.#nextStep()]());
+    this.#begin(async (signal) => this.#steps[await this.#nextStep()](signal));
   }
 
   /** Ends the work. The server keeps running unless `halt` is true. */
@@ -171,7 +171,9 @@ export class Branch {
   #begin(work: (signal: AbortSignal) => Promise<void>): void {
     const abort = new AbortController();
     const done = work(abort.signal)
-      .catch((error: unknown) => this.#report(toReport(error), RETRY_MS))
+      .catch((error: unknown) => {
+        if (error !== abort.signal.reason) this.#report(toReport(error), RETRY_MS);
+      })
       .finally(() => (this.#work = null));
     this.#work = { done, abort };
   }
@@ -199,7 +201,7 @@ export class Branch {
     });
   }
 
-  readonly #steps: Record<BranchStep, () => Promise<void>> = {
+  readonly #steps: Record<BranchStep, (signal: AbortSignal) => Promise<void>> = {
     rest: async () => undefined,
     remove: () => this.#remove(),
     'give-up': () => this.#giveUp(INTERRUPTED),
@@ -211,13 +213,15 @@ export class Branch {
       const hint = 'remove branches, or grow the volume: it then starts again';
       this.#report({ code: 'volume-full', message, hint }, 0);
     },
-    start: async () => {
+    start: async (signal) => {
       this.#isReady = false;
       // After a reboot, this mounts the volume.
       await this.#volume();
       const start = await startOf(this.#context, this.#file, this.#copy);
       await admitClients(this.#context, this.#file, this.#copy);
       await this.#copy.start(start);
+      await this.#copy.ready(signal);
+      this.#isReady = true;
       this.#problem = null;
     },
     refresh: async () => {
@@ -269,10 +273,18 @@ export class Branch {
     this.#tell('warning', 'branch-error', `it could not be created: ${error.message}`);
   }
 
+  /** A full disk must not prevent the removal that makes room on it. */
+  async #markRemoving(): Promise<void> {
+    const change = { state: 'removing', error: null } as const;
+    await this.#save(change).catch((error: unknown) => {
+      if (!isFull(error)) throw error;
+      this.#file = { ...this.#file, ...change };
+    });
+  }
+
   async #remove(): Promise<void> {
     const message = this.#isExpired ? 'its time is over, and it was removed' : 'it was removed';
-    if (this.#file.state !== 'removing')
-      await this.#save({ state: 'removing' }).catch(() => undefined); // the disk may be full
+    if (this.#file.state !== 'removing') await this.#markRemoving();
     await this.#discard();
     for (const name of await readdir(this.#homeDir))
       if (name !== FILE) await removeTree(join(this.#homeDir, name));
