@@ -68,8 +68,6 @@ const MODEST = {
   wal_keep_size: '0',
 };
 
-export const socketOfCopy = (runDir: string): string => socketFolder(join(runDir, 'socket'));
-
 export class Copy {
   readonly place: CopyPlace;
   readonly account: Account;
@@ -92,7 +90,8 @@ export class Copy {
 
   /** Where the started server can be reached without a password. */
   get socket(): { host: string; port: number } {
-    return { host: socketOfCopy(this.place.runDir), port: this.#started?.listen?.port ?? PORT };
+    const host = socketFolder(join(this.place.runDir, 'socket'));
+    return { host, port: this.#started?.listen?.port ?? PORT };
   }
 
   /** Creates `runDir`, which PostgreSQL's account can read. */

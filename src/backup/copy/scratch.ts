@@ -12,7 +12,7 @@ import { hasCode } from '../../system/errors.ts';
 import { removeTree } from '../../system/files.ts';
 import { alreadyRuns, lockFolder } from '../../system/process-lock.ts';
 import { maySearch, release } from '../../system/reach.ts';
-import { openVolume } from '../../volume/volume.ts';
+import { openVolume, type Volume } from '../../volume/volume.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import { Copy } from './copy.ts';
 
@@ -40,14 +40,21 @@ export async function openScratch(home: string, account: Account): Promise<Scrat
   });
   if (lock === null) return null;
   await chmod(top, 0o755);
-  const copyAt = (dir: string): Copy =>
-    new Copy({ dir, runDir: join(top, 'run'), logFile: join(top, 'postgresql.log') }, account);
-  let copy: Copy | null = null;
+  const open = async (dir: string): Promise<{ copy: Copy; volume: Volume }> => ({
+    copy: new Copy(
+      { dir, runDir: join(top, 'run'), logFile: join(top, 'postgresql.log') },
+      account,
+    ),
+    volume: await openVolume(dirname(dir), 'copy', account),
+  });
+  /** The volume is kept, because opening one needs free space. */
+  let own: { copy: Copy; volume: Volume } | null = null;
   const clear = async (): Promise<void> => {
     const dir = await readText(note);
     if (dir === null || !(await exists(dirname(dir)))) return;
-    await (copy ?? copyAt(dir)).remove(await openVolume(dirname(dir), 'copy', account));
-    copy = null;
+    const { copy, volume } = own ?? (await open(dir));
+    await copy.remove(volume);
+    own = null;
     await unmount(dir, account);
   };
   return {
@@ -58,9 +65,9 @@ export async function openScratch(home: string, account: Account): Promise<Scrat
           ? join(top, 'copy')
           : join(folder, `pgorbit-test-${hash('sha256', home).slice(0, 8)}`);
       await writeDurably(note, dir);
-      await (await openVolume(dirname(dir), 'copy', account)).createMember(dir, marker);
-      copy = copyAt(dir);
-      return copy;
+      own = await open(dir);
+      await own.volume.createMember(dir, marker);
+      return own.copy;
     },
     async close() {
       try {

@@ -50,7 +50,10 @@ const WAIT_MS = 24 * 3_600_000;
 
 /** The last test restore of a database system; null if there was none, or its record is damaged. */
 export async function lastTest(system: SystemFolder): Promise<TestRecord | null> {
-  const text = await system.store.get(system.key(RECORD));
+  const text = await system.store.get(system.key(RECORD)).catch((error: unknown) => {
+    if (hasCode(error, 'backup-damaged')) return null;
+    throw error;
+  });
   return text === null ? null : decodeIfSound(TEST_RESTORE, text, system.path(RECORD));
 }
 

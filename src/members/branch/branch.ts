@@ -46,6 +46,8 @@ export class Branch {
   readonly #homeDir: string;
   #file: BranchFile;
   #copy: Copy;
+  /** The home as a volume. It is kept, because opening one needs free space. */
+  #home: Volume | null = null;
   /** One thing is done at a time. */
   #work: { done: Promise<void>; abort: AbortController } | null = null;
   #step: BranchStatus['step'] = null;
@@ -307,7 +309,7 @@ export class Branch {
   async #volume(): Promise<Volume> {
     const { volume } = this.#file;
     const { account } = this.#context;
-    if (volume === null) return openVolume(this.#homeDir, 'copy', account);
+    if (volume === null) return (this.#home ??= await openVolume(this.#homeDir, 'copy', account));
     return this.#context.openVolume(volume.name).catch((error: unknown) => {
       if (!hasCode(error, 'no-such-volume')) throw error;
       return openVolume(volume.path, 'auto', account);
