@@ -121,6 +121,7 @@ async function replayAndStop(options: RecoverOptions): Promise<{ timeline: numbe
         options.timeline,
       );
     const total = options.chain.segments.filter((segment) => segment.archived).length;
+    options.onProgress(0, total);
     exchange = await WalExchange.open({
       dir: options.exchangeDir,
       system: options.system,
