@@ -30,6 +30,18 @@ describe.skipIf(!HAS_SEAWEEDFS)(`a repository in ${SEAWEEDFS}`, () => {
   let env: NodeJS.ProcessEnv;
   let cluster: TestCluster;
 
+  const manifest = (more: string): string => `cluster: test
+hosts:
+  h1: { address: 127.0.0.1, port: ${cluster.firstPort} }
+groups:
+  main:
+    storage: local
+    archive: { to: ${JSON.stringify(repository)}, flush: 1s }
+    backup: { compression: zstd, key_file: ${key}, ${more} }
+    members:
+      n1: { host: h1, role: primary, port: ${cluster.firstPort + 20} }
+`;
+
   beforeAll(async () => {
     const { endpoint, ca } = await behindTls(plain, dir, cleanup);
     service = await TestKeyService.start(cleanup);
@@ -42,17 +54,7 @@ describe.skipIf(!HAS_SEAWEEDFS)(`a repository in ${SEAWEEDFS}`, () => {
     cluster = await TestCluster.open({ env });
     cleanup.push(() => cluster.destroy());
     await cluster.must('backup', 'keygen', key);
-    await cluster.up(`cluster: test
-hosts:
-  h1: { address: 127.0.0.1, port: ${cluster.firstPort} }
-groups:
-  main:
-    storage: local
-    archive: { to: ${JSON.stringify(repository)}, flush: 1s }
-    backup: { compression: zstd, key_file: ${key} }
-    members:
-      n1: { host: h1, role: primary, port: ${cluster.firstPort + 20} }
-`);
+    await cluster.up(manifest(''));
     await askMember(cluster, 'create table t as select generate_series(1, 300000) as n');
   });
 
@@ -103,6 +105,21 @@ groups:
       backups: [],
       damaged: [],
     });
+  });
+
+  longTest('the schedule takes and prunes backups there, and leaves a pinned one', async () => {
+    const { backup: pinned } = await cluster.must<{ backup: string }>('backup', 'pin', 'latest');
+    await cluster.up(manifest('full: every 10s, keep: { monthly: 1 }'));
+    const pruned = async (): Promise<string[]> =>
+      (await cluster.events()).flatMap(({ kind, message }) =>
+        kind === 'backup-pruned' ? message : [],
+      );
+    await expect
+      .poll(pruned, { timeout: 120_000 })
+      .toContainEqual(expect.stringContaining('-full'));
+    await cluster.up(manifest(''));
+    expect(await cluster.must('backup', 'verify', pinned)).toMatchObject({ sound: true });
+    expect((await cluster.group()).backups).toMatchObject({ errors: [] });
   });
 
   test('a wrong secret key is refused', async () => {

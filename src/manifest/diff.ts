@@ -200,7 +200,12 @@ function groupChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[
     ...fixed('storage', b.storage, a.storage),
     ...(a.storage === b.storage ? fixed('volume', b.volume ?? 'none', a.volume ?? 'none') : []),
     ...Object.entries(freeFields(b)).flatMap(([field, from]) =>
-      compare(field, from, wanted[field] ?? from, field === 'backup.key_file' ? refuseKey(b, a) : null),
+      compare(
+        field,
+        from,
+        wanted[field] ?? from,
+        field === 'backup.key_file' ? refuseKey(b, a) : null,
+      ),
     ),
     ...settingChanges(b, a, major),
     ...pairs(
