@@ -670,6 +670,27 @@ const TESTS: Record<string, () => void> = {
       members: { n2: { goal: { kind: 'drain', patient: true } } },
     });
   },
+  restore: () => {
+    const scene = new Scene();
+    const source = { repository: '/b', backup: 'latest', target: 'latest', options: {} };
+    const action = { do: 'begin', source: { kind: 'backup', ...source } } as const;
+    scene.ask({ kind: 'restore', group: 'main', action });
+    expect(scene.decide().restore).toMatchObject({ member: 'n1', step: 'prepare' });
+    const error = { code: 'volume-full', message: 'no room' } as const;
+    scene.report('n1', { restore: { id: 'op', doing: '', detail: '', error } });
+    expect(scene.decide()).toMatchObject({ term: 1, results: [{ ok: false, error }] });
+  },
+  'forget-replaced': () => {
+    const scene = new Scene();
+    const replaced = [{ number: 1, incarnation: 1, since: '' }];
+    Object.assign(scene.member('n2'), { incarnation: 2, replaced });
+    scene.report('n2', { keptData: [] }).decide();
+    expect(scene.member('n2').replaced, 'the data are not set aside yet').toEqual(replaced);
+    scene.report('n2', { incarnation: 2, keptData: [{ number: 1, path: '/kept' }] }).decide();
+    expect(scene.member('n2').replaced).toEqual(replaced);
+    scene.report('n2', { keptData: [] }).decide();
+    expect(scene.member('n2').replaced).toBeUndefined();
+  },
 };
 
 describe('the rules of a group', () => {
