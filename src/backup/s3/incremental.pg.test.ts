@@ -101,7 +101,8 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups in S3 (need PostgreSQL 1
       .filter((key) => key !== '' && !key.endsWith('/backup.json'));
     expect(fetched.length).toBeGreaterThan(700);
     expect(fetched.filter((key, i) => fetched.indexOf(key) !== i)).toEqual([]);
-    expect(fetched.filter((key) => /\/wal\/[0-9A-F]{24}$/.test(key))).toEqual([]);
+    // Only the last segment is read before, to find the end of the archive.
+    expect(fetched.filter((key) => /\/wal\/[0-9A-F]{24}$/.test(key)).length).toBeLessThan(2);
     expect(
       asked.slice(copied).filter((key) => /\/wal\/[0-9A-F]{24}$/.test(key)).length,
     ).toBeGreaterThan(1);
