@@ -93,7 +93,11 @@ function slotKeeper(
 const MB = 1024 * 1024;
 
 /** Describes the progress: the bytes copied, the rate and the remaining time. Pure. */
-export function describeCopy(source: string, { done, total, step }: BaseBackupProgress, ms: number): string {
+export function describeCopy(
+  source: string,
+  { done, total, step }: BaseBackupProgress,
+  ms: number,
+): string {
   if (step === 'checkpoint') return `waiting for a checkpoint of ${source}`;
   if (step === 'sync') return `writing the copy of ${source} through to the disk`;
   const rate = done / Math.max(1, ms / 1000);
