@@ -33,7 +33,7 @@ export class PieceCodec {
   pack(name: string, piece: Uint8Array): Uint8Array<ArrayBuffer> {
     const { zstd } = this.#settings;
     const small = zstd === null ? piece : compress(piece, zstd, this.#room);
-    return this.#age?.encrypt(name, small) ?? new Uint8Array(small);
+    return this.#age?.encrypt(name, small) ?? Buffer.allocUnsafeSlow(small.length).fill(small);
   }
 
   /**

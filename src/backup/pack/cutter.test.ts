@@ -16,7 +16,7 @@ import {
 } from './pieces.ts';
 
 const dir = temporaryFolder(afterAll);
-const memory = Buffer.alloc(PIECE_BYTES, 0xff);
+const memory = Buffer.from(new SharedArrayBuffer(PIECE_BYTES)).fill(0xff);
 
 function cut(files: [string, Buffer][]) {
   const pieces: { bytes: Buffer; part: Part | null }[] = [];

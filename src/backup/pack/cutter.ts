@@ -16,14 +16,14 @@ const FILES_IN_PIECE = 512;
 
 export interface CutterCalls {
   /** Returns memory of PIECE_BYTES. */
-  memory(): Buffer<ArrayBuffer>;
+  memory(): Buffer<SharedArrayBuffer>;
   /** Takes a piece, and its memory. */
-  piece(memory: ArrayBuffer, length: number, part: Part | null): void;
+  piece(memory: SharedArrayBuffer, length: number, part: Part | null): void;
 }
 
 export class Cutter {
   readonly #calls: CutterCalls;
-  #memory: Buffer<ArrayBuffer> | null = null;
+  #memory: Buffer<SharedArrayBuffer> | null = null;
   #used = 0;
 
   constructor(calls: CutterCalls) {
@@ -49,10 +49,9 @@ export class Cutter {
             offset = done;
           }
           const count = Math.min(bytes.length - at, offset + PART_BYTES - done);
-          this.#room().set(
-            count === bytes.length ? bytes : bytes.subarray(at, at + count),
-            this.#used,
-          );
+          const next = count === bytes.length ? bytes : bytes.subarray(at, at + count);
+          // Unlike set() and copy(), fill() is as fast with shared memory as with other memory.
+          this.#room().fill(next, this.#used, this.#used + count);
           this.#used += count;
           done += count;
           at += count;

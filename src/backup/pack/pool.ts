@@ -21,14 +21,13 @@ export interface PoolSettings extends CodecSettings {
 
 export interface PackJob {
   kind: 'pack';
-  /** The thread owns the memory until it answers. */
-  memory: ArrayBuffer;
+  /** It is shared, because each transfer of so much memory would cause a garbage collection. */
+  memory: SharedArrayBuffer;
   length: number;
 }
 
 export interface Packed {
   name: string;
-  memory: ArrayBuffer;
   /** What is to be stored; null if that was done before. */
   value: Uint8Array<ArrayBuffer> | null;
 }
@@ -66,8 +65,8 @@ export class Pool {
     this.#settings = settings;
   }
 
-  async pack(memory: ArrayBuffer, length: number): Promise<Packed> {
-    return (await this.#run({ kind: 'pack', memory, length }, [memory]))!;
+  async pack(memory: SharedArrayBuffer, length: number): Promise<Packed> {
+    return (await this.#run({ kind: 'pack', memory, length }, []))!;
   }
 
   /** Takes `value` away from the caller. Throws PgorbitError `backup-damaged`, `volume-full`. */

@@ -39,7 +39,7 @@ export class BundleTarget implements BackupTarget {
   readonly #lanes: Piece[][] = [];
   readonly #sizes: Map<string, number>;
   readonly #wal = new Map<string, BackupInfo['wal'][number]>();
-  readonly #free: ArrayBuffer[] = [];
+  readonly #free: SharedArrayBuffer[] = [];
   #manifestSha256 = '';
 
   constructor(options: BundleOptions) {
@@ -132,7 +132,7 @@ export class BundleTarget implements BackupTarget {
     const running = new Set<Promise<void>>();
     let backlog = 0;
     let failed = false;
-    const keep = async (piece: Piece, memory: ArrayBuffer): Promise<void> => {
+    const keep = async (piece: Piece, memory: SharedArrayBuffer): Promise<void> => {
       // Until the piece is packed it holds a whole buffer, and afterwards only what is to be stored.
       let cost = 0;
       const costs = (bytes: number): void => {
@@ -141,8 +141,8 @@ export class BundleTarget implements BackupTarget {
       };
       costs(PART_BYTES);
       try {
-        const { name, value, memory: free } = await this.#pool.pack(memory, piece.bytes);
-        this.#free.push(free);
+        const { name, value } = await this.#pool.pack(memory, piece.bytes);
+        this.#free.push(memory);
         piece.name = name;
         if (value === null || failed || this.#sizes.has(name)) return;
         this.#sizes.set(name, value.length);
@@ -160,7 +160,7 @@ export class BundleTarget implements BackupTarget {
       }
     };
     const cutter = new Cutter({
-      memory: () => Buffer.from(this.#free.pop() ?? Buffer.allocUnsafeSlow(PIECE_BYTES).buffer),
+      memory: () => Buffer.from(this.#free.pop() ?? new SharedArrayBuffer(PIECE_BYTES)),
       piece(memory, bytes, part) {
         if (failed) return;
         const piece = { name: '', bytes, part };

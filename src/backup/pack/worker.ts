@@ -19,7 +19,7 @@ const stored = new Set(settings.stored);
 function pack({ memory, length }: PackJob): Packed {
   const piece = new Uint8Array(memory, 0, length);
   const name = codec.nameOf(piece);
-  return { name, memory, value: stored.has(name) ? null : codec.pack(name, piece) };
+  return { name, value: stored.has(name) ? null : codec.pack(name, piece) };
 }
 
 /** Returns when the files are written, and resolves when those of a part are flushed too. */
@@ -75,7 +75,7 @@ async function answer(id: number, job: Job): Promise<void> {
       return send({ id, packed: null });
     }
     const packed = pack(job);
-    send({ id, packed }, [packed.memory, ...(packed.value === null ? [] : [packed.value.buffer])]);
+    send({ id, packed }, packed.value === null ? [] : [packed.value.buffer]);
   } catch (error) {
     const where = job.kind === 'unpack' ? (job.to ?? job.path) : 'a piece of the backup';
     send({ id, error: toReport(explainStore(error, where)) });
