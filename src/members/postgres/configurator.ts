@@ -90,8 +90,12 @@ export class Configurator {
         : machine.writeCredentials(place.homeDir, credentials, account.user),
     ]);
     this.#reached = reached;
-    this.#credentials = credentials;
     const { files, text } = await this.#render(standby, goal, data);
+    // A certificate may have arrived meanwhile, which the settings then name.
+    const named = ownCredentials(member);
+    if (!same(named, credentials))
+      await machine.writeCredentials(place.homeDir, named, account.user);
+    this.#credentials = named;
     // The data of a new standby may be a copy of another member's, including that member's
     // configuration.
     const expected = signal === true ? { ...this.expected, written: null } : this.expected;
