@@ -6,6 +6,7 @@ import type { BackupInfo } from '../src/contract/backups.ts';
 import { parseLsn } from '../src/system/lsn.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
+import { longTest } from './support/versions.ts';
 
 let cluster: TestCluster;
 let repository: string;
@@ -58,6 +59,23 @@ test('the archiver and all commands use the key of the manifest', async () => {
   expect(await cluster.call('GET /v1/backups', {})).toMatchObject({
     backups: [{ label: backup.label }],
   });
+});
+
+longTest('a restore to a moment ago waits until that is archived', async () => {
+  const moment = (await askMember(cluster, 'select now()::text'))!;
+  await cluster.must('restore', '--as', 'rescue', '--to', moment);
+  await cluster.must('destroy', '--cluster', 'rescue', '--yes');
+});
+
+test('a missing or wrong key is noticed before it is needed', async () => {
+  const file = join(cluster.folder, 'other.yaml');
+  writeFileSync(file, manifest(`compression: zstd, key_file: ${key}.other`));
+  expect(await refusal('up', file)).toMatchObject({ code: 'backup-key' });
+  renameSync(key, `${key}.right`);
+  await cluster.must('backup', 'keygen', key);
+  const { stdout } = await cluster.cli('doctor');
+  renameSync(`${key}.right`, key);
+  expect(stdout).toContain(`${key} is not the key of ${repository}`);
 });
 
 test('elsewhere, the key has to be named', async () => {

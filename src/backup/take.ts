@@ -168,7 +168,7 @@ export async function takeBackup(
 function explainBreak(error: unknown, stays: boolean): unknown {
   if (!hasCode(error, 'host-unreachable')) return error;
   return new PgorbitError('host-unreachable', `the backup broke off: ${error.message}`, {
-    hint: `${stays ? 'the next one continues it' : 'nothing of it was kept'}; run it again once the server answers (\`pgorbit status\`)`,
+    hint: `${stays ? 'the next one continues it if it is of the same kind' : 'nothing of it was kept'}; run it again once the server answers (\`pgorbit status\`)`,
     cause: error,
   });
 }

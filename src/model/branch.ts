@@ -39,3 +39,6 @@ export interface BranchStatus extends BranchOrigin {
   /** Why it has failed, or does not run. */
   error: ErrorReport | null;
 }
+
+/** 100 years, which a date can still express. */
+export const LONGEST_TTL_S = 100 * 365 * 86_400;

@@ -17,7 +17,7 @@ const CHECK_MS = 40_000;
 
 /**
  * The hosts on which the change can fail: those that get a member, an image or a port, and those
- * whose members get other settings, another volume or another engine. No host can prevent a removal. Pure.
+ * whose members get other settings, another key for backups, another volume or another engine. No host can prevent a removal. Pure.
  */
 export function hostsToCheck(
   before: ClusterSpec,
@@ -26,8 +26,11 @@ export function hostsToCheck(
 ): string[] {
   const changed = Object.values(after.groups).filter(({ name }) =>
     changes.some(
-      ({ op, kind, setting, name: of }) =>
-        op === '~' && (kind === 'engine' || kind === 'volume' || (setting && of === name)),
+      ({ op, kind, setting, field, name: of }) =>
+        op === '~' &&
+        (kind === 'engine' ||
+          kind === 'volume' ||
+          ((setting || field === 'backup.key_file') && of === name)),
     ),
   );
   const members = changed.flatMap((group) => Object.values(group.members));

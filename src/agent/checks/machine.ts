@@ -4,6 +4,7 @@
  */
 import { postgresAccount } from '../../system/account.ts';
 import { findPort, isPortFree } from '../host/ports.ts';
+import { readKey } from '../../backup/pack/key.ts';
 import { findEngine } from '../../engine/find.ts';
 import { postgresOsUser, requireUserName } from '../../system/os-user.ts';
 import { PgorbitError, toReport, type ErrorReport, hasCode } from '../../system/errors.ts';
@@ -60,6 +61,7 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
             requireFree(what, address, port),
       ),
     ...volumes.map((volume) => () => checkVolume(input, volume, found.notes)),
+    () => checkKeys(input, found.notes),
     () => checkMemory(input),
     async () => void (await postgresOsUser()),
     async () => requireUserName(),
@@ -217,6 +219,23 @@ async function checkVolume(
       `no member can be made on volume ${volume.name} (${there}): ${sentence ?? 'it is full'}`,
       { hint: 'free space there, `pgorbit volume grow`, or name another path' },
     );
+  }
+}
+
+/**
+ * A key that the manifest names anew has to be on every host that may archive or restore. The lack
+ * of an earlier one must not prevent a repair.
+ */
+async function checkKeys({ before, after, hosts }: CheckInput, notes: string[]): Promise<void> {
+  for (const { name, archive, members } of Object.values(after.groups)) {
+    const file = archive?.packing?.keyFile;
+    const users = archive?.hosts ?? Object.values(members).map(({ host }) => host);
+    const host = users.find((one) => hosts.includes(one));
+    if (!file || host === undefined) continue;
+    await readKey(file).catch((error: unknown) => {
+      if (file !== before?.groups[name]?.archive?.packing?.keyFile) throw error;
+      notes.push(`${host} can neither archive nor restore: ${toReport(error).message}`);
+    });
   }
 }
 

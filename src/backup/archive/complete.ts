@@ -15,12 +15,33 @@ import { decodeText } from '../../contract/format.ts';
 
 const FILE = 'complete.json';
 const EVERY_MS = 15_000;
+/** An archiver that has recorded nothing for this long is not waited for. */
+const SILENT_MS = 4 * EVERY_MS;
 const LOOK_MS = 200;
 const TIMEOUT_MS = 5_000;
 
 export async function readComplete(system: SystemFolder): Promise<Complete | null> {
   const text = await system.store.get(system.key(FILE));
   return text === null ? null : decodeText(COMPLETE, text, system.path(FILE));
+}
+
+/**
+ * Waits until the archive has all commits up to `time`, if that has passed and the archiver is at
+ * work. Returns whether the archive has them now.
+ */
+export async function awaitComplete(
+  system: SystemFolder,
+  time: number,
+  signal: AbortSignal,
+): Promise<boolean> {
+  for (;;) {
+    const complete = await readComplete(system);
+    if (complete === null || complete.at >= time) return complete !== null;
+    const now = Date.now();
+    if (time > now + EVERY_MS || now - complete.at > SILENT_MS) return false;
+    await sleep(5 * LOOK_MS, signal);
+    signal.throwIfAborted();
+  }
 }
 
 /**

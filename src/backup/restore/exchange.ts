@@ -98,6 +98,11 @@ export class WalExchange {
     return this.#failure;
   }
 
+  /** Lets the next replay have the WAL that was archived since the last one. */
+  forgetEnd(): void {
+    this.#unfinished.clear();
+  }
+
   /** Applies these edits to the segments that are handed over from now on. */
   change(edits: readonly SegmentEdit[]): void {
     this.#edits.push(...edits);

@@ -23,7 +23,7 @@ import { recoverPastTablespaces } from '../../engine/tablespaces.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { type Lsn, parseLsn } from '../../system/lsn.ts';
-import { readComplete } from '../archive/complete.ts';
+import { awaitComplete, readComplete } from '../archive/complete.ts';
 import { isolation } from '../copy/isolation.ts';
 import type { Chain } from '../chain.ts';
 import { FolderStore } from '../folder-store.ts';
@@ -151,11 +151,22 @@ async function replayAndStop(options: RecoverOptions): Promise<{ timeline: numbe
         },
         (edits) => provider.change(edits),
       );
-    postmaster = await replay(options.target).catch(async (error: unknown) => {
-      least = error instanceof BeyondEnd ? await endAtTarget(options) : null;
-      if (least === null) throw error;
-      return replay({ kind: 'latest' });
-    });
+    const replayToTarget = (): Promise<Postmaster> => replay(options.target);
+    const replayAgain = async (error: unknown): Promise<Postmaster> => {
+      if (!(error instanceof BeyondEnd) || known !== null || !(await hasCaughtUp(options)))
+        throw error;
+      provider.forgetEnd();
+      return replayToTarget();
+    };
+    // What the archive had before the replay is certainly in it.
+    const known = await endAtTarget(options);
+    postmaster = await replayToTarget()
+      .catch(replayAgain)
+      .catch(async (error: unknown) => {
+        least = error instanceof BeyondEnd ? (known ?? (await endAtTarget(options))) : null;
+        if (least === null) throw error;
+        return replay({ kind: 'latest' });
+      });
     await options.settle((database) => connect(options, socketDir, database));
     signal.throwIfAborted();
     if (!(await stopPostgres(postmaster, 'fast', STOP_MS)))
@@ -237,8 +248,12 @@ function connect({ superuser }: RecoverOptions, socketDir: string, database: str
   return new SqlSession({ host: socketDir, port: PORT, user: superuser, password: '', database });
 }
 
+/** Waits if the target is so recent that its WAL is still on the way to the archive. */
+const hasCaughtUp = async ({ target, chain, system, signal }: RecoverOptions): Promise<boolean> =>
+  target.kind === 'time' && chain.missing.length === 0 && awaitComplete(system, target.ms, signal);
+
 /**
- * Called when replay has found no commit after the target time. If complete.json, or the end of an
+ * For a replay that finds no commit after the target time. If complete.json, or the end of an
  * abandoned timeline, shows that the archive has all commits up to that time, replaying the whole
  * archive gives the requested state.
  * Returns the position that this replay must reach, or null if commits may be missing.
@@ -293,7 +308,9 @@ class BeyondEnd extends PgorbitError {
     super(
       'target-unreachable',
       `${describeTarget(target)} lies beyond the archived WAL${missing === undefined ? '' : `, of which segment ${missing} is missing`}`,
-      { hint: 'restore to an earlier target, or to latest' },
+      {
+        hint: 'if that is recent, try again when `pgorbit status` shows that the archive has caught up; otherwise restore to an earlier target, or to latest',
+      },
     );
   }
 }

@@ -8,12 +8,14 @@ import {
   type WhichBranch,
 } from '../../control/branch/branches.ts';
 import { requireName } from '../../manifest/names.ts';
-import type { BranchStatus } from '../../model/branch.ts';
+import { type BranchStatus, LONGEST_TTL_S } from '../../model/branch.ts';
 import type { Command, Define } from '../command.ts';
 import type { Context } from '../context.ts';
 import { psqlMajor } from '../../control/machine/machine.ts';
 import { renderTable } from '../print/table.ts';
-import { asPort, parseSpan } from '../quantities.ts';
+import { PRIVILEGED_PORTS } from '../../manifest/units.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { parseCount, parseSpan } from '../quantities.ts';
 
 interface Options {
   from?: string;
@@ -46,8 +48,14 @@ function which(name = '', { host }: Options): WhichBranch {
   return { name, ...(host !== undefined && { host }) };
 }
 
-const lifeOf = ({ ttl }: Options): { ttlSeconds?: number } =>
-  ttl === undefined ? {} : { ttlSeconds: parseSpan(ttl, '--ttl') / 1000 };
+function lifeOf({ ttl }: Options): { ttlSeconds?: number } {
+  if (ttl === undefined) return {};
+  const ttlSeconds = parseSpan(ttl, '--ttl') / 1000;
+  if (ttlSeconds <= LONGEST_TTL_S) return { ttlSeconds };
+  throw new PgorbitError('usage', '--ttl is longer than 100 years', {
+    hint: 'without --ttl, a branch stays until you remove it',
+  });
+}
 
 function create(command: Command): void {
   command
@@ -57,12 +65,15 @@ function create(command: Command): void {
     .option(...TTL)
     .option('-g, --group <name>', 'the group, where the cluster has several')
     .option('--host <name>', 'where it runs (default: with its member, or where WAL is archived)')
-    .option('--port <number>', 'its port (default: the first free one from 8433)', asPort);
+    .option('--port <number>', 'its port (default: the first free one from 8433)', (text) =>
+      parseCount(text, '--port', PRIVILEGED_PORTS, 65_535),
+    );
   command.example(
     "pgorbit branch create try --ttl 2d\npgorbit branch create rescue --at '2026-11-21 11:30:00'",
   );
   command.run<Options>(async (context, [name], options) => {
     const { from, at, group, port } = options;
+    if (from !== undefined) requireName(from.split('/').at(-1)!, 'member', '--from');
     // A time without a zone is meant in that of this machine, not of the agent's.
     const target = at === undefined ? null : parseTarget(at);
     const request = {

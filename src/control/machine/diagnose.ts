@@ -25,6 +25,7 @@ import { readStatus } from '../observe/status.ts';
 import { formatBytes } from '../units.ts';
 import { SUPPORTED } from '../../model/versions.ts';
 import { citusIn, howToInstallCitus } from '../../engine/citus.ts';
+import { checkRepositories } from './diagnose-backups.ts';
 import { checkNames } from './diagnose-names.ts';
 import { obstacleTo } from '../../volume/network/needs.ts';
 
@@ -62,6 +63,7 @@ export async function diagnose(control: Control): Promise<Finding[]> {
     ['locale', async () => locale(env)],
     ['ports', ports],
     ['host names', () => checkNames(control)],
+    ['repositories', () => checkRepositories(control)],
     ['psql', () => psql(env)],
   ];
   const findings: Finding[] = [];

@@ -18,7 +18,7 @@ export const accountOn = (secret: string, user: string): Account => ({
 /**
  * Replaces every password in the copy, so that no client of the source gets in by mistake.
  * @param source names the accounts of pgorbit
- * @returns the roles that have a password now
+ * @returns the roles that can log in
  */
 export async function replacePasswords(
   session: Sql,
@@ -37,14 +37,14 @@ export async function replacePasswords(
   };
   await sql.query('begin');
   await setUpAccounts(sql, own);
-  const rows = await sql.query<{ name: string }>(
-    'select rolname as name from pg_authid where rolpassword is not null or rolcanlogin order by 1',
+  const rows = await sql.query<{ name: string; login: boolean }>(
+    'select rolname as name, rolcanlogin as login from pg_authid where rolpassword is not null or rolcanlogin order by 1',
   );
   const isOwn = (name: string): boolean => Object.values(own).some(({ user }) => user === name);
   for (const { name } of rows) if (!isOwn(name)) await setPassword(sql, accountOn(secret, name));
   await sql.query('set local synchronous_commit = on');
   await sql.query('commit');
-  return rows.map(({ name }) => name);
+  return rows.filter(({ login }) => login).map(({ name }) => name);
 }
 
 /**

@@ -3,7 +3,7 @@ import * as z from 'zod';
 import { parseTarget } from '../../../backup/restore/target.ts';
 import { placeBranch } from '../../../decide/cluster/branches.ts';
 import { NAME } from '../../../manifest/names.ts';
-import type { BranchStatus } from '../../../model/branch.ts';
+import { type BranchStatus, LONGEST_TTL_S } from '../../../model/branch.ts';
 import { PgorbitError, type ErrorReport } from '../../../system/errors.ts';
 import { nameTaken } from '../../host/branches.ts';
 import { ADMINISTRATOR } from '../../rpc/rights.ts';
@@ -12,11 +12,9 @@ import { call, name, nothing, onlyGroup, opaque, port, text } from '../define.ts
 
 /** How long a call waits for the end of a creation or a removal. */
 const WAIT_MS = 1_000;
-/** 100 years, which a date can still express. */
-const LONGEST_S = 100 * 365 * 86_400;
 
 const branchName = z.string().regex(NAME);
-const ttl = z.number().positive().max(LONGEST_S);
+const ttl = z.number().positive().max(LONGEST_TTL_S);
 const ttlSeconds = ttl.exactOptional().describe('it is removed after this time');
 const which = {
   name: branchName,

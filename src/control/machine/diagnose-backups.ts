@@ -1,0 +1,44 @@
+/** The check of `pgorbit doctor` for the repositories that the manifests name, and their keys. */
+import type { ArchiveSettings } from '../../model/spec.ts';
+import { hasCode, toReport } from '../../system/errors.ts';
+import { repositoryOf } from '../backup/repository.ts';
+import { withNamedCluster } from '../cluster.ts';
+import type { Control } from '../control.ts';
+import { listAgents, listClusters, readApplied } from './admin.ts';
+import type { Finding } from './diagnose.ts';
+
+export async function checkRepositories(control: Control): Promise<Omit<Finding, 'what'>> {
+  const archives = new Map<string, ArchiveSettings>();
+  const agents = await listAgents(control.home);
+  for (const name of new Set([
+    ...(await listClusters(control.home)),
+    ...agents.map((one) => one.cluster),
+  ])) {
+    const spec = await withNamedCluster(
+      control,
+      name,
+      async (one) => (await one.document()).spec,
+    ).catch(async () => (await readApplied(control.home, name))?.spec);
+    for (const { archive } of Object.values(spec?.groups ?? {}))
+      if (archive !== null) archives.set(archive.to, archive);
+  }
+  // The agents do not get the key from the environment either.
+  const plain = { ...control, env: { ...control.env, PGORBIT_BACKUP_KEY_FILE: undefined } };
+  for (const { to, packing } of archives.values()) {
+    try {
+      await repositoryOf(plain, '--from', to, { keyFile: packing?.keyFile ?? undefined });
+    } catch (error) {
+      const { message, hint } = toReport(error);
+      // Another host may be the only one that is meant to reach the repository.
+      return hasCode(error, 'no-such-backup')
+        ? {
+            state: 'warn',
+            found: message,
+            mend: 'mount it, if this machine is to archive or restore',
+          }
+        : { state: hasCode(error, 'backup-key') ? 'fail' : 'warn', found: message, mend: hint };
+    }
+  }
+  const names = [...archives.keys()].join(', ');
+  return { state: 'ok', found: names === '' ? 'no cluster here has one' : `${names} can be read` };
+}
