@@ -12,6 +12,7 @@ import { EVERYTHING } from '../../system/testing/long-tests.ts';
 import { SEED } from '../../system/testing/random.ts';
 import { TestPostgres } from '../../wal/testing/postgres.ts';
 import { readComplete } from '../archive/complete.ts';
+import { FolderStore } from '../folder-store.ts';
 import { openRepository, SystemFolder } from '../repository.ts';
 import { takeBackup, type TakeOptions } from '../take.ts';
 import { TestArchiving } from '../testing/archiving.ts';
@@ -123,8 +124,8 @@ describe('an encrypted repository', () => {
   it('notices any flipped byte, and any truncated, swapped or missing file', async () => {
     const before = new Set((await system.archived()).filter((name) => name < full.wal[0]!.name));
     const files = filesBelow(system.path()).filter((file) => !before.has(basename(file)));
-    const findings = () =>
-      verifyStored(system, incremental.label).then(
+    const findings = (label = incremental.label) =>
+      verifyStored(system, label).then(
         ({ problems }) => problems.map(({ message }) => message).join('\n'),
         (error) => (error.code === 'backup-damaged' ? error.message : Promise.reject(error)),
       );
@@ -146,7 +147,10 @@ describe('an encrypted repository', () => {
       for (const fault of EVERYTHING ? Object.keys(FAULTS) : [Object.keys(FAULTS)[i % 3]!]) {
         const sound = readFileSync(file);
         FAULTS[fault]!(file, sound.length, numbers.pop()!);
-        const found = await findings();
+        // Only the older backup needs all the WAL.
+        const found = await findings(
+          file.includes(incremental.label) ? incremental.label : full.label,
+        );
         writeFileSync(file, sound);
         expect(found, `${fault} ${file}`).toContain(`${file} does not decrypt`);
       }
@@ -257,6 +261,46 @@ describe('an interrupted backup', () => {
       takeBackup({ ...options, store: await openRepository(failing, { key }) }),
     ).rejects.toThrow(/-full/);
     await expectContinued(options, label);
+  });
+
+  it.each([
+    ['plain, in a folder', null, false],
+    ['bundled, in a folder', bundling, false],
+    ['bundled, in S3', bundling, true],
+  ])('counts as a backup only if it is whole, whenever it is killed: %s', async (_, how, inS3) => {
+    const inner = inS3
+      ? (await TestS3.start(cleanup)).store()
+      : new FolderStore(join(scratch(cleanup), 'repository'));
+    await openRepository(inner, { make: true });
+    let left = 0;
+    // Like a killed process, the store changes nothing any more, not even to clean up.
+    const store = new Proxy(inner, {
+      get: (__, name: 'put') =>
+        /^(put|create|begin|publish|delete|remove)$/.test(name) && left-- <= 0
+          ? () => Promise.reject(new Error('killed'))
+          : typeof inner[name] === 'function'
+            ? inner[name].bind(inner)
+            : inner[name],
+    });
+    const options = await takeOptions(server, cleanup, { store, bundling: how });
+    left = 10_000;
+    const { system, info } = await takeBackup(options);
+    const steps = 10_000 - left;
+    const sound = new SystemFolder(inner, system.name);
+    const known = new Set([info.label]);
+    const all = Array.from({ length: steps }, (___, i) => i);
+    for (const step of EVERYTHING ? all : [steps >> 1, steps - 2]) {
+      await inner.clear(system.key('backups'));
+      // S3 keeps the name of a removed backup reserved.
+      const serverNow = async () => new Date(Date.now() + (step + 1) * 60_000);
+      left = step;
+      const taken = await takeBackup({ ...options, serverNow }).catch(() => null);
+      if (taken !== null) known.add(taken.info.label);
+      expect(await sound.labels(), `killed in step ${step}`).toEqual([...known].sort());
+      if (taken !== null)
+        expect((await verifyStored(sound, taken.info.label)).problems).toEqual([]);
+    }
+    expect(known.size).toBeLessThan(4);
   });
 
   it('is removed by a backup that is stored in another way', async () => {

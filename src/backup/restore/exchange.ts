@@ -2,7 +2,8 @@
  * Gives archived WAL to a PostgreSQL server in recovery. Its restore_command is a script that
  * requests a segment by creating a file in a folder, and waits for this process to answer. So the
  * archive may be in any store, PostgreSQL's user needs no access to it, every segment is checked
- * before it is replayed, and only one at a time takes up space.
+ * before it is replayed, and only one at a time takes up disk space. The next ones are fetched
+ * meanwhile.
  */
 import { chmod, chown, mkdir, readdir, rename, unlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -36,6 +37,8 @@ done
 `;
 
 const POLL_MS = 5;
+/** How much WAL is fetched before the server asks for it. */
+const AHEAD_BYTES = 64 * 1024 * 1024;
 const FILE = /^[0-9A-F]{8}(\.history|[0-9A-F]{16}(\.[0-9A-F]{8}\.backup)?)$/;
 
 export interface ExchangeOptions {
@@ -45,6 +48,8 @@ export interface ExchangeOptions {
    */
   dir: string;
   system: SystemFolder;
+  /** The complete segments that the server is expected to ask for, in order. */
+  expected: readonly string[];
   owner: OsUser | null;
   /** Called after each segment with the number of segments that were handed over so far. */
   onSegment: (count: number) => void;
@@ -59,6 +64,9 @@ export class WalExchange {
    * or it could pass its target with WAL that was archived after the first.
    */
   readonly #unfinished = new Map<string, Buffer | null>();
+  #ahead = new Map<string, Promise<Buffer | null>>();
+  /** The index in `expected` of the segment that was handed over last. */
+  #at = 0;
   #segments = 0;
   #failure: unknown = null;
 
@@ -128,7 +136,8 @@ export class WalExchange {
 
   async #hand(name: string): Promise<void> {
     const { dir, owner } = this.#options;
-    const content = FILE.test(name) ? await this.#find(name) : null;
+    const content = FILE.test(name) ? await (this.#ahead.get(name) ?? this.#find(name)) : null;
+    if (content !== null && name.length === 24) this.#fetchAfter(name, content.length);
     for (const { segment, offset, value } of this.#edits)
       if (segment === name && content !== null) content[offset] = value;
     // PostgreSQL's account could put symbolic links into `give` and `none`. The file is therefore
@@ -138,6 +147,18 @@ export class WalExchange {
     if (owner !== null) await chown(aside, owner.uid, owner.gid);
     await rename(aside, join(dir, content === null ? 'none' : 'give', name));
     if (content !== null && name.length === 24) this.#options.onSegment(++this.#segments);
+  }
+
+  #fetchAfter(name: string, segmentSize: number): void {
+    const { expected } = this.#options;
+    const at = expected.indexOf(name, this.#at);
+    this.#at = at < 0 ? expected.indexOf(name) : at;
+    const count =
+      this.#at < 0 ? 0 : Math.floor(AHEAD_BYTES / Math.max(segmentSize, AHEAD_BYTES / 8));
+    const next = expected.slice(this.#at + 1, this.#at + 1 + count);
+    this.#ahead = new Map(next.map((one) => [one, this.#ahead.get(one) ?? this.#find(one)]));
+    // Damage matters only if the server asks for the segment.
+    for (const found of this.#ahead.values()) found.catch(() => {});
   }
 
   async #find(name: string): Promise<Buffer | null> {

@@ -125,6 +125,9 @@ async function replayAndStop(options: RecoverOptions): Promise<{ timeline: numbe
     exchange = await WalExchange.open({
       dir: options.exchangeDir,
       system: options.system,
+      expected: options.chain.segments.flatMap(({ name, archived, partial }) =>
+        archived && !partial ? name : [],
+      ),
       owner: user,
       onSegment: (count) => options.onProgress(Math.min(count, total), total),
     });
