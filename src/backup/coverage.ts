@@ -1,6 +1,5 @@
 /** Finds out which backups of a database system count, and how far back they reach. */
 import type { BackupInfo } from '../contract/backups.ts';
-import { hasCode } from '../system/errors.ts';
 import { parseLsn } from '../system/lsn.ts';
 import {
   incompleteAmong,
@@ -10,6 +9,7 @@ import {
   readHorizon,
   readTimelines,
 } from './holdings.ts';
+import { ifDamaged } from './info.ts';
 import { contains, usableAmong } from './prune.ts';
 import type { SystemFolder } from './repository.ts';
 import { chainOf } from './verify.ts';
@@ -34,14 +34,6 @@ export async function readCoverage(system: SystemFolder, isSharded: boolean): Pr
     isUnsettled: incomplete.has(infos.at(-1)?.label ?? ''),
   };
 }
-
-/** Damage must not keep new backups from being taken. */
-export const ifDamaged =
-  <T>(instead: T) =>
-  (error: unknown): T => {
-    if (!hasCode(error, 'backup-damaged', 'wal-invalid')) throw error;
-    return instead;
-  };
 
 async function leadingToPresent(system: SystemFolder, infos: BackupInfo[]): Promise<BackupInfo[]> {
   const { histories } = await readTimelines(system, infos);

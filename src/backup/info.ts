@@ -3,7 +3,7 @@
  * written last: a backup without it is incomplete.
  */
 import { createHash } from 'node:crypto';
-import { PgorbitError } from '../system/errors.ts';
+import { hasCode, PgorbitError } from '../system/errors.ts';
 import { BACKUP_INFO, type BackupInfo } from '../contract/backups.ts';
 import { decode } from '../contract/format.ts';
 import { knownPart } from '../contract/schema.ts';
@@ -48,3 +48,11 @@ export function damaged(message: string, cause?: unknown): PgorbitError {
   const hint = 'use another backup: `pgorbit backup ls`';
   return new PgorbitError('backup-damaged', message, { hint, cause });
 }
+
+/** For `catch`: gives `instead` if a file is damaged, and throws any other error again. */
+export const ifDamaged =
+  <T>(instead: T) =>
+  (error: unknown): T => {
+    if (!hasCode(error, 'backup-damaged', 'wal-invalid')) throw error;
+    return instead;
+  };

@@ -16,7 +16,8 @@
  */
 import { PgorbitError } from '../system/errors.ts';
 import { FolderStore } from './folder-store.ts';
-import { INFO_FILE, decodeInfo, isLabel, damaged } from './info.ts';
+import { INFO_FILE, decodeInfo, isLabel, damaged, ifDamaged } from './info.ts';
+import { isEncrypted } from './pack/age.ts';
 import { encrypted } from './pack/encrypted-store.ts';
 import { fingerprintOf, type Key } from './pack/key.ts';
 import { findUnfinished } from './pack/unfinished.ts';
@@ -52,22 +53,53 @@ export async function openRepository(
 /** Returns the mark, which another process may have written a moment ago. */
 async function createMark(store: Store, make: boolean, key: Key | null): Promise<Buffer> {
   const names = [...(await store.list('.')).map((one) => one.key), ...(await store.folders('.'))];
-  if (!names.includes(MARK)) {
-    if (names.some((name) => name !== 'lost+found'))
+  const present = names.filter((name) => name !== 'lost+found');
+  if (present.length > 0 && !present.includes(MARK)) {
+    // A copy of a cluster's folder has no mark, and a bucket's lifecycle rule deletes it first.
+    const mark = present.every(isSystemName) ? await markOfBackups(store, key) : null;
+    if (mark === null)
       throw new PgorbitError(
         'not-ours',
         `${store.where} is not a backup repository, and it is not empty (${names.slice(0, 3).join(', ')})`,
-        { hint: 'name an empty folder, or one that does not exist' },
+        { hint: 'name a repository, an empty folder, or one that does not exist' },
       );
+    // The repository may be read-only.
+    await store.create(MARK, mark).catch(() => false);
+    return mark;
+  }
+  if (present.length === 0) {
     if (!make) throw noBackupsIn(store.where);
-    const form = key === null ? { format: 1 } : { format: 2, key: fingerprintOf(key) };
-    const mark = Buffer.from(`${JSON.stringify({ ...form, what: 'backups made by pgorbit' })}\n`);
-    if (await store.create(MARK, mark)) return mark;
+    if (await store.create(MARK, markFor(key))) return markFor(key);
   }
   const theirs = await store.get(MARK);
   if (theirs === null) throw noBackupsIn(store.where);
   return theirs;
 }
+
+function markFor(key: Key | null): Buffer {
+  const form = key === null ? { format: 1 } : { format: 2, key: fingerprintOf(key) };
+  return Buffer.from(`${JSON.stringify({ ...form, what: 'backups made by pgorbit' })}\n`);
+}
+
+/**
+ * The mark that the newest backup of some database system proves, or null if there is no backup.
+ * Throws PgorbitError `backup-key`.
+ */
+async function markOfBackups(store: Store, key: Key | null): Promise<Buffer | null> {
+  for (const system of await SystemFolder.all(store)) {
+    const label = (await system.labels()).at(-1);
+    const file = system.key('backups', label ?? '', INFO_FILE);
+    const stored = label === undefined ? null : await store.get(file);
+    if (stored === null) continue;
+    if (!isEncrypted(stored)) return markFor(null);
+    const opened = key && (await encrypted(store, key).get(file).catch(ifDamaged(null)));
+    if (opened === null) requireKey(store.where, 'of another key', key);
+    return markFor(key);
+  }
+  return null;
+}
+
+const isSystemName = (name: string): boolean => /-\d{1,20}$/.test(name);
 
 /**
  * A key is refused for a plain repository, because whoever can write to an encrypted one could
@@ -114,7 +146,7 @@ export class SystemFolder {
   /** All database systems in a repository, sorted by name. */
   static async all(store: Store): Promise<SystemFolder[]> {
     return (await store.folders('.'))
-      .filter((name) => /-\d{1,20}$/.test(name))
+      .filter(isSystemName)
       .map((name) => new SystemFolder(store, name));
   }
 

@@ -4,10 +4,12 @@ import { hasCode, PgorbitError } from '../../system/errors.ts';
 import type { Agent } from '../agent.ts';
 import { ADMIN } from '../identity/ca.ts';
 import type { CallContext } from '../rpc/server.ts';
+import { isSilence } from '../site/peer-line.ts';
 import type { Calls } from './calls.ts';
 
 type Order = Calls['POST /v1/host/branches'];
 
+const AWAY = 'when it is back, `pgorbit branch ls` shows what has become of its branches';
 const CONNECT_MS = 2_000;
 export const ORDER_MS = 60_000;
 
@@ -18,12 +20,22 @@ export function order(
   context: CallContext,
 ): Promise<Order['answer']> {
   if (host === agent.config.host) return agent.call('POST /v1/host/branches', request, context);
-  return agent.clientOf(host).call('POST /v1/host/branches', request, {
-    onBehalfOf: ADMIN,
-    connectMs: CONNECT_MS,
-    timeoutMs: request.do === 'list' ? 2 * CONNECT_MS : ORDER_MS,
-    signal: context.signal,
-  });
+  return agent
+    .clientOf(host)
+    .call('POST /v1/host/branches', request, {
+      onBehalfOf: ADMIN,
+      connectMs: CONNECT_MS,
+      timeoutMs: request.do === 'list' ? 2 * CONNECT_MS : ORDER_MS,
+      signal: context.signal,
+    })
+    .catch((cause: unknown) => {
+      if (!isSilence(cause)) throw cause;
+      throw new PgorbitError(
+        'host-unreachable',
+        `the agent of ${host}, the host of the branch, does not answer`,
+        { hint: AWAY, cause },
+      );
+    });
 }
 
 /** @returns the branches by name, and the hosts whose agents do not answer */
@@ -47,7 +59,7 @@ export async function allBranches(
   };
 }
 
-/** @throws `no-such-branch`; `usage` if a name was given again while its host was away */
+/** @throws `no-such-branch`, `host-unreachable`; `usage` if a name was given again while its host was away */
 export async function hostOf(
   agent: Agent,
   { name, host }: { name: string; host?: string },
@@ -61,9 +73,13 @@ export async function hostOf(
     throw new PgorbitError('usage', `the hosts ${hosts.join(' and ')} each have a branch ${name}`, {
       hint: 'choose one with --host',
     });
-  const away =
-    unreachable.length === 0 ? '' : ` on the hosts that answer (${unreachable.join(', ')} did not)`;
-  throw new PgorbitError('no-such-branch', `there is no branch ${name}${away}`, {
+  if (unreachable.length > 0)
+    throw new PgorbitError(
+      'host-unreachable',
+      `there is no branch ${name} on the hosts that answer (${unreachable.join(', ')} did not)`,
+      { hint: AWAY },
+    );
+  throw new PgorbitError('no-such-branch', `there is no branch ${name}`, {
     hint:
       branches.length === 0
         ? '`pgorbit branch create NAME` makes one'

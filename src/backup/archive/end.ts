@@ -1,11 +1,11 @@
 /** Finds where exactly the WAL of a backup ends, and whether the archive once went further. */
-import { hasCode } from '../../system/errors.ts';
 import { formatLsn, type Lsn, parseLsn } from '../../system/lsn.ts';
 import { historyFileName, isAncestor, type TimelineHistory } from '../../wal/history.ts';
 import { decodePageHeader, firstRecordOffset, WAL_PAGE } from '../../wal/page.ts';
 import { RecordWalker } from '../../wal/walker.ts';
 import type { Chain } from '../chain.ts';
 import { generationIn } from '../incremental/lineage.ts';
+import { ifDamaged } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
 import { PARTIAL } from './writer.ts';
 import type { BackupInfo, Complete } from '../../contract/backups.ts';
@@ -34,11 +34,8 @@ export async function withExactEnd(
   for (const segment of last.toReversed()) {
     const key = `${system.name} ${segment.name} ${segment.archived || info.label}`;
     if (!seen.has(key)) {
-      const bytes = await read(segment).catch((error: unknown) => {
-        // Verification names the damage.
-        if (!hasCode(error, 'backup-damaged')) throw error;
-        return null;
-      });
+      // Verification names the damage.
+      const bytes = await read(segment).catch(ifDamaged(null));
       seen.set(key, bytes && endIn(bytes, segment.start, info, chain.history));
     }
     const end = seen.get(key) ?? null;
@@ -88,11 +85,13 @@ export async function lostEnd(
   if (complete === null || chain.pruned || chain.missing.length > 0) return null;
   const { timeline } = complete;
   const lsn = parseLsn(complete.lsn);
-  const isLost =
-    timeline > chain.history.timeline
-      ? (await system.store.stat(system.key('wal', historyFileName(timeline)))) === null
-      : isAncestor(chain.history, { timeline, lsn }) && lsn > chain.end;
-  return isLost
+  if (timeline > chain.history.timeline) {
+    const history = system.key('wal', historyFileName(timeline));
+    return (await system.store.stat(history)) === null
+      ? `${system.store.path(history)} is missing: the WAL of timeline ${timeline} can't be replayed without it`
+      : null;
+  }
+  return isAncestor(chain.history, { timeline, lsn }) && lsn > chain.end
     ? `${system.path('wal')} lacks its newest files: WAL was archived up to ${formatLsn(lsn)} on timeline ${timeline}`
     : null;
 }

@@ -6,10 +6,11 @@
  * the replication slot retains it on the server. A complete segment is never replaced with
  * different content.
  */
-import { hasCode, PgorbitError } from '../../system/errors.ts';
+import { PgorbitError } from '../../system/errors.ts';
 import { Bell, Lifecycle } from '../../system/lifecycle.ts';
 import { historyFileName, type TimelineHistory, type WalPoint } from '../../wal/history.ts';
 import { type Lsn, segmentName, segmentStart } from '../../system/lsn.ts';
+import { ifDamaged } from '../info.ts';
 import { compress } from '../pack/zstd.ts';
 import type { SystemFolder } from '../repository.ts';
 import { sumOf } from '../sums.ts';
@@ -23,12 +24,6 @@ const PARTIAL_MS = 10_000;
 const IDLE_MS = 500;
 /** Smaller frames would compress badly. */
 const FRAME_BYTES = 256 * 1024;
-
-/** An incomplete segment that can't be read is replaced. */
-function ifDamaged(error: unknown): null {
-  if (!hasCode(error, 'backup-damaged')) throw error;
-  return null;
-}
 
 export interface StoredArchiveOptions {
   system: SystemFolder;
@@ -194,7 +189,7 @@ export class StoredArchive implements ArchiveWriter {
     // A new connection receives the segment from its start. Skip the upload if the stored file
     // already begins with these bytes, because a shorter copy would discard archived WAL.
     if (this.#earlier?.key !== key)
-      this.#earlier = { key, bytes: await system.wal(name).catch(ifDamaged) };
+      this.#earlier = { key, bytes: await system.wal(name).catch(ifDamaged(null)) };
     const isStored = this.#earlier.bytes?.subarray(0, bytes.length).equals(bytes) ?? false;
     if (!isStored) await system.store.put(key, this.#packPart(segment, bytes.length));
     if (timeline === this.timeline && end > this.flushed) this.flushed = end;

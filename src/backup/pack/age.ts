@@ -38,6 +38,9 @@ const stanzaOf = (share: Buffer, wrapped: Buffer): string =>
   `age-encryption.org/v1\n-> X25519 ${base64(share)}\n${base64(wrapped)}\n`;
 const STANZA = /^age-encryption\.org\/v1\n-> X25519 ([\w+/]{43})\n([\w+/]{43})\n/;
 
+export const isEncrypted = (value: Buffer): boolean =>
+  STANZA.test(value.toString('latin1', 0, 200));
+
 export class Age {
   readonly #private: KeyObject;
   readonly #public: KeyObject;

@@ -90,7 +90,7 @@ describe('an encrypted repository', () => {
     await system.store.put(file, Buffer.from(JSON.stringify(later)));
     expect(await errorOf(restoreTo(system, full, 'latest'))).toMatchObject({
       message: expect.stringContaining('lacks its newest files'),
-      hint: `\`--to ${formatLsn(chain!.end)}\` restores what is there`,
+      hint: `\`pgorbit restore --to ${formatLsn(chain!.end)}\` restores what is there`,
     });
     await system.store.put(file, sound);
   });
@@ -119,6 +119,18 @@ describe('an encrypted repository', () => {
         code: 'backup-key',
         message,
       });
+  });
+
+  it('gets its mark back, but only with the right key', async () => {
+    const mark = join(dir, 'pgorbit-backups.json');
+    const text = readFileSync(mark, 'utf8');
+    rmSync(mark);
+    for (const wrong of [null, await createKey(join(scratch(cleanup), 'other.key'))])
+      expect(await errorOf(openRepository(dir, { key: wrong }))).toMatchObject({
+        code: 'backup-key',
+      });
+    await openRepository(dir, { key });
+    expect(readFileSync(mark, 'utf8')).toBe(text);
   });
 
   it('notices any flipped byte, and any truncated, swapped or missing file', async () => {

@@ -4,8 +4,7 @@
  * changed are neither compressed nor stored again.
  */
 import { randomBytes } from 'node:crypto';
-import { hasCode } from '../../system/errors.ts';
-import { INFO_FILE } from '../info.ts';
+import { ifDamaged, INFO_FILE } from '../info.ts';
 import { nameOf, type Store } from '../store.ts';
 import { PIECES_FOLDER } from './pieces.ts';
 import { UNFINISHED, type Unfinished } from '../../contract/backups.ts';
@@ -24,10 +23,7 @@ export async function findUnfinished(store: Store, backups: string): Promise<Att
   const newest = (await store.unpublished(backups)).at(-1);
   if (newest === undefined) return null;
   const key = `${newest.key}/${FILE}`;
-  const text = await store.get(key).catch((error: unknown) => {
-    if (!hasCode(error, 'backup-damaged')) throw error;
-    return null;
-  });
+  const text = await store.get(key).catch(ifDamaged(null));
   const found = text === null ? null : decodeIfSound(UNFINISHED, text, store.path(key));
   return found === null ? null : { ...found, label: newest.name, folder: newest.key };
 }

@@ -58,7 +58,7 @@ export async function checkRestorable(
       ? damaged(
           info,
           needed.message,
-          `\`--to ${formatLsn(verdict.chain.end)}\` restores what is there`,
+          `\`pgorbit restore --to ${formatLsn(verdict.chain.end)}\` restores what is there`,
         )
       : damaged(info, needed.message);
   return verdict;

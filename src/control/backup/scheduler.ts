@@ -4,7 +4,8 @@
  * failure, and after each backup or test restore, so that their memory is released.
  */
 import type { ScheduleNews, ScheduleOrders } from '../../agent/host/backups.ts';
-import { ifDamaged, readCoverage, type Coverage } from '../../backup/coverage.ts';
+import { readCoverage, type Coverage } from '../../backup/coverage.ts';
+import { ifDamaged } from '../../backup/info.ts';
 import { pruneBackups } from '../../backup/remove.ts';
 import { SystemFolder } from '../../backup/repository.ts';
 import {
