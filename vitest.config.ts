@@ -49,6 +49,7 @@ const LONG = [
   'test/lost-hosts',
   'test/majority-lost',
   'test/mishaps',
+  'test/network-operations',
   'test/ordinary-user',
   'test/production',
   'test/repair',

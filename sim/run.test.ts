@@ -6,15 +6,19 @@ import { STANDBY, TOPOLOGIES } from './world/topology.ts';
 
 describe('simulated groups', () => {
   it.each(TOPOLOGIES)(
-    'obey all rules and recover: %s',
+    'obey all rules and recover, with failovers and commits: %s',
     async (topology) => {
-      const failed = [];
-      for (let seed = 1; seed <= (EVERYTHING ? 25 : 5); seed += 1) {
-        const { violation } = await runSeed({ seed, topology });
-        if (violation !== null)
-          failed.push(`seed ${seed}: ${violation.rule}: ${violation.message}`);
-      }
-      expect(failed).toEqual([]);
+      const lives: Outcome[] = [];
+      for (let seed = 1; seed <= (EVERYTHING ? 25 : 8); seed += 1)
+        lives.push(await runSeed({ seed, topology }));
+      expect(
+        lives.flatMap(({ violation }, i) =>
+          violation === null ? [] : `seed ${i + 1}: ${violation.rule}: ${violation.message}`,
+        ),
+      ).toEqual([]);
+      const first = lives.slice(0, 8);
+      expect(Math.max(...first.map(({ term }) => term))).toBeGreaterThan(2);
+      expect(Math.min(...first.map(({ commits }) => commits))).toBeGreaterThan(50);
     },
     120_000,
   );
@@ -92,6 +96,7 @@ describe('simulated groups', () => {
   it('include standbys that follow a logger', async () => {
     let streaming = 0;
     for (let seed = 1; seed <= 20; seed += 1) {
+      if (streaming > 0) break;
       await runSeed({
         seed,
         topology: 'local-quorum',
@@ -112,15 +117,4 @@ describe('simulated groups', () => {
     }
     expect(streaming).toBeGreaterThan(0);
   });
-
-  it.each(TOPOLOGIES)(
-    'include failovers and commits: %s',
-    async (topology) => {
-      const lives: Outcome[] = [];
-      for (let seed = 1; seed <= 8; seed += 1) lives.push(await runSeed({ seed, topology }));
-      expect(Math.max(...lives.map(({ term }) => term))).toBeGreaterThan(2);
-      expect(Math.min(...lives.map(({ commits }) => commits))).toBeGreaterThan(50);
-    },
-    120_000,
-  );
 });

@@ -1,6 +1,7 @@
 /**
- * Short rounds on one cluster with routers, a logger and host names, which between them have each
- * kind of fault of a machine, and on one with a network volume. `npm run chaos` runs longer ones, with faults that overlap.
+ * Short rounds on one cluster with routers, a logger and host names, and on one with a network
+ * volume. With PGORBIT_TESTS=all they have each kind of fault between them. `npm run chaos` runs
+ * longer ones, with faults that overlap.
  */
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -22,7 +23,7 @@ const ROUNDS = [
   ['freeze-disk', 'power-cut-two', 'wipe'],
   ['block-port', 'isolate', 'power-cut'],
   ['revert-disk', 'power-cut-all'],
-].slice(0, EVERYTHING ? 4 : 3);
+].slice(0, EVERYTHING ? 4 : 2);
 
 const NETWORK_ROUNDS = [
   ['isolate-but-nbd', 'power-cut-storage'],
@@ -33,7 +34,7 @@ const NETWORK_ROUNDS = [
   ['slow-network', 'kill-exporter'],
   ['stop-exporter', 'wipe'],
   ['fill-volume'],
-].slice(0, EVERYTHING ? 8 : 2);
+].slice(0, EVERYTHING ? 8 : 1);
 
 const reason = (await whyNoLab()) ?? whyNoEngine(EMBEDDED_18);
 const networkReason = reason ?? (await whyNoNetworkVolumes());
