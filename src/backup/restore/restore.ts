@@ -3,6 +3,7 @@ import { mkdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { verifyBackup } from '../../engine/basebackup/verify.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
+import { readComplete } from '../archive/complete.ts';
 import { combineBackups } from '../incremental/combine.ts';
 import { FolderStore } from '../folder-store.ts';
 import { type Generation, checkLineage, generationAt } from '../incremental/lineage.ts';
@@ -18,7 +19,7 @@ import {
 import { type Destination, copyData } from './copy.ts';
 import { extractData, fetchData } from './fetch.ts';
 import { recover, type Recovery } from './recover.ts';
-import { type Target, momentOf, refuseTarget } from './target.ts';
+import { type Target, describeTarget, momentOf, refuseTarget } from './target.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
 export interface RestoreOptions extends Recovery {
@@ -43,6 +44,7 @@ export async function checkRestorable(
   target: Target,
   options: { signal: AbortSignal; onProgress: (done: number, total: number) => void },
 ): Promise<Verdict> {
+  await refuseFuture(system, target);
   const inFolder = system.store.local('.') !== null && info.bundled === undefined;
   const verdict = inFolder
     ? await verifyStored(system, info.label, { ...options, moment: momentOf(target) })
@@ -62,6 +64,21 @@ export async function checkRestorable(
         )
       : damaged(info, needed.message);
   return verdict;
+}
+
+/** The server's clock may be this far ahead of this machine's. */
+const SKEW_MS = 600_000;
+
+/** A wrong time zone would otherwise show only after all WAL was replayed. */
+async function refuseFuture(system: SystemFolder, target: Target): Promise<void> {
+  if (target.kind !== 'time' || target.ms < Date.now() + SKEW_MS) return;
+  const complete = await readComplete(system);
+  if (complete !== null && target.ms > complete.at + SKEW_MS)
+    throw new PgorbitError(
+      'target-unreachable',
+      `${describeTarget(target)} lies beyond the archived WAL, which is complete up to ${new Date(complete.at).toISOString()}`,
+      { hint: 'it is in the future: check its time zone, or restore to latest' },
+    );
 }
 
 /**

@@ -35,7 +35,9 @@ export function renderSchedule(
 ): string {
   const backups = [
     last === null
-      ? 'none yet'
+      ? errors.some(({ task }) => task === 'look')
+        ? 'unknown'
+        : 'none yet'
       : `the last ended ${formatAge(ageMs ?? 0)} ago (${last.label}, ${formatBytes(last.bytes)})`,
     restorableFrom !== null &&
       `${sharding === undefined ? 'restorable from' : 'the oldest is of'} ${localTime(restorableFrom)}`,

@@ -13,6 +13,7 @@ describe('renderBackups', () => {
       source: 'n1',
       version: '18.4',
       stoppedAt: '',
+      timeline: 1,
       stopLsn: '0/3',
       ...(parent === undefined ? {} : { parent: { label: parent, manifestSha256: '' } }),
     }) as BackupInfo;
@@ -23,9 +24,9 @@ describe('renderBackups', () => {
       { info: next, chain: null, pinned: false, lineage: [full, next] },
       { info: next, chain: null, pinned: false, lineage: null },
     ]).split('\n');
-    expect(table[1]).toMatch(/40(\.0)? MB +0\/3/);
-    expect(table[2]).toMatch(/2(\.0)? MB +a +42(\.0)? MB in 2 +0\/3/);
-    expect(table[3]).toMatch(/2(\.0)? MB +a +broken +0\/3/);
+    expect(table[1]).toMatch(/40(\.0)? MB +1 +0\/3/);
+    expect(table[2]).toMatch(/2(\.0)? MB +a +42(\.0)? MB in 2 +1 +0\/3/);
+    expect(table[3]).toMatch(/2(\.0)? MB +a +broken +1 +0\/3/);
     expect(
       plainBackup({ info: next, chain: null, pinned: false, lineage: [full, next] }),
     ).toMatchObject({

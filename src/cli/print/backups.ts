@@ -20,6 +20,7 @@ export function renderBackups(listed: readonly Listed[]): string {
             ? 'broken'
             : `${formatBytes(bytesOf(lineage))} in ${lineage.length}`,
     },
+    timeline: `${info.timeline}${chain?.abandoned ? ', abandoned' : ''}`,
     'consistent at': info.stopLsn,
     'wal to': chain === null ? '?' : chain.pruned ? 'its end' : formatLsn(chain.end),
     missing:

@@ -121,7 +121,7 @@ export class Scheduler {
     this.#exposedSince = current.length > 0 ? null : (this.#exposedSince ?? now);
     const due = nextBackup(settings, taken, this.#exposedSince, now);
     const testAt = nextTest(settings, taken, test && Date.parse(test.startedAt), now);
-    const last = usable.at(-1);
+    const last = current.at(-1) ?? usable.at(-1);
     const survey = {
       last: last
         ? { label: last.label, kind: last.kind, stoppedAt: last.stoppedAt, bytes: last.bytes }

@@ -2,6 +2,8 @@
 import { withExactEnd } from '../../backup/archive/end.ts';
 import type { Chain } from '../../backup/chain.ts';
 import { readPins } from '../../backup/holdings.ts';
+import { away } from '../../backup/folder-store.ts';
+import { isS3 } from '../../backup/s3/settings.ts';
 import { lineageOf } from '../../backup/incremental/lineage.ts';
 import { SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
 import { chainOf } from '../../backup/verify.ts';
@@ -30,10 +32,14 @@ export async function openSelected(
 ): Promise<{ store: Store; whose: Whose }> {
   const { from, group } = options;
   const { where, cluster, keyFile } = await placeOfBackups(control, from, group);
-  return {
-    store: await repositoryOf(control, '--from', where, { keyFile, ...options }),
-    whose: { cluster, group },
-  };
+  const isOwn = !(from ?? control.env['PGORBIT_BACKUPS']) && !isS3(where);
+  const store = await repositoryOf(control, '--from', where, { keyFile, ...options }).catch(
+    (error: unknown) => {
+      // The archiver has created the manifest's repository.
+      throw isOwn && hasCode(error, 'no-such-backup') ? away(where) : error;
+    },
+  );
+  return { store, whose: { cluster, group } };
 }
 
 export interface Listed {
@@ -108,6 +114,8 @@ export interface PlainBackup extends BackupInfo {
   walMissing: Chain['missing'];
   /** Whether retention has removed the WAL that followed the backup. */
   walPruned: boolean;
+  /** Whether a restore in place has left its timeline behind. */
+  abandoned: boolean;
   pinned: boolean;
 }
 
@@ -119,5 +127,6 @@ export const plainBackup = ({ info, chain, lineage, pinned }: Listed): PlainBack
   walTimeline: chain?.history.timeline ?? null,
   walMissing: chain?.missing ?? [],
   walPruned: chain?.pruned === true,
+  abandoned: chain?.abandoned === true,
   pinned,
 });

@@ -124,6 +124,16 @@ describe('the archiving host', () => {
     expect(pass(s, 2000)).toMatchObject({ host: 'h1', attempts: 0, begun: true });
   });
 
+  it.each(['backup-key', 'program-missing', 'usage', 'operation-failed'] as const)(
+    'changes after the error %s, which another host may not have',
+    (code) => {
+      const s = scene();
+      archiveOf(s);
+      s.archive = said({ state: 'waiting', lsn: null, error: { code, message: 'not here' } });
+      expect(pass(s, UNUSABLE_MS + 1000)).toMatchObject({ epoch: 2, host: 'h3' });
+    },
+  );
+
   it('is kept when the disk is full, since another host would not help', () => {
     const s = scene();
     archiveOf(s);

@@ -24,13 +24,17 @@ const LOST_MS = 5_000;
 const BACK_MS = 10_000;
 
 /**
- * Errors that may affect one host only, such as a missing mount or missing permissions. An archiver
+ * Errors that may affect one host only, such as a missing mount, key, library or permission. An archiver
  * process that does not start is treated the same way.
  */
 const HERE_ALONE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  'backup-key',
   'no-such-backup',
   'not-ours',
+  'operation-failed',
   'permission',
+  'program-missing',
+  'usage',
 ]);
 
 export function archive(context: Context): boolean {
