@@ -1,11 +1,11 @@
-/** Finds where exactly the WAL of a backup ends, and whether the archive once went further. */
+/** Finds where exactly the WAL of a backup, or its last transaction, ends. */
 import { formatLsn, type Lsn, parseLsn } from '../../system/lsn.ts';
 import { historyFileName, isAncestor, type TimelineHistory } from '../../wal/history.ts';
 import { decodePageHeader, firstRecordOffset, WAL_PAGE } from '../../wal/page.ts';
-import { RecordWalker } from '../../wal/walker.ts';
+import { RecordWalker, type WalkedRecord } from '../../wal/walker.ts';
 import type { Chain } from '../chain.ts';
 import { generationIn } from '../incremental/lineage.ts';
-import { ifDamaged } from '../info.ts';
+import { damaged, ifDamaged } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
 import { PARTIAL } from './writer.ts';
 import type { BackupInfo, Complete } from '../../contract/backups.ts';
@@ -23,20 +23,14 @@ export async function withExactEnd(
   chain: Chain,
   seen: Map<string, Lsn | null> = new Map(),
 ): Promise<Chain> {
-  const own = generationIn(system.store, system.key('backups', info.label), info);
-  const read = async ({ name, archived }: Chain['segments'][number]): Promise<Buffer | null> =>
-    archived
-      ? // The archiver may have completed the segment meanwhile.
-        ((await system.wal(`${name}${PARTIAL}`)) ?? (await system.wal(name)))
-      : own.get(`pg_wal/${name}`);
   const ends: Lsn[] = [parseLsn(info.stopLsn)];
   const last = chain.segments.filter(({ start }) => start < chain.end).slice(-MOST_SEGMENTS);
   for (const segment of last.toReversed()) {
     const key = `${system.name} ${segment.name} ${segment.archived || info.label}`;
     if (!seen.has(key)) {
       // Verification names the damage.
-      const bytes = await read(segment).catch(ifDamaged(null));
-      seen.set(key, bytes && endIn(bytes, segment.start, info, chain.history));
+      const bytes = await readSegment(system, info, segment).catch(ifDamaged(null));
+      seen.set(key, bytes && walk(bytes, segment.start, info, chain.history));
     }
     const end = seen.get(key) ?? null;
     if (end === null) continue;
@@ -47,12 +41,55 @@ export async function withExactEnd(
   return end < chain.end ? { ...chain, end } : chain;
 }
 
-/** The end of the last valid record that lies wholly in a segment, or null. Pure. */
-function endIn(
+/**
+ * The end of the last commit or abort that lies before `before`, or the end of the backup if that
+ * is later. Throws PgorbitError `backup-damaged`.
+ */
+export async function endOfLastTransaction(
+  system: SystemFolder,
+  info: BackupInfo,
+  chain: Chain,
+  before: Lsn,
+): Promise<Lsn> {
+  let found = parseLsn(info.stopLsn);
+  let next: Buffer = Buffer.alloc(0);
+  for (const segment of chain.segments.filter(({ start }) => start < before).toReversed()) {
+    const bytes = await readSegment(system, info, segment);
+    if (bytes === null) throw damaged(`${system.path('wal', segment.name)} is missing`);
+    // The last record may continue in the next segment.
+    walk(Buffer.concat([bytes, next]), segment.start, info, chain.history, ({ head, end }) => {
+      if (endsTransaction(head) && end <= before && end > found) found = end;
+    });
+    if (found > segment.start) break;
+    next = bytes;
+  }
+  return found;
+}
+
+/** RM_XACT_ID with XLOG_XACT_COMMIT, _ABORT, _COMMIT_PREPARED or _ABORT_PREPARED (xact.h). */
+const endsTransaction = (head: Uint8Array): boolean =>
+  head[17] === 1 && [0x00, 0x20, 0x30, 0x40].includes(head[16]! & 0x70);
+
+async function readSegment(
+  system: SystemFolder,
+  info: BackupInfo,
+  { name, archived }: Chain['segments'][number],
+): Promise<Buffer | null> {
+  if (!archived)
+    return generationIn(system.store, system.key('backups', info.label), info).get(
+      `pg_wal/${name}`,
+    );
+  // The archiver may complete the segment meanwhile.
+  return (await system.wal(name)) ?? (await system.wal(`${name}${PARTIAL}`)) ?? system.wal(name);
+}
+
+/** Reads from the first record that begins in `written`. Returns the end of the last one, or null. */
+function walk(
   written: Buffer,
   start: Lsn,
   { segmentSize, systemIdentifier }: BackupInfo,
   history: TimelineHistory,
+  onRecord?: (record: WalkedRecord) => void,
 ): Lsn | null {
   const bytes = Buffer.concat([written], Math.ceil(written.length / WAL_PAGE) * WAL_PAGE);
   for (let page = 0; page < bytes.length; page += WAL_PAGE) {
@@ -63,6 +100,7 @@ function endIn(
     const walker = new RecordWalker({
       start: header.address + BigInt(offset),
       segmentSize,
+      ...(onRecord && { onRecord }),
       magic: header.magic,
       systemIdentifier: BigInt(systemIdentifier),
       timelines: new Set([history, ...history.parents].map(({ timeline }) => timeline)),

@@ -170,6 +170,8 @@ async function replayAndStop(options: RecoverOptions): Promise<{ timeline: numbe
         if (least === null) throw error;
         return replay({ kind: 'latest' });
       });
+    if (options.target.kind === 'time')
+      await refuseHalfDropped(connect(options, socketDir, 'postgres'));
     await options.settle((database) => connect(options, socketDir, database));
     signal.throwIfAborted();
     if (!(await stopPostgres(postmaster, 'fast', STOP_MS)))
@@ -302,6 +304,31 @@ async function awaitEnd(
     }
     await sleep(POLL_MS, signal);
   }
+}
+
+/**
+ * Recovery to a time continues up to the next commit. If that is the one of DROP DATABASE, the
+ * database is gone by then. The recovery has to be repeated, with a position as its target.
+ */
+export class HalfDropped extends Error {
+  readonly replayed: Lsn;
+
+  constructor(replayed: Lsn) {
+    super('recovery has stopped within DROP DATABASE');
+    this.replayed = replayed;
+  }
+}
+
+async function refuseHalfDropped(sql: SqlSession): Promise<void> {
+  // DATCONNLIMIT_INVALID_DB, which DROP DATABASE sets first.
+  const [found] = await sql
+    .query<{ lsn: string }>(
+      'select pg_catalog.pg_last_wal_replay_lsn()::text as lsn from pg_catalog.pg_database where datconnlimit = -2',
+      [],
+      { timeoutMs: STOP_MS },
+    )
+    .finally(() => sql.close());
+  if (found !== undefined) throw new HalfDropped(parseLsn(found.lsn));
 }
 
 /** The archived WAL ended before recovery reached the target. */

@@ -3,7 +3,9 @@ import { mkdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { verifyBackup } from '../../engine/basebackup/verify.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
+import { removeTree } from '../../system/files.ts';
 import { readComplete } from '../archive/complete.ts';
+import { endOfLastTransaction } from '../archive/end.ts';
 import { combineBackups } from '../incremental/combine.ts';
 import { FolderStore } from '../folder-store.ts';
 import { type Generation, checkLineage, generationAt } from '../incremental/lineage.ts';
@@ -18,7 +20,7 @@ import {
 } from '../verify.ts';
 import { type Destination, copyData } from './copy.ts';
 import { extractData, fetchData } from './fetch.ts';
-import { recover, type Recovery } from './recover.ts';
+import { HalfDropped, recover, type Recovery } from './recover.ts';
 import { type Target, describeTarget, momentOf, refuseTarget } from './target.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
@@ -134,6 +136,11 @@ export async function restoreData(options: RestoreOptions): Promise<{ timeline: 
     exchangeDir: join(dir, 'restore'),
     chain,
     onProgress: (done, total) => onProgress({ step: 'replay', done, total }),
+  }).catch(async (error: unknown) => {
+    if (!(error instanceof HalfDropped)) throw error;
+    const lsn = formatLsn(await endOfLastTransaction(system, verdict.info, chain, error.replayed));
+    await removeTree(dataDir);
+    return restoreData({ ...options, target: { kind: 'lsn', lsn } });
   });
 }
 
