@@ -80,7 +80,12 @@ test('finds a corrupt index and a failing query in the WAL after the backup, wit
      create or replace function key(int) returns int immutable language plpgsql as 'begin return -$1; end'`,
   );
   await cluster.must('down');
-  const queries = ['select count(*) = 101 from t', 'select count(*) = 100 from t', 'table nothing'];
+  const queries = [
+    'select count(*) = 101 from t',
+    'select count(*) = 100 from t; select true',
+    'table nothing',
+    'select true where false',
+  ];
   const { code, json } = await cluster.cli(
     'backup',
     'verify',
@@ -91,8 +96,9 @@ test('finds a corrupt index and a failing query in the WAL after the backup, wit
     ...queries.flatMap((sql) => ['-c', sql]),
   );
   expect(code).toBe(3);
-  const record = await recorded();
-  expect(json).toMatchObject({ sound: false, tests: [record] });
+  const [record] = (json as { tests: TestRecord[] }).tests;
+  expect(json).toMatchObject({ sound: false });
+  expect(await recorded()).toEqual({ ...record, checks: record!.checks.slice(0, 2) });
   expect(record).toMatchObject({
     passed: false,
     error: null,
@@ -106,6 +112,7 @@ test('finds a corrupt index and a failing query in the WAL after the backup, wit
       { name: queries[0], ok: true },
       { name: queries[1], ok: false, message: 'false' },
       { name: queries[2], ok: false, message: 'relation "nothing" does not exist' },
+      { name: queries[3], ok: false, message: 'no row' },
     ],
   });
   expect(Math.min(...Object.values(record!.seconds))).toBeGreaterThan(0);

@@ -1,6 +1,6 @@
 /** Runs the user's queries on a copy. */
 import { randomUUID } from 'node:crypto';
-import { Client } from 'pg';
+import { Client, type QueryArrayResult } from 'pg';
 import { cut, login } from '../../engine/login.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import type { CheckResult, DrillCheck } from '../../model/report.ts';
@@ -9,15 +9,29 @@ import { PATIENT } from './cut-off.ts';
 
 const BOOL_OID = 16;
 
-/**
- * Runs the checks one after the other. A check passes if it raises no error and, if its last
- * statement returns a single boolean, this is true.
- */
+type Answer = QueryArrayResult<unknown[]>;
+
+/** Returns the booleans among the answers to the statements of a check that all have to be true. */
+type Assertions = (answers: Answer[]) => unknown[];
+
+const isBoolean = ({ fields }: Answer): boolean =>
+  fields.length === 1 && fields[0]?.dataTypeID === BOOL_OID;
+
+/** In a drill, only the last statement counts, if it returns a single boolean. */
+const LAST_VALUE: Assertions = (answers) =>
+  answers.slice(-1).flatMap((one) => (isBoolean(one) && one.rows.length === 1 ? one.rows[0] : []));
+
+/** Every statement whose only column is boolean must return rows, and only true ones. */
+export const EVERY_VALUE: Assertions = (answers) =>
+  answers.filter(isBoolean).flatMap(({ rows }) => (rows.length === 0 ? 'no row' : rows.flat()));
+
+/** Runs the checks one after the other. A check passes if it raises no error and its assertions hold. */
 export async function runChecks(
   copy: Copy,
   checks: readonly DrillCheck[],
   database: string,
   signal: AbortSignal,
+  assertions: Assertions = LAST_VALUE,
 ): Promise<CheckResult[]> {
   if (checks.length === 0) return [];
   const user = await createChecker(copy, database);
@@ -35,7 +49,7 @@ export async function runChecks(
     const abort = (): void => cut(client);
     signal.addEventListener('abort', abort);
     try {
-      results.push({ name, ...(await judge(await login(client, ''), sql)) });
+      results.push({ name, ...(await judge(await login(client, ''), sql, assertions)) });
     } catch (error) {
       signal.throwIfAborted();
       results.push({ name, ok: false, message: (error as Error).message });
@@ -79,15 +93,14 @@ async function createChecker(copy: Copy, database: string): Promise<string> {
   }
 }
 
-async function judge(client: Client, sql: string): Promise<Omit<CheckResult, 'name'>> {
-  const answer = await client.query<unknown[]>({ text: sql, rowMode: 'array' });
-  const last = Array.isArray(answer) ? (answer as (typeof answer)[]).at(-1) : answer;
-  const row = last?.rows[0];
-  if (
-    last?.fields.length === 1 &&
-    last.fields[0]?.dataTypeID === BOOL_OID &&
-    last.rows.length === 1
-  )
-    return { ok: row?.[0] === true, message: String(row?.[0]) };
+async function judge(
+  client: Client,
+  sql: string,
+  assertions: Assertions,
+): Promise<Omit<CheckResult, 'name'>> {
+  const answers = [await client.query<unknown[]>({ text: sql, rowMode: 'array' })].flat();
+  const failed = assertions(answers).filter((value) => value !== true);
+  if (failed.length > 0) return { ok: false, message: String(failed[0]) };
+  const row = answers.at(-1)?.rows[0];
   return { ok: true, message: row === undefined ? 'no error' : row.map(String).join(' | ') };
 }

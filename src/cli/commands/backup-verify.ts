@@ -104,7 +104,7 @@ async function restore(context: Context, backup: string, options: Options): Prom
       {
         hint:
           record.error?.hint ??
-          'a backup has the faults of its source: repair them there, and take a new one',
+          'unless a query or -d is mistaken, the backup has the faults of its source: repair them there, and take a new one',
       },
     );
 }

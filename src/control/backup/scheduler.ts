@@ -213,6 +213,7 @@ export class Scheduler {
         ...this.#repository,
         backup: (current.at(-1) ?? usable.at(-1)!).label,
         checks: sql.map((text) => ({ name: text, sql: text })),
+        recordsChecks: true,
         database: database ?? undefined,
         engine: this.#orders().document.spec.engine,
       },

@@ -3,7 +3,7 @@ import { readFile, stat } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { resolve } from 'node:path';
 import { amcheck } from '../../backup/copy/amcheck.ts';
-import { runChecks } from '../../backup/copy/checks.ts';
+import { EVERY_VALUE, runChecks } from '../../backup/copy/checks.ts';
 import type { Copy } from '../../backup/copy/copy.ts';
 import { cutOff } from '../../backup/copy/cut-off.ts';
 import { openScratch, type Scratch } from '../../backup/copy/scratch.ts';
@@ -31,6 +31,11 @@ export interface TestOptions extends StoredOptions {
   backup?: string | undefined;
   /** The user's queries. In a sharded backup they run on each datanode. */
   checks?: readonly DrillCheck[] | undefined;
+  /**
+   * Whether their results are recorded, and so affect the status. A mistake in a query that was
+   * typed by hand says nothing about the backup.
+   */
+  recordsChecks?: boolean;
   /** Where the queries run; default: `postgres`. */
   database?: string | undefined;
   /** The folder in which the copy is made; default: PGORBIT_HOME. */
@@ -98,14 +103,24 @@ export async function testRestore(control: Control, options: TestOptions): Promi
     await unmount(used);
   }
   control.progress.done();
-  const whole = parts[0]!.record;
-  for (const { record } of parts.slice(1)) {
+  const unrecorded = new Set(options.recordsChecks ? [] : options.checks?.map(({ name }) => name));
+  const recorded = parts.map(({ record }) => {
+    const rest = { ...record, checks: record.checks.filter(({ name }) => !unrecorded.has(name)) };
+    return { ...rest, passed: failureOf(rest) === null };
+  });
+  addParts(recorded);
+  addParts(parts.map(({ record }) => record));
+  for (const [i, { system }] of parts.entries()) await store(control, system, recorded[i]!);
+  return { passed: parts[0]!.record.passed, parts };
+}
+
+/** Adds the results of the datanodes to the record of the gtm. */
+function addParts([whole, ...datanodes]: TestRecord[]): void {
+  for (const record of datanodes) {
     const message = failureOf(record) ?? 'passed';
-    whole.checks.push({ name: `the part of ${record.group}`, ok: record.passed, message });
-    whole.passed &&= record.passed;
+    whole!.checks.push({ name: `the part of ${record.group}`, ok: record.passed, message });
+    whole!.passed &&= record.passed;
   }
-  for (const part of parts) await store(control, part.system, part.record);
-  return { passed: whole.passed, parts };
 }
 
 async function test(
@@ -152,7 +167,7 @@ async function test(
     record.checks.push(...(await amcheck(copy, report, signal)));
     enter('queries');
     if (checks.length > 0) progress.step('run the queries');
-    record.checks.push(...(await runChecks(copy, checks, database, signal)));
+    record.checks.push(...(await runChecks(copy, checks, database, signal, EVERY_VALUE)));
   } catch (error) {
     if (signal.aborted) throw new Interrupted();
     if (hasCode(error, 'volume-full', 'engine-missing', 'permission')) throw error;
