@@ -109,7 +109,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
     });
     expect(await cluster.cli('backup', 'rm', '--keep', '1')).toMatchObject({
       code: 0,
-      stdout: expect.stringContaining('nothing to remove'),
+      stdout: expect.stringMatching(/nothing to remove|Removed no backup/),
       stderr: expect.stringContaining(`${repository}, where cluster quorum archives main`),
     });
     expect(

@@ -107,7 +107,7 @@ describe('a quorum group with a schedule', () => {
     expect(await kinds(cluster)).toContain('backup-done');
   });
 
-  test('removes old backups and WAL, and a pinned backup stays sound', async () => {
+  longTest('removes old backups and WAL, and a pinned backup stays sound', async () => {
     const [first, ...later] = await listed(cluster);
     await cluster.must('backup', 'pin', first!.label);
     await cluster.must('backup');

@@ -34,10 +34,12 @@ const NETWORK_ROUNDS = [
   ['slow-network', 'kill-exporter'],
   ['stop-exporter', 'wipe'],
   ['fill-volume'],
-].slice(0, EVERYTHING ? 8 : 1);
+];
 
 const reason = (await whyNoLab()) ?? whyNoEngine(EMBEDDED_18);
-const networkReason = reason ?? (await whyNoNetworkVolumes());
+const networkReason = EVERYTHING
+  ? (reason ?? (await whyNoNetworkVolumes()))
+  : 'runs only with PGORBIT_TESTS=all';
 
 async function mustPass(rounds: number, ...options: string[]) {
   const program = [join(ROOT, 'scripts', 'run.mjs'), join(ROOT, 'chaos', 'main.ts')];
@@ -72,11 +74,11 @@ test.skipIf(reason !== null)(
 
 test.skipIf(networkReason !== null)(
   `a group on a network volume survives them${networkReason === null ? '' : ` (skipped: ${networkReason})`}`,
-  { timeout: EVERYTHING ? 1_200_000 : 400_000 },
+  { timeout: 1_200_000 },
   async () => {
     const network = ['--topology', 'network'];
-    await mustSurvive(NETWORK_ROUNDS, ...network, '--longest', EVERYTHING ? '16' : '10');
+    await mustSurvive(NETWORK_ROUNDS, ...network, '--longest', '16');
     // These seeds choose XFS for the volume.
-    if (EVERYTHING) await mustPass(6, ...network, '--seed', '13', '--longest', '8');
+    await mustPass(6, ...network, '--seed', '13', '--longest', '8');
   },
 );

@@ -203,22 +203,25 @@ groups:
       );
 
       if (hasRouter)
-        test('a sharded cluster on two hosts keeps running, and its backup restores', async () => {
-          const cluster = await machineWith(old);
-          const repository = join(cluster.folder, 'backups');
-          await cluster.up(shardedManifest({ version, firstPort: cluster.firstPort }));
-          const uri = await cluster.uri();
-          await runAt(uri, ...BANK);
-          await createVisits(uri);
-          await cluster.must('backup', '--to', repository);
-          await install(cluster, ROOT);
-          // A coordinator of this release can't pass its port on.
-          const restart = /ECONNREFUSED|ECONNRESET|Connection terminated/;
-          await undisturbed(cluster, [uri], () => cluster.must('up'), restart);
-          expect(await releasesOf(cluster)).toEqual([RELEASE, RELEASE]);
-          await cluster.must('down');
-          await audit(await restore(cluster, '--from', repository), []);
-        });
+        longTest(
+          'a sharded cluster on two hosts keeps running, and its backup restores',
+          async () => {
+            const cluster = await machineWith(old);
+            const repository = join(cluster.folder, 'backups');
+            await cluster.up(shardedManifest({ version, firstPort: cluster.firstPort }));
+            const uri = await cluster.uri();
+            await runAt(uri, ...BANK);
+            await createVisits(uri);
+            await cluster.must('backup', '--to', repository);
+            await install(cluster, ROOT);
+            // A coordinator of this release can't pass its port on.
+            const restart = /ECONNREFUSED|ECONNRESET|Connection terminated/;
+            await undisturbed(cluster, [uri], () => cluster.must('up'), restart);
+            expect(await releasesOf(cluster)).toEqual([RELEASE, RELEASE]);
+            await cluster.must('down');
+            await audit(await restore(cluster, '--from', repository), []);
+          },
+        );
     },
   );
 }

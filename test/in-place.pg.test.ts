@@ -10,7 +10,7 @@ import { memberDir } from '../src/system/home.ts';
 import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { quorumManifest, sharedManifest } from './support/manifest.ts';
-import { longTest, onVersion } from './support/versions.ts';
+import { EVERYTHING, longTest, ONLY_WITH_ALL, onVersion } from './support/versions.ts';
 import { Writer } from './support/writer.ts';
 
 interface Restored {
@@ -119,15 +119,18 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i with a router', (v
     expect((await cluster.events()).filter(({ kind }) => troubles.test(kind))).toEqual([]);
   });
 
-  test('corrects a wrong target from the abandoned timeline, and keeps both former data', async () => {
-    const done = await restore('--in-place', '--to', times['d']!);
-    expect(done.backup).toBe(backups[1]);
-    expect(keptPaths(done.status.groups[0]!).map((path) => existsSync(path!))).toEqual([
-      true,
-      true,
-    ]);
-    await expectWhole('a b c d');
-  });
+  longTest(
+    'corrects a wrong target from the abandoned timeline, and keeps both former data',
+    async () => {
+      const done = await restore('--in-place', '--to', times['d']!);
+      expect(done.backup).toBe(backups[1]);
+      expect(keptPaths(done.status.groups[0]!).map((path) => existsSync(path!))).toEqual([
+        true,
+        true,
+      ]);
+      await expectWhole('a b c d');
+    },
+  );
 
   longTest('restores `latest` and earlier times as the cluster had them', async () => {
     await restore('--in-place', '--to', times['x']!);
@@ -237,8 +240,8 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i with a router', (v
   });
 });
 
-describe.each(onVersion(18))(
-  'a group of PostgreSQL %i on a shared volume, with encrypted backups',
+describe.skipIf(!EVERYTHING).each([18, 15])(
+  `a group of PostgreSQL %i on a shared volume, with encrypted backups${EVERYTHING ? '' : ` (${ONLY_WITH_ALL})`}`,
   (version) => {
     let time: string;
 

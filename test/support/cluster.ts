@@ -116,7 +116,8 @@ export class TestCluster {
     this.#undo = cleanUpWith(async () => {
       for (const client of this.#clients.values()) client.close();
       await clearLeftovers(folder, volumes);
-      await rm(folder, { recursive: true, force: true });
+      // An archiver writes to its repository until it notices that its own folder is gone.
+      await rm(folder, { recursive: true, force: true, maxRetries: 10, retryDelay: 200 });
     });
   }
 

@@ -77,6 +77,7 @@ const argumentsFor = (folder: string): Record<string, string> => ({
   'wal verify': '--member n3',
   backup: '',
   'backup archive': `--forget --to ${join(folder, 'other-archive')}`,
+  'backup keygen': join(folder, 'backup.key'),
   'backup ls': '',
   'backup verify': '',
   'backup rm': '--keep 5',

@@ -15,7 +15,10 @@ export const missingRelease = (commit: string): string | null =>
     ? null
     : `skipped: the git history lacks the commit ${commit}`;
 
-/** Builds a commit with the packages that are installed now, once, and returns its folder. */
+/**
+ * Builds a commit with the packages that are installed now, once, and returns its folder. s3mini is
+ * installed only for these builds.
+ */
 export async function buildRelease(commit: string): Promise<string> {
   const folder = join(CACHE, commit);
   if (await exists(folder)) return folder;

@@ -8,7 +8,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { verifyBackup } from '../../engine/basebackup/verify.ts';
 import { formatLsn } from '../../system/lsn.ts';
 import { cleanUpIn, errorOf } from '../../system/testing/fixtures.ts';
-import { EVERYTHING } from '../../system/testing/long-tests.ts';
+import { EVERYTHING, longTest } from '../../system/testing/long-tests.ts';
 import { SEED } from '../../system/testing/random.ts';
 import { TestPostgres } from '../../wal/testing/postgres.ts';
 import { readComplete } from '../archive/complete.ts';
@@ -211,7 +211,7 @@ it.each([null, 1])('a plain repository notices a changed piece (zstd %s)', async
   expect(problems.map(({ path }) => path).sort()).toEqual([first, second]);
 });
 
-it('the archive continues when compression is turned on and off', async () => {
+longTest('the archive continues when compression is turned on and off', async () => {
   const options = await takeOptions(server, cleanup);
   const { system, info } = await takeBackup(options);
   for (const zstd of [null, 3, null, 3]) {

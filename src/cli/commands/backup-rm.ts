@@ -55,11 +55,12 @@ export function remove(command: Command): void {
         renderTable(kept, ({ backup, reasons }) => ({ stays: backup, as: reasons.join(', ') })),
       );
     const verb = dryRun ? 'Would remove' : 'Removed';
+    const wal = `${segments.length} WAL segment${segments.length === 1 ? '' : 's'}`;
     out.text(
       backups.length > 0
-        ? `${verb} ${backups.join(', ')}, and ${segments.length} WAL segments that only they needed.\n`
+        ? `${verb} ${backups.join(', ')}, and ${wal} that only they needed.\n`
         : segments.length > 0
-          ? `${verb} no backup, and ${segments.length} WAL segments that none needs.\n`
+          ? `${verb} no backup, and ${wal} that none needs.\n`
           : `There ${dryRun ? 'is' : 'was'} nothing to remove.\n`,
     );
     out.document({ repository: system.store.where, ...removed, dryRun });
