@@ -205,7 +205,8 @@ it.each([null, 1])('a plain repository notices a changed piece (zstd %s)', async
   const [first = '', second = '', third = ''] = filesBelow(
     system.path('backups', info.label, 'pieces'),
   );
-  flip(first, 20);
+  // Some bits of a frame, such as the distance of a match among zeros, do not affect its content.
+  flip(first, readFileSync(first).length - 1);
   writeFileSync(second, readFileSync(third));
   const { problems } = await verifyStored(system, info.label);
   expect(problems.map(({ path }) => path).sort()).toEqual([first, second]);
