@@ -84,5 +84,5 @@ export async function giveTo(path: string, user: OsUser | null): Promise<void> {
  */
 export async function giveTree(path: string, user: OsUser | null): Promise<void> {
   if (user === null) return;
-  await run('chown', ['-hR', `+${user.uid}:+${user.gid}`, '--', path]);
+  await run('chown', ['-hR', `${user.uid}:${user.gid}`, '--', path]);
 }
