@@ -216,7 +216,15 @@ describeEngines(suiteVersions(15), (engine, version) => {
         const writer = await shards.connect();
         for (let i = 0; i < 10; i += 1) {
           await writer.query(`insert into r values (${n * 100 + i}, random())`);
-          await writer.query('update r set label = md5(label || now()::text)');
+          // As on one server, updates that meet the rows in different orders can deadlock.
+          let code: unknown;
+          do
+            code = await writer.query('update r set label = md5(label || now()::text)').then(
+              () => 'done',
+              (error) => error.code,
+            );
+          while (code === '40P01');
+          expect(code).toBe('done');
         }
         await writer.end();
       }),
