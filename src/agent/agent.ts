@@ -24,7 +24,7 @@ import type { Identity } from './identity/ca.ts';
 import { Seal } from './identity/seal.ts';
 import { HostMembers } from './host/members.ts';
 import { carryOutRequest } from './api/member-request.ts';
-import { lookAfterVolumes } from './host/volume-upkeep.ts';
+import { Chores } from './leading/chores.ts';
 import { Reporter } from './status/reporter.ts';
 import type { RpcClient } from './rpc/client.ts';
 import { startRpcServer, type CallContext, type RpcServer } from './rpc/server.ts';
@@ -38,7 +38,6 @@ import { reportsOf, servicesOf, type Services } from './host/services.ts';
 import { ServerCertificate } from './host/server-certificate.ts';
 import { Standing } from './membership/standing.ts';
 import { HostVolumes } from './host/volumes.ts';
-import { settleVoters } from './membership/voters.ts';
 import { decideGroup } from '../decide/group/decide.ts';
 import { TopologyFeed } from '../topology/feed.ts';
 import { feedFolder } from '../topology/lines.ts';
@@ -57,7 +56,6 @@ import type { EventDraft } from '../system/event.ts';
 import type { Log } from '../system/log.ts';
 import { rotateLog } from '../system/rotate.ts';
 import { stepAside } from './leading/step-aside.ts';
-import { recordReleases } from './leading/releases.ts';
 import type { ReportRequest } from '../contract/reports.ts';
 import type { AgentConfig } from '../contract/home.ts';
 import type { AddressKeeper } from './host/address-keeper.ts';
@@ -114,6 +112,7 @@ export class Agent {
   readonly services: Services;
   readonly decider: Decider;
   readonly changes: ChangeRunner = new ChangeRunner(this);
+  readonly chores: Chores;
   readonly enrolment: Enrolment;
   readonly keeper: SiteKeeper;
   /** The public key with which secrets are encrypted for this host. */
@@ -137,8 +136,6 @@ export class Agent {
   readonly #topology: TopologyFeed;
   /** Rings when the lease is renewed, and when the cluster's documents change. */
   readonly #leaseBell = new Bell();
-  /** One bell for each periodic task of the leading agent. All ring when the leader changes. */
-  readonly #leaderBells: Bell[] = [];
   /** The host of the leading agent, as of the last change of the leadership. */
   #leader: string | null = null;
   readonly #routes = routesOf(this);
@@ -192,6 +189,7 @@ export class Agent {
     this.log = options.log;
     this.#options = options;
     this.#life = life;
+    this.chores = new Chores(this, life);
     this.store = store;
     this.sealKey = seal.publicKey;
     this.events = events;
@@ -421,7 +419,7 @@ export class Agent {
       }
     });
     const publish = async (): Promise<void> => this.#bulletin.publish(await currentStatus(this));
-    this.#everyAsLeader(BULLETIN_EVERY_MS, 'telling the status', publish, this.#bulletin.due);
+    this.chores.every(BULLETIN_EVERY_MS, 'telling the status', publish, this.#bulletin.due);
     this.#life.every(COUNTS_EVERY_MS, 'counting events', async () => this.events.flush('due'));
     this.#life.every(UPKEEP_EVERY_MS, 'looking after the members', () => this.members.runUpkeep());
     lookAfterShards(this.#life, this.#shardsBell, this.tell, () => ({
@@ -432,24 +430,9 @@ export class Agent {
     this.#life.every(ENGINE_EVERY_MS, 'looking for a new PostgreSQL release', async () =>
       this.members.watchEngine(),
     );
-    lookAfterVolumes(this, this.#life, (...task) => this.#everyAsLeader(...task));
-    this.#everyAsLeader(VOTERS_EVERY_MS, "sharing the authority's key", () =>
-      this.enrolment.shareAuthority(),
-    );
+    this.chores.start();
     this.#life.every(VOTERS_EVERY_MS, "giving the leading agent the authority's key", () =>
       this.enrolment.shareWithLeader(this.store.leadership().leader),
-    );
-    this.#everyAsLeader(VOTERS_EVERY_MS, 'recording the releases', () =>
-      recordReleases(this.store, this.view.agents, this.decider.agents),
-    );
-    this.#everyAsLeader(VOTERS_EVERY_MS, 'settling the voters', () =>
-      settleVoters({
-        store: this.store,
-        view: this.view,
-        enrolment: this.enrolment,
-        decider: this.decider,
-        showsControl: (host) => this.transport.showsControl(host),
-      }),
     );
     return this.#server.port;
   }
@@ -651,28 +634,7 @@ export class Agent {
     this.decider.forget();
     this.keeper.forget();
     this.changes.look();
-    for (const bell of this.#leaderBells) bell.ring();
+    this.chores.wake();
     this.#reporter.soon();
-  }
-
-  /** Repeats `work` while this agent is the leading agent. */
-  #everyAsLeader(ms: number, what: string, work: () => Promise<void>, bell = new Bell()): void {
-    this.#leaderBells.push(bell);
-    this.#life.every(
-      ms,
-      what,
-      async () => {
-        if (!this.isDecider) return false;
-        if (this.view.obstacle() !== null) return true;
-        try {
-          await work();
-        } catch (error) {
-          // If this agent has lost its leadership meanwhile, its successor does the work.
-          if (this.isDecider) throw error;
-        }
-        return true;
-      },
-      bell,
-    );
   }
 }

@@ -1,0 +1,60 @@
+/** The periodic tasks that run only while this agent is the leading agent. */
+import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
+import type { Agent } from '../agent.ts';
+import { lookAfterVolumes } from '../host/volume-upkeep.ts';
+import { settleVoters } from '../membership/voters.ts';
+import { recordReleases } from './releases.ts';
+
+const VOTERS_EVERY_MS = 1_000;
+
+export class Chores {
+  readonly #agent: Agent;
+  readonly #life: Lifecycle;
+  /** One bell for each task. */
+  readonly #bells: Bell[] = [];
+
+  constructor(agent: Agent, life: Lifecycle) {
+    this.#agent = agent;
+    this.#life = life;
+  }
+
+  start(): void {
+    const { store, view, enrolment, decider, transport } = this.#agent;
+    lookAfterVolumes(this.#agent, this.#life, (...task) => this.every(...task));
+    this.every(VOTERS_EVERY_MS, "sharing the authority's key", () => enrolment.shareAuthority());
+    this.every(VOTERS_EVERY_MS, 'recording the releases', () =>
+      recordReleases(store, view.agents, decider.agents),
+    );
+    const showsControl = (host: string): boolean => transport.showsControl(host);
+    this.every(VOTERS_EVERY_MS, 'settling the voters', () =>
+      settleVoters({ store, view, enrolment, decider, showsControl }),
+    );
+  }
+
+  /** Called when the leadership has changed. */
+  wake(): void {
+    for (const bell of this.#bells) bell.ring();
+  }
+
+  /** Repeats `work` while this agent is the leading agent. */
+  every(ms: number, what: string, work: () => Promise<void>, bell = new Bell()): void {
+    const agent = this.#agent;
+    this.#bells.push(bell);
+    this.#life.every(
+      ms,
+      what,
+      async () => {
+        if (!agent.isDecider) return false;
+        if (agent.view.obstacle() !== null) return true;
+        try {
+          await work();
+        } catch (error) {
+          // If this agent has lost its leadership meanwhile, its successor does the work.
+          if (agent.isDecider) throw error;
+        }
+        return true;
+      },
+      bell,
+    );
+  }
+}
