@@ -5,6 +5,9 @@ cluster: demo
 # The major version of PostgreSQL. If it is not installed, the one that is included in pgorbit is used.
 engine: { kind: postgres, version: 18 }
 
+# Health checks for load balancers, and metrics for Prometheus. They need no login, and can change nothing.
+monitoring: true
+
 # Each host runs an agent. Here all hosts are on this machine; in a real cluster each has its own address.
 hosts:
   h1: 127.0.0.1

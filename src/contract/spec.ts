@@ -112,6 +112,8 @@ export const groupSpec = objectOf<GroupSpec>({
       rate: numberOrNull,
       promote: optional(boolean),
       reads: optional(boolean),
+      healthPort: optional(number),
+      tags: optional(map(text)),
     }),
   ),
 });
@@ -119,13 +121,14 @@ export const groupSpec = objectOf<GroupSpec>({
 export const clusterSpec = objectOf<ClusterSpec>({
   cluster: text,
   standbyOf: optional(text),
+  monitoring: flag,
   engine: objectOf({
     needsCitus: flag,
     kind: oneOf('postgres'),
     version: numberOrNull,
     bin: textOrNull,
   }),
-  hosts: map(objectOf({ name: text, address: text, port: numberOrNull })),
+  hosts: map(objectOf({ name: text, address: text, port: numberOrNull, metricsPort: optional(number), consolePort: optional(number) })),
   volumes: map(
     objectOf({
       name: text,

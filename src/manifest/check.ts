@@ -206,7 +206,7 @@ function* checkSharding({ spec, isValid }: CheckInput): Problems {
  */
 function* checkPorts({ spec, isValid }: CheckInput): Problems {
   const taken = new Map<string, string>();
-  function* claim(path: string[], who: string, host: string, port: number | null): Problems {
+  function* claim(path: string[], who: string, host: string, port: number | null = null): Problems {
     const address = spec.hosts[host]?.address ?? '';
     if (port === null || !isValid(...path) || address === '') return;
     const key = `${plainAddress(address)} ${port}`;
@@ -235,6 +235,14 @@ function* checkPorts({ spec, isValid }: CheckInput): Problems {
       const path = ['groups', group.name, 'sharding', 'coordinators', name, 'port'];
       yield* claim(path, `coordinator \`${name}\``, host, port);
     }
+  for (const { name, metricsPort, consolePort } of Object.values(spec.hosts)) {
+    yield* claim(['hosts', name, 'metrics_port'], `the metrics of host \`${name}\``, name, metricsPort);
+    yield* claim(['hosts', name, 'console_port'], `the console of host \`${name}\``, name, consolePort);
+  }
+  for (const { path, member } of membersOf(spec)) {
+    const who = `the health checks of member \`${member.name}\``;
+    yield* claim([...path, 'health_port'], who, member.host, member.healthPort);
+  }
 }
 
 /** Normalizes an address for comparison; `localhost` and `::1` become 127.0.0.1. */

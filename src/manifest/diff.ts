@@ -59,6 +59,7 @@ export function diffSpecs(
   );
   return [
     ...siteChanges(before.standbyOf, after.standbyOf),
+    ...fieldsOf('cluster', after.cluster)('monitoring', String(before.monitoring ?? false), String(after.monitoring ?? false)),
     ...engineChanges(before.engine, after.engine, running),
     ...pairs(
       before.hosts,
@@ -147,6 +148,8 @@ function hostChanges(b: HostSpec, a: HostSpec): Change[] {
       instead,
     }),
     ...compare('port', portText(b.port), portText(a.port ?? b.port), portInUse),
+    ...compare('metrics_port', portText(b.metricsPort), portText(a.metricsPort ?? b.metricsPort)),
+    ...compare('console_port', portText(b.consolePort), portText(a.consolePort)),
   ];
 }
 
@@ -374,7 +377,7 @@ const formatRetention = (keep: Retention): string =>
     .sort()
     .join(', ');
 
-const portText = (port: number | null): string => String(port ?? 'automatic');
+const portText = (port: number | null | undefined): string => String(port ?? 'automatic');
 
 function settingChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[] {
   const names = [...new Set([...Object.keys(b.settings), ...Object.keys(a.settings)])];
@@ -409,6 +412,8 @@ function memberChanges(group: string, b: MemberSpec, a: MemberSpec): Change[] {
     ...compare('rate', rateText(b.rate), rateText(a.rate)),
     ...compare('promote', String(b.promote ?? true), String(a.promote ?? true)),
     ...compare('reads', String(b.reads ?? true), String(a.reads ?? true)),
+    ...compare('health_port', portText(b.healthPort), portText(a.healthPort ?? b.healthPort)),
+    ...compare('tags', tagsText(b.tags), tagsText(a.tags)),
     ...compare(
       'role',
       b.role,
@@ -420,6 +425,8 @@ function memberChanges(group: string, b: MemberSpec, a: MemberSpec): Change[] {
   ];
 }
 
+const tagsText = (tags: MemberSpec['tags']): string =>
+  tags === undefined ? 'none' : JSON.stringify(tags, Object.keys(tags).sort());
 const rateText = (rate: number | null): string =>
   rate === null ? 'unlimited' : `${formatSize(rate)}/s`;
 const elected = (role: MemberSpec['role']): boolean => role === 'primary' || role === 'replica';

@@ -46,6 +46,7 @@ export function normalise(raw: unknown, baseDir: string): ClusterSpec {
   return {
     cluster: text(manifest['cluster']) ?? '',
     ...(standbyOf === undefined ? {} : { standbyOf }),
+    ...(manifest['monitoring'] === true && { monitoring: true }),
     engine: { ...engine(mapping(manifest['engine']), baseDir), ...(needsCitus && { needsCitus }) },
     hosts,
     volumes: each(manifest['volumes'], (name, value) => volume(name, value, baseDir)),
@@ -90,10 +91,13 @@ function engine(value: Mapping, baseDir: string): EngineSpec {
 
 function host(name: string, value: unknown): HostSpec {
   const full = mapping(value);
+  const [metricsPort, consolePort] = [number(full['metrics_port']), number(full['console_port'])];
   return {
     name,
     address: text(value) ?? text(full['address']) ?? '',
     port: number(full['port']) ?? null,
+    ...(metricsPort !== undefined && { metricsPort }),
+    ...(consolePort !== undefined && { consolePort }),
   };
 }
 
@@ -270,6 +274,8 @@ function shardingOf(
 function memberOf(name: string, value: unknown, onlyHost: string, baseDir: string): MemberSpec {
   const full = mapping(value);
   const path = text(full['path']);
+  const healthPort = number(full['health_port']);
+  const tags = Object.entries(mapping(full['tags'])).map(([key, one]) => [key, String(one)]);
   return {
     name,
     host: text(full['host']) ?? onlyHost,
@@ -281,6 +287,8 @@ function memberOf(name: string, value: unknown, onlyHost: string, baseDir: strin
     rate: bytes(full['rate']) ?? MEMBER.rate,
     ...(full['promote'] === false && { promote: false }),
     ...(full['reads'] === false && { reads: false }),
+    ...(healthPort !== undefined && { healthPort }),
+    ...(tags.length > 0 && { tags: Object.fromEntries(tags) }),
   };
 }
 

@@ -59,6 +59,12 @@ const Host = shortOrMapping(address, 'an address, or `{ address, port }`', {
   port: port(
     "The agent's port. Default: a free port, chosen when the agent starts for the first time.",
   ).optional(),
+  metrics_port: port(
+    "With `monitoring`, the port of the host's metrics. Default: the first free one from 7500.",
+  ).optional(),
+  console_port: port(
+    'The port of the web console on a control host. Default: a free port, chosen when the console is first used.',
+  ).optional(),
 }).describe('A machine that runs one agent. Several hosts may be on the same machine.');
 
 const volumePath = path(
@@ -120,6 +126,13 @@ const Member = shortOrMapping(role, 'a role, or `{ host, role, port }`', {
   reads: z
     .boolean({ error: '`true` or `false`' })
     .describe('Whether routers and read-only URIs send reads to the replica. Default true.')
+    .optional(),
+  health_port: port(
+    "With `monitoring`, the port of the member's health checks. Default: the first free one from 8008.",
+  ).optional(),
+  tags: z
+    .record(z.string(), z.union([z.string(), z.number(), z.boolean()], { error: 'text, a number, true or false' }), { error: 'tags as `name: value`' })
+    .describe('Values that health checks can ask for, as in `/replica?tag_zone=east`. Default: none.')
     .optional(),
 }).describe(
   'A node of the group: `{ host, role, port }`, or only the role if there is a single host.',
@@ -420,6 +433,12 @@ export const ManifestSchema = mapping('a manifest: `cluster`, `hosts`, `volumes`
   standby_of: name('other cluster')
     .describe(
       'Creates this cluster as the standby site of another one, which must have groups with the same names and be managed from the same PGORBIT_HOME. Which site is the primary one can change later without a change of the manifest. Default: none.',
+    )
+    .optional(),
+  monitoring: z
+    .boolean({ error: '`true` or `false`' })
+    .describe(
+      'Whether the hosts serve health checks and metrics, on ports that need no certificate and can change nothing. Default false.',
     )
     .optional(),
   engine: mapping('an engine: `{ kind, version, bin }`', {

@@ -26,6 +26,10 @@ export interface HostSpec {
   address: string;
   /** The agent's port; null: chosen when the agent starts for the first time. */
   port: number | null;
+  /** The port of /metrics. Absent until it is chosen, which needs `monitoring`. */
+  metricsPort?: number;
+  /** Absent if the agent chooses the console's port. */
+  consolePort?: number;
 }
 
 export interface VolumeSpec {
@@ -63,6 +67,10 @@ export interface MemberSpec {
   promote?: boolean;
   /** False if routers and read-only URIs must not send reads to this replica. Absent otherwise. */
   reads?: boolean;
+  /** The port of its health checks. Absent until it is chosen, which needs `monitoring`. */
+  healthPort?: number;
+  /** The values that health checks can ask for. Absent if there are none. */
+  tags?: Record<string, string>;
 }
 
 /** How long a group's loggers keep WAL. */
@@ -253,6 +261,8 @@ export interface ClusterSpec {
    * primary one now is not part of the spec.
    */
   standbyOf?: string;
+  /** Set if the hosts serve health checks and metrics. */
+  monitoring?: true;
   engine: EngineSpec;
   hosts: Record<string, HostSpec>;
   volumes: Record<string, VolumeSpec>;

@@ -22,7 +22,7 @@ import { nearestFolder } from '../../system/nearest-folder.ts';
 import { chooseImageFs, imageObstacle } from './image.ts';
 import { judgeMemory, memoryFacts } from './memory.ts';
 import { placeIn } from '../host/storage.ts';
-import { FIRST_AGENT_PORT, newMembers, newRouterPorts } from '../../decide/cluster/ports.ts';
+import { FIRST_AGENT_PORT, newMembers, newMonitoringPorts, newRouterPorts } from '../../decide/cluster/ports.ts';
 import { volumeMemberDir } from '../../system/home.ts';
 import { obstacleTo, requireOwnFolder, type Side } from '../../volume/network/needs.ts';
 
@@ -53,7 +53,7 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
     ...newMembers(before, after)
       .filter((member) => hosts.includes(member.host))
       .map((member) => () => checkMember(input, member)),
-    ...newRouterPorts(before, after)
+    ...[...newRouterPorts(before, after), ...newMonitoringPorts(before, after)]
       .filter(({ host }) => hosts.includes(host))
       .map(
         ({ what, address, port }) =>

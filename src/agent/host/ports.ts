@@ -3,6 +3,7 @@ import { createServer, isIPv6 } from 'node:net';
 import {
   FIRST_MEMBER_PORT,
   FIRST_ROUTER_PORT,
+  monitoringPorts,
   openPorts,
   usedPorts,
 } from '../../decide/cluster/ports.ts';
@@ -76,7 +77,7 @@ export async function reservePort(address: string, port: number): Promise<boolea
 }
 
 /**
- * Assigns a port to every member and every router of `spec` that has none.
+ * Assigns a port to every member, router and check of `spec` that has none.
  */
 export async function choosePorts(spec: ClusterSpec, ask: AskForPort): Promise<void> {
   // Start at the cluster's lowest port: a free port below it may belong to a stopped cluster.
@@ -100,6 +101,14 @@ export async function choosePorts(spec: ClusterSpec, ask: AskForPort): Promise<v
     for (const endpoint of ROUTER_ENDPOINTS)
       if (group.router?.ports[endpoint] === null)
         group.router.ports[endpoint] = await routerPort(spec, hosts, ask);
+  }
+  for (const { what, host, address, port, assign, ...wish } of monitoringPorts(spec)) {
+    if (port !== null) continue;
+    const except = usedPorts(spec, address);
+    const found = await ask(host, { ...wish, address, except, exactly: false });
+    if (found === null)
+      throw new PgorbitError('port-in-use', `no port of ${address} is free for ${what}`);
+    assign(found);
   }
 }
 

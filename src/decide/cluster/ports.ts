@@ -8,6 +8,9 @@ export const FIRST_MEMBER_PORT = 5433;
 /** The first port for routers, which many people know from pgbouncer. */
 export const FIRST_ROUTER_PORT = 6432;
 export const FIRST_AGENT_PORT = 7400;
+const FIRST_METRICS_PORT = 7500;
+/** Patroni's port, which the configurations of load balancers name. */
+const FIRST_HEALTH_PORT = 8008;
 
 /** Returns `after` with its unspecified ports filled in from `before` and from `agents`. */
 export function keepPorts(
@@ -34,7 +37,60 @@ export function keepPorts(
     if (group.router && ports)
       for (const endpoint of ROUTER_ENDPOINTS) group.router.ports[endpoint] ??= ports[endpoint];
   }
+  const kept = before === null ? [] : monitoringPorts(before);
+  for (const { what, host, address, port, assign } of monitoringPorts(spec)) {
+    const old = kept.find((one) => one.what === what && one.host === host)?.port;
+    // If the manifest gives that port to something else, another one is chosen.
+    if (port === null && old != null && !usedPorts(spec, address).includes(old)) assign(old);
+  }
   return spec;
+}
+
+/** A port of `monitoring`: that of a host's metrics, or of a member's health checks. */
+export interface MonitoringPort {
+  what: string;
+  host: string;
+  address: string;
+  /** Null if it has not been chosen yet. */
+  port: number | null;
+  /** The lowest port to choose. */
+  from: number;
+  /** Writes the chosen port into the spec. */
+  assign: (port: number) => void;
+}
+
+export function monitoringPorts({ monitoring, hosts, groups }: ClusterSpec): MonitoringPort[] {
+  if (!monitoring) return [];
+  const metrics = Object.values(hosts).map((host) => ({
+    what: `the metrics of host ${host.name}`,
+    host: host.name,
+    port: host.metricsPort ?? null,
+    from: FIRST_METRICS_PORT,
+    assign: (port: number) => void (host.metricsPort = port),
+  }));
+  const checks = Object.values(groups).flatMap((group) =>
+    Object.values(group.members).map((member) => ({
+      what: `the health checks of ${group.name}/${member.name}`,
+      host: member.host,
+      port: member.healthPort ?? null,
+      from: FIRST_HEALTH_PORT,
+      assign: (port: number) => void (member.healthPort = port),
+    })),
+  );
+  return [...checks, ...metrics].map((one) => ({ ...one, address: hosts[one.host]?.address ?? '127.0.0.1' }));
+}
+
+/** The ports of `monitoring` in `after` that had no such use on their address. */
+export function newMonitoringPorts(
+  before: ClusterSpec | null,
+  after: ClusterSpec,
+): { what: string; host: string; address: string; port: number }[] {
+  const own = before === null ? [] : monitoringPorts(before);
+  return monitoringPorts(after).flatMap(({ what, host, address, port }) =>
+    port === null || own.some((one) => one.address === address && one.port === port)
+      ? []
+      : { what, host, address, port },
+  );
 }
 
 /** The spec in force with the ports of agents that joined after it was applied. */
@@ -81,7 +137,7 @@ export function openPorts(spec: ClusterSpec): OpenPort[] {
   );
 }
 
-/** The ports of the cluster's members, routers and agents on an address. */
+/** The ports of the cluster's members, routers, agents and monitoring on an address. */
 export function usedPorts(spec: ClusterSpec, address: string): number[] {
   const hosts = Object.values(spec.hosts).filter((host) => host.address === address);
   const names = new Set(hosts.map((host) => host.name));
@@ -95,7 +151,11 @@ export function usedPorts(spec: ClusterSpec, address: string): number[] {
       ? Object.values(group.router?.ports ?? {})
       : [],
   );
-  return [...[...hosts, ...members].map((one) => one.port), ...routers].filter(
+  const watching = [
+    ...monitoringPorts(spec).flatMap((one) => (one.address === address ? one.port : [])),
+    ...hosts.map(({ consolePort }) => consolePort ?? null),
+  ];
+  return [...[...hosts, ...members].map((one) => one.port), ...routers, ...watching].filter(
     (port) => port !== null,
   );
 }
