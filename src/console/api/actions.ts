@@ -1,0 +1,137 @@
+/** The console's actions: what can be requested, its preview, and its progress. */
+import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
+import type { ErrorReport } from '../../system/errors.ts';
+
+/** `group` may be left out if the cluster has only one. The preview chooses what else is left out. */
+export type ActionRequest =
+  | { kind: 'switchover'; group?: string; to?: string }
+  | { kind: 'add'; group?: string; role: NewRole; name?: string; host?: string }
+  /** Without `member`, all members of the group restart, one at a time. */
+  | { kind: 'restart'; group?: string; member?: string }
+  | { kind: 'remove'; group?: string; member: string }
+  | { kind: 'reinit'; group?: string; member: string }
+  | { kind: 'stop'; group?: string; member: string }
+  | { kind: 'start'; group?: string; member: string }
+  | { kind: 'pause' }
+  | { kind: 'resume' }
+  | { kind: 'backup'; group?: string; incremental?: boolean }
+  /** `at` is a time in ISO 8601 format, with its zone. Without it, the branch has the present data. */
+  | { kind: 'branch-create'; group?: string; name?: string; at?: string; ttlSeconds?: number }
+  | { kind: 'branch-reset'; name: string; host?: string }
+  | { kind: 'branch-remove'; name: string; host?: string };
+
+export type NewRole = 'replica' | 'logger' | 'standby';
+export type ActionKind = ActionRequest['kind'];
+export type RequestOf<K extends ActionKind> = Extract<ActionRequest, { kind: K }>;
+
+/** What an action would do. The page puts it into words. */
+export interface Effect {
+  group: string | null;
+  primary: string | null;
+  /** Whether clients reach the group through routers. */
+  routed: boolean;
+  /** The member or branch that is concerned; for a switchover, the new primary. */
+  subject: { name: string; role: string; host: string } | null;
+  /** The servers that stop, in this order, with their client connections; null if not known. */
+  stops: { name: string; connections: number | null }[];
+  /** Where new data come from: a member, or the label of a backup. */
+  copy?: { how: 'clone' | 'copy' | 'backup'; source: string };
+  /** The size of what is copied or deleted, if it has been measured. */
+  bytes?: number;
+  /** Present if the number of voters in a quorum group changes. */
+  votes?: { before: number; after: number };
+  repository?: string;
+  /** How long the last action of this kind took; for a switchover, how long writes waited. */
+  last?: { ms: number; time: string };
+  /** Remarks of the cluster's checks, in English. */
+  warnings: string[];
+}
+
+/** One click, a second click, or typing the name of what loses its data. */
+export type Confirmation = { by: 'click' | 'second-click' } | { by: 'name'; name: string };
+
+/** The body of `POST /api/actions/run`. A preview supplies all of it except `confirm`. */
+export interface Order {
+  /** Orders with the same id run once. */
+  id: string;
+  request: ActionRequest;
+  /** Describes the state that was previewed. The order is refused if that has changed. */
+  basis: string;
+  confirm?: string;
+}
+
+/** The answer of `POST /api/actions/preview`. `command` does the same on the command line. */
+export type Preview = { command: string } & (
+  | { state: 'ready'; effect: Effect; confirmation: Confirmation; order: Order }
+  /** The group is changing its primary, and `successor` is about to take over. */
+  | { state: 'waiting'; group: string; successor: string }
+  | { state: 'refused'; refusal: ErrorReport }
+);
+
+export interface RunStep {
+  text: string;
+  /** What it is waiting for or, after its end, its result. */
+  detail: string | null;
+  /** Null while it lasts. */
+  ms: number | null;
+}
+
+/** An action that has been started. Steps and warnings are those that its command prints. */
+export interface Run {
+  id: string;
+  request: ActionRequest;
+  command: string;
+  /** In ISO 8601 format. */
+  startedAt: string;
+  state: 'running' | 'done' | 'failed';
+  /** Null while it runs. */
+  ms: number | null;
+  steps: RunStep[];
+  warnings: string[];
+  error: ErrorReport | null;
+}
+
+/** The actions that make sense for a member in its present role. Their previews may still refuse. */
+export function actionsOfMember(group: GroupStatus, member: MemberStatus): ActionRequest[] {
+  const which = { group: group.name, member: member.name };
+  const isPrimary = member.name === group.primary;
+  const isStopped = member.stoppedSince !== undefined;
+  const isDown = ['stopped', 'failed'].includes(member.state);
+  const successors = successorsIn(group);
+  const offers: [boolean, ActionRequest][] = [
+    [isStopped || isDown, { kind: 'start', ...which }],
+    [isPrimary && successors.length > 0, { kind: 'switchover', group: group.name }],
+    [successors.includes(member), { kind: 'switchover', group: group.name, to: member.name }],
+    [!isStopped, { kind: 'restart', ...which }],
+    [!isStopped && !isPrimary, { kind: 'stop', ...which }],
+    [!isStopped && !isPrimary, { kind: 'reinit', ...which }],
+    [!isPrimary, { kind: 'remove', ...which }],
+  ];
+  return offers.flatMap(([applies, request]) => (applies ? [request] : []));
+}
+
+const successorsIn = ({ members, primary }: GroupStatus): MemberStatus[] =>
+  members.filter(
+    ({ name, role, promote, stoppedSince }) =>
+      role === 'replica' && name !== primary && promote !== false && stoppedSince === undefined,
+  );
+
+/** All actions that make sense now, except those on existing branches. */
+export function actionsOf({ groups, paused }: StatusDocument): ActionRequest[] {
+  const datanodes = groups.flatMap(({ sharding }) => sharding?.datanodes ?? []);
+  const isSharded = groups.some(({ sharding }) => sharding !== undefined);
+  const ofGroup = (one: GroupStatus): ActionRequest[] => {
+    const group = one.name;
+    const all: (ActionRequest | false)[] = [
+      ...one.members.flatMap((member) => actionsOfMember(one, member)),
+      { kind: 'add', group, role: 'replica' },
+      one.commit === 'quorum' && { kind: 'add', group, role: 'logger' },
+      { kind: 'add', group, role: 'standby' },
+      one.members.length > 1 && { kind: 'restart', group },
+      !datanodes.includes(group) && { kind: 'backup', group },
+      !isSharded && { kind: 'branch-create', group },
+    ];
+    return all.filter((request) => request !== false);
+  };
+  return [...groups.flatMap(ofGroup), { kind: paused === undefined ? 'pause' : 'resume' }];
+}
