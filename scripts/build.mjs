@@ -1,5 +1,6 @@
 // Builds dist/NAME/main.js for each program. A program is bundled with the modules that it imports,
 // because Node needs more time to load hundreds of files than most commands need for their work.
+// The console's page goes to dist/console/page.
 //
 // The output goes to a new directory, which replaces dist only after the build has succeeded. A
 // failed build therefore leaves dist unchanged, and a running agent never sees a partial build.
@@ -33,6 +34,8 @@ const PROGRAMS = {
   sharding: 'src/sharding/main.ts',
 };
 
+const PAGE = 'console/page';
+
 // CommonJS packages call require() for Node's own modules. Node 20 has no `navigator`, without which
 // pg loads Node's whole HTTP client to find out where it runs. libpg-query reads its WebAssembly
 // from __dirname, for which DIST is substituted.
@@ -65,6 +68,23 @@ async function bundle([name, main]) {
   return Object.keys(metafile.inputs);
 }
 
+/** Builds the console's page, and returns the paths of the files that went into it. */
+async function bundlePage() {
+  const { metafile } = await build({
+    absWorkingDir: at(''),
+    entryPoints: ['main.tsx', 'index.html'].map((file) => `src/console/page/${file}`),
+    outdir: `${fresh}/${PAGE}`,
+    bundle: true,
+    minify: true,
+    charset: 'utf8',
+    format: 'esm',
+    target: ['chrome111', 'firefox115', 'safari16.4'],
+    loader: { '.html': 'copy' },
+    metafile: true,
+  });
+  return Object.keys(metafile.inputs);
+}
+
 /** The license texts of the packages to which `files` belong. Some packages have it in the README. */
 function licenses(files) {
   const folders = files.flatMap((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file) ?? []);
@@ -80,6 +100,8 @@ function hashOfPrograms() {
   const hash = createHash('sha256');
   for (const name of Object.keys(PROGRAMS))
     if (name !== 'cli') hash.update(readFileSync(`${fresh}/${name}/main.js`));
+  for (const file of readdirSync(`${fresh}/${PAGE}`).sort())
+    hash.update(readFileSync(`${fresh}/${PAGE}/${file}`));
   return hash
     .update(readFileSync(`${fresh}/libpg-query.wasm`))
     .digest('hex')
@@ -87,7 +109,7 @@ function hashOfPrograms() {
 }
 
 try {
-  const files = await Promise.all(Object.entries(PROGRAMS).map(bundle));
+  const files = await Promise.all([...Object.entries(PROGRAMS).map(bundle), bundlePage()]);
   writeFileSync(`${fresh}/THIRD-PARTY-LICENSES`, licenses(files.flat()).join('\n'));
   const wasm = new URL('libpg-query.wasm', import.meta.resolve('libpg-query'));
   copyFileSync(wasm, `${fresh}/libpg-query.wasm`);
