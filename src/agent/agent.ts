@@ -24,6 +24,7 @@ import type { Identity } from './identity/ca.ts';
 import { Seal } from './identity/seal.ts';
 import { HostMembers } from './host/members.ts';
 import { carryOutRequest } from './api/member-request.ts';
+import { Primaries } from './live/primaries.ts';
 import { Chores } from './leading/chores.ts';
 import { Reporter } from './status/reporter.ts';
 import type { RpcClient } from './rpc/client.ts';
@@ -113,6 +114,7 @@ export class Agent {
   readonly decider: Decider;
   readonly changes: ChangeRunner = new ChangeRunner(this);
   readonly chores: Chores;
+  readonly primaries: Primaries = new Primaries(this, () => this.#caughtUp);
   readonly enrolment: Enrolment;
   readonly keeper: SiteKeeper;
   /** The public key with which secrets are encrypted for this host. */
@@ -292,6 +294,7 @@ export class Agent {
       decide: decideGroup,
       machines: () => machinesOf(view, store.members()),
       avoid: (host) => stepAside(this, host),
+      onReports: () => this.primaries.look(),
       isHeld: (group) => view.obstacle(group) !== null,
       tell,
       log: this.log,
@@ -589,6 +592,7 @@ export class Agent {
     this.#topology?.update();
     this.decider?.soon();
     this.keeper?.look();
+    this.primaries.look();
     this.changes.look();
     this.#leaseBell.ring();
     this.#standing.changed(this.#life);

@@ -4,6 +4,7 @@
  */
 import type { ClusterDocument } from '../model/api.ts';
 import type { ChangeDocument } from '../model/change.ts';
+import type { ChangesOfPrimary } from '../model/live.ts';
 import type { GroupRecord } from '../model/record.ts';
 import type { SecretsDocument } from '../model/spec.ts';
 import type { SiteDocument } from '../model/site.ts';
@@ -14,6 +15,7 @@ import {
   DEPARTED_KEY,
   groupKey,
   LOCK_KEY,
+  primariesKey,
   REVOKED_KEY,
   SECRETS_KEY,
   SITE_KEY,
@@ -53,6 +55,9 @@ export class ClusterView {
   /** `seenAt` is the monotonic time at which this agent learned of this revision. */
   lock: (LockDocument & { revision: number; seenAt: number }) | null = null;
   readonly groups = new Map<string, RecordAt>();
+  readonly #changes = new Map<string, ChangesOfPrimary & { revision: number }>();
+  /** By group; one whose primary has never changed has no entry. */
+  readonly changes: ReadonlyMap<string, ChangesOfPrimary & { revision: number }> = this.#changes;
   /**
    * The documents that can't be decoded, by key. The view keeps their last readable revision, so a
    * lease goes on being renewed and no write that is based on them succeeds.
@@ -122,7 +127,11 @@ export class ClusterView {
     else if (key === LOCK_KEY)
       this.lock =
         value === null ? null : { ...(value as LockDocument), revision, seenAt: performance.now() };
-    else if (key.startsWith(groupKey(''))) {
+    else if (key.startsWith(primariesKey(''))) {
+      const group = key.slice(primariesKey('').length);
+      if (value === null) this.#changes.delete(group);
+      else this.#changes.set(group, { ...(value as ChangesOfPrimary), revision });
+    } else if (key.startsWith(groupKey(''))) {
       const group = key.slice(groupKey('').length);
       if (value === null) this.groups.delete(group);
       else this.groups.set(group, { revision, record: value as GroupRecord });

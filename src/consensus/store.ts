@@ -66,3 +66,5 @@ export const LOCK_KEY = 'lock';
 /** The change of the manifest that is in progress, and the results of the last ones. */
 export const CHANGE_KEY = 'change';
 export const groupKey = (group: string): string => `group/${group}`;
+/** A group's past failovers and switchovers. No decision depends on them. */
+export const primariesKey = (group: string): string => `primaries/${group}`;

@@ -1,5 +1,6 @@
 /** The documents of the agents' state, by key. */
 import type { ClusterDocument } from '../model/api.ts';
+import type { Cause, ChangeOfPrimary, ChangesOfPrimary, Phase, PhaseName } from '../model/live.ts';
 import type { HandOver, PeerSite, SiteDocument } from '../model/site.ts';
 import type { SecretsDocument } from '../model/spec.ts';
 import { decode, format, type Decoded, type Format } from './format.ts';
@@ -12,6 +13,7 @@ import {
   map,
   nullable,
   number,
+  numberOrNull,
   object,
   objectOf,
   oneOf,
@@ -19,6 +21,7 @@ import {
   text,
   textOrNull,
   texts,
+  word,
   type TypeOf,
 } from './schema.ts';
 import { clusterSpec, groupSpec, migrateSpecIn } from './spec.ts';
@@ -170,6 +173,38 @@ export type DepartedDocument = Decoded<typeof DEPARTED>;
 export const LOCK = format({ version: 1, schema: object({ holder: text, command: text }) });
 export type LockDocument = Decoded<typeof LOCK>;
 
+const changeOfPrimary = objectOf<ChangeOfPrimary>({
+  group: text,
+  kind: oneOf('failover', 'switchover'),
+  cause: word<Cause>(),
+  term: number,
+  from: text,
+  to: text,
+  operation: textOrNull,
+  keepsCommits: boolean,
+  began: text,
+  time: text,
+  waitedMs: numberOrNull,
+  phases: list(
+    objectOf<Phase>({
+      name: word<PhaseName>(),
+      member: text,
+      startMs: number,
+      ms: number,
+      holdsWrites: boolean,
+    }),
+  ),
+});
+
+/** A group's failovers and switchovers. */
+export const PRIMARIES = format({
+  version: 1,
+  schema: objectOf<ChangesOfPrimary>({
+    counts: object({ failover: number, switchover: number }),
+    latest: list(changeOfPrimary),
+  }),
+});
+
 /** By the first part of the key (consensus/store.ts). */
 const BY_KEY: Readonly<Record<string, unknown>> = {
   cluster: CLUSTER,
@@ -183,6 +218,7 @@ const BY_KEY: Readonly<Record<string, unknown>> = {
   departed: DEPARTED,
   lock: LOCK,
   change: CHANGE,
+  primaries: PRIMARIES,
 };
 
 /**

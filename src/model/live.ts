@@ -11,18 +11,108 @@ export interface Activity {
   maxConnections: number;
 }
 
-/** A completed failover or switchover. */
-export interface ChangeOfPrimary {
+/**
+ * Why a primary was replaced. `down`: its agent found that the server had ended. `silent`: neither
+ * its agent nor a replica heard from it. `cut-off`: it ran, but too few voters could reach it.
+ * `storage`: it lost its data, or the way to them.
+ */
+export type Cause = 'down' | 'silent' | 'hang' | 'cut-off' | 'storage' | 'request' | 'unknown';
+
+/**
+ * The steps of a change of primary, in their order. `detect` lasts from the first sign of trouble
+ * until the agents have stored the new term. `retry` stands for further attempts after many have
+ * failed. In `acknowledge`, commits wait for enough voters to follow. `rebuild` and `rejoin` bring
+ * the old primary back.
+ */
+export type PhaseName =
+  | 'checkpoint'
+  | 'stop'
+  | 'detect'
+  | 'elect'
+  | 'fence'
+  | 'replay'
+  | 'promote'
+  | 'retry'
+  | 'acknowledge'
+  | 'follow'
+  | 'rebuild'
+  | 'rejoin';
+
+export interface Phase {
+  name: PhaseName;
+  /** The old primary, or the candidate of that moment. */
+  member: string;
+  /** Counted from the beginning of the change. */
+  startMs: number;
+  ms: number;
+  /** Whether writes waited for it. */
+  holdsWrites: boolean;
+}
+
+interface Change {
   group: string;
   kind: 'failover' | 'switchover';
+  cause: Cause;
   /** The term of the new primary. */
   term: number;
-  from: string | null;
+  from: string;
   to: string;
-  /** When it ended, in ISO 8601 format. */
+  /** The id of the operation that asked for it; null for an automatic failover. */
+  operation: string | null;
+  /** Whether the way in which it is made keeps every acknowledged commit. */
+  keepsCommits: boolean;
+  /** When it began, in ISO 8601 format. */
+  began: string;
+  /** Those that have ended. Empty if the leading agent changed in the middle. */
+  phases: Phase[];
+}
+
+/** A completed failover or switchover. */
+export interface ChangeOfPrimary extends Change {
+  /** When the new primary was recorded, in ISO 8601 format. */
   time: string;
   /** For how long the group accepted no writes, by a monotonic clock; null if it is not known. */
   waitedMs: number | null;
+}
+
+/** A failover or switchover, until writes go on. `to` and `term` may still change. */
+export interface ChangeInProgress extends Change {
+  /** The present phase, and for how long it has lasted if that is known. */
+  phase: { name: PhaseName; ms: number | null };
+  /** For how long writes have waited; null if they do not wait yet, or if it is not known. */
+  waitingMs: number | null;
+}
+
+/**
+ * Why a host must not fail.
+ * - `no-primary`: the group has no working primary of its own now.
+ * - `machine`: the host alone could fail, but not together with the others on its machine.
+ * - `storage`: it has the group's volume.
+ * - `majority`: too few control hosts would be left for a failover, or for the primary's lease.
+ * - `votes`: too few voters would be left for a commit or an election.
+ * - `no-successor`, `manual`, `paused`: it has the primary, and no replica would be promoted.
+ * - `async`: it has the primary, whose last commits may be nowhere else.
+ */
+export type Risk =
+  | 'no-primary'
+  | 'machine'
+  | 'storage'
+  | 'majority'
+  | 'votes'
+  | 'no-successor'
+  | 'manual'
+  | 'paused'
+  | 'async';
+
+/** What would happen to a group if one more host failed now. */
+export interface Outlook {
+  /** The replica that a failover would try first; null if none would be promoted automatically. */
+  successor: string | null;
+  /**
+   * The hosts that answer and on which the group depends. With no `risks`, writes would go on and
+   * no acknowledged commit would be lost. `shares` are the other hosts on the same machine.
+   */
+  hosts: { host: string; risks: Risk[]; shares: string[] }[];
 }
 
 /** A group's changes of primary. */
@@ -38,4 +128,8 @@ export interface Live {
   status: StatusDocument;
   /** By group. */
   changes: Record<string, ChangesOfPrimary>;
+  /** By group; a group whose primary is not being changed has no entry. */
+  changing: Record<string, ChangeInProgress>;
+  /** By group. */
+  outlook: Record<string, Outlook>;
 }

@@ -25,6 +25,8 @@ export class Chores {
     this.every(VOTERS_EVERY_MS, 'recording the releases', () =>
       recordReleases(store, view.agents, decider.agents),
     );
+    const { primaries } = this.#agent;
+    this.every(Infinity, 'storing the changes of primary', () => primaries.store(), primaries.due);
     const showsControl = (host: string): boolean => transport.showsControl(host);
     this.every(VOTERS_EVERY_MS, 'settling the voters', () =>
       settleVoters({ store, view, enrolment, decider, showsControl }),

@@ -50,6 +50,8 @@ export interface DeciderOptions {
   site: (group: string) => SiteView | null;
   /** Called while the agent of this host should not lead, because its disk hangs. */
   avoid?: (host: string) => void;
+  /** Called after the reports of a host have been taken. */
+  onReports?: () => void;
   tell: (event: EventDraft) => void;
   log: Log;
   clock: Clock;
@@ -196,6 +198,7 @@ export class Decider {
       this.#archives.set(report.group, said.set(request.host, { report, at }));
     }
     if (news) this.#bell.ring();
+    this.#options.onReports?.();
   }
 
   /** Whether the host's agent has reported recently. */
@@ -287,6 +290,14 @@ export class Decider {
     throw new PgorbitError('state-conflict', `the record of group ${group.name} keeps changing`, {
       hint: 'try again in a moment',
     });
+  }
+
+  /** What a decision about the group would be based on now; null if it has no record. */
+  contextOf(name: string): Context | null {
+    const { cluster, groups } = this.#options.view;
+    const group = cluster?.document.spec.groups[name];
+    const record = groups.get(name)?.record;
+    return group && record ? new Context(this.#input(this.#spec(), group, record), record) : null;
   }
 
   #spec(): ClusterSpec {

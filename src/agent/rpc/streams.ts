@@ -78,6 +78,8 @@ interface Peer {
    * turn. If both sides opened one, each could keep the one that the other closes.
    */
   refusesUntil: number;
+  /** When its last item arrived. */
+  heardAt?: number;
   /** Keeps the connection open; stopped when the peer leaves or its address changes. */
   life: Lifecycle;
 }
@@ -150,6 +152,11 @@ export class AgentStreams implements RaftTransport {
   showsControl(host: string): boolean {
     const peer = this.#peers.get(host);
     return peer?.connection != null && peer.control;
+  }
+
+  /** The monotonic time at which something last came from the host; null if nothing has. */
+  heardAt(host: string): number | null {
+    return this.#peers.get(host)?.heardAt ?? null;
   }
 
   /** Must be called before start(). */
@@ -361,7 +368,9 @@ export class AgentStreams implements RaftTransport {
     return connection;
   }
 
-  #take({ target, outbox, control: shown }: Peer, item: Item, alone: boolean): void {
+  #take(peer: Peer, item: Item, alone: boolean): void {
+    const { target, outbox, control: shown } = peer;
+    peer.heardAt = this.#options.now();
     const control = shown || this.#options.isVoter?.(target.host) === true;
     if (!control && FROM_CONTROL_HOSTS.has(item.kind)) return;
     switch (item.kind) {

@@ -17,10 +17,13 @@ const POLL_MS = 20;
  * Builds the status. Waits briefly for missing reports that are about to arrive.
  * @throws `agent-unreachable` if this agent is not the leading agent any more
  */
-export async function currentStatus(agent: Agent): Promise<StatusDocument> {
+export async function currentStatus(
+  agent: Agent,
+  patienceMs = PATIENCE_MS,
+): Promise<StatusDocument> {
   const { view, decider, volumes, config, keeper } = agent;
   const measured = await volumes.glance();
-  const patient = agent.now() + PATIENCE_MS;
+  const patient = agent.now() + patienceMs;
   while (agent.isDecider && isAwaiting(hearingOf(agent)) && agent.now() < patient)
     await sleep(POLL_MS);
   if (!agent.isDecider) throw leaderless();
@@ -56,6 +59,13 @@ export async function currentStatus(agent: Agent): Promise<StatusDocument> {
     now: hearing.now,
   });
   return credentials === null ? status : { ...status, credentials };
+}
+
+/** Like currentStatus(), with the change of the manifest that is in progress. */
+export async function statusWithChange(agent: Agent, patienceMs?: number): Promise<StatusDocument> {
+  const now = await currentStatus(agent, patienceMs);
+  const change = agent.changes.progress();
+  return change?.state === 'running' ? { ...now, change } : now;
 }
 
 const hearingOf = ({ config, decider, now, transport, view }: Agent): Hearing => ({

@@ -4,10 +4,12 @@ import { join } from 'node:path';
 import { PgorbitError } from '../../../system/errors.ts';
 import { memberDir } from '../../../system/home.ts';
 import { readLog } from '../../../system/tail.ts';
-import { call, name, nothing, stored } from '../define.ts';
+import { call, name, nothing, opaque, stored } from '../define.ts';
 import { withoutVote } from '../../leading/leader.ts';
 import { ADMINISTRATOR, OWN_HOST } from '../../rpc/rights.ts';
-import { currentStatus } from '../../status/current-status.ts';
+import { nextLive } from '../../live/live.ts';
+import { statusWithChange } from '../../status/current-status.ts';
+import type { Live } from '../../../model/live.ts';
 import { STATUS } from '../../../contract/status.ts';
 import { EVENT } from '../../../contract/home.ts';
 
@@ -20,11 +22,22 @@ export const status = call({
   leader: true,
   request: nothing,
   answer: stored(STATUS),
-}).handledBy(async (agent) => {
-  const now = await currentStatus(agent);
-  const change = agent.changes.progress();
-  return change?.state === 'running' ? { ...now, change } : now;
-});
+}).handledBy((agent) => statusWithChange(agent));
+
+export const live = call({
+  name: 'GET /v1/live',
+  summary: 'The status, the changes of primary, and what may fail now',
+  since: '0.2.0',
+  callers: ADMINISTRATOR,
+  leader: true,
+  request: z.object({
+    after: z
+      .string()
+      .exactOptional()
+      .describe('the last `cursor`: waits for a change, at most for 0.7 s'),
+  }),
+  answer: z.object({ live: opaque<Live>('see src/model/live.ts'), cursor: z.string() }),
+}).handledBy((agent, { after }, { signal }) => nextLive(agent, after, signal));
 
 export const readEvents = call({
   name: 'GET /v1/events',
