@@ -7,6 +7,7 @@ import type {
   Release,
   RouterReport,
 } from '../model/report.ts';
+import type { Activity, Rates, Sender } from '../model/live.ts';
 import { eachIn, format, type Decoded } from './format.ts';
 import { backupStatus } from './backup-status.ts';
 import { archiveFields, errorOrNull, fork, position, promisedFields } from './parts.ts';
@@ -43,6 +44,24 @@ export const problems = list(
 );
 
 const stall = optional(objectOf<Stall>({ cause: oneOf('postmaster', 'disk'), forMs: number }));
+
+export const senderFields = {
+  sent: textOrNull,
+  written: textOrNull,
+  writeMs: numberOrNull,
+  flushMs: numberOrNull,
+  replayMs: numberOrNull,
+};
+
+const activity = objectOf<Activity>({
+  writes: number,
+  commits: number,
+  rollbacks: number,
+  maxConnections: number,
+  since: optional(text),
+  rates: optional(objectOf<Rates>({ writes: number, reads: number, wal: number })),
+  senders: optional(map(objectOf<Sender>(senderFields))),
+});
 
 const member = objectOf<MemberReport>({
   group: text,
@@ -99,6 +118,7 @@ const member = objectOf<MemberReport>({
   removal: optional(number),
   pausedSince: optional(text),
   sessions: numberOrNull,
+  activity: optional(activity),
   cleanStop: nullable(boolean),
   stoppedAt: nullable(position),
   error: errorOrNull,

@@ -1,14 +1,67 @@
 /** What the cluster measures beyond its status, for metrics and the console. */
 import type { StatusDocument } from './api.ts';
 
-/** The counters of a running server. They begin again when it starts. */
+/**
+ * The load of a running server. The counters begin again at 0 when the server or its agent starts.
+ * Commits and rollbacks are not counted while only pgorbit uses the server.
+ */
 export interface Activity {
-  /** Transactions that have written, on a primary; 0 on a standby. */
+  /** Transactions and subtransactions that have written, on a primary; 0 on a standby. */
   writes: number;
   /** Transactions that were committed, including those that have only read. */
   commits: number;
   rollbacks: number;
   maxConnections: number;
+  /** When the server started, in ISO 8601 format. */
+  since?: string | undefined;
+  /** Absent unless the server has just been measured twice in its present role. */
+  rates?: Rates | undefined;
+  /** By follower; only those that have been sent WAL in the last seconds. */
+  senders?: Record<string, Sender> | undefined;
+}
+
+/** What a server has done in about the last second, per second. */
+export interface Rates {
+  writes: number;
+  /** Transactions that have only read. */
+  reads: number;
+  /** Bytes of WAL that a primary has written, or that a standby has replayed. */
+  wal: number;
+}
+
+/** What pg_stat_replication says about a follower. */
+export interface Sender {
+  /** The positions up to which WAL was sent to it, and received by it; `X/Y`. */
+  sent: string | null;
+  written: string | null;
+  /** The time from the upstream's flush until it had received, flushed and replayed the WAL. */
+  writeMs: number | null;
+  flushMs: number | null;
+  replayMs: number | null;
+}
+
+/** The present measurements of a member. Null is what is not known, or does not apply. */
+export interface MemberMeasures {
+  /** Per second; see Rates. `writes` is null unless the member is the primary. */
+  writes: number | null;
+  reads: number | null;
+  wal: number | null;
+  sessions: number | null;
+  maxConnections: number | null;
+  /** How far it is behind its upstream. A logger's lag ends with the flush. */
+  lagMs: number | null;
+  /** When the server started, in ISO 8601 format. */
+  since: string | null;
+  /** The way of the WAL from the upstream; null unless the member streams. */
+  stream: Stream | null;
+}
+
+/** Positions as `X/Y`, all as the upstream knows them, and the delays of Sender. */
+export interface Stream extends Sender {
+  /** The end of the upstream's WAL. */
+  upstream: string | null;
+  flushed: string | null;
+  replayed: string | null;
 }
 
 /**

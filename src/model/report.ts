@@ -1,5 +1,6 @@
 /** What an agent observes about a member and reports to the leading agent. */
 import type { BackupStatus } from './backups.ts';
+import type { Activity } from './live.ts';
 import type { ErrorReport } from '../system/errors.ts';
 import type { Goal, PromisedPosition, WalPosition, TimelineFork } from './record.ts';
 import type { KeptFolder, RestoreReport } from './restore.ts';
@@ -185,6 +186,8 @@ export interface MemberReport {
   pausedSince?: string | undefined;
   /** Number of client sessions, without those of pgorbit. */
   sessions: number | null;
+  /** Absent for loggers, and while the server does not answer. No decision depends on it. */
+  activity?: Activity | undefined;
   /**
    * Whether the last shutdown was clean, according to pg_control. After a crash of the postmaster,
    * this is false even while other processes of the server are left and `pid` is still set.

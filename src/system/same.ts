@@ -1,9 +1,9 @@
 /**
  * Whether two values of plain data are equal, regardless of the order of their keys. Identical
  * objects are not compared in depth.
- * @param except a key of both objects whose values are not compared
+ * @param except keys of both objects whose values are not compared
  */
-export function same(a: unknown, b: unknown, except?: string): boolean {
+export function same(a: unknown, b: unknown, except?: readonly string[]): boolean {
   if (a === b) return true;
   if (typeof a !== 'object' || typeof b !== 'object' || a === null || b === null) return false;
   if (Array.isArray(a) !== Array.isArray(b)) return false;
@@ -16,12 +16,14 @@ export function same(a: unknown, b: unknown, except?: string): boolean {
   const other = b as Record<string, unknown>;
   let keys = 0;
   for (const key in one) {
+    if (except?.includes(key)) continue;
     keys += 1;
     const value = one[key];
     const second = other[key];
     const equal = value === second ? value !== undefined || key in other : same(value, second);
-    if (!equal && key !== except) return false;
+    if (!equal) return false;
   }
+  if (except !== undefined) keys += except.filter((key) => key in other).length;
   return keys === Object.keys(other).length;
 }
 

@@ -17,6 +17,12 @@ it('the time since the last message from the upstream counts as a change only fr
   expect(isNews(null, report({}))).toBe(true);
 });
 
+it('the activity of a server is no news', () => {
+  const busy = report({ activity: { writes: 9, commits: 9, rollbacks: 0, maxConnections: 100 } });
+  expect([isNews(report({}), busy), isNews(busy, report({}))]).toEqual([false, false]);
+  expect(isNews(busy, { ...busy, sessions: 1 })).toBe(true);
+});
+
 it('a report is ignored if the record places the member on another host', () => {
   const record = { members: { n2: memberRecord('n2', { host: 'h2' }) } } as unknown as GroupRecord;
   expect(isFromRecordedHost(record, { member: 'n2', host: 'h2' })).toBe(true);

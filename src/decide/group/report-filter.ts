@@ -8,13 +8,16 @@ import { same } from '../../system/same.ts';
 const silence = ({ heardMs }: MemberReport): number | null =>
   heardMs !== null && heardMs >= HEARD_MS ? heardMs : null;
 
+/** The fields that differ in nearly every report. */
+const MEASURED: (keyof MemberReport)[] = ['heardMs', 'activity'];
+
 /** Whether a decision can depend on the difference between the two reports about a member. */
 export const isNews = (before: MemberReport | null | undefined, report: MemberReport): boolean =>
   before == null ||
   // Compare the LSN first, because it changes most often.
   before.lsn !== report.lsn ||
   silence(before) !== silence(report) ||
-  !same(before, report, 'heardMs');
+  !same(before, report, MEASURED);
 
 /**
  * Whether the report comes from the host on which the record places the member. A host that has not

@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { TestPostgres, installedVersions } from '../../wal/testing/postgres.ts';
-import { settingsInForce } from './observe.ts';
+import { observe, settingsInForce } from './observe.ts';
 
 test.each(installedVersions())(
   'PostgreSQL %i: removing max_wal_senders is reported as a pending restart, not as an error',
@@ -17,6 +17,26 @@ test.each(installedVersions())(
         .poll(() => settingsInForce(sql, { user: 'postgres', password: '' }))
         .toMatchObject({ pendingRestart: ['max_wal_senders'], errors: [] });
     } finally {
+      await sql.close();
+      await server.destroy();
+    }
+  },
+);
+
+test.each(installedVersions())(
+  'PostgreSQL %i: the counters show the writes of a client at once',
+  async (version) => {
+    const server = await TestPostgres.create(version, { settings: { autovacuum: 'off' } });
+    const sql = server.session();
+    const client = await server.connect();
+    try {
+      const before = (await observe(sql)).counters!;
+      for (let i = 0; i < 5; i += 1) await client.query(`create table t${i} ()`);
+      await client.query('begin');
+      expect((await observe(sql)).counters).toMatchObject({ xid: before.xid! + 5, used: true });
+      expect(Date.parse(before.since)).toBeLessThanOrEqual(Date.now());
+    } finally {
+      await client.end();
       await sql.close();
       await server.destroy();
     }

@@ -1,4 +1,5 @@
 /** What a running server reports about itself. One query in each round reads all of it. */
+import { COUNTERS, type Counters } from './activity.ts';
 import { LIMITS } from './configuration.ts';
 import { LEFT_OVER_SLOT } from './slots.ts';
 import type { Sql } from '../../engine/sql.ts';
@@ -46,6 +47,7 @@ export interface Observation {
   heldUp?: boolean;
   /** The PostgreSQL release, such as `18.7`. Packages may add their own version after a space. */
   release: string;
+  counters?: Counters;
 }
 
 /**
@@ -107,7 +109,8 @@ select r.recovery as "inRecovery",
   case when r.recovery and not exists (select from pg_stat_wal_receiver where status = 'streaming')
     then exists (select from pg_stat_get_activity(null) where backend_type = 'startup'
       and (wait_event_type = 'Lock' or wait_event like 'RecoveryConflict%' or wait_event like 'Buffer%')) else false end as "heldUp",
-  split_part(current_setting('server_version'), ' ', 1) as release
+  split_part(current_setting('server_version'), ' ', 1) as release,
+  ${COUNTERS} as counters
 from (select pg_is_in_recovery() as recovery) r`;
 
 const OBSERVE_MS = 2_000;

@@ -6,6 +6,7 @@ import type { DataLook } from '../../engine/data-directory.ts';
 import { whyUnanswered } from '../../engine/sql.ts';
 import type { TimelineFork } from '../../model/record.ts';
 import type { ErrorReport } from '../../system/errors.ts';
+import { ActivityMeter } from './activity.ts';
 import type { Member } from './member.ts';
 import type { Facts } from './next-step.ts';
 import type { Observation } from './observe.ts';
@@ -17,6 +18,7 @@ export class Observer {
   /** The settings of the running server, as they were read last. */
   readonly settings: SettingsInForce;
   readonly problems: ProblemList;
+  readonly meter = new ActivityMeter();
   readonly #member: Member;
   #observation: Observation | null = null;
   #unanswered: ErrorReport | null = null;
@@ -64,6 +66,7 @@ export class Observer {
     if (server.stopping) return { process: 'stopping' };
     try {
       const seen = await member.sql().observe();
+      this.meter.take(seen, member.now());
       // Under other goals the settings are not read, so that a promotion does not wait for the
       // query.
       const { kind } = member.orders.goal;
@@ -76,6 +79,7 @@ export class Observer {
     } catch (error) {
       environment.log.debug({ err: error }, 'postgres does not answer yet');
       member.connections.adaptTo(error);
+      this.meter.interrupt();
       await this.#reportCrash(false);
       this.#unanswered = whyUnanswered(error);
       this.#observation = null;

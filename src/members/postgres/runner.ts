@@ -124,6 +124,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       ],
       history: member.observer.history,
     });
+    if (report.ready) report.activity = member.observer.meter.activity(member.now());
     if (stall !== null) report.stall = stall;
     if (upstreamStall !== null) report.upstreamStall = upstreamStall;
     if (this.keptData !== undefined) report.keptData = this.keptData;

@@ -23,6 +23,12 @@ const ANSWER_MS = 5_000;
  */
 const POSITION = `select case when pg_catalog.pg_is_in_recovery() then pg_catalog.pg_last_wal_replay_lsn()
   else pg_catalog.pg_current_wal_insert_lsn() end`;
+/**
+ * A session adds its commits to the server's statistics only after it has read a table. Without
+ * this, the probes of many hours would appear there at once, as a peak of load.
+ */
+const COUNTED_POSITION = `${POSITION} from pg_catalog.pg_am limit 1`;
+const COUNT_EVERY_MS = 400;
 const EXECUTE = 'execute facts';
 const SETTINGS = `set search_path = pg_catalog, pg_temp; set plan_cache_mode = force_generic_plan;
   set jit = off; set default_transaction_isolation = 'read committed'`;
@@ -46,6 +52,7 @@ export class Probe {
   readonly #asked = new Map<string, { now: Promise<Rows>; next: Promise<Rows> | null }>();
   readonly #prepared = new WeakMap<Backend, Promise<unknown>>();
   #closed = false;
+  #countedAt = performance.now();
 
   constructor(connect: (signal: AbortSignal) => Promise<Backend>) {
     this.#connect = connect;
@@ -56,7 +63,10 @@ export class Probe {
    * @throws PgorbitError if the server does not answer in time
    */
   async position(): Promise<Lsn> {
-    const [[position] = []] = await within(POSITION_MS, this.#ask(POSITION));
+    const counts = performance.now() - this.#countedAt >= COUNT_EVERY_MS;
+    if (counts) this.#countedAt = performance.now();
+    const sql = counts ? COUNTED_POSITION : POSITION;
+    const [[position] = []] = await within(POSITION_MS, this.#ask(sql));
     return withoutPageHeader(parseLsn(position ?? '0/0'));
   }
 

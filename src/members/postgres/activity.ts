@@ -1,0 +1,134 @@
+/** Turns the counters of a server's statistics into the load that its clients cause. */
+import type { Activity, Rates, Sender } from '../../model/live.ts';
+import { parseLsn } from '../../system/lsn.ts';
+
+/** A session may keep its statistics to itself for 10 s after its last transaction. */
+const STATISTICS_LATE_MS = 12_000;
+/** Rates over a shorter time would be mostly noise. */
+const MEASURE_MS = 700;
+const OLD_MS = 3_000;
+/** Sessions publish their commits once a second, so reads are averaged over several measurements. */
+const READS_OVER = 3;
+
+export interface Counters {
+  /** The transaction id after the newest completed one; null on a standby. */
+  xid: number | null;
+  /** Sums over all databases. `logins` counts the sessions that were opened. */
+  commits: number;
+  rollbacks: number;
+  logins: number;
+  /** Whether a client has done something whose statistics may still arrive. */
+  used: boolean;
+  maxConnections: number;
+  since: string;
+  senders: Record<string, Sender> | null;
+}
+
+const ms = (interval: string): string => `round(extract(epoch from ${interval}) * 1000, 2)`;
+
+/**
+ * SQL for Counters, as part of a query in which `r.recovery` is known. It calls the functions
+ * behind pg_stat_database, because that view computes some thirty values for each database.
+ */
+export const COUNTERS = `(select json_build_object(
+    'xid', case when not r.recovery then pg_snapshot_xmax(pg_current_snapshot())::text::int8 end,
+    'commits', sum(pg_stat_get_db_xact_commit(oid)), 'rollbacks', sum(pg_stat_get_db_xact_rollback(oid)), 'logins', sum(pg_stat_get_db_sessions(oid)),
+    'used', exists (select from pg_stat_get_activity(null) where backend_type = 'client backend' and application_name !~ '^pgorbit($| router| coordinator| definitions)'
+      and (state <> 'idle' or state_change > now() - interval '${STATISTICS_LATE_MS} ms')),
+    'maxConnections', current_setting('max_connections')::int,
+    'since', to_char(pg_postmaster_start_time() at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'),
+    'senders', (select json_object_agg(split_part(application_name, '@', 1), json_build_object('sent', sent_lsn, 'written', write_lsn,
+        'writeMs', ${ms('write_lag')}, 'flushMs', ${ms('flush_lag')}, 'replayMs', ${ms('replay_lag')}))
+      from pg_stat_get_wal_senders() w join pg_stat_get_activity(null) using (pid)
+      where w.state = 'streaming' and (coalesce(write_lag, flush_lag, replay_lag) is not null or sent_lsn > flush_lsn)))
+  from pg_database)`;
+
+interface Reading {
+  at: number;
+  counters: Counters;
+  lsn: string | null;
+}
+
+export class ActivityMeter {
+  #activity: Activity | null = null;
+  #last: Reading | null = null;
+  /** Commits that are not reads of clients, and that the statistics have yet to show. */
+  #expected: { at: number; commits: number }[] = [];
+  #reads: number[] = [];
+
+  /** @param at monotonic time, in milliseconds */
+  take({ counters, lsn }: { counters?: Counters; lsn: string | null }, at: number): void {
+    if (counters === undefined) return;
+    const { since, maxConnections, senders, xid } = counters;
+    if (this.#activity?.since !== since) {
+      this.#activity = { writes: 0, commits: 0, rollbacks: 0, maxConnections };
+      this.interrupt();
+    } else if ((xid === null) !== (this.#last?.counters.xid === null)) this.interrupt();
+    const last = this.#last;
+    const due = last === null || at - last.at >= MEASURE_MS;
+    if (due) this.#last = { at, counters, lsn };
+    this.#activity = {
+      ...this.#activity,
+      ...(due && last !== null && this.#measure(this.#activity, last, { at, counters, lsn })),
+      since,
+      senders: senders ?? undefined,
+    };
+  }
+
+  /** Undefined until the server has answered. While the agent does not ask, only counters remain. */
+  activity(now: number): Activity | undefined {
+    if (this.#activity === null) return undefined;
+    const isOld = now - (this.#last?.at ?? -Infinity) > OLD_MS;
+    return isOld ? { ...this.#activity, rates: undefined, senders: undefined } : this.#activity;
+  }
+
+  /** Called when the server has not answered. It may have crashed, which resets its statistics. */
+  interrupt(): void {
+    this.#last = null;
+    this.#expected = [];
+    this.#reads = [];
+    if (this.#activity !== null) this.#activity = { ...this.#activity, rates: undefined };
+  }
+
+  #measure(total: Activity, from: Reading, to: Reading): Partial<Activity> {
+    // The sums decrease when a database is dropped, and when statistics are reset.
+    const growth = (key: 'xid' | 'commits' | 'rollbacks' | 'logins'): number =>
+      Math.max(0, (to.counters[key] ?? 0) - (from.counters[key] ?? 0));
+    const perSecond = (count: number): number => (count * 1000) / (to.at - from.at);
+    const writes = growth('xid');
+    // Clients with short sessions are seldom seen. The agent itself logs in every few seconds.
+    const used = to.counters.used || writes > 0 || growth('logins') > 1;
+    const commits = used ? growth('commits') : 0;
+    const rollbacks = used ? growth('rollbacks') : 0;
+    // The agent's own query is one commit more.
+    const reads = this.#unexpected(commits, used ? writes + 1 : 0, to.at);
+    this.#reads = [...this.#reads.slice(1 - READS_OVER), perSecond(reads)];
+    const wal = from.lsn === null || to.lsn === null ? 0 : parseLsn(to.lsn) - parseLsn(from.lsn);
+    const rates: Rates = {
+      writes: tenths(perSecond(writes)),
+      reads: tenths(this.#reads.reduce((a, b) => a + b) / this.#reads.length),
+      wal: Math.round(perSecond(Math.max(0, Number(wal)))),
+    };
+    return {
+      writes: total.writes + writes,
+      commits: total.commits + commits,
+      rollbacks: total.rollbacks + rollbacks,
+      rates,
+    };
+  }
+
+  /** How many of `commits` remain after those that were expected, now or a little earlier. */
+  #unexpected(commits: number, expected: number, at: number): number {
+    let rest = commits;
+    this.#expected = [...this.#expected, { at, commits: expected }].filter((one) => {
+      if (at - one.at > STATISTICS_LATE_MS) return false;
+      const shown = Math.min(rest, one.commits);
+      rest -= shown;
+      one.commits -= shown;
+      return one.commits > 0;
+    });
+    return rest;
+  }
+}
+
+const tenths = (value: number): number => Math.round(value * 10) / 10;
