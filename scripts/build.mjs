@@ -22,6 +22,7 @@ const PROGRAMS = {
   agent: 'src/agent/main.ts',
   tasks: 'src/members/task-process.ts',
   signer: 'src/agent/identity/signer-thread.ts',
+  monitor: 'src/monitoring/main.ts',
   logger: 'src/wal/logger/main.ts',
   archiver: 'src/backup/archive/main.ts',
   backup: 'src/control/backup/main.ts',

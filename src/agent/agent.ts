@@ -63,6 +63,8 @@ import type { AddressKeeper } from './host/address-keeper.ts';
 import { addressKeeperOf } from './host/use-addresses.ts';
 import { listenAddresses } from '../system/addresses.ts';
 import { FRESH_MS } from '../decide/group/context.ts';
+import { factsOf } from './monitoring/facts.ts';
+import { Monitor } from './monitoring/monitor.ts';
 import { HostImages } from './host/images.ts';
 
 /** How long an agent that has replaced another one may take to find a leading agent. */
@@ -115,6 +117,7 @@ export class Agent {
   readonly changes: ChangeRunner = new ChangeRunner(this);
   readonly chores: Chores;
   readonly primaries: Primaries = new Primaries(this, () => this.#caughtUp);
+  readonly monitor: Monitor;
   readonly enrolment: Enrolment;
   readonly keeper: SiteKeeper;
   /** The public key with which secrets are encrypted for this host. */
@@ -301,7 +304,15 @@ export class Agent {
       clock: CLOCK,
       unique: () => randomUUID().slice(0, 8),
     });
+    this.monitor = new Monitor({
+      ...common,
+      superseded: () => this.#gate.superseded(),
+      tls: () => this.#serverCertificate.current ?? this.credentials.identity,
+      facts: () => factsOf(this),
+      onNews: () => this.#reporter.soon(),
+    });
     this.#reporter = new Reporter({
+      monitor: this.monitor,
       host: this.config.host,
       reports: () => this.members.reports(),
       services: () => ({
@@ -309,40 +320,49 @@ export class Agent {
         ...this.#addresses.report(),
         ...(this.recovery.recovering && { recovering: true }),
       }),
-      leases: () => this.members.lease.isNeeded,
+      leases: () => this.members.lease.isNeeded || this.monitor.claims,
       send: (id, request) => this.#report(id, request),
       onTaken: () => this.#taken(),
       clock: CLOCK,
       log: this.log,
     });
     this.#handleStreams();
-    this.#topology = new TopologyFeed({
+    this.#topology = this.#topologyFeed();
+    this.#bulletin = new Bulletin({
+      ...common,
+      members: this.members,
+      events,
+      announce: (document) => transport.announce(document),
+      onNews: () => {
+        this.#topology.update();
+        this.monitor.look();
+      },
+    });
+  }
+
+  #topologyFeed(): TopologyFeed {
+    const { home, config, view } = this;
+    return new TopologyFeed({
       folder: feedFolder(home, config.cluster, config.host),
-      user: options.user,
+      user: this.#options.user,
       topology: () =>
         topologyOf({
           cluster: config.cluster,
-          document: this.view.cluster?.document ?? null,
-          records: [...this.view.groups.values()].map(({ record }) => record),
+          document: view.cluster?.document ?? null,
+          records: [...view.groups.values()].map(({ record }) => record),
           status: this.#bulletin.newest,
           informed: this.#leader !== null && view.obstacle() === null,
           socketDirOf: (group, member) => this.members.socketDirOf(group, member),
         }),
       carryOut: (request, signal) => carryOutRequest(this, request, signal),
     });
-    this.#bulletin = new Bulletin({
-      ...common,
-      members: this.members,
-      events,
-      announce: (document) => transport.announce(document),
-      onNews: () => this.#topology.update(),
-    });
   }
 
   #handleStreams(): void {
     this.transport.handle({
       report: (request) => this.#takeReport(request),
-      reportAnswered: (id, known) => this.#reporter.answered(id, known),
+      grant: (request) => this.#grant(request),
+      reportAnswered: (...answer) => this.#reporter.answered(...answer),
       connected: () => {
         this.#reporter.soon();
         // The other host may have come back with another address.
@@ -501,7 +521,7 @@ export class Agent {
 
   /** Stops the agent. Its members keep running unless `halt` is true. */
   async stop(halt: boolean): Promise<void> {
-    await this.#life.stop();
+    await Promise.all([this.monitor.stop(), this.#life.stop()]);
     this.events.flush('all');
     await this.members.stop(halt);
     // Stop the services last, so that the WAL that a primary writes at shutdown is archived.
@@ -590,6 +610,7 @@ export class Agent {
 
   #changed(): void {
     this.#topology?.update();
+    if (this.#bulletin !== undefined) this.monitor.look();
     this.decider?.soon();
     this.keeper?.look();
     this.primaries.look();
@@ -611,7 +632,7 @@ export class Agent {
 
   #report(id: number, request: ReportRequest): void {
     const { self, leader } = this.store.leadership();
-    if (self) this.#reporter.answered(id, this.#takeReport(request));
+    if (self) this.#reporter.answered(id, this.#takeReport(request), this.#grant(request));
     else if (leader !== null) this.transport.report(leader, id, request);
   }
 
@@ -627,6 +648,10 @@ export class Agent {
     return true;
   }
 
+  #grant(request: ReportRequest): string[] {
+    return this.isDecider && this.decider.isNewest(request) ? this.monitor.grant(request) : [];
+  }
+
   /** The leadership has changed: report to the new leading agent at once. */
   #led({ leader, self, term }: Leadership): void {
     this.log.info(
@@ -637,6 +662,7 @@ export class Agent {
     this.#topology.update();
     this.decider.forget();
     this.keeper.forget();
+    this.monitor.forget();
     this.changes.look();
     this.chores.wake();
     this.#reporter.soon();

@@ -2,6 +2,8 @@
 import { keptFolders, restoreReport } from './restore.ts';
 import type {
   ArchiveReport,
+  CheckClaim,
+  MonitorReport,
   MemberProblem,
   MemberReport,
   Release,
@@ -79,6 +81,7 @@ const member = objectOf<MemberReport>({
   verified: optional(boolean),
   ready: boolean,
   release: postgresRelease,
+  server: optional(objectOf({ startedAt: text, replayedAt: textOrNull, replayPaused: boolean })),
   inRecovery: nullable(boolean),
   systemIdentifier: textOrNull,
   timeline: numberOrNull,
@@ -155,6 +158,11 @@ export const REPORT = format({
     /** The agent is getting its Raft state back. */
     recovering: optional(boolean),
     archives: optional(list(archive)),
+    /** The leases of health checks that the host wants. It has released all others. */
+    claims: optional(
+      list(objectOf<CheckClaim>({ group: text, member: text, term: number, holds: boolean })),
+    ),
+    monitor: optional(objectOf<MonitorReport>({ open: list(integer), errors: map(text) })),
     names: optional(object({ found: map(texts), misplaced: texts })),
     routers: optional(
       list(

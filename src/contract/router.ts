@@ -33,6 +33,7 @@ const config = {
   hba: texts,
   remoteTls: nullable(remoteTls),
   loginKey: optional(text),
+  monitoring: flag,
   version: text,
   feed: text,
 };

@@ -47,6 +47,7 @@ const agent = objectOf<AgentStatus>({
   voter: boolean,
   recovering: flag,
   release: described(textOrNull, 'of pgorbit; null if it is not known'),
+  metricsUrl: optional(described(text, 'the address of its metrics, with `monitoring`')),
 });
 
 const member = objectOf<MemberStatus>({
@@ -58,6 +59,8 @@ const member = objectOf<MemberStatus>({
   step: described(textOrNull, 'what its agent does at present'),
   timeline: numberOrNull,
   lsn: textOrNull,
+  receivedLsn: optional(described(text, 'the end of the WAL that it has received')),
+  healthUrl: optional(described(text, 'the address of its health checks, with `monitoring`')),
   lagBytes: numberOrNull,
   lagMs: numberOrNull,
   upstream: described(textOrNull, 'the member that it follows'),
@@ -109,6 +112,7 @@ const group = objectOf<GroupStatus>({
       host: text,
       address: text,
       ports: routerPorts,
+      healthUrl: optional(described(text, 'the address of its health check, with `monitoring`')),
       pid: numberOrNull,
       error: errorOrNull,
     }),

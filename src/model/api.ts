@@ -99,6 +99,8 @@ export interface AgentStatus {
   recovering?: true;
   /** The release of pgorbit that the agent runs, or ran when it last reported; null if not known. */
   release: string | null;
+  /** The address of the host's metrics; absent without `monitoring`. */
+  metricsUrl?: string;
 }
 export interface GroupStatus {
   name: string;
@@ -135,6 +137,8 @@ export interface RouterStatus {
   ports: Record<RouterEndpoint, number | null>;
   /** Null if the router is not running. */
   pid: number | null;
+  /** The address of its health check; absent without `monitoring`. */
+  healthUrl?: string;
   /** Why clients can't connect to the router; null if they can. */
   error: ErrorReport | null;
 }
@@ -163,6 +167,10 @@ export interface MemberStatus {
   step: string | null;
   timeline: number | null;
   lsn: string | null;
+  /** The end of the WAL that the member has received; absent on a primary, and if not known. */
+  receivedLsn?: string;
+  /** The address of its health checks, without a path; absent without `monitoring`. */
+  healthUrl?: string;
   lagBytes: number | null;
   lagMs: number | null;
   /** The member that this one streams from; null for a primary, and while it streams from none. */

@@ -107,6 +107,8 @@ export interface MemberReport {
   ready: boolean;
   /** Null if the server does not answer, and for a logger. */
   release: Release | null;
+  /** Present while a PostgreSQL server answers. The times are in ISO 8601 format. */
+  server?: { startedAt: string; replayedAt: string | null; replayPaused: boolean };
   /** The result of pg_is_in_recovery(); null if not known. */
   inRecovery: boolean | null;
   systemIdentifier: string | null;
@@ -198,6 +200,22 @@ export interface MemberReport {
   error: ErrorReport | null;
   /** How many times in a row the current goal has failed. */
   failures: number;
+}
+
+/** An agent's request for the lease of the primary's health check. */
+export interface CheckClaim {
+  group: string;
+  member: string;
+  term: number;
+  /** Whether the member had the lease when the report was sent. */
+  holds: boolean;
+}
+
+/** The ports of `monitoring` on the reporting host. */
+export interface MonitorReport {
+  open: number[];
+  /** For each port that can't be opened, the code of the error, such as EADDRINUSE. */
+  errors: Record<string, string>;
 }
 
 /** How far a group's WAL has been archived. */

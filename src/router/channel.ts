@@ -22,8 +22,9 @@ export interface WorkerStart {
 export type WorkerCalls = {
   start(start: WorkerStart): void;
   accept(endpoint: Endpoint, socket: Socket): void;
+  /** Only a supervisor of an earlier release calls this. */
   useTls(tls: RouterConfig['tls']): void;
-  /** Gives a coordinator the settings that can change while clients are connected. */
+  /** Gives a worker the settings that can change while clients are connected. */
   configure(config: RouterConfig): void;
   /** @param key in base64 */
   cancel(key: string): Promise<void>;

@@ -6,6 +6,7 @@ import { forwardMessages, type DetachedSocket } from '../wire/forward.ts';
 import { ClientError, ServerConnection } from '../wire/server.ts';
 import { ADMIN_DATABASE, administer, type Administered } from './admin.ts';
 import type { Table } from './admin-tables.ts';
+import { answerCheck } from './health.ts';
 import type { Outage } from './login/outage.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { errorResponse } from '../wire/backend.ts';
@@ -54,6 +55,8 @@ export interface ListenerOptions {
   logins: Logins;
   /** Refuses new clients while no server can be reached. */
   outage?: Outage;
+  /** Whether the port also answers health checks. */
+  answersChecks?: () => boolean;
   /** The cancel keys issued to this worker's clients. */
   cancelKeys: CancelKeys;
   seats: Pick<Seats, 'enter' | 'leave'>;
@@ -139,11 +142,13 @@ export class Listener {
   async #logIn(socket: Socket): Promise<void> {
     const client = new ServerConnection(socket);
     try {
-      const { logins, outage, endpoint, workers } = this.#options;
+      const { logins, outage, endpoint, workers, answersChecks } = this.#options;
+      const admit = async (): Promise<void> => outage?.admit(endpoint);
       const login = await logins.accept(client, socket, {
         admit: async (given) => {
-          if (given.get('database') !== ADMIN_DATABASE) await outage?.admit(endpoint);
+          if (given.get('database') !== ADMIN_DATABASE) await admit();
         },
+        http: answersChecks?.() ? (line) => answerCheck(line, admit) : undefined,
         cancelKeys: workers,
         // Without a replica, the read endpoint uses the primary, and must refuse writes there too.
         ...(endpoint === 'read' && { settings: { default_transaction_read_only: 'on' } }),

@@ -49,6 +49,8 @@ export interface RouterConfig {
   remoteTls: RemoteTls | null;
   /** The key with which it logs in for sessions whose password has changed (tunnel.ts). */
   loginKey?: string;
+  /** Set if its ports also answer health checks. */
+  monitoring?: true;
   /** The version of pgorbit: a router of another version is replaced. */
   version: string;
 }
@@ -87,6 +89,7 @@ export class Router {
   readonly #logins: Logins;
   readonly #listeners = new Map<Endpoint, Listener>();
   readonly #life: Lifecycle;
+  #answersChecks: boolean;
 
   constructor(
     start: WorkerStart,
@@ -99,6 +102,7 @@ export class Router {
     const service = serviceOf(start, supervisor, this.#life);
     const { servers } = service;
     this.#service = service;
+    this.#answersChecks = config.monitoring === true;
     this.servers = servers;
     if (paused) this.#life.run('pausing', async () => void (await servers.pause()));
     const outage = new Outage(servers);
@@ -113,6 +117,7 @@ export class Router {
           endpoint,
           logins: this.#logins,
           outage,
+          answersChecks: () => this.#answersChecks,
           cancelKeys: this.cancelKeys,
           seats: new Seats(
             () => supervisor.call('enter', endpoint),
@@ -145,6 +150,7 @@ export class Router {
 
   configure(config: RouterConfig): void {
     this.useTls(config.tls);
+    this.#answersChecks = config.monitoring === true;
     this.#service.configure?.(config);
   }
 

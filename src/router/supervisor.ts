@@ -58,6 +58,7 @@ const fixed = (config: RouterConfig): object => ({
   ...config,
   tls: null,
   isShared: null,
+  monitoring: null,
   datanodes: isCoordinator(config),
 });
 
@@ -122,11 +123,7 @@ export class Supervisor {
         isDeepStrictEqual(fixed(this.#config), fixed(config))
       ) {
         this.#config = config;
-        await this.#askAll(({ channel }) =>
-          isCoordinator(config)
-            ? channel.call('configure', config)
-            : channel.call('useTls', config.tls),
-        );
+        await this.#askAll(({ channel }) => channel.call('configure', config));
         return;
       }
       let leaving: Worker[] = [];

@@ -32,6 +32,9 @@ export const isHostName = (address: string): boolean =>
 
 export const isLoopback = (ip: string): boolean => ip === '::1' || ip.startsWith('127.');
 
+export const httpUrl = (address: string, port: number): string =>
+  `http://${isIP(address) === 6 ? `[${address}]` : address}:${port}`;
+
 export const isOfThisMachine = (ip: string): boolean =>
   isLoopback(ip) ||
   Object.values(networkInterfaces()).some((all) => all?.some(({ address }) => address === ip));

@@ -13,6 +13,7 @@ export const run = promisify(execFile);
 export const AGENTS_PROGRAMS = [
   'tasks',
   'signer',
+  'monitor',
   'logger',
   'archiver',
   'backup',

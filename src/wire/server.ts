@@ -52,12 +52,16 @@ export interface ServerAuth {
   strangers?: number;
   /** Carries out cancel requests. If it is missing, they are ignored. */
   cancelKeys?: Pick<CancelKeys, 'cancel'>;
+  /** Answers an HTTP request, given its first line. If it is missing, such a client is refused. */
+  http?: ((line: string) => Promise<string>) | undefined;
   /** Takes the connection over after a tunnel request, and resolves when it has ended. */
   tunnel?: ((request: Buffer, client: DetachedSocket) => Promise<void>) | undefined;
 }
 
 /** The first byte of a TLS handshake. A startup packet is too short to begin with it. */
 const TLS_HANDSHAKE = 0x16;
+/** The same holds for the first letter of an HTTP request. */
+const HTTP_METHOD = /[A-Z]/;
 /** The name of the protocol in TLS. A client that begins with TLS has to ask for it. */
 const ALPN = 'postgresql';
 
@@ -150,7 +154,13 @@ export class ServerConnection {
   }
 
   async #startup(auth: ServerAuth): Promise<Map<string, string> | null> {
-    if (auth.tls !== undefined && (await this.#firstByte()) === TLS_HANDSHAKE) {
+    const first = auth.tls === undefined && auth.http === undefined ? 0 : await this.#firstByte();
+    if (auth.http !== undefined && HTTP_METHOD.test(String.fromCharCode(first ?? 0))) {
+      const [line = ''] = (await this.#httpHead()).split(/\r?\n/, 1);
+      await this.write(Buffer.from(await auth.http(line)));
+      return null;
+    }
+    if (auth.tls !== undefined && first === TLS_HANDSHAKE) {
       this.#socket.pause().unshift(this.#splitter.drain());
       if ((await this.#encrypt(auth.tls)).alpnProtocol !== ALPN)
         throw new ClientError('08P01', `a direct TLS connection needs the ALPN protocol "${ALPN}"`);
@@ -298,6 +308,16 @@ export class ServerConnection {
     const bytes = this.#splitter.drain();
     if (bytes.length > 0) this.#splitter.push(bytes);
     return bytes[0];
+  }
+
+  /** Reads up to the empty line: closing a socket with unread data would discard the answer. */
+  async #httpHead(): Promise<string> {
+    let head = this.#splitter.drain().toString('latin1');
+    while (!/\n\r?\n/.test(head) && !this.#closed && head.length < STRANGER_BYTES) {
+      await new Promise<void>((resolve) => this.onArrival(resolve));
+      head += this.#splitter.drain().toString('latin1');
+    }
+    return head;
   }
 
   async #encrypt(options: SecureContextOptions): Promise<TLSSocket> {

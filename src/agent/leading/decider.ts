@@ -69,6 +69,7 @@ export interface Heard {
   number: number;
   release: string;
   names?: ReportRequest['names'];
+  monitor?: ReportRequest['monitor'];
   recovering?: boolean;
 }
 
@@ -179,6 +180,7 @@ export class Decider {
       number: request.number,
       release: request.release,
       names: request.names,
+      monitor: request.monitor,
       ...(request.recovering === true && { recovering: true }),
     });
     this.#routers.set(request.host, { reports: request.routers ?? [], at });
@@ -199,6 +201,12 @@ export class Decider {
     }
     if (news) this.#bell.ring();
     this.#options.onReports?.();
+  }
+
+  /** Whether take() has stored this report, and no later one of its host. */
+  isNewest({ host, pid, started, number }: ReportRequest): boolean {
+    const last = this.agents.get(host);
+    return last?.pid === pid && last.started === started && last.number === number;
   }
 
   /** Whether the host's agent has reported recently. */

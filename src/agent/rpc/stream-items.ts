@@ -19,9 +19,9 @@ export type Item =
   | { kind: 'report'; id: number; request: ReportRequest }
   /**
    * The answer to a report. `known`: the receiver was the leading agent, with a valid mandate, when
-   * it accepted the report.
+   * it accepted the report. `granted`: the groups for which it grants the report's claims.
    */
-  | { kind: 'report-ack'; id: number; known: boolean }
+  | { kind: 'report-ack'; id: number; known: boolean; granted?: string[] }
   /**
    * The cluster's status as `pgorbit status` shows it. The leading agent sends it to the other
    * agents, for the views on their nodes.
@@ -63,7 +63,7 @@ export function itemsIn(
 
 function itemOf(item: unknown, from: string): Item | null {
   if (!isObject(item)) throw new Error('an item is not an object');
-  const { kind, id, known, message } = item;
+  const { kind, id, known, granted, message } = item;
   switch (kind) {
     case 'raft':
       if (!isObject(message)) throw new Error('a raft item without a message');
@@ -78,7 +78,7 @@ function itemOf(item: unknown, from: string): Item | null {
     case 'report-ack':
       if (!isCount(id) || typeof known !== 'boolean')
         throw new Error('an answer to a report of another shape');
-      return { kind, id, known };
+      return { kind, id, known, ...(Array.isArray(granted) && { granted: granted.map(String) }) };
     case 'status':
       return { kind, document: decode(STATUS, item['document'], `the status from ${from}`) };
     case 'alive':

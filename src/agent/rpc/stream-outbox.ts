@@ -36,8 +36,11 @@ export class Outbox {
   }
 
   /** Replaces a waiting answer: the answer to a report also answers all earlier ones. */
-  ack(id: number, known: boolean, at: number): void {
-    this.#ack = { at, item: { kind: 'report-ack', id, known } };
+  ack(id: number, known: boolean, at: number, granted: string[] = []): void {
+    this.#ack = {
+      at,
+      item: { kind: 'report-ack', id, known, ...(granted.length > 0 && { granted }) },
+    };
   }
 
   /** Replaces a status that still waits. */

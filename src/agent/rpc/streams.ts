@@ -56,7 +56,9 @@ export interface StreamHandlers {
   report: (request: ReportRequest) => boolean;
   /** Receives the cluster's status from the leading agent. */
   status: (document: StatusDocument) => void;
-  reportAnswered: (id: number, known: boolean) => void;
+  /** @returns the groups for which the claims of a report that was just accepted are granted */
+  grant?: (request: ReportRequest) => string[];
+  reportAnswered: (id: number, known: boolean, granted?: string[]) => void;
   connected: (peer: string) => void;
   /**
    * Called before a consensus message is sent to the peer, so that other items can be added to the
@@ -377,16 +379,21 @@ export class AgentStreams implements RaftTransport {
       case 'raft':
         return this.#guarded(() => this.#onRaft(target.host, item.message, control));
       case 'report-ack':
-        return this.#guarded(() => this.#handlers.reportAnswered(item.id, item.known));
+        return this.#guarded(() =>
+          this.#handlers.reportAnswered(item.id, item.known, item.granted),
+        );
       case 'report': {
         let known = false;
+        let granted: string[] | undefined;
         this.#guarded(() => {
           known = this.#handlers.report(item.request);
+          if (known) granted = this.#handlers.grant?.(item.request);
         });
-        outbox.ack(item.id, known, this.#options.now());
+        outbox.ack(item.id, known, this.#options.now(), granted);
         // The answer to a report that came along with other items is not urgent: it is sent with
-        // the next heartbeat.
-        if (alone || !known) this.#peers.get(target.host)?.connection?.flush();
+        // the next heartbeat. A new primary's health check waits for it, however.
+        const isAwaited = item.request.claims?.some(({ holds }) => !holds) === true;
+        if (alone || !known || isAwaited) this.#peers.get(target.host)?.connection?.flush();
         return;
       }
       case 'status':

@@ -6,6 +6,7 @@ import type { Clock } from '../../system/clock.ts';
 import { identify } from '../../system/proc.ts';
 import { Bell, sleep, type Lifecycle } from '../../system/lifecycle.ts';
 import type { MemberReport } from '../../model/report.ts';
+import type { Monitor } from '../monitoring/monitor.ts';
 import type { Log } from '../../system/log.ts';
 import { RELEASE } from '../../contract/release.ts';
 import type { ReportRequest } from '../../contract/reports.ts';
@@ -35,6 +36,8 @@ export interface ReporterOptions {
   reports: () => MemberReport[];
   /** The reports about this host's archivers and routers, host names, and the agent's recovery. */
   services?: () => Pick<ReportRequest, 'archives' | 'routers' | 'names' | 'recovering'>;
+  /** Adds to each report, and learns of the answers of a leading agent. */
+  monitor?: Pick<Monitor, 'report' | 'answered'>;
   /** True while a member of this host needs the lease. */
   leases: () => boolean;
   /**
@@ -102,13 +105,15 @@ export class Reporter {
   }
 
   /** @param known is true if the receiver was the leading agent and has accepted the report */
-  answered(id: number, known: boolean): void {
+  answered(id: number, known: boolean, granted: readonly string[] = []): void {
+    const { clock, monitor } = this.#options;
     const sent = this.#open.find((one) => one.id === id);
     this.#open = this.#open.filter((one) => one.id > id);
     if (known) {
       this.#takenAt = Math.max(this.#takenAt, sent?.at ?? -Infinity);
       if (this.#silent) this.#options.log.info({}, 'the leading agent answers again');
       this.#silent = false;
+      if (sent !== undefined) monitor?.answered(id, () => clock.now() - sent.at, granted);
       this.#options.onTaken?.();
     } else {
       this.#refused = true;
@@ -128,13 +133,15 @@ export class Reporter {
     this.#id += 1;
     this.#open.push({ id: this.#id, at: this.#sentAt });
     if (this.#open.length > OPEN_AT_MOST) this.#open.shift();
+    const members = reports();
     send(this.#id, {
       host,
       release: RELEASE,
       pid: process.pid,
       started: process.started,
       number: this.#id,
-      reports: reports(),
+      reports: members,
+      ...this.#options.monitor?.report(this.#id, members),
       ...services?.(),
     });
     // There may be no leading agent for a while: log that once, and once more when one answers

@@ -27,6 +27,7 @@ import type {
   ArchiveReport,
   Follower,
   MemberReport,
+  MonitorReport,
   NamesReport,
   RouterReport,
 } from '../../model/report.ts';
@@ -41,6 +42,7 @@ import { stoppedReasons } from '../../decide/cluster/maintenance.ts';
 import { electionObstacles, pauseStatus, restrictions } from './maintenance.ts';
 import { keptDataOf, restoreReason, restoreStatus } from './restore.ts';
 import { RELEASE } from '../../contract/release.ts';
+import { closedPorts, healthUrl, metricsUrl } from './monitoring.ts';
 import { nameTroubles, withNames } from './names.ts';
 import { byPreference, CONNECT_TIMEOUT } from '../../decide/cluster/routers.ts';
 import { stallOf } from '../../decide/group/stall.ts';
@@ -62,7 +64,13 @@ export interface StatusInput {
   /** When each agent last reported. */
   heard: ReadonlyMap<
     string,
-    { at: number; pid: number; names?: NamesReport | undefined; recovering?: boolean }
+    {
+      at: number;
+      pid: number;
+      names?: NamesReport | undefined;
+      monitor?: MonitorReport | undefined;
+      recovering?: boolean;
+    }
   >;
   /** This agent, which is the leading agent. */
   leader: { host: string; pid: number };
@@ -95,7 +103,10 @@ export function statusOf(input: StatusInput): StatusDocument {
     cluster: input.cluster,
     ...(input.site === null ? {} : { site: input.site }),
     ...pauseStatus(input),
-    agents: input.agents.map((agent) => agentStatus(input, agent)),
+    agents: input.agents.map((agent) => ({
+      ...agentStatus(input, agent),
+      ...metricsUrl(input.document?.spec, agent.host),
+    })),
     groups,
     ...(leaving.length === 0 ? {} : { leaving }),
     volumes: input.volumes,
@@ -135,9 +146,12 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     if (record?.members[wanted.name] === undefined)
       members.push(blankStatus(wanted, input.document!.spec));
   }
-  for (const member of members)
+  const cluster = input.document!.spec;
+  for (const member of members) {
+    Object.assign(member, healthUrl(cluster, member.host, spec.members[member.name]?.healthPort));
     if (member.state === 'unknown' && !input.agents.some(({ host }) => host === member.host))
       member.step = `waiting for host ${member.host} to join`;
+  }
   const reports = new Map(Object.keys(record?.members ?? {}).map((name) => [name, reportOf(name)]));
   const archiver = input.archive?.(spec.name) ?? null;
   const archive = archiveStatus(spec, record, archiver, primary);
@@ -155,7 +169,10 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     settled: input.settled(spec.name),
     site: input.site,
   });
-  const { state, reason } = withNames(found, nameTroubles(input.document!.spec.hosts, input.heard));
+  const { state, reason } = withNames(found, [
+    ...nameTroubles(cluster.hosts, input.heard),
+    ...closedPorts(cluster, spec.name, input.heard),
+  ]);
   return {
     name: spec.name,
     storage: spec.storage,
@@ -219,6 +236,7 @@ function memberStatus(
     timeline: report?.timeline ?? null,
     // A logger replays nothing: show the position that it has flushed.
     lsn: report?.lsn ?? report?.received ?? null,
+    ...(report?.received != null && { receivedLsn: report.received }),
     // For the leading member of a standby site, the lag is shown with the site.
     lagBytes: isPrimary
       ? 0
@@ -310,7 +328,14 @@ function routersOf({ document, router, agents }: StatusInput, group: GroupSpec):
         ? null
         : { code: 'operation-failed', message: `it does not listen on port ${closed} yet` };
     const { address } = document.spec.hosts[host]!;
-    return { host, address, pid: report?.pid ?? null, error: report?.error ?? late, ports };
+    return {
+      host,
+      address,
+      pid: report?.pid ?? null,
+      error: report?.error ?? late,
+      ports,
+      ...healthUrl(document.spec, host, ports.rw),
+    };
   };
   const all = [
     ...routerHosts(document.spec, group).map(({ name }) => stateOf(group.name, name, shared)),

@@ -41,6 +41,8 @@ export interface Observation {
   consumers: number[];
   /** When the server last loaded its configuration files. Each reload changes this value. */
   loadedAt: string;
+  /** When the server started, and when the last replayed transaction committed, in ISO 8601. */
+  times?: { startedAt: string; replayedAt: string | null };
   /** Whether replay on a standby is paused, or is about to be. */
   replayPaused: boolean;
   /** Whether a standby does not stream, and its replay waits for a query. */
@@ -105,6 +107,7 @@ select r.recovery as "inRecovery",
        and case when r.recovery then coalesce((to_jsonb(s) ->> 'synced')::bool, false) else not temporary end) as "logicalSlots",
   array(select active_pid from pg_replication_slots where slot_type = 'logical' and active_pid is not null) as consumers,
   pg_conf_load_time()::text as "loadedAt",
+  json_build_object('startedAt', pg_postmaster_start_time(), 'replayedAt', case when r.recovery then pg_last_xact_replay_timestamp() end) as times,
   case when r.recovery then pg_get_wal_replay_pause_state() <> 'not paused' else false end as "replayPaused",
   case when r.recovery and not exists (select from pg_stat_wal_receiver where status = 'streaming')
     then exists (select from pg_stat_get_activity(null) where backend_type = 'startup'

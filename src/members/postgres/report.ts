@@ -53,6 +53,9 @@ export function reportOf(input: ReportInput): MemberReport {
     ready: input.pid !== null && observation !== null,
     release:
       observation === null ? null : { runs: observation.release, installed: orders.engine.version },
+    ...(observation?.times && {
+      server: { ...observation.times, replayPaused: observation.replayPaused },
+    }),
     inRecovery: observation?.inRecovery ?? (facts?.astray === true ? false : null),
     systemIdentifier: observation?.systemIdentifier ?? input.systemIdentifier,
     timeline: observation?.timeline ?? null,

@@ -99,6 +99,7 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
     // A Citus node requires the node certificate on connections from any host of the cluster.
     remoteTls: remoteTls && { ...remoteTls, ...(group.usesCitus && nodeCertificate(secrets)) },
     ...(trustsRouters(group) && { loginKey: routerAuthority(secrets).key }),
+    ...(spec.monitoring && { monitoring: true }),
     version,
   };
 }

@@ -8,7 +8,7 @@ import type { Socket } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
 import type { CancelKeys } from '../../wire/cancel.ts';
 import { mockVerifier, parseVerifier, type ScramVerifier } from '../../wire/scram.ts';
-import { ClientError, type ServerConnection } from '../../wire/server.ts';
+import { ClientError, type ServerAuth, type ServerConnection } from '../../wire/server.ts';
 import { admission, type AccessRules } from './access.ts';
 import { ClientLogin, queryOf, type Generation, type LoginOptions } from './login.ts';
 import type { FactsQuery, LoginFacts } from './login-facts.ts';
@@ -29,6 +29,7 @@ export interface Entrance {
   cancelKeys: Pick<CancelKeys, 'cancel'>;
   /** Further settings for the sessions on the servers. */
   settings?: Record<string, string>;
+  http?: ServerAuth['http'];
 }
 
 /** How many generations, and facts of users, are kept. */
@@ -60,7 +61,7 @@ export class Logins {
   async accept(
     client: ServerConnection,
     socket: Socket,
-    { admit, cancelKeys, settings }: Entrance,
+    { admit, cancelKeys, settings, http }: Entrance,
   ): Promise<ClientLogin | null> {
     const { access, tls, requireTls = false, tunnels, servers } = this.#options;
     let found!: { facts: LoginFacts; isCurrent: boolean };
@@ -69,6 +70,7 @@ export class Logins {
       tls,
       requireTls,
       cancelKeys,
+      http,
       tunnel: tunnels && ((...given) => tunnels.serve(...given, (one) => servers.addressOf(one))),
       admit: async (given, isEncrypted) => {
         query = queryOf(given);

@@ -1,0 +1,94 @@
+/** Patroni's health checks: whether a member passes the check at a path. Pure. */
+import {
+  isAlive,
+  isInQuorum,
+  isPrimary,
+  isStandbyLeader,
+  lagOf,
+  serverOf,
+  tagsOf,
+} from './view.ts';
+import type { View } from './view.ts';
+
+type Check = (view: View, query: URLSearchParams) => boolean;
+
+/** The default of `lag` for /readiness. */
+const READY_LAG = 1024 ** 2;
+const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
+
+/** Like Patroni, ignores a value that can't be read. */
+function lagIn(query: URLSearchParams): number | null {
+  const [, amount, unit = 'B'] =
+    /^\s*(\d+(?:\.\d+)?)\s*([kMGT]?B)?\s*$/.exec(query.get('lag') ?? '') ?? [];
+  return amount === undefined ? null : Number(amount) * 1024 ** UNITS.indexOf(unit);
+}
+
+const hasTags: Check = (view, query) => {
+  const tags = new Map(Object.entries(tagsOf(view, view.name)));
+  return [...query].every(([key, wanted]) => {
+    if (!key.startsWith('tag_')) return true;
+    const value = tags.get(key.slice('tag_'.length));
+    const isWord = value === true || value === 'true' || value === 'false';
+    return (
+      String(value ?? null) === (isWord ? wanted.toLowerCase() : wanted) && value !== undefined
+    );
+  });
+};
+
+/** Under other goals, a standby is about to be stopped, or to get new data. */
+const READABLE: ReadonlySet<string> = new Set(['follow', 'checkpoint', 'promise', 'promote']);
+
+const replica: Check = (view, query) => {
+  const { record, name, spec } = view;
+  const report = serverOf(view);
+  const member = record?.members[name];
+  if (report?.inRecovery !== true || member === undefined || isStandbyLeader(view)) return false;
+  const [lag, state] = [lagIn(query), query.get('replication_state')];
+  return (
+    READABLE.has(member.goal.kind) &&
+    report.incarnation === member.incarnation &&
+    spec.members[name]?.reads !== false &&
+    (lag === null || lagOf(view, report, 'lsn') <= lag) &&
+    (state === null || (state === 'streaming' && report.streamingFrom !== null))
+  );
+};
+
+const leader: Check = (view) => isPrimary(view) || isStandbyLeader(view);
+const quorum: Check = (view, query) => replica(view, query) && isInQuorum(view, view.name);
+const async: Check = (view, query) => replica(view, query) && !isInQuorum(view, view.name);
+/** With a quorum, no single replica is sure to have a commit. */
+const sync: Check = () => false;
+
+const readiness: Check = (view, query) => {
+  const report = serverOf(view);
+  const by = query.get('mode') === 'write' ? 'received' : 'lsn';
+  return (
+    leader(view, query) ||
+    (report?.streamingFrom != null && lagOf(view, report, by) <= (lagIn(query) ?? READY_LAG))
+  );
+};
+
+const tagged =
+  (...checks: Check[]): Check =>
+  (view, query) =>
+    checks.some((check) => check(view, query)) && hasTags(view, query);
+
+const TABLE: [paths: string, check: Check][] = [
+  ['/ /primary /master /read-write', isPrimary],
+  ['/leader', leader],
+  ['/standby-leader /standby_leader', isStandbyLeader],
+  ['/replica', tagged(replica)],
+  ['/read-only', tagged(leader, replica)],
+  ['/sync /synchronous', sync],
+  ['/quorum', tagged(quorum)],
+  ['/async /asynchronous', tagged(async)],
+  ['/read-only-sync /read-only-synchronous', tagged(leader, sync)],
+  ['/read-only-quorum', tagged(leader, quorum)],
+  ['/health', tagged((view) => serverOf(view) !== null)],
+  ['/liveness', isAlive],
+  ['/readiness', readiness],
+];
+
+export const CHECKS: ReadonlyMap<string, Check> = new Map(
+  TABLE.flatMap(([paths, check]) => paths.split(' ').map((path) => [path, check] as const)),
+);

@@ -1,0 +1,48 @@
+/**
+ * The health check of a router or coordinator. Its own ports answer it, so it tests the way that
+ * clients take, and continues while the agent is down.
+ */
+import { ClientError } from '../wire/server.ts';
+
+const STATUS_TEXTS = {
+  200: 'OK',
+  404: 'Not Found',
+  405: 'Method Not Allowed',
+  503: 'Service Unavailable',
+};
+const READY: ReadonlySet<string> = new Set(['/', '/health', '/readiness']);
+
+type Verdict = [status: keyof typeof STATUS_TEXTS, text: string];
+
+async function judge(method: string, path: string, admit: () => Promise<void>): Promise<Verdict> {
+  if (!['GET', 'HEAD', 'OPTIONS'].includes(method)) return [405, 'a check changes nothing'];
+  if (path === '/liveness') return [200, 'the router runs'];
+  if (!READY.has(path)) return [404, 'the checks of a router are /health and /liveness'];
+  try {
+    await admit();
+    return [200, 'the router accepts clients'];
+  } catch (error) {
+    if (error instanceof ClientError) return [503, error.message];
+    throw error;
+  }
+}
+
+/**
+ * @param line the first line of an HTTP request
+ * @param admit throws the ClientError with which a new client of this port would be refused
+ * @returns the whole response
+ */
+export async function answerCheck(line: string, admit: () => Promise<void>): Promise<string> {
+  const [method = '', path = ''] = line.split(/[ ?]/);
+  const [status, text] = await judge(method, path, admit);
+  const body = method === 'OPTIONS' ? '' : `${text}\n`;
+  return [
+    `HTTP/1.1 ${status} ${STATUS_TEXTS[status]}`,
+    'Content-Type: text/plain; charset=utf-8',
+    `Content-Length: ${Buffer.byteLength(body)}`,
+    'Cache-Control: no-store',
+    'Connection: close',
+    '',
+    method === 'HEAD' ? '' : body,
+  ].join('\r\n');
+}
