@@ -25,6 +25,7 @@ import { Seal } from './identity/seal.ts';
 import { HostMembers } from './host/members.ts';
 import { carryOutRequest } from './api/member-request.ts';
 import { Primaries } from './live/primaries.ts';
+import { History } from './history/history.ts';
 import { Chores } from './leading/chores.ts';
 import { Reporter } from './status/reporter.ts';
 import type { RpcClient } from './rpc/client.ts';
@@ -116,6 +117,7 @@ export class Agent {
   readonly decider: Decider;
   readonly changes: ChangeRunner = new ChangeRunner(this);
   readonly chores: Chores;
+  readonly history: History;
   readonly primaries: Primaries = new Primaries(this, () => this.#caughtUp);
   readonly monitor: Monitor;
   readonly enrolment: Enrolment;
@@ -195,6 +197,7 @@ export class Agent {
     this.#options = options;
     this.#life = life;
     this.chores = new Chores(this, life);
+    this.history = new History(this);
     this.store = store;
     this.sealKey = seal.publicKey;
     this.events = events;
@@ -363,6 +366,7 @@ export class Agent {
       report: (request) => this.#takeReport(request),
       grant: (request) => this.#grant(request),
       reportAnswered: (...answer) => this.#reporter.answered(...answer),
+      point: (point) => this.history.files.add(point),
       connected: () => {
         this.#reporter.soon();
         // The other host may have come back with another address.

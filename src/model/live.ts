@@ -185,4 +185,6 @@ export interface Live {
   changing: Record<string, ChangeInProgress>;
   /** By group. */
   outlook: Record<string, Outlook>;
+  /** By group, and then by member. A member that does not report has no entry. */
+  measures: Record<string, Record<string, MemberMeasures>>;
 }

@@ -14,6 +14,7 @@ import * as branches from './calls/branches.ts';
 import * as change from './calls/change.ts';
 import * as cluster from './calls/cluster.ts';
 import * as enrolment from './calls/enrolment.ts';
+import * as history from './calls/history.ts';
 import * as host from './calls/host.ts';
 import * as images from './calls/images.ts';
 import * as maintenance from './calls/maintenance.ts';
@@ -29,6 +30,7 @@ const MODULES = [
   change,
   cluster,
   maintenance,
+  history,
   host,
   images,
   routers,

@@ -27,6 +27,7 @@ export class Chores {
     );
     const { primaries } = this.#agent;
     this.every(Infinity, 'storing the changes of primary', () => primaries.store(), primaries.due);
+    this.every(1_000, 'measuring', async () => this.#agent.history.measure());
     const showsControl = (host: string): boolean => transport.showsControl(host);
     this.every(VOTERS_EVERY_MS, 'settling the voters', () =>
       settleVoters({ store, view, enrolment, decider, showsControl }),

@@ -4,6 +4,7 @@ import type { Live } from '../../model/live.ts';
 import { dialled } from '../../system/addresses.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { Agent } from '../agent.ts';
+import { measuresOf } from '../history/measures.ts';
 import { statusWithChange } from '../status/current-status.ts';
 import { outlookOf } from './outlook.ts';
 
@@ -34,7 +35,9 @@ async function liveOf(agent: Agent): Promise<Live> {
   const isUrgent = Object.keys(primaries.changing()).length > 0;
   const status = await statusWithChange(agent, isUrgent ? 0 : undefined);
   const outlook: Live['outlook'] = {};
-  for (const name of view.groups.keys()) {
+  const measures: Live['measures'] = {};
+  for (const [name, { record }] of view.groups) {
+    measures[name] = measuresOf(record, decider.seen(name), agent.now());
     const context = decider.contextOf(name);
     if (context !== null && view.cluster !== null)
       outlook[name] = outlookOf(context, view.cluster.document.spec, status.agents, dialled);
@@ -44,6 +47,7 @@ async function liveOf(agent: Agent): Promise<Live> {
     changes: primaries.changes(),
     changing: primaries.changing(),
     outlook,
+    measures,
   };
 }
 

@@ -3,6 +3,8 @@
  * senders have certificates of the cluster.
  */
 import type { StatusDocument } from '../../model/api.ts';
+import type { Point } from '../../model/history.ts';
+import { HISTORY_POINT } from '../../contract/history.ts';
 import { REPORT, type ReportRequest } from '../../contract/reports.ts';
 import { decode } from '../../contract/format.ts';
 import { STATUS } from '../../contract/status.ts';
@@ -27,6 +29,8 @@ export type Item =
    * agents, for the views on their nodes.
    */
   | { kind: 'status'; document: StatusDocument }
+  /** A finished point of the day of measurements, from the leading agent to the control hosts. */
+  | { kind: 'point'; point: Point }
   /** Sent when nothing else has been sent for a while. */
   | { kind: 'alive' };
 
@@ -34,7 +38,11 @@ export type Item =
  * The items that only a leading agent sends. They are ignored unless they come from a control host,
  * because a forged acknowledgement would extend a primary's lease. RaftStore filters Raft messages.
  */
-export const FROM_CONTROL_HOSTS: ReadonlySet<Item['kind']> = new Set(['report-ack', 'status']);
+export const FROM_CONTROL_HOSTS: ReadonlySet<Item['kind']> = new Set([
+  'report-ack',
+  'status',
+  'point',
+]);
 
 /**
  * Checks and returns the items of a frame. It leaves out those that only a newer release knows, and
@@ -81,6 +89,8 @@ function itemOf(item: unknown, from: string): Item | null {
       return { kind, id, known, ...(Array.isArray(granted) && { granted: granted.map(String) }) };
     case 'status':
       return { kind, document: decode(STATUS, item['document'], `the status from ${from}`) };
+    case 'point':
+      return { kind, point: decode(HISTORY_POINT, item['point'], `a measurement from ${from}`) };
     case 'alive':
       return { kind };
     default:

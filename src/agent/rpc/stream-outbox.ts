@@ -4,6 +4,7 @@
  * report replaces the waiting one. Callers pass the current time, in milliseconds.
  */
 import type { StatusDocument } from '../../model/api.ts';
+import type { Point } from '../../model/history.ts';
 import type { Item } from './stream-items.ts';
 import type { ReportRequest } from '../../contract/reports.ts';
 
@@ -24,6 +25,7 @@ export class Outbox {
   #report: Waiting | null = null;
   #ack: Waiting | null = null;
   #status: Waiting | null = null;
+  #point: Waiting | null = null;
   #alive: Waiting | null = null;
 
   raft(message: object, at: number): void {
@@ -46,6 +48,10 @@ export class Outbox {
   /** Replaces a status that still waits. */
   status(document: StatusDocument, at: number): void {
     this.#status = { at, item: { kind: 'status', document } };
+  }
+
+  point(point: Point, at: number): void {
+    this.#point = { at, item: { kind: 'point', point } };
   }
 
   /**
@@ -73,11 +79,12 @@ export class Outbox {
       characters += text.length;
       taken.push(text);
     };
-    for (const slot of [this.#ack, this.#report, this.#status, this.#alive])
+    for (const slot of [this.#ack, this.#report, this.#status, this.#point, this.#alive])
       if (slot !== null) add(slot);
     this.#ack = null;
     this.#report = null;
     this.#status = null;
+    this.#point = null;
     this.#alive = null;
     let next = 0;
     for (; next < this.#raft.length && characters < FRAME_CHARACTERS; next += 1)
@@ -92,6 +99,7 @@ export class Outbox {
       this.#ack === null &&
       this.#report === null &&
       this.#status === null &&
+      this.#point === null &&
       this.#alive === null
     );
   }

@@ -11,6 +11,7 @@ import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import { ADMIN, isControlHost, type Identity } from '../identity/ca.ts';
 import type { StatusDocument } from '../../model/api.ts';
+import type { Point } from '../../model/history.ts';
 import { contextOf, fingerprintOn, type IsRevoked, type RpcTarget } from './client.ts';
 import { StreamConnection } from './stream-connection.ts';
 import { FROM_CONTROL_HOSTS, type Item } from './stream-items.ts';
@@ -59,6 +60,7 @@ export interface StreamHandlers {
   /** @returns the groups for which the claims of a report that was just accepted are granted */
   grant?: (request: ReportRequest) => string[];
   reportAnswered: (id: number, known: boolean, granted?: string[]) => void;
+  point?: (point: Point) => void;
   connected: (peer: string) => void;
   /**
    * Called before a consensus message is sent to the peer, so that other items can be added to the
@@ -232,6 +234,11 @@ export class AgentStreams implements RaftTransport {
     }
   }
 
+  /** Sends the point to these hosts with the next message, which is a heartbeat at the latest. */
+  share(point: Point, hosts: readonly string[]): void {
+    for (const host of hosts) this.#peers.get(host)?.outbox.point(point, this.#options.now());
+  }
+
   /** The hosts of all connected agents. */
   connected(): string[] {
     return [...this.#peers.values()].flatMap(({ target, connection }) =>
@@ -398,6 +405,8 @@ export class AgentStreams implements RaftTransport {
       }
       case 'status':
         return this.#guarded(() => this.#handlers.status(item.document));
+      case 'point':
+        return this.#guarded(() => this.#handlers.point?.(item.point));
       case 'alive':
     }
   }

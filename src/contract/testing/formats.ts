@@ -4,6 +4,7 @@ import * as change from '../change.ts';
 import * as copies from '../copies.ts';
 import * as documents from '../documents.ts';
 import type { Format } from '../format.ts';
+import * as history from '../history.ts';
 import * as home from '../home.ts';
 import * as logger from '../logger.ts';
 import * as memberFiles from '../member-files.ts';
@@ -19,6 +20,7 @@ export const MODULES = {
   change,
   copies,
   documents,
+  history,
   home,
   logger,
   'member-files': memberFiles,

@@ -1,0 +1,74 @@
+/** What the members' reports say about load and lag. Pure. */
+import { FRESH_MS, type Seen } from '../../decide/group/context.ts';
+import { HEARD_MS } from '../../decide/group/promotion.ts';
+import type { MemberMeasures, Stream } from '../../model/live.ts';
+import type { GroupRecord, MemberRecord } from '../../model/record.ts';
+import type { MemberReport } from '../../model/report.ts';
+import { parseLsn } from '../../system/lsn.ts';
+
+type ReportOf = (member: string) => MemberReport | undefined;
+
+/** By member. One that has not reported recently has no entry. */
+export function measuresOf(
+  record: GroupRecord,
+  seen: Readonly<Record<string, Seen>>,
+  now: number,
+): Record<string, MemberMeasures> {
+  const reportOf: ReportOf = (name) =>
+    now - (seen[name]?.at ?? -Infinity) <= FRESH_MS ? seen[name]?.report : undefined;
+  const all: Record<string, MemberMeasures> = {};
+  for (const member of Object.values(record.members)) {
+    const report = reportOf(member.name);
+    if (report === undefined) continue;
+    const { rates, maxConnections = null, since = null } = report.activity ?? {};
+    const stream = streamOf(member, report, reportOf);
+    all[member.name] = {
+      writes: report.inRecovery === false ? (rates?.writes ?? null) : null,
+      reads: rates?.reads ?? null,
+      wal: rates?.wal ?? null,
+      sessions: report.sessions,
+      maxConnections,
+      lagMs: lagOf(member, report, stream),
+      since,
+      stream,
+    };
+  }
+  return all;
+}
+
+function streamOf(
+  { name, goal }: MemberRecord,
+  report: MemberReport,
+  reportOf: ReportOf,
+): Stream | null {
+  if (goal.kind !== 'follow' || goal.upstream.site !== undefined || report.streamingFrom === null)
+    return null;
+  const upstream = reportOf(goal.upstream.member);
+  const follower = upstream?.followers.find((one) => one.name === name);
+  if (upstream === undefined || follower === undefined) return null;
+  return {
+    upstream: upstream.received ?? upstream.lsn,
+    sent: follower.flush,
+    written: follower.flush,
+    writeMs: null,
+    flushMs: null,
+    replayMs: null,
+    ...upstream.activity?.senders?.[name],
+    flushed: follower.flush,
+    replayed: follower.replay,
+  };
+}
+
+function lagOf({ role }: MemberRecord, report: MemberReport, stream: Stream | null): number | null {
+  // A standby without WAL has replayed all that it has, however far behind it is.
+  if (report.streamingFrom === null) return null;
+  if (stream === null) return report.lagMs;
+  const isLogger = role === 'logger';
+  const reached = isLogger ? stream.flushed : stream.replayed;
+  const isBehind =
+    stream.upstream !== null && reached !== null && parseLsn(reached) < parseLsn(stream.upstream);
+  const lag = (isLogger ? stream.flushMs : stream.replayMs) ?? (isBehind ? report.lagMs : 0);
+  // The upstream measures when the member answers, so its figure stands still during a silence.
+  const silence = report.heardMs ?? 0;
+  return isBehind && silence >= HEARD_MS ? Math.max(lag ?? 0, silence) : lag;
+}
