@@ -30,6 +30,7 @@ const PROGRAMS = {
   packer: 'src/backup/pack/worker.ts',
   restore: 'src/control/backup/prepare/main.ts',
   branch: 'src/control/branch/main.ts',
+  console: 'src/console/main.ts',
   router: 'src/router/main.ts',
   'router-worker': 'src/router/worker.ts',
   sharding: 'src/sharding/main.ts',

@@ -129,6 +129,7 @@ export class Agent {
   readonly account: Account;
   readonly #gate: SiteGate;
   readonly now = (): number => performance.now();
+  readonly agedStatus: Bulletin['aged'] = () => this.#bulletin.aged();
   readonly #life: Lifecycle;
   readonly #options: AgentOptions;
   readonly #standing: Standing;

@@ -12,6 +12,7 @@ import {
   AGENTS_KEY,
   AUTHORITY_KEY,
   CHANGE_KEY,
+  CONSOLE_KEY,
   DEPARTED_KEY,
   groupKey,
   LOCK_KEY,
@@ -32,6 +33,7 @@ import {
   type RevokedDocument,
   type LockDocument,
 } from '../contract/documents.ts';
+import type { ConsoleDocument } from '../contract/console.ts';
 import { toReport, type ErrorReport } from '../system/errors.ts';
 
 export interface RecordAt {
@@ -50,6 +52,7 @@ export class ClusterView {
   agents: AgentsDocument | null = null;
   authority: AuthorityDocument | null = null;
   tokens: TokensDocument | null = null;
+  console: ConsoleDocument | null = null;
   revoked: RevokedDocument | null = null;
   departed: DepartedDocument | null = null;
   /** `seenAt` is the monotonic time at which this agent learned of this revision. */
@@ -122,6 +125,7 @@ export class ClusterView {
     else if (key === AGENTS_KEY) this.agents = value as AgentsDocument | null;
     else if (key === AUTHORITY_KEY) this.authority = value as AuthorityDocument | null;
     else if (key === TOKENS_KEY) this.tokens = value as TokensDocument | null;
+    else if (key === CONSOLE_KEY) this.console = value as ConsoleDocument | null;
     else if (key === REVOKED_KEY) this.revoked = value as RevokedDocument | null;
     else if (key === DEPARTED_KEY) this.departed = value as DepartedDocument | null;
     else if (key === LOCK_KEY)

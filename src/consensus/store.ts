@@ -55,6 +55,8 @@ export const AUTHORITY_KEY = 'ca';
 export const AGENTS_KEY = 'agents';
 /** Hashes of the join and login tokens. */
 export const TOKENS_KEY = 'tokens';
+/** Hashes of the tokens for the console's API, and the logins that have logged out. */
+export const CONSOLE_KEY = 'console';
 /** Certificates of hosts that were removed. */
 export const REVOKED_KEY = 'revoked';
 /** The machines of hosts that were removed or replaced. */

@@ -3,6 +3,7 @@ import type { ClusterDocument } from '../model/api.ts';
 import type { Cause, ChangeOfPrimary, ChangesOfPrimary, Phase, PhaseName } from '../model/live.ts';
 import type { HandOver, PeerSite, SiteDocument } from '../model/site.ts';
 import type { SecretsDocument } from '../model/spec.ts';
+import { CONSOLE } from './console.ts';
 import { decode, format, type Decoded, type Format } from './format.ts';
 import { account, agentAddresses, departureFields, noticeFields, position } from './parts.ts';
 import { GROUP_RECORD } from './record.ts';
@@ -214,6 +215,7 @@ const BY_KEY: Readonly<Record<string, unknown>> = {
   ca: AUTHORITY,
   agents: AGENTS,
   tokens: TOKENS,
+  console: CONSOLE,
   revoked: REVOKED,
   departed: DEPARTED,
   lock: LOCK,

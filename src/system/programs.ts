@@ -21,6 +21,7 @@ export const AGENTS_PROGRAMS = [
   'packer',
   'restore',
   'branch',
+  'console',
   'router',
   'router-worker',
   'sharding',

@@ -13,6 +13,7 @@ import * as backups from './calls/backups.ts';
 import * as branches from './calls/branches.ts';
 import * as change from './calls/change.ts';
 import * as cluster from './calls/cluster.ts';
+import * as console from './calls/console.ts';
 import * as enrolment from './calls/enrolment.ts';
 import * as history from './calls/history.ts';
 import * as host from './calls/host.ts';
@@ -37,6 +38,7 @@ const MODULES = [
   backups,
   restore,
   branches,
+  console,
   enrolment,
   sites,
 ] as const;

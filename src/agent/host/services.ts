@@ -23,6 +23,7 @@ import type { Log } from '../../system/log.ts';
 import { RELEASE } from '../../contract/release.ts';
 import { feedFolder } from '../../topology/lines.ts';
 import type { Agent } from '../agent.ts';
+import { HostConsole, type ConsoleNeeds } from '../logins/host-console.ts';
 import { ADMIN } from '../identity/ca.ts';
 import {
   assignmentOf,
@@ -179,8 +180,9 @@ export const servicesOf = (
     log,
     status,
   }: HostOptions & Pick<BackupRunnerOptions, 'status'>,
-  agent: Pick<Agent, 'call'> & BranchNeeds,
+  agent: Pick<Agent, 'call'> & BranchNeeds & ConsoleNeeds,
 ) => ({
+  console: new HostConsole(agent),
   branches: new HostBranches(
     { home, cluster, host, account, view, ca, serverCertificate, tell, log },
     agent,

@@ -16,7 +16,11 @@ import { copyKoffi } from '../../system/koffi.ts';
 import { allPids, bootId, identify } from '../../system/proc.ts';
 import { AGENTS_PROGRAMS, INSTALLED, installedBuild, runsFrom } from '../../system/programs.ts';
 
-const FILES = [...AGENTS_PROGRAMS.map((name) => `${name}/main.js`), 'libpg-query.wasm'];
+const FILES = [
+  ...AGENTS_PROGRAMS.map((name) => `${name}/main.js`),
+  ...['index.html', 'main.js', 'main.css'].map((name) => `console/page/${name}`),
+  'libpg-query.wasm',
+];
 
 /** A copy has this name while the process with this ID creates or deletes it. */
 const ASIDE = /\.aside-(\d+)$/;

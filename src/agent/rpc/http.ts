@@ -19,10 +19,11 @@ export const BODY_LIMIT = 8 * 1024 * 1024;
 export async function readRequest(
   request: IncomingMessage,
   limit: number = BODY_LIMIT,
+  refusal: () => PgorbitError = tooLarge,
 ): Promise<object> {
   if (request.method === 'GET')
     return Object.fromEntries(new URL(request.url ?? '/', 'https://agent').searchParams);
-  const text = await readBody(request, limit);
+  const text = await readBody(request, limit, refusal);
   if (text === '') return {};
   let value: unknown;
   try {
@@ -35,13 +36,17 @@ export async function readRequest(
   return value;
 }
 
-async function readBody(request: IncomingMessage, limit: number): Promise<string> {
+async function readBody(
+  request: IncomingMessage,
+  limit: number,
+  refusal: () => PgorbitError,
+): Promise<string> {
   const chunks: Buffer[] = [];
   let size = 0;
   // destroyOnReturn: false, because the answer is still to be sent over the same connection.
   for await (const chunk of request.iterator({ destroyOnReturn: false })) {
     size += (chunk as Buffer).length;
-    if (size > limit) throw tooLarge();
+    if (size > limit) throw refusal();
     chunks.push(chunk as Buffer);
   }
   return Buffer.concat(chunks).toString('utf8');

@@ -389,7 +389,7 @@ const certificateOf = (socket: TLSSocket): PeerCertificate | null =>
   socket.getPeerCertificate() as PeerCertificate | null;
 
 /** 4xx: the caller has to change something; 5xx: the error is in the cluster or on the host. */
-function statusOf(error: unknown): number {
+export function statusOf(error: unknown): number {
   if (!(error instanceof PgorbitError)) return 500;
   if (error.code === 'agent-unreachable') return 503;
   if (error.code === 'state-conflict') return 409;

@@ -34,6 +34,7 @@ export class Bulletin {
   newest: StatusDocument | null = null;
   /** Rings when the status should be sent before its time. */
   readonly due = new Bell();
+  #receivedAt = 0;
   #told = { text: '', at: -Infinity };
 
   constructor(options: BulletinOptions) {
@@ -67,9 +68,15 @@ export class Bulletin {
       if (record.promotion?.hung || record.stallFailovers !== undefined) this.due.ring();
   }
 
+  /** `newest`, with the time since it has arrived. */
+  aged(): { status: StatusDocument; ageMs: number } | null {
+    return this.newest && { status: this.newest, ageMs: this.#options.now() - this.#receivedAt };
+  }
+
   take(document: StatusDocument): Promise<void> {
     const { events, members, onNews } = this.#options;
     this.newest = document;
+    this.#receivedAt = this.#options.now();
     onNews();
     members.archived(document);
     return this.#feed.update(document, events.newest(), members.dataFolders());

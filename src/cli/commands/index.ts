@@ -12,6 +12,7 @@ export interface Entry {
 const FILES = {
   up: () => import('./up.ts'),
   status: () => import('./status.ts'),
+  console: () => import('./console.ts'),
   down: () => import('./down.ts'),
   destroy: () => import('./destroy.ts'),
   host: () => import('./host.ts'),
@@ -56,6 +57,7 @@ const SUMMARIES: Record<string, Partial<Record<keyof typeof FILES, string>>> = {
   'Clusters:': {
     up: 'create or change the cluster that a manifest describes',
     status: 'members, roles, lag, and what the volume holds',
+    console: 'see and operate the cluster in a browser',
     down: 'stop everything; the data stay',
     destroy: 'remove what pgorbit made, and nothing else',
   },

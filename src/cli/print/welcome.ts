@@ -41,6 +41,7 @@ export function renderWelcome({ status, took, uris, hidden }: Welcome, style: St
       `pgorbit status${ofIt}`,
       `who does what, and ${status.volumes.length === 0 ? 'how far each of them is' : 'what the volume holds'}`,
     ],
+    [`pgorbit console${ofIt}`, 'the same and more, in a browser'],
     [`pgorbit sql${inIt} -c 'select version()'`, 'SQL with nothing but Node'],
     group?.sharding === undefined
       ? [`pgorbit add replica${inIt}`, 'one more reader, in seconds']

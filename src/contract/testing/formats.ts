@@ -1,6 +1,7 @@
 /** All formats, by the name under which they are exported. */
 import * as backups from '../backups.ts';
 import * as change from '../change.ts';
+import * as console from '../console.ts';
 import * as copies from '../copies.ts';
 import * as documents from '../documents.ts';
 import type { Format } from '../format.ts';
@@ -18,6 +19,7 @@ import * as topology from '../topology.ts';
 export const MODULES = {
   backups,
   change,
+  console,
   copies,
   documents,
   history,

@@ -36,7 +36,8 @@ export async function readStatus(control: Control, cluster: Cluster): Promise<St
   });
 }
 
-async function readLocalStatus(
+/** What can be seen without a leading agent. */
+export async function readLocalStatus(
   { home, signal }: Control,
   cluster: Cluster,
 ): Promise<StatusDocument> {

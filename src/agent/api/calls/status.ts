@@ -48,13 +48,16 @@ export const readEvents = call({
   request: z.object({
     after: z.string().describe('the sequence number; 0: from the start'),
     waitMs: z.string().describe('how long to wait, ms'),
+    latest: z.literal('true').exactOptional().describe('only the latest 200 events, at once'),
   }),
   answer: z.object({
     events: z.array(stored(EVENT)),
     sequence: z.int().describe('for `after` of the next request'),
   }),
-}).handledBy(async (agent, { after, waitMs }, { signal }) => {
-  const events = await agent.events.wait(Number(after), Number(waitMs), signal);
+}).handledBy(async (agent, { after, waitMs, latest }, { signal }) => {
+  const events = latest
+    ? [...agent.events.newest()]
+    : await agent.events.wait(Number(after), Number(waitMs), signal);
   return {
     events,
     sequence: events.at(-1)?.sequence ?? Math.max(Number(after), agent.events.sequence),

@@ -1,0 +1,12 @@
+/** The routes of the console's API. Every export of these modules is a route. */
+import type { Route } from '../route.ts';
+import * as session from './session.ts';
+import * as stream from './stream.ts';
+
+const MODULES: Record<string, Route>[] = [
+  // One line for each subject.
+  session,
+  stream,
+];
+
+export const ROUTES: readonly Route[] = MODULES.flatMap((module) => Object.values(module));

@@ -1,0 +1,76 @@
+/** Who may use the console, and what an agent and its console's process tell each other. */
+import type { EventDraft } from '../system/event.ts';
+import type { AgentAddress } from './agents.ts';
+
+/** A viewer changes nothing. An operator also starts actions. */
+export const CONSOLE_ROLES = ['viewer', 'operator'] as const;
+export type ConsoleRole = (typeof CONSOLE_ROLES)[number];
+
+export const SESSION_MS = 12 * 3_600_000;
+
+/** A secret that is valid on one host. */
+export interface Grant {
+  /**
+   * A link begins a login, and a ticket continues it on another host. Both are exchanged once for a
+   * session, whose secret is in a cookie.
+   */
+  kind: 'link' | 'ticket' | 'session';
+  hash: string;
+  /** Identifies the login on all hosts. It is no secret. */
+  login: string;
+  role: ConsoleRole;
+  /** In milliseconds since 1970. */
+  expires: number;
+}
+
+/** A token for the console's API, which is valid on all control hosts. */
+export interface ApiToken {
+  hash: string;
+  role: ConsoleRole;
+  /** Both in milliseconds since 1970. */
+  created: number;
+  expires: number;
+}
+
+/** What the console's process has to know to admit a request without asking the agent. */
+export interface ConsoleState {
+  grants: Grant[];
+  /** By name. */
+  tokens: Record<string, ApiToken>;
+  agents: AgentAddress[];
+  /** The control hosts, including this one, with their addresses in the manifest. */
+  consoles: { host: string; address: string }[];
+  /** The agent's certificate and key; null on loopback. */
+  tls: { cert: string; key: string } | null;
+}
+
+/** The first argument of the console's process, as JSON. */
+export interface ConsoleStart {
+  home: string;
+  cluster: string;
+  clusterId: string;
+  host: string;
+  address: string;
+  /** The inherited file descriptors: the listening sockets, and the connection that has started it. */
+  listeners: number[];
+  connection: number;
+}
+
+export interface ToConsole {
+  serial: number;
+  state: ConsoleState;
+}
+
+/** `taken` confirms that the state with this serial number is in force. */
+export type FromConsole = { taken: number } | { event: EventDraft };
+
+/** The console uses HTTPS, unless its host's address in the manifest is a loopback address. */
+export const schemeOf = (address: string): 'http' | 'https' =>
+  /^(localhost|::1|127(\.\d+){3})$/.test(address) ? 'http' : 'https';
+
+export const originOf = (address: string, port: number | '*'): string =>
+  `${schemeOf(address)}://${address.includes(':') ? `[${address}]` : address}:${port}`;
+
+/** Names the holder of a session in events. */
+export const loginName = ({ role, login }: Pick<Grant, 'role' | 'login'>): string =>
+  `${role === 'operator' ? 'an' : 'a'} ${role} (login ${login})`;
