@@ -1,12 +1,110 @@
+/** Is it well? Who takes the writes? What may still fail? What happened? */
 import type { JSX } from 'preact';
-import { Sentence } from '../../common/parts.tsx';
-import { texts } from '../../texts.ts';
+import { Aged } from '../../common/aged.tsx';
+import { RoleMark } from '../../common/marks.tsx';
+import { Section, Table } from '../../common/parts.tsx';
+import { ago, DASH } from '../../format.ts';
+import { groupHealth } from '../../health/group.ts';
+import { HealthSentence } from '../../health/sentence.tsx';
+import { groupLink } from '../../route.ts';
+import { health, isOld, now, oldForMs, silentMs } from '../../state.ts';
 import type { View, ViewProps } from '../view.ts';
-
-const t = texts({ en: { title: 'Overview' }, zh: { title: '总览' } });
+import { Mark, type OfGroup } from './cards.tsx';
+import { factsOf } from './facts.ts';
+import './overview.css';
+import { Picture, Votes } from './picture.tsx';
+import { t } from './texts.ts';
 
 export const overview: View = { title: () => t().title, Page: Overview };
 
-function Overview({ group }: ViewProps): JSX.Element {
-  return <Sentence head={`${group.name}: ${group.state}`} text={group.reason} />;
+function Overview({ live, group }: ViewProps): JSX.Element {
+  const several = live.status.groups.length > 1;
+  const old = isOld.value ? 'old' : '';
+  return (
+    <>
+      <HealthSentence health={health.value!} />
+      <div class={old}>
+        {!(group.name in live.changing) && <Facts live={live} group={group} />}
+        {several && <Groups live={live} group={group} />}
+      </div>
+      <div class="overview">
+        <Section
+          class={old}
+          title={several ? t().pictureOf(group.name) : t().picture}
+          note={<Votes live={live} group={group} />}
+          end={oldForMs.value > 0 && <b class="small">{t().asOf(ago(oldForMs.value))}</b>}
+        >
+          <Picture live={live} group={group} />
+        </Section>
+      </div>
+    </>
+  );
+}
+
+function Facts({ live, group }: OfGroup): JSX.Element {
+  return (
+    <dl class="key-facts">
+      {factsOf(live, group, now.value).map(({ label, value, note, href }) => (
+        <div>
+          <dt class="small faint">{label}</dt>
+          <dd>
+            <Aged>
+              <b>{href === undefined ? value : <a href={href}>{value}</a>}</b>
+            </Aged>
+            {note && <small class="quiet">{note}</small>}
+          </dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+function Groups({ live, group: chosen }: OfGroup): JSX.Element {
+  const scene = { live, silentMs: silentMs.value, now: now.value };
+  const rows = live.status.groups.map((group) => ({ group, ...groupHealth(scene, group) }));
+  return (
+    <Section class="groups" title={t().groups}>
+      <Table
+        label={t().groups}
+        rows={rows}
+        keyOf={({ group }) => group.name}
+        columns={[
+          {
+            title: t().group,
+            cell: ({ group }) => (
+              <a
+                class="link"
+                href={groupLink(group.name, 'overview')}
+                aria-current={group === chosen}
+              >
+                {group.name}
+              </a>
+            ),
+          },
+          {
+            title: t().state,
+            cell: ({ level, head }) => (
+              <>
+                <Mark level={level} /> {isOld.value ? DASH : head}
+              </>
+            ),
+          },
+          {
+            title: t().members,
+            wide: true,
+            cell: ({ group }) => (
+              <div class="row">
+                {group.members.slice(0, 5).map(({ name, role }) => (
+                  <a href={groupLink(group.name, 'member', name)}>
+                    <RoleMark role={role} /> {name}
+                  </a>
+                ))}
+                {group.members.length > 5 && `+${group.members.length - 5}`}
+              </div>
+            ),
+          },
+        ]}
+      />
+    </Section>
+  );
 }

@@ -1,0 +1,72 @@
+/** Puts what the server sends into the signals of state.ts, and lets it age. */
+import { batch } from '@preact/signals';
+import type { OrbitEvent } from '../../system/event.ts';
+import type { State } from '../api/stream.ts';
+import { connect } from './connection.ts';
+import { ageMs, contact, events, leaderless, live, now, session, silentMs } from './state.ts';
+
+const KEPT_EVENTS = 1000;
+const TICK_MS = 250;
+
+/** The monotonic clock stands still while a laptop sleeps, and the other one can be set back. */
+interface Instant {
+  monotonic: number;
+  wall: number;
+}
+
+const before = (ms: number): Instant => ({
+  monotonic: performance.now() - ms,
+  wall: Date.now() - ms,
+});
+const wholeSeconds = (ms: number): number => Math.floor(ms / 1000) * 1000;
+const since = ({ monotonic, wall }: Instant): number =>
+  wholeSeconds(Math.max(performance.now() - monotonic, Date.now() - wall));
+
+let measured = before(0);
+/** When each host was last seen to answer. */
+const answered = new Map<string, Instant>();
+
+export function feed(): void {
+  connect({
+    session: (given) => (session.value = given),
+    link: (link) =>
+      batch(() => {
+        contact.value = link;
+        if (link.state === 'ended') [live.value, events.value] = [null, []];
+      }),
+    state: (state) => batch(() => take(state)),
+    events: (fresh) => (events.value = merge(events.value, fresh)),
+  });
+  setInterval(() => batch(tick), TICK_MS);
+}
+
+function take(state: State): void {
+  leaderless.value = state.leaderless;
+  if (state.live !== null) {
+    live.value = state.live;
+    measured = before(state.ageMs);
+  }
+  const agents = (state.leaderless ? state.leaderless.local : state.live?.status)?.agents ?? [];
+  for (const agent of agents)
+    if (agent.state !== 'unreachable') answered.set(agent.host, before(0));
+  const silent = agents.filter(
+    (agent) => agent.state === 'unreachable' && answered.has(agent.host),
+  );
+  silentMs.value = Object.fromEntries(silent.map(({ host }) => [host, since(answered.get(host)!)]));
+  tick();
+}
+
+function tick(): void {
+  ageMs.value = since(measured);
+  now.value = wholeSeconds(Date.now());
+}
+
+function merge(known: readonly OrbitEvent[], fresh: readonly OrbitEvent[]): OrbitEvent[] {
+  // A host that has been replaced counts from the beginning again.
+  const all = new Map(
+    [...known, ...fresh].map((one) => [`${one.host} ${one.sequence} ${one.time}`, one]),
+  );
+  return [...all.values()]
+    .sort((a, b) => Date.parse(a.time) - Date.parse(b.time))
+    .slice(-KEPT_EVENTS);
+}

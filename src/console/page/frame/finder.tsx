@@ -1,0 +1,114 @@
+/** The key `/`: goes to any view, group or member, or opens an action. */
+import { signal } from '@preact/signals';
+import type { JSX } from 'preact';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { roleName } from '../common/marks.tsx';
+import { go, groupLink, link } from '../route.ts';
+import { live } from '../state.ts';
+import { t } from './texts.ts';
+import { listed } from './views.ts';
+
+export const isFinding = signal(false);
+
+interface Entry {
+  name: string;
+  /** What it is. */
+  note: string;
+  open: () => void;
+}
+
+function entries(): Entry[] {
+  const groups = live.value?.status.groups ?? [];
+  const several = groups.length > 1;
+  return [
+    ...listed.value.map(({ id, title }) => ({
+      name: title(),
+      note: t().view,
+      open: () => go(link(id)),
+    })),
+    ...(several ? groups : []).map(({ name }) => ({
+      name,
+      note: t().group,
+      open: () => go(groupLink(name, 'overview')),
+    })),
+    ...groups.flatMap((group) =>
+      group.members.map(({ name, role, host }) => ({
+        name: several ? `${group.name}/${name}` : name,
+        note: `${roleName(role)} · ${host}`,
+        open: () => go(groupLink(group.name, 'member', name)),
+      })),
+    ),
+  ];
+}
+
+export function Finder(): JSX.Element {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const [query, setQuery] = useState('');
+  // By name, because the list follows the cluster while it is open.
+  const [marked, setMarked] = useState<string | null>(null);
+  const words = query.toLowerCase().split(/\s+/);
+  const found = entries().filter(({ name, note }) =>
+    words.every((word) => `${name} ${note}`.toLowerCase().includes(word)),
+  );
+  const at = Math.max(
+    0,
+    found.findIndex(({ name }) => name === marked),
+  );
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  useLayoutEffect(() => {
+    document.getElementById(`found-${at}`)?.scrollIntoView({ block: 'nearest' });
+  }, [at]);
+  const choose = (entry: Entry | undefined): void => {
+    if (entry === undefined) return;
+    dialog.current?.close();
+    entry.open();
+  };
+  const onKeyDown = (event: KeyboardEvent): void => {
+    const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+    if (event.isComposing || (step === undefined && event.key !== 'Enter')) return;
+    event.preventDefault();
+    if (step === undefined) choose(found[at]);
+    else setMarked(found.at((at + step) % found.length)?.name ?? null);
+  };
+  return (
+    <dialog
+      ref={dialog}
+      class="finder"
+      aria-label={t().find}
+      onClose={() => (isFinding.value = false)}
+      onClick={({ target }) => target === dialog.current && dialog.current?.close()}
+    >
+      <input
+        type="text"
+        role="combobox"
+        aria-label={t().find}
+        aria-controls="found"
+        aria-expanded={found.length > 0}
+        aria-activedescendant={found.length > 0 ? `found-${at}` : undefined}
+        placeholder={t().findHint}
+        autocomplete="off"
+        autocapitalize="off"
+        spellcheck={false}
+        value={query}
+        onInput={({ currentTarget }) => {
+          setQuery(currentTarget.value);
+          setMarked(null);
+        }}
+        onKeyDown={onKeyDown}
+      />
+      <ul id="found" role="listbox" aria-label={t().found} hidden={found.length === 0}>
+        {found.map((entry, index) => (
+          <li
+            id={`found-${index}`}
+            role="option"
+            aria-selected={index === at}
+            onClick={() => choose(entry)}
+          >
+            {entry.name} <small class="faint">{entry.note}</small>
+          </li>
+        ))}
+      </ul>
+      <div role="status">{found.length === 0 && <p class="quiet">{t().nothingFound}</p>}</div>
+    </dialog>
+  );
+}

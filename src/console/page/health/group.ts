@@ -1,0 +1,301 @@
+/** A group's health: what is wrong, what still works, and what to do. Pure. */
+import type { GroupStatus, MemberStatus } from '../../../model/api.ts';
+import type { Live } from '../../../model/live.ts';
+import type { Level } from '../common/marks.tsx';
+import { lagOf, memberLevel, memberWords } from '../common/member.ts';
+import { age, duration, list } from '../format.ts';
+import { accepts, isShut, readersOf, writerOf } from './clients.ts';
+import { t } from './texts.ts';
+
+export interface Health {
+  /** Names the situation. It does not change with a running time, as `head` does. */
+  kind: string;
+  level: Level;
+  head: string;
+  /** Sentences, of which the last may lead to `command`. */
+  text: string[];
+  command?: string;
+  /** The agents' own words, which are in English. */
+  detail?: string;
+}
+
+export type Verdict = Omit<Health, 'kind'>;
+
+export interface Scene {
+  live: Live;
+  /** For how long each silent host has been so, if the page has seen it fall silent. */
+  silentMs: Readonly<Record<string, number>>;
+  now: number;
+}
+
+/** The first rule that gives a verdict decides. */
+export type Rules<Subject> = Record<string, (subject: Subject) => Verdict | null>;
+
+export function judge<Subject>(rules: Rules<Subject>, subject: Subject): Health | null {
+  for (const [kind, rule] of Object.entries(rules)) {
+    const verdict = rule(subject);
+    if (verdict !== null) return { kind, ...verdict };
+  }
+  return null;
+}
+
+/** Names of clusters, groups and members need no quotes. */
+export const command = ({ status }: Live, words: string): string =>
+  `pgorbit ${words} --cluster ${status.cluster}`;
+
+export const START_AGENTS = 'pgorbit agent --background';
+
+/** After a failover, the sentence says for this long why the old primary is away. */
+const RECENT_MS = 600_000;
+
+type Look = Scene & { group: GroupStatus };
+
+const RULES: Rules<Look> = {
+  stopped: ({ live, group }) =>
+    group.reason.includes('`pgorbit down`')
+      ? { level: 'warn', head: t().stopped, text: [t().stoppedText], command: command(live, 'up') }
+      : null,
+  restoring: ({ group }) =>
+    group.restore === undefined || group.restore.step === 'prepare'
+      ? null
+      : {
+          level: 'work',
+          head: t().restoring,
+          text: [t().restoringText],
+          detail: group.restore.doing,
+        },
+  changing: primaryChanges,
+  creating: ({ group }) =>
+    group.state === 'down' &&
+    group.reason.endsWith('being created') &&
+    group.members.every(({ error }) => error === null)
+      ? { level: 'work', head: t().creating, text: [t().bySelf] }
+      : null,
+  down,
+  shut: ({ live, group }) =>
+    isShut(group)
+      ? {
+          level: 'bad',
+          head: t().shut,
+          text: [t().shutText],
+          command: routerLog(live, group),
+          detail: group.reason,
+        }
+      : null,
+  silent: (look) =>
+    silence(
+      look,
+      [...look.group.members, ...look.group.routers].map(({ host }) => host),
+      look.group,
+    ),
+  member: illMembers,
+  router: ({ live, group }) => {
+    const names = group.routers
+      .filter((one) => !accepts(one))
+      .map(({ name, host }) => name ?? t().routerOn(host));
+    return names.length === 0
+      ? null
+      : impaired(group, t().router(list(names), names.length > 1), {
+          text: [t().readLog],
+          command: routerLog(live, group),
+        });
+  },
+  archive: ({ group }) =>
+    group.archive?.error ? impaired(group, t().archive, { text: [t().archiveText] }) : null,
+  backups: ({ live, group }) =>
+    group.backups && /backup|test restore/.test(group.reason)
+      ? impaired(group, t().backups, {
+          text: [t().backupsText],
+          command: command(live, 'backup verify'),
+        })
+      : null,
+  degraded: ({ live, group }) => {
+    if (group.state === 'healthy') return null;
+    const { site, change } = live.status;
+    if (site?.peer.answers === false)
+      return impaired(group, t().peerSilent(site.peer.cluster), { text: [] });
+    if (change?.state === 'running' && !change.stuck)
+      return { ...impaired(group, t().changing, { text: [t().bySelf] }), level: 'work' };
+    return impaired(group, t().degraded, {
+      text: [t().readEvents],
+      command: command(live, 'events'),
+    });
+  },
+};
+
+export function groupHealth(scene: Scene, group: GroupStatus): Health {
+  return judge(RULES, { ...scene, group }) ?? { kind: 'healthy', ...healthy(scene.live, group) };
+}
+
+/** Says that clients are served only if that is known. */
+export function andServed(head: string, groups: readonly GroupStatus[]): string {
+  const served = groups.length > 0 && groups.every((group) => writerOf(group) && !isShut(group));
+  return served ? t().both(head, t().goOn) : head;
+}
+
+function impaired(
+  group: GroupStatus,
+  head: string,
+  advice: Pick<Health, 'text' | 'command'>,
+): Verdict {
+  return { level: 'warn', head: andServed(head, [group]), detail: group.reason, ...advice };
+}
+
+function reads(group: GroupStatus): string {
+  const readers = isShut(group) ? [] : readersOf(group);
+  return readers.length === 0 ? t().noReads : t().readsGoOn(namesOf(readers));
+}
+
+const namesOf = (members: readonly MemberStatus[]): string =>
+  members.length > 4 ? t().members(members.length) : list(members.map(({ name }) => name));
+
+const pathOf = ({ status }: Live, group: GroupStatus, name: string): string =>
+  status.groups.length > 1 ? `${group.name}/${name}` : name;
+
+function routerLog(live: Live, group: GroupStatus): string {
+  const { name, host } = group.routers.find((one) => !accepts(one))!;
+  return command(live, `logs ${pathOf(live, group, name ?? `router@${host}`)}`);
+}
+
+function primaryChanges({ live, group }: Look): Verdict | null {
+  const change = live.changing[group.name];
+  if (change === undefined) return null;
+  const { kind, from, to, phase, waitingMs, keepsCommits } = change;
+  const isElection = phase.name === 'detect' || phase.name === 'elect';
+  const waits = phase.name === 'checkpoint' ? t().stillWrites : t().writesWait;
+  return {
+    level: kind === 'failover' ? 'bad' : 'work',
+    head:
+      kind === 'switchover'
+        ? t().switchover(from, to)
+        : isElection || to === from
+          ? t().election(from)
+          : t().failover(from, to),
+    text: [
+      waitingMs === null || waitingMs < 1000 ? waits : t().waitedFor(age(waitingMs)),
+      reads(group),
+      keepsCommits ? t().keeps : t().mayLose,
+    ],
+    // What holds a long change up is in the reason.
+    ...((waitingMs ?? Infinity) > 10_000 && group.state === 'down' && { detail: group.reason }),
+  };
+}
+
+function down({ live, group }: Look): Verdict | null {
+  if (group.state !== 'down') return null;
+  const { site, paused } = live.status;
+  const primary = group.members.find(({ name }) => name === group.primary);
+  const ill = [primary ?? [], group.members].flat().find((one) => memberLevel(one) !== 'ok');
+  const advice = ill ? adviceOn(live, group, ill) : null;
+  const resume = { text: [t().pausedShort], command: command(live, 'resume') };
+  const events = { text: [t().readEvents], command: command(live, 'events') };
+  const chosen =
+    paused && ill?.stoppedSince === undefined ? resume : advice?.command ? advice : events;
+  return {
+    level: 'bad',
+    head: site?.role === 'standby' ? t().noFollowing : t().noWrites(group.primary),
+    ...chosen,
+    text: [reads(group), ...chosen.text],
+    detail: group.reason,
+  };
+}
+
+/** @param hosts those that matter; without `group`, they have no members */
+export function silence(
+  { live, silentMs }: Scene,
+  hosts: readonly string[],
+  group?: GroupStatus,
+): Verdict | null {
+  const silent = live.status.agents
+    .filter(({ host, state }) => state === 'unreachable' && hosts.includes(host))
+    .map(({ host }) => host);
+  if (silent.length === 0) return null;
+  const times = silent.flatMap((host) => silentMs[host] ?? []);
+  const since = times.length === silent.length ? age(Math.min(...times)) : null;
+  const unwatched = group?.members.filter(({ host }) => silent.includes(host)) ?? [];
+  const primary = unwatched.find(({ name }) => name === group?.primary);
+  const streams =
+    primary &&
+    group?.members.some(
+      ({ upstream, state }) => upstream === primary.name && state === 'streaming',
+    );
+  return {
+    level: 'warn',
+    head: andServed(
+      t().silent(list(silent), silent.length > 1, since),
+      group ? [group] : live.status.groups,
+    ),
+    text: [
+      ...(streams ? [t().stillRuns(primary.name)] : []),
+      ...(unwatched.length > 0 ? [t().unwatched(namesOf(unwatched))] : []),
+      t().startAgent(list(silent)),
+    ],
+    command: START_AGENTS,
+  };
+}
+
+function illMembers({ live, group, now }: Look): Verdict | null {
+  const ill = group.members.filter((member) => memberLevel(member) !== 'ok');
+  const worst = ill.find((member) => memberLevel(member) !== 'work') ?? ill[0];
+  if (worst === undefined) return null;
+  const advice = adviceOn(live, group, worst);
+  const works = worst.state === 'running' || worst.state === 'streaming';
+  const what =
+    ill.length > 1 || works
+      ? t().ill(namesOf(ill), ill.length > 1)
+      : t().member(worst.name, memberWords(worst));
+  const last = live.changes[group.name]?.latest.at(-1);
+  const level = memberLevel(worst) === 'work' ? 'work' : 'warn';
+  if (
+    last?.term !== group.term ||
+    last.from !== worst.name ||
+    now - Date.parse(last.time) > RECENT_MS ||
+    works
+  )
+    return { ...impaired(group, what, advice), level };
+  const took = t().tookOver(last.to, last.from);
+  return {
+    ...impaired(group, took, advice),
+    ...(last.waitedMs !== null && { head: t().both(took, t().waited(duration(last.waitedMs))) }),
+    text: [t().sentence(what), ...advice.text],
+    level: last.kind === 'failover' ? 'warn' : level,
+  };
+}
+
+function adviceOn(
+  live: Live,
+  group: GroupStatus,
+  member: MemberStatus,
+): Pick<Health, 'text' | 'command'> {
+  const path = pathOf(live, group, member.name);
+  if (member.stoppedSince !== undefined || (member.state === 'stopped' && live.status.paused))
+    return { text: [t().startIt(member.name)], command: command(live, `start ${path}`) };
+  if (member.state === 'unknown')
+    return { text: [t().startAgent(member.host)], command: START_AGENTS };
+  if (memberLevel(member) === 'work') return { text: [t().bySelf] };
+  return { text: [t().readLogOf(member.name)], command: command(live, `logs ${path}`) };
+}
+
+function healthy(live: Live, group: GroupStatus): Verdict {
+  const { site } = live.status;
+  if (group.primary === null)
+    return {
+      level: 'ok',
+      head: t().healthyStandby(site?.peer.cluster ?? ''),
+      text: [t().standbyText],
+    };
+  const head = t().healthy(group.primary);
+  const others = group.members.filter(({ name }) => name !== group.primary);
+  if (others.length === 0) return { level: 'ok', head, text: [t().alone] };
+  const lags = others.map((member) => lagOf(live, group, member));
+  const lag = lags.includes(null) ? null : Math.ceil(Math.max(...(lags as number[])));
+  const [names, many] = [namesOf(others), others.length > 1];
+  return {
+    level: 'ok',
+    head:
+      lag === 0
+        ? t().upToDate(head, names, many)
+        : t().follow(head, names, many, lag === null ? null : duration(lag)),
+    text: [],
+  };
+}

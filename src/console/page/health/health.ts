@@ -1,0 +1,199 @@
+/** The cluster's health in a sentence. It is `ok` only if the status is new and has no trouble. Pure. */
+import type { AgentStatus } from '../../../model/api.ts';
+import type { Level } from '../common/marks.tsx';
+import { age, list, moment } from '../format.ts';
+import {
+  andServed,
+  command,
+  groupHealth,
+  judge,
+  silence,
+  START_AGENTS,
+  type Health,
+  type Rules,
+  type Scene,
+} from './group.ts';
+import { t } from './texts.ts';
+
+/** Why the page has no news. */
+export interface Outage {
+  /** `host`: the console does not answer. `leader`: it does, and says that no agent leads. */
+  lost: 'host' | 'leader' | 'news';
+  /** The host that serves the console. */
+  host: string;
+  forMs: number;
+  /** Without a leader, the agents as that host finds them. */
+  agents?: readonly AgentStatus[];
+}
+
+/** An election takes less time than this. */
+const ELECTION_MS = 6000;
+
+export function outageHealth(
+  { lost, host, forMs, agents = [] }: Outage,
+  live: Scene['live'] | null,
+): Health {
+  const kind = `no-${lost}`;
+  if (lost === 'news')
+    return { kind, level: 'unknown', head: t().old(age(forMs)), text: [t().oldText] };
+  if (lost === 'host')
+    return {
+      kind,
+      level: 'unknown',
+      head: t().noContact(host, live === null ? null : age(forMs)),
+      text: [t().noContactText],
+      command: live === null ? 'pgorbit status' : command(live, 'status'),
+    };
+  const silent = agents.filter(({ state }) => state === 'unreachable');
+  const voters = agents.filter(({ voter }) => voter);
+  const lacksMajority =
+    voters.length > 0 && silent.filter(({ voter }) => voter).length * 2 >= voters.length;
+  if (!lacksMajority && forMs < ELECTION_MS)
+    return { kind: 'election', level: 'unknown', head: t().electing, text: [t().noLeaderText] };
+  const names = list(silent.map((agent) => agent.host));
+  const groups = live?.status.groups ?? [];
+  const runsOn = groups.some(({ storage }) => storage === 'local') ? t().leaseEnds : t().runsOn;
+  return {
+    kind,
+    level: 'bad',
+    head: t().noLeader(groups.length === 1 ? groups[0]!.primary : null),
+    text: [
+      lacksMajority ? t().noMajority(names, silent.length > 1) : t().noLeaderText,
+      ...(groups.length > 0 ? [runsOn] : []),
+      silent.length > 0 ? t().startAgent(names) : t().startAgents,
+    ],
+    command: START_AGENTS,
+  };
+}
+
+/** What concerns no single group. */
+const RULES: Rules<Scene> = {
+  empty: ({ live }) =>
+    live.status.groups.length === 0
+      ? { level: 'work', head: t().noGroup, text: [t().noGroupText], command: 'pgorbit up' }
+      : null,
+  paused: ({ live, live: { status } }) =>
+    status.paused
+      ? {
+          level: 'warn',
+          head: t().paused,
+          text: [t().pausedText(moment(status.paused.since, 'min'))],
+          command: command(live, 'resume'),
+        }
+      : null,
+  stuck: ({ live, live: { status } }) =>
+    status.change?.stuck
+      ? {
+          level: 'warn',
+          head: andServed(t().stuck, status.groups),
+          text: [t().readEvents],
+          command: command(live, 'events'),
+          detail: stepOf(status.change),
+        }
+      : null,
+  silent: (scene) =>
+    silence(
+      scene,
+      scene.live.status.agents.map(({ host }) => host),
+    ),
+  site: ({ live: { status } }) =>
+    status.site?.peer.answers === false
+      ? {
+          level: 'warn',
+          head: andServed(t().peerSilent(status.site.peer.cluster), status.groups),
+          text: [t().peerText],
+        }
+      : null,
+  volume: ({ live, live: { status } }) => {
+    // Other warnings are about the way in which sizes were measured.
+    const volume = status.volumes.find(({ warning }) => warning?.includes('% full'));
+    return volume
+      ? {
+          level: 'warn',
+          head: andServed(t().volume(volume.name), status.groups),
+          text: [t().volumeText],
+          command: command(live, 'volume du'),
+          detail: volume.warning!,
+        }
+      : null;
+  },
+  credentials: ({ live, live: { status } }) =>
+    status.credentials
+      ? {
+          level: 'warn',
+          head: t().credentials(list(status.credentials.hosts)),
+          text: [t().credentialsText],
+          command: command(live, 'rotate credentials'),
+        }
+      : null,
+  preparing: ({ live: { status } }) => {
+    const restore = status.groups.find((group) => group.restore)?.restore;
+    return restore
+      ? {
+          level: 'work',
+          head: andServed(t().preparing(restore.member), status.groups),
+          text: [t().preparingText],
+          detail: [restore.doing, restore.detail].filter(Boolean).join(': '),
+        }
+      : null;
+  },
+  change: ({ live: { status } }) =>
+    status.change?.state === 'running'
+      ? {
+          level: 'work',
+          head: andServed(t().changing, status.groups),
+          text: [t().bySelf],
+          detail: stepOf(status.change),
+        }
+      : null,
+  operation: ({ live: { status } }) => {
+    const detail = status.groups.find(({ operation }) => operation !== null)?.operation;
+    return detail ? { level: 'work', head: t().operating, text: [t().bySelf], detail } : null;
+  },
+};
+
+const stepOf = (change: { command: string; step: string; detail: string }): string =>
+  [`\`${change.command}\``, change.step, change.detail].filter(Boolean).join(': ');
+
+const WORST_FIRST: readonly Level[] = ['bad', 'unknown', 'warn', 'work', 'ok'];
+export const rankOf = (level: Level): number => WORST_FIRST.indexOf(level);
+
+/** @returns with `group`, the name of the group that the sentence is about */
+export function clusterHealth(scene: Scene): Health & { group?: string } {
+  const { groups, site } = scene.live.status;
+  const all = groups
+    .map((group) => ({ ...groupHealth(scene, group), group: group.name }))
+    .sort((a, b) => rankOf(a.level) - rankOf(b.level));
+  const [worst, ...rest] = all;
+  const own = judge(RULES, scene);
+  if (worst === undefined || (own !== null && rankOf(own.level) < rankOf(worst.level)))
+    return capital(own!);
+  if (worst.level === 'ok' && rest.length > 0) {
+    const head = site?.role === 'standby' ? worst.head : t().healthyGroups(all.length);
+    return { kind: 'healthy', level: 'ok', head, text: [] };
+  }
+  const others = rest.filter(({ level, head }) => level !== 'ok' && head !== worst.head);
+  const isOfAll = rest.every(({ head }) => head === worst.head);
+  return capital({
+    ...worst,
+    head: isOfAll ? worst.head : t().inGroup(worst.group, worst.head),
+    text: [
+      ...(others.length > 0
+        ? [t().others(list(others.map(({ group }) => group)), others.length > 1)]
+        : []),
+      ...(own?.kind === 'paused' && worst.level !== 'bad' ? [t().alsoPaused] : []),
+      ...worst.text,
+    ],
+  });
+}
+
+/** Heads are written to follow a group's name. Names of members and hosts keep their spelling. */
+function capital<H extends Health>(health: H): H {
+  return {
+    ...health,
+    head: health.head.replace(
+      /^(the|this|an?|no|not|machines) /,
+      (word) => word[0]!.toUpperCase() + word.slice(1),
+    ),
+  };
+}

@@ -1,0 +1,89 @@
+/** Where the clients of a group connect, and where that leads. Pure. */
+import type { GroupStatus, MemberStatus, RouterStatus } from '../../../../model/api.ts';
+import type { Live } from '../../../../model/live.ts';
+import { list } from '../../format.ts';
+import { accepts, readersOf, writerOf } from '../../health/clients.ts';
+import { MOST_COLUMNS } from './layout.ts';
+import { t } from './texts.ts';
+
+export interface Endpoint {
+  title: string;
+  /** As it is typed; null without a router. */
+  address: string | null;
+  /** Where it leads, in words. */
+  words: string;
+  /** Present unless all its routers accept clients. */
+  trouble?: 'warn' | 'bad';
+  /** Who gets its writes or, if they wait, will get them. */
+  writer: { name: string; waits: boolean } | null;
+  readers: string[];
+}
+
+export function endpointsOf(live: Live, group: GroupStatus): Endpoint[] {
+  const change = live.changing[group.name];
+  const waits = change !== undefined && change.phase.name !== 'checkpoint';
+  const name = waits ? successorOf(live, group) : writerOf(group)?.name;
+  const writer = name === undefined ? null : { name, waits };
+  const readers = readersOf(group);
+  const writeWords = !waits
+    ? name
+      ? t().to(name)
+      : t().nowhere
+    : name
+      ? t().waitsFor(name)
+      : t().writesWait;
+  const write = { words: writeWords, writer, readers: [] };
+  const read = {
+    words: readers.length === 0 ? t().nowhere : t().to(namesOf(readers)),
+    writer: null,
+    readers: readers.map((one) => one.name),
+  };
+  const split = {
+    words: waits ? t().writesWait : writer ? t().toBoth : read.words,
+    writer,
+    readers: read.readers,
+  };
+  const through = (routers: RouterStatus[], endpoint: Endpoint): Endpoint => {
+    if (routers.every(accepts)) return endpoint;
+    if (routers.some(accepts)) return { ...endpoint, trouble: 'warn' };
+    return { ...endpoint, trouble: 'bad', words: t().shut, writer: null, readers: [] };
+  };
+
+  const gtm = live.status.groups.find(
+    (one) => one.sharding && (one === group || one.sharding.datanodes.includes(group.name)),
+  );
+  if (gtm !== undefined) {
+    const { routers } = gtm;
+    if (routers.length > MOST_COLUMNS)
+      return [through(routers, { title: t().coordinators, address: '', ...write })];
+    return routers.map((one) =>
+      through([one], {
+        title: one.name ?? one.host,
+        address: `${one.host}:${one.ports.rw}`,
+        ...write,
+      }),
+    );
+  }
+  const { routers } = group;
+  const all = [
+    ['rw', t().write, write],
+    ['ro', t().read, read],
+    ['split', t().split, split],
+  ] as const;
+  return all.flatMap(([kind, title, way]) => {
+    if (routers.length === 0) return kind === 'split' ? [] : { title, address: null, ...way };
+    const port = routers[0]!.ports[kind];
+    return port === null ? [] : through(routers, { title, address: `:${port}`, ...way });
+  });
+}
+
+/** The member that is taking over, once that has been decided. */
+export function successorOf(live: Live, group: GroupStatus): string | undefined {
+  const change = live.changing[group.name];
+  return change === undefined || ['detect', 'elect'].includes(change.phase.name)
+    ? undefined
+    : change.to;
+}
+
+const namesOf = (members: readonly MemberStatus[]): string =>
+  members.length > 3 ? t().replicas(members.length) : list(members.map(({ name }) => name));

@@ -1,0 +1,127 @@
+/** The four facts below the sentence. Pure. */
+import type { GroupStatus } from '../../../../model/api.ts';
+import type { Live, Risk } from '../../../../model/live.ts';
+import { lagOf, memberWords } from '../../common/member.ts';
+import { ago, bytes, clock, day, duration, list, zone } from '../../format.ts';
+import { groupLink } from '../../route.ts';
+import { t } from './texts.ts';
+
+export interface Fact {
+  label: string;
+  value: string;
+  /** Qualifies the value. */
+  note?: string;
+  href?: string;
+}
+
+export function factsOf(live: Live, group: GroupStatus, now: number): Fact[] {
+  return [
+    mayFail(live, group),
+    restorable(live, group, now),
+    elsewhere(live, group),
+    lastChange(live, group, now),
+  ];
+}
+
+/** Of a sharded cluster, all groups are needed. */
+function neededWith({ status: { groups } }: Live, group: GroupStatus): GroupStatus[] {
+  return groups.filter(
+    ({ name }) => name === group.name || group.sharding?.datanodes.includes(name),
+  );
+}
+
+function mayFail(live: Live, group: GroupStatus): Fact {
+  const label = t().mayFail;
+  const outlooks = neededWith(live, group).map(({ name }) => live.outlook[name]);
+  if (outlooks.includes(undefined)) return { label, value: t().notKnown };
+  const risks = new Map<string, Risk[]>();
+  for (const one of outlooks.flatMap((outlook) => outlook!.hosts))
+    risks.set(one.host, [...(risks.get(one.host) ?? []), ...one.risks]);
+  const safe = [...risks.keys()].filter((host) => risks.get(host)!.length === 0);
+  const unsafe = [...risks.keys()].filter((host) => !safe.includes(host));
+  const causes = [...risks.values()].flat();
+  const cause = causes.find((risk) => risk !== 'machine' && risk !== 'storage') ?? causes[0];
+  const successor = live.outlook[group.name]?.successor;
+  if (cause === undefined)
+    return safe.length === 0
+      ? { label, value: t().notKnown }
+      : {
+          label,
+          value: t().anyHost,
+          ...(successor && !group.sharding && { note: t().successor(successor) }),
+        };
+  if (safe.length === 0) return { label, value: t().nothing, note: t().risks[cause] };
+  const butNot = t().butNot(unsafe.length > 3 ? t().hosts(unsafe.length) : list(unsafe, 'or'));
+  return {
+    label,
+    value: safe.length > 3 ? t().oneOf(safe.length) : list(safe, 'or'),
+    note: t().because(butNot, t().risks[cause]),
+  };
+}
+
+function restorable(live: Live, group: GroupStatus, now: number): Fact {
+  const fact = { label: t().restorable, href: groupLink(group.name, 'storage') };
+  const archives = neededWith(live, group).map(({ archive }) => archive);
+  if (archives.includes(null)) return { ...fact, value: t().noArchive, note: t().noArchiveWhy };
+  if (archives.some((one) => one!.gap !== null))
+    return { ...fact, value: t().notToNow, note: t().gap };
+  const { backups } = group;
+  if (backups?.last === null) return { ...fact, value: t().noBackup, note: t().noBackupWhy };
+  if (backups?.restorableFrom === null) return { ...fact, value: t().notToNow };
+  const lags = archives.map((one) => one!.lagMs);
+  if (lags.includes(null)) return { ...fact, value: t().notKnown };
+  const lag = Math.max(...(lags as number[]));
+  const from = backups?.restorableFrom;
+  return {
+    ...fact,
+    // The lag is an upper bound, so it is rounded up.
+    value: lag === 0 ? t().upToNow : t().upTo(ago(Math.ceil(lag / 1000) * 1000)),
+    note: from == null ? t().needsBackup : t().from(when(from, now)),
+  };
+}
+
+const when = (time: string, now: number): string =>
+  `${day(time, now)} ${clock(time, 'min')} ${zone(time)}`;
+
+/** How much WAL the standby site lacks. */
+export const siteLag = ({ status: { site } }: Live, group: GroupStatus): number | null =>
+  (site?.peer.answers ? site.groups.find(({ name }) => name === group.name)?.lagBytes : null) ??
+  null;
+
+function elsewhere(live: Live, group: GroupStatus): Fact {
+  const { site } = live.status;
+  if (site !== undefined) {
+    const lag = siteLag(live, group);
+    const isStandby = site.role === 'standby';
+    return {
+      label: isStandby ? t().primarySite : t().secondSite,
+      value: site.peer.cluster,
+      ...(!site.peer.answers && { note: t().noAnswer }),
+      ...(lag !== null && { note: (isStandby ? t().weLack : t().behindBy)(bytes(lag)) }),
+    };
+  }
+  const standby = group.members.find(({ role }) => role === 'standby');
+  if (standby === undefined) return { label: t().secondSite, value: t().none };
+  const lag = lagOf(live, group, standby);
+  return {
+    label: t().standbys,
+    value: standby.name,
+    href: groupLink(group.name, 'member', standby.name),
+    note: lag === null ? memberWords(standby) : t().behindBy(duration(lag)),
+  };
+}
+
+function lastChange(live: Live, group: GroupStatus, now: number): Fact {
+  const label = t().lastChange;
+  const last = live.changes[group.name]?.latest.at(-1);
+  if (last === undefined) return { label, value: t().noneYet };
+  return {
+    label,
+    value: when(last.time, now),
+    href: groupLink(group.name, 'events'),
+    note:
+      last.waitedMs === null
+        ? t().kinds[last.kind]
+        : t().because(t().kinds[last.kind], t().waited(duration(last.waitedMs))),
+  };
+}
