@@ -13,6 +13,7 @@ import { Branch, readBranch, SUFFIX } from '../../members/branch/branch.ts';
 import type { BranchContext } from '../../members/branch/context.ts';
 import { findSource } from '../../members/branch/fill.ts';
 import { addressOf } from '../../members/branch/server.ts';
+import { measureBranches } from '../../members/branch/usage.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { BranchOrigin, BranchStatus } from '../../model/branch.ts';
 import type { Account } from '../../model/spec.ts';
@@ -124,6 +125,19 @@ export class HostBranches {
     void branch.idle.then(() => waited.abort());
     await sleep(ms, waited.signal);
     return branch.isGone ? null : branch.status();
+  }
+
+  /** Where a branch would get its data. @throws like findSource() */
+  async source(
+    origin: BranchOrigin & { group: string },
+  ): Promise<{ member: string | null; clones: boolean }> {
+    const { server, volume } = await findSource(this.#context, origin);
+    return { member: server?.member ?? null, clones: volume !== null };
+  }
+
+  /** The bytes that only each branch occupies. A branch that can't be measured is left out. */
+  async usage(): Promise<Record<string, number>> {
+    return measureBranches(await this.#all());
   }
 
   /** Begins the creation. @throws `unsafe` if the name is taken, `port-in-use`, and like findSource() */

@@ -35,6 +35,8 @@ import type { ReportRequest } from '../../contract/reports.ts';
 /** The number of attempts to write an operation into a record that changes concurrently. */
 const TRIES = 5;
 
+type Accept = (input: DecisionInput, record: GroupRecord) => ReturnType<typeof acceptRequest>;
+
 export interface DeciderOptions {
   store: Pick<StateStore, 'compareAndSet' | 'leadership'>;
   view: Pick<ClusterView, 'cluster' | 'groups'>;
@@ -264,28 +266,35 @@ export class Decider {
     return this.#accept(request, (input, record) => acceptMaintenance(input, record, request));
   }
 
-  async #accept(
-    request: { group: string },
-    accept: (input: DecisionInput, record: GroupRecord) => ReturnType<typeof acceptRequest>,
-  ): Promise<void> {
+  /** The record that `accept` would write. Changes nothing, and throws what `accept` refuses with. */
+  rehearse(group: string, accept: Accept): GroupRecord {
+    return this.#tryOn(group, accept).accepted.record;
+  }
+
+  #tryOn(
+    name: string,
+    accept: Accept,
+  ): { current: { record: GroupRecord; revision: number }; accepted: ReturnType<Accept> } {
     const spec = this.#spec();
-    const group = spec.groups[request.group];
+    const group = spec.groups[name];
     if (group === undefined)
-      throw new PgorbitError(
-        'no-such-group',
-        `cluster ${spec.cluster} has no group ${request.group}`,
-        { hint: `its groups: ${Object.keys(spec.groups).join(', ')}` },
-      );
+      throw new PgorbitError('no-such-group', `cluster ${spec.cluster} has no group ${name}`, {
+        hint: `its groups: ${Object.keys(spec.groups).join(', ')}`,
+      });
+    const current = this.#options.view.groups.get(name);
+    if (current === undefined)
+      throw new PgorbitError('state-conflict', `group ${name} is still being created`, {
+        hint: 'wait until `pgorbit status` shows it',
+      });
+    return { current, accepted: accept(this.#input(spec, group, current.record), current.record) };
+  }
+
+  async #accept({ group }: { group: string }, accept: Accept): Promise<void> {
     for (let tries = 0; tries < TRIES; tries += 1) {
-      const current = this.#options.view.groups.get(group.name);
-      if (current === undefined)
-        throw new PgorbitError('state-conflict', `group ${group.name} is still being created`, {
-          hint: 'wait until `pgorbit status` shows it',
-        });
-      const accepted = accept(this.#input(spec, group, current.record), current.record);
+      const { current, accepted } = this.#tryOn(group, accept);
       if (accepted.record === current.record) return;
       const result = await this.#options.store.compareAndSet(
-        groupKey(group.name),
+        groupKey(group),
         current.revision,
         accepted.record,
       );
@@ -295,7 +304,7 @@ export class Decider {
         return;
       }
     }
-    throw new PgorbitError('state-conflict', `the record of group ${group.name} keeps changing`, {
+    throw new PgorbitError('state-conflict', `the record of group ${group} keeps changing`, {
       hint: 'try again in a moment',
     });
   }

@@ -20,6 +20,7 @@ import { verify } from './backup-verify.ts';
 import { backUp, type DestinationOptions } from '../../control/backup/back-up.ts';
 
 interface TakeOptions extends DestinationOptions {
+  group?: string;
   compress?: string;
   source?: string;
   rate?: string;
@@ -33,6 +34,7 @@ export const define: Define = (command) => {
     command.argument('[group]', 'the group (default: the only one, or all of a sharded cluster)'),
     '--to',
   )
+    .option('-g, --group <name>', 'the same as the argument, also for a name such as archive')
     .option(
       '--source <member>',
       'the member to copy: primary, replica, or a name (default: the primary, unless it is damaged)',
@@ -56,7 +58,10 @@ export const define: Define = (command) => {
   command.example(
     'pgorbit backup\npgorbit backup --compress zstd --key-file backup.key --to /srv/backups\npgorbit backup --to s3://backups/shop --source replica --rate 50MB\npgorbit backup --incremental --to /srv/backups',
   );
-  command.run<TakeOptions>(async (context, [group], options) => {
+  command.run<TakeOptions>(async (context, [named], options) => {
+    const { group = named } = options;
+    if (named !== undefined && named !== group)
+      throw new PgorbitError('usage', `the argument names group ${named}, and --group ${group}`);
     const checkpoint = options.checkpoint ?? 'fast';
     if (checkpoint !== 'fast' && checkpoint !== 'spread')
       throw new PgorbitError('usage', `--checkpoint is ${JSON.stringify(checkpoint)}`, {

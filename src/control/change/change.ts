@@ -112,13 +112,7 @@ export async function editManifest(
 ): Promise<Outcome> {
   const name = cluster ?? (await clusterName(control));
   const check = async (): Promise<Checked> => {
-    const present = await readInForce(control, name);
-    const { source = null, baseDir = control.cwd } = present.applied ?? {};
-    const request = { ...requestOf(options), edit, baseDir, revision: present.revision };
-    const asked = await askForPlan(control, present.status, request);
-    const { manifest: text, spec } = asked;
-    const manifest = { text, spec, shown: 'the manifest', edited: true as const, source, baseDir };
-    const plan = await planHere(control, present, manifest, options);
+    const { plan, request, asked } = await planEdit(control, name, options, edit);
     await show(control, plan, asked, options);
     await options.confirm?.();
     return { plan, request };
@@ -126,6 +120,22 @@ export async function editManifest(
   control.progress.step('check');
   await refuseForeign(control.home, name);
   return change(control, name, check, options);
+}
+
+/** Has the agents plan and check an edit. Changes nothing, and throws like editManifest(). */
+export async function planEdit(
+  control: Control,
+  name: string,
+  options: ChangeOptions,
+  edit: ClusterEdit,
+): Promise<Checked & { asked: ChangePlan }> {
+  const present = await readInForce(control, name);
+  const { source = null, baseDir = control.cwd } = present.applied ?? {};
+  const request = { ...requestOf(options), edit, baseDir, revision: present.revision };
+  const asked = await askForPlan(control, present.status, request);
+  const { manifest: text, spec } = asked;
+  const manifest = { text, spec, shown: 'the manifest', edited: true as const, source, baseDir };
+  return { plan: await planHere(control, present, manifest, options), request, asked };
 }
 
 const requestOf = ({ command, restart = true }: ChangeOptions): ChangeRequest => ({

@@ -10,6 +10,7 @@ import { formatErrors } from '../../manifest/format.ts';
 import { decodeManifest } from '../../manifest/file.ts';
 import { loadManifest, type ManifestError } from '../../manifest/load.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { shellWord } from '../../system/shell-word.ts';
 import { readApplied, sha256 } from '../machine/admin.ts';
 import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
 import type { AppliedFile } from '../../contract/home.ts';
@@ -93,9 +94,6 @@ export function shownPath(path: string, cwd: string): string {
   const near = relative(cwd, path);
   return near === '' || near.startsWith('..') || isAbsolute(near) ? path : near;
 }
-
-const shellWord = (text: string): string =>
-  /^[\w./:@%+=,-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
 
 /**
  * Writes `text` to the manifest file that was applied last, unless the user has edited that file

@@ -68,6 +68,11 @@ export class Branch {
     return this.#file;
   }
 
+  /** The folder with its data. */
+  get dir(): string {
+    return this.#copy.place.dir;
+  }
+
   get isGone(): boolean {
     return this.#isGone;
   }
@@ -218,7 +223,7 @@ export class Branch {
     start: async (signal) => {
       this.#isReady = false;
       // After a reboot, this mounts the volume.
-      await this.#volume();
+      await this.volume();
       const start = await startOf(this.#context, this.#file, this.#copy);
       await admitClients(this.#context, this.#file, this.#copy);
       await this.#copy.start(start);
@@ -242,7 +247,7 @@ export class Branch {
     await this.#discard();
     await this.#save({ volume: source.volume, data: null, roles: [] });
     const copy = (this.#copy = this.#copyOn(source.volume));
-    const filling = { copy, volume: await this.#volume(), onStep, signal };
+    const filling = { copy, volume: await this.volume(), onStep, signal };
     const { wal, lsn, ...filled } = await fill(context, this.#file, source, filling);
     onStep('start PostgreSQL');
     const start = await startOf(context, this.#file, copy);
@@ -296,7 +301,7 @@ export class Branch {
   }
 
   async #discard(): Promise<void> {
-    const volume = await this.#volume();
+    const volume = await this.volume();
     const { dir } = this.#copy.place;
     // An empty mount point is no proof that the data are gone.
     if (!(await exists(dirname(dir))))
@@ -306,7 +311,8 @@ export class Branch {
     await this.#copy.remove(volume);
   }
 
-  async #volume(): Promise<Volume> {
+  /** The volume that contains `dir`. */
+  async volume(): Promise<Volume> {
     const { volume } = this.#file;
     const { account } = this.#context;
     if (volume === null) return (this.#home ??= await openVolume(this.#homeDir, 'copy', account));

@@ -5,8 +5,10 @@ import { placeBranch } from '../../../decide/cluster/branches.ts';
 import { NAME } from '../../../manifest/names.ts';
 import { type BranchStatus, LONGEST_TTL_S } from '../../../model/branch.ts';
 import { PgorbitError, type ErrorReport } from '../../../system/errors.ts';
+import type { Agent } from '../../agent.ts';
 import { nameTaken } from '../../host/branches.ts';
 import { ADMINISTRATOR } from '../../rpc/rights.ts';
+import type { CallContext } from '../../rpc/server.ts';
 import { allBranches, hostOf, order, ORDER_MS } from '../branches.ts';
 import { call, name, nothing, onlyGroup, opaque, port, text } from '../define.ts';
 
@@ -93,6 +95,57 @@ export const login = call({
   return { branch: answer.branches[0]!, account: answer.account! };
 });
 
+function place(
+  { view: { cluster, groups } }: Agent,
+  wanted: Parameters<typeof placeBranch>[2],
+): ReturnType<typeof placeBranch> {
+  if (cluster === null || cluster.document.stopped)
+    throw new PgorbitError('operation-failed', 'the cluster does not run', {
+      hint: '`pgorbit up` starts it',
+    });
+  if (wanted.at !== null) parseTarget(wanted.at);
+  const records = [...groups.values()].map(({ record }) => record);
+  return placeBranch(cluster.document.spec, records, wanted);
+}
+
+async function refuseTaken(agent: Agent, wanted: string, context: CallContext): Promise<void> {
+  const { branches } = await allBranches(agent, context);
+  if (branches.some((one) => one.name === wanted)) throw nameTaken(wanted);
+}
+
+export const plan = call({
+  name: 'POST /v1/branch/plan',
+  summary: 'Makes the checks for a new branch, and names its host; changes nothing',
+  since: '0.2.0',
+  callers: ADMINISTRATOR,
+  leader: true,
+  request: z.strictObject({ name: branchName, group: name, at: text }),
+  answer: z.object({ host: name }),
+}).handledBy(async (agent, wanted, context) => {
+  const { host } = place(agent, { ...wanted, from: null });
+  await refuseTaken(agent, wanted.name, context);
+  return { host };
+});
+
+export const source = call({
+  name: 'POST /v1/host/branch-source',
+  summary: "Checks that the asked agent's host could give a branch its data; changes nothing",
+  since: '0.2.0',
+  callers: ADMINISTRATOR,
+  request: z.strictObject({ group: name, from: text, at: text }),
+  answer: z.object({ member: text.describe('null for a point in time'), clones: z.boolean() }),
+}).handledBy(({ services }, origin) => services.branches.source(origin));
+
+export const usage = call({
+  name: 'GET /v1/host/branch-usage',
+  summary:
+    "Measures the bytes that each branch of the asked agent's host shares with no other copy",
+  since: '0.2.0',
+  callers: ADMINISTRATOR,
+  request: nothing,
+  answer: z.object({ bytes: z.record(z.string(), z.number()) }),
+}).handledBy(async ({ services }) => ({ bytes: await services.branches.usage() }));
+
 /** The names for which this agent is looking for a host. */
 const claimed = new Set<string>();
 
@@ -116,20 +169,12 @@ export const create = call({
   }),
   answer: outcome,
 }).handledBy(async (agent, wanted, context) => {
-  const { cluster, groups } = agent.view;
-  if (cluster === null || cluster.document.stopped)
-    throw new PgorbitError('operation-failed', 'the cluster does not run', {
-      hint: '`pgorbit up` starts it',
-    });
   const { from = null, at = null, group } = wanted;
-  if (at !== null) parseTarget(at);
-  const records = [...groups.values()].map(({ record }) => record);
-  const { host, ...placed } = placeBranch(cluster.document.spec, records, { from, at, group });
+  const { host, ...placed } = place(agent, { from, at, group });
   if (claimed.has(wanted.name)) throw nameTaken(wanted.name);
   claimed.add(wanted.name);
   try {
-    const { branches } = await allBranches(agent, context);
-    if (branches.some((one) => one.name === wanted.name)) throw nameTaken(wanted.name);
+    await refuseTaken(agent, wanted.name, context);
     const rest = { at, port: wanted.port ?? null, ttlSeconds: wanted.ttlSeconds ?? null };
     const request = { do: 'create', name: wanted.name, ...placed, ...rest } as const;
     return outcomeOf(await order(agent, wanted.host ?? host, request, context));

@@ -2,11 +2,13 @@
 import * as z from 'zod';
 import { requireRelease } from '../../../contract/release.ts';
 import { pausedSince } from '../../../decide/cluster/maintenance.ts';
+import { acceptRehearsed, REHEARSED } from '../../../decide/group/rehearsal.ts';
+import { type ErrorReport, PgorbitError } from '../../../system/errors.ts';
 import type { Agent } from '../../agent.ts';
 import { refuseDuringChange } from '../../change/begin.ts';
 import { ADMINISTRATOR } from '../../rpc/rights.ts';
 import { currentStatus } from '../../status/current-status.ts';
-import { call, name, nothing } from '../define.ts';
+import { call, name, nothing, opaque, text } from '../define.ts';
 
 const COMMON = { since: '0.2.0', callers: ADMINISTRATOR, public: true, leader: true } as const;
 
@@ -81,4 +83,43 @@ export const startMember = call({
 }).handledBy(async (agent, which) => {
   await agent.decider.maintain({ kind: 'start', ...which });
   return {};
+});
+
+export const dryRun = call({
+  name: 'POST /v1/dry-run',
+  summary: 'Makes the checks of a request to a group, and changes nothing',
+  since: '0.2.0',
+  callers: ADMINISTRATOR,
+  leader: true,
+  request: z.strictObject({
+    group: name,
+    kind: z.enum(REHEARSED).nullable().describe('null: only describe the group'),
+    member: name.nullable().describe('for a switchover, the new primary'),
+  }),
+  answer: z.object({
+    refusal: opaque<ErrorReport | null>('why the request would be refused, or null'),
+    successor: text.describe('the member that is being promoted'),
+    to: text.describe('the member that a switchover would choose'),
+    sessions: z.record(z.string(), z.int().nullable()).describe('client connections by member'),
+  }),
+}).handledBy(async (agent, { group, kind, member }) => {
+  const { decider } = agent;
+  const outcome = { refusal: null as ErrorReport | null, to: null as string | null };
+  let successor = agent.view.groups.get(group)?.record.promotion?.candidate ?? null;
+  try {
+    if (kind === 'pause' || kind === 'stop') await requireAgents(agent, `a ${kind}`);
+    if (kind === 'pause') refuseDuringChange(agent.changes.document);
+    const { operation } = decider.rehearse(group, (input, record) =>
+      kind === null ? { record, events: [] } : acceptRehearsed(input, record, kind, member),
+    );
+    if (operation?.kind === 'switchover') outcome.to = operation.to;
+    if (operation?.kind === 'promote') successor ??= operation.to;
+  } catch (error) {
+    if (!(error instanceof PgorbitError)) throw error;
+    outcome.refusal = error.toReport();
+  }
+  const sessions = Object.entries(decider.seen(group)).map(
+    ([one, { report }]) => [one, decider.hears(report.host) ? report.sessions : null] as const,
+  );
+  return { ...outcome, successor, sessions: Object.fromEntries(sessions) };
 });

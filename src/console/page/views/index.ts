@@ -9,8 +9,10 @@ export { overview } from './overview/overview.tsx';
 
 // storage: volumes, the archive and backups.
 
-// branches: writable copies of the cluster.
+// Writable copies of the cluster.
+export { branches } from './branches/branches.tsx';
 
-// actions: what an operator can do.
+// What an operator can do.
+export { actions } from './actions/actions.tsx';
 
 // member: one member, at `#member/NAME`.

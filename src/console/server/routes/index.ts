@@ -1,10 +1,14 @@
 /** The routes of the console's API. Every export of these modules is a route. */
 import type { Route } from '../route.ts';
+import * as actions from './actions.ts';
+import * as branches from './branches.ts';
 import * as session from './session.ts';
 import * as stream from './stream.ts';
 
 const MODULES: Record<string, Route>[] = [
   // One line for each subject.
+  actions,
+  branches,
   session,
   stream,
 ];

@@ -1,0 +1,117 @@
+/** The actions that have been started, and their steps. */
+import { signal } from '@preact/signals';
+import type { JSX } from 'preact';
+import { useEffect } from 'preact/hooks';
+import type { Order, Run } from '../../../api/actions.ts';
+import { StateMark, type Level } from '../../common/marks.tsx';
+import { Failure, Prose } from '../../common/parts.tsx';
+import { get, post } from '../../connection.ts';
+import { duration } from '../../format.ts';
+import { texts } from '../../texts.ts';
+
+const BUSY_MS = 300;
+const CALM_MS = 1_000;
+
+const t = texts({
+  en: {
+    running: 'It runs, and goes on if you leave this page.',
+    done: (took: string) => `Done in ${took}.`,
+    failed: (took: string) => `Failed after ${took}.`,
+    old: 'The console does not answer, so this may be out of date.',
+  },
+  zh: {
+    running: '正在执行，离开本页也会继续。',
+    done: (took) => `已完成，用时 ${took}。`,
+    failed: (took) => `执行 ${took}后失败。`,
+    old: '控制台没有响应，以上内容可能已过时。',
+  },
+});
+
+/** The newest first. */
+const runs = signal<readonly Run[]>([]);
+const isOld = signal(false);
+
+let watchers = 0;
+let timer: ReturnType<typeof setTimeout> | undefined;
+/** Only the answer to the newest question counts. */
+let asked = 0;
+
+async function look(): Promise<void> {
+  clearTimeout(timer);
+  const number = (asked += 1);
+  const answer = await get<{ runs: Run[] }>('/api/actions/runs').catch(() => null);
+  if (number !== asked) return;
+  isOld.value = answer === null;
+  if (answer !== null) runs.value = answer.runs;
+  const isBusy = answer?.runs.some(({ state }) => state === 'running');
+  if (watchers > 0) timer = setTimeout(look, isBusy ? BUSY_MS : CALM_MS);
+}
+
+/** Keeps `runs` up to date while the component is shown. */
+export function useRuns(): readonly Run[] {
+  useEffect(() => {
+    if ((watchers += 1) === 1) void look();
+    return () => void (watchers -= 1);
+  }, []);
+  return runs.value;
+}
+
+export async function startRun(order: Order): Promise<Run> {
+  const run = await post<Run>('/api/actions/run', order);
+  runs.value = [run, ...runs.value.filter(({ id }) => id !== run.id)];
+  void look();
+  return run;
+}
+
+export const RUN_LEVELS: Record<Run['state'], Level> = {
+  running: 'work',
+  done: 'ok',
+  failed: 'bad',
+};
+
+export const outcomeOf = ({ state, ms }: Run): string =>
+  state === 'running' ? t().running : t()[state](duration(ms));
+
+/** The steps are those that the command prints, which is in English. */
+export function Steps({ run }: { run: Run }): JSX.Element {
+  return (
+    <div class="run">
+      {run.steps.length > 0 && (
+        <ol lang="en">
+          {run.steps.map(({ text, detail, ms }) => (
+            <li>
+              <StateMark level={ms === null ? RUN_LEVELS[run.state] : 'ok'} />
+              <span>
+                {text} {detail && <span class="faint">{detail}</span>}
+              </span>
+              <span class="faint">{ms !== null && duration(ms)}</span>
+            </li>
+          ))}
+        </ol>
+      )}
+      {run.warnings.map((text) => (
+        <Warning text={text} />
+      ))}
+      {run.error && <Failure error={run.error} />}
+      {run.state === 'running' && isOld.value && <Warning text={t().old} />}
+    </div>
+  );
+}
+
+export function Warning({ text, hint }: { text: string; hint?: string | undefined }): JSX.Element {
+  return (
+    <div class="act-warning">
+      <StateMark level="warn" />
+      <div>
+        <p>
+          <Prose text={text} />
+        </p>
+        {hint && (
+          <p class="quiet">
+            <Prose text={hint} />
+          </p>
+        )}
+      </div>
+    </div>
+  );
+}

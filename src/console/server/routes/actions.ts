@@ -1,0 +1,75 @@
+/** The routes that preview actions, start them, and show their progress. */
+import * as z from 'zod';
+import type { Control } from '../../../control/control.ts';
+import type { ConsoleRole } from '../../../model/console.ts';
+import type { ActionRequest, Preview, Run } from '../../api/actions.ts';
+import { admit, previewOf } from '../actions/preview.ts';
+import { ACTION, ORDER } from '../actions/requests.ts';
+import { Runs } from '../actions/runs.ts';
+import { carryOut, commandOf } from '../actions/table.ts';
+import { Refusal } from '../refusal.ts';
+import { route, type RouteContext } from '../route.ts';
+
+/** Previews make work for the leading agent. Each role has its own limit, so viewers block nobody. */
+const PREVIEWS_AT_ONCE = 4;
+const PREVIEW_MS = 100_000;
+
+const started = new Runs();
+const previewing: Record<ConsoleRole, number> = { viewer: 0, operator: 0 };
+
+/** The repository is the manifest's, whatever the shell was in which the agent was started. */
+const controlOf = ({ control }: RouteContext): Control => ({
+  ...control,
+  env: { ...control.env, PGORBIT_BACKUPS: undefined },
+});
+
+function previewFor(context: RouteContext, request: ActionRequest): Promise<Preview> {
+  const control = { ...controlOf(context), signal: AbortSignal.timeout(PREVIEW_MS) };
+  return previewOf(control, context.cluster, request, started.all);
+}
+
+export const preview = route({
+  method: 'POST',
+  path: '/api/actions/preview',
+  role: 'viewer',
+  request: ACTION,
+  async handle(context, request): Promise<Preview> {
+    const { role } = context.caller;
+    if (previewing[role] >= PREVIEWS_AT_ONCE)
+      throw new Refusal(429, 'too many previews are being made', 'try again in a moment');
+    previewing[role] += 1;
+    return previewFor(context, request).finally(() => (previewing[role] -= 1));
+  },
+});
+
+export const run = route({
+  method: 'POST',
+  path: '/api/actions/run',
+  role: 'operator',
+  request: ORDER,
+  describe: ({ request }) => `\`${commandOf(request)}\``,
+  handle: (context, order): Promise<Run> =>
+    started.start(order, async () => {
+      const now = await previewFor(context, order.request);
+      admit(order, now);
+      const { request } = now.order;
+      return {
+        request,
+        command: now.command,
+        work(progress) {
+          const work = carryOut({ ...controlOf(context), progress }, request);
+          // The run has the error.
+          context.background(work.catch(() => undefined));
+          return work;
+        },
+      };
+    }),
+});
+
+export const runs = route({
+  method: 'GET',
+  path: '/api/actions/runs',
+  role: 'viewer',
+  request: z.object({}),
+  handle: (): { runs: readonly Run[] } => ({ runs: started.all }),
+});
