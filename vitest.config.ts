@@ -49,6 +49,7 @@ const LONG = [
   'test/detach',
   'test/detach-killed',
   'test/differential',
+  'test/health-partitions',
   'test/histories',
   'test/hosts',
   'test/interrupted',

@@ -17,6 +17,7 @@ const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   branch: () => import('./branch.ts'),
   space: () => import('./space.ts'),
   failover: () => import('./failover.ts'),
+  monitoring: () => import('./monitoring.ts'),
   commit: () => import('./commit.ts'),
   up: () => import('./up.ts'),
   scale: () => import('./scale.ts'),

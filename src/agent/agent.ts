@@ -654,7 +654,7 @@ export class Agent {
   }
 
   #grant(request: ReportRequest): string[] {
-    return this.isDecider && this.decider.isNewest(request) ? this.monitor.grant(request) : [];
+    return this.decider.isNewest(request) ? this.monitor.grant(request) : [];
   }
 
   /** The leadership has changed: report to the new leading agent at once. */
@@ -667,7 +667,6 @@ export class Agent {
     this.#topology.update();
     this.decider.forget();
     this.keeper.forget();
-    this.monitor.forget();
     this.changes.look();
     this.chores.wake();
     this.#reporter.soon();

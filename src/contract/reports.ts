@@ -2,7 +2,7 @@
 import { keptFolders, restoreReport } from './restore.ts';
 import type {
   ArchiveReport,
-  CheckClaim,
+  CheckClaims,
   MonitorReport,
   MemberProblem,
   MemberReport,
@@ -158,9 +158,11 @@ export const REPORT = format({
     /** The agent is getting its Raft state back. */
     recovering: optional(boolean),
     archives: optional(list(archive)),
-    /** The leases of health checks that the host wants. It has released all others. */
     claims: optional(
-      list(objectOf<CheckClaim>({ group: text, member: text, term: number, holds: boolean })),
+      objectOf<CheckClaims>({
+        term: number,
+        leases: list(objectOf({ group: text, member: text, term: number, holds: boolean })),
+      }),
     ),
     monitor: optional(objectOf<MonitorReport>({ open: list(integer), errors: map(text) })),
     names: optional(object({ found: map(texts), misplaced: texts })),

@@ -211,6 +211,13 @@ export interface CheckClaim {
   holds: boolean;
 }
 
+/** The leases that a host wants. It has released all others. */
+export interface CheckClaims {
+  /** The term of the agents' consensus in which the report was sent. */
+  term: number;
+  leases: CheckClaim[];
+}
+
 /** The ports of `monitoring` on the reporting host. */
 export interface MonitorReport {
   open: number[];

@@ -10,12 +10,22 @@ import { programFile } from '../../system/programs.ts';
 
 type Signed = Awaited<ReturnType<typeof generate>>;
 
+/** An idle thread ends after this time, because it has about 15 MB. */
+const IDLE_MS = 5_000;
+
 let worker: Worker | null = null;
+let idle: NodeJS.Timeout | undefined;
 let previous: Promise<unknown> = Promise.resolve();
+
+function end(): void {
+  void worker?.terminate();
+  worker = null;
+}
 
 /** Like generate() of `selfsigned`. Requests are carried out one after the other. */
 export function sign(...request: Parameters<typeof generate>): Promise<Signed> {
   const ask = async (): Promise<Signed> => {
+    clearTimeout(idle);
     worker ??= new Worker(programFile('signer'), { execArgv: [] });
     worker.ref();
     try {
@@ -23,10 +33,10 @@ export function sign(...request: Parameters<typeof generate>): Promise<Signed> {
       const [signed] = (await once(worker, 'message')) as [Signed];
       // An idle thread must not keep the process running.
       worker.unref();
+      idle = setTimeout(end, IDLE_MS).unref();
       return signed;
     } catch (error) {
-      await worker.terminate();
-      worker = null;
+      end();
       throw error;
     }
   };

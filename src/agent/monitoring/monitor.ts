@@ -2,6 +2,7 @@
  * The agent's side of `monitoring`: it keeps the monitoring thread informed, claims the leases of
  * the primaries' checks, and grants them while it leads.
  */
+import type { StateStore } from '../../consensus/store.ts';
 import type { ReportRequest } from '../../contract/reports.ts';
 import { claimFor, GrantedLeases, HeldLeases } from '../../decide/cluster/check-leases.ts';
 import { leaseMs, leaseOverMs } from '../../decide/group/context.ts';
@@ -23,6 +24,7 @@ const REFUSED_MS = 100;
 export interface MonitorOptions {
   cluster: string;
   host: string;
+  store: Pick<StateStore, 'leadership'>;
   view: Pick<ClusterView, 'cluster' | 'groups'>;
   /** The last status that the leading agent has sent. */
   status: () => StatusDocument | null;
@@ -44,7 +46,7 @@ export class Monitor {
   readonly #heard = new Moment();
   readonly #leaseEnds = new Map<string, Moment>();
   readonly #held = new HeldLeases((claim, until) => this.#leaseEnds.get(keyOf(claim))?.set(until));
-  #granted = new GrantedLeases(sharedNow());
+  #granted: GrantedLeases | null = null;
   #thread: MonitorThread | null = null;
   /** The reports that the thread has. */
   #reports = new Map<string, MemberReport>();
@@ -97,7 +99,11 @@ export class Monitor {
     this.#reports = new Map(reports.map((one) => [keyOf(one), one]));
     if (news.length > 0) this.#thread.tell({ kind: 'reports', reports: news });
     this.#claim();
-    return { claims: this.#held.report(id, sharedNow()), monitor: this.#thread.ports };
+    const { term } = this.#options.store.leadership();
+    return {
+      claims: { term, leases: this.#held.report(id, sharedNow()) },
+      monitor: this.#thread.ports,
+    };
   }
 
   /** Takes the leading agent's answer to the report with this number, sent `msAgo` earlier. */
@@ -116,16 +122,15 @@ export class Monitor {
   }
 
   /** On the leading agent: takes a host's newest report, and returns the groups that it gets. */
-  grant({ host, claims = [] }: ReportRequest): string[] {
+  grant({ host, claims }: ReportRequest): string[] {
+    const { self, term } = this.#options.store.leadership();
+    if (!self) return [];
+    if (this.#granted?.term !== term) this.#granted = new GrantedLeases(term, sharedNow());
+    if (claims === undefined) return [];
     return this.#granted.take(host, claims, sharedNow(), (group) => {
       const [spec, record] = [this.#specOf(group), this.#options.view.groups.get(group)?.record];
       return spec && record ? { record, overMs: leaseOverMs(spec) } : null;
     });
-  }
-
-  /** Called when the leadership has changed. */
-  forget(): void {
-    this.#granted = new GrantedLeases(sharedNow());
   }
 
   async stop(): Promise<void> {

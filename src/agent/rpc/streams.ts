@@ -399,7 +399,7 @@ export class AgentStreams implements RaftTransport {
         outbox.ack(item.id, known, this.#options.now(), granted);
         // The answer to a report that came along with other items is not urgent: it is sent with
         // the next heartbeat. A new primary's health check waits for it, however.
-        const isAwaited = item.request.claims?.some(({ holds }) => !holds) === true;
+        const isAwaited = item.request.claims?.leases.some(({ holds }) => !holds) === true;
         if (alone || !known || isAwaited) this.#peers.get(target.host)?.connection?.flush();
         return;
       }

@@ -4,7 +4,7 @@
  * (docs/decisions/031-a-lease-for-the-primarys-check.md). Neither side has effects or timers.
  */
 import type { GroupRecord } from '../../model/record.ts';
-import type { CheckClaim, MemberReport } from '../../model/report.ts';
+import type { CheckClaim, CheckClaims, MemberReport } from '../../model/report.ts';
 
 export type Claim = Omit<CheckClaim, 'holds'> & {
   /** The server for which the claim is made. */
@@ -99,8 +99,9 @@ export class HeldLeases {
   }
 }
 
-/** The side of the leading agent, for one period in which it leads. */
+/** The side of the leading agent, for one term of the consensus. */
 export class GrantedLeases {
+  readonly term: number;
   readonly #since: number;
   /** The last grant for each group. */
   readonly #last = new Map<string, { host: string; over: number }>();
@@ -108,21 +109,24 @@ export class GrantedLeases {
   readonly #claimed = new Map<string, string[]>();
 
   /** @param since when this agent began to lead; its predecessor has granted nothing later */
-  constructor(since: number) {
+  constructor(term: number, since: number) {
+    this.term = term;
     this.#since = since;
   }
 
   /**
-   * Takes the newest report of a host. A missing claim releases that lease.
+   * Takes the newest report of a host. A missing claim releases that lease. A report that was sent
+   * in another term is ignored: its host may have got a lease from another leading agent since.
    * @param groupOf gives a group's record, and the time after which its lease has surely expired
    * @returns the groups whose lease the host gets
    */
   take(
     host: string,
-    claims: readonly CheckClaim[],
+    { term, leases: claims }: CheckClaims,
     now: number,
     groupOf: (group: string) => { record: GroupRecord; overMs: number } | null,
   ): string[] {
+    if (term !== this.term) return [];
     const claimed = claims.map(({ group }) => group);
     this.#claimed.set(host, claimed);
     for (const [group, last] of this.#last)

@@ -1,5 +1,12 @@
 import { expect, it, describe } from 'vitest';
-import { keepPorts, newMembers, openPorts, usedPorts } from './ports.ts';
+import {
+  keepPorts,
+  monitoringPorts,
+  newMembers,
+  newMonitoringPorts,
+  openPorts,
+  usedPorts,
+} from './ports.ts';
 import { clusterSpec, groupSpec, twoMembers } from './testing/specs.ts';
 
 const base = twoMembers();
@@ -35,5 +42,32 @@ describe('ports', () => {
       'n3',
     ]);
     expect(newMembers(null, base)).toHaveLength(2);
+  });
+});
+
+describe('the ports of monitoring', () => {
+  const wanted = () => ({ ...twoMembers(), monitoring: true as const });
+  const chosen = wanted();
+  monitoringPorts(chosen).forEach(({ from, assign }, i) => assign(from + i));
+  const portsOf = (spec: typeof base) => monitoringPorts(spec).map(({ port }) => port);
+
+  it('are kept, and need no check then', () => {
+    const kept = keepPorts(chosen, wanted());
+    expect(portsOf(kept)).toEqual([8008, 8009, 7502, 7503]);
+    expect(usedPorts(kept, '127.0.0.1')).toEqual(expect.arrayContaining(portsOf(kept)));
+    expect(newMonitoringPorts(chosen, kept)).toEqual([]);
+    expect(portsOf(keepPorts(chosen, twoMembers()))).toEqual([]);
+  });
+
+  it('are chosen again if the manifest gives them to another member', () => {
+    const taken = wanted();
+    taken.groups['main']!.members['n2']!.healthPort = 8008;
+    expect(portsOf(keepPorts(chosen, taken)).slice(0, 2)).toEqual([null, 8008]);
+  });
+
+  it('are checked if the cluster has used them for something else', () => {
+    const clash = wanted();
+    clash.groups['main']!.members['n2']!.healthPort = 5433;
+    expect(newMonitoringPorts(chosen, keepPorts(chosen, clash))).toMatchObject([{ port: 5433 }]);
   });
 });
