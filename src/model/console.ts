@@ -38,6 +38,8 @@ export interface ConsoleState {
   /** By name. */
   tokens: Record<string, ApiToken>;
   agents: AgentAddress[];
+  /** The host of the leading agent, as far as this agent knows. */
+  leader: string | null;
   /** The control hosts, including this one, with their addresses in the manifest. */
   consoles: { host: string; address: string }[];
   /** The agent's certificate and key; null on loopback. */

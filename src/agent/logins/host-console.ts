@@ -30,7 +30,7 @@ const SAVE_MS = 3_000;
 
 export type ConsoleNeeds = Pick<
   Agent,
-  'home' | 'config' | 'view' | 'log' | 'tell' | 'credentials' | 'voters' | 'agents'
+  'home' | 'config' | 'store' | 'view' | 'log' | 'tell' | 'credentials' | 'voters' | 'agents'
 >;
 
 export class HostConsole {
@@ -45,6 +45,7 @@ export class HostConsole {
   #saving: Promise<void> = Promise.resolve();
   #held: ConsolePort | null = null;
   #retry: NodeJS.Timeout | undefined;
+  #unwatch: (() => void) | undefined;
   #queue: Promise<unknown> = Promise.resolve();
 
   constructor(agent: ConsoleNeeds) {
@@ -75,6 +76,7 @@ export class HostConsole {
 
   async stop(): Promise<void> {
     this.#isStopped = true;
+    this.#unwatch?.();
     clearTimeout(this.#retry);
     await this.#held?.close();
     await this.#queue;
@@ -221,7 +223,7 @@ export class HostConsole {
   }
 
   async #listen(address: string, port: number): Promise<void> {
-    const { home, config, tell, log } = this.#agent;
+    const { home, config, store, tell, log } = this.#agent;
     const { cluster, clusterId, host } = config;
     // The port is closed for a moment whenever the process has exited.
     await reservePort(address, port);
@@ -237,6 +239,7 @@ export class HostConsole {
       },
     });
     this.#port = port;
+    this.#unwatch ??= store.onLeadership(() => void this.update());
     clearTimeout(this.#retry);
     this.#retry = undefined;
   }
@@ -250,6 +253,7 @@ export class HostConsole {
       grants: this.#valid(),
       tokens: view.console?.tokens ?? {},
       agents,
+      leader: this.#agent.store.leadership().leader,
       consoles: voters.map(({ host }) => ({ host, address: this.#addressOf(host) })),
       tls: schemeOf(address) === 'https' ? { cert, key } : null,
     };

@@ -9,6 +9,8 @@ export interface Session {
   cluster: string;
   /** The control host that serves the page. */
   host: string;
+  /** The release of pgorbit on that host. */
+  release: string;
   role: ConsoleRole;
   /** In ISO 8601 format. */
   expires: string;

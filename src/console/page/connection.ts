@@ -103,7 +103,11 @@ export async function post<T>(
 }
 
 async function readSession(signal: AbortSignal | null): Promise<Session> {
-  session = await get<Session>('/api/session', {}, signal);
+  const current = await get<Session>('/api/session', {}, signal);
+  // After an upgrade, or if another cluster has taken the port, this page no longer fits.
+  if (session && (session.release !== current.release || session.cluster !== current.cluster))
+    location.reload();
+  session = current;
   listeners?.session(session);
   return session;
 }

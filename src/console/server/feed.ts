@@ -1,5 +1,6 @@
 /** Follows the cluster for all streams together, and only while there is one. */
 import { NO_LEADER } from '../../agent/leading/leader.ts';
+import { isSilence } from '../../agent/site/peer-line.ts';
 import type { Cluster } from '../../control/cluster.ts';
 import { mergeEvents } from '../../control/observe/events.ts';
 import { readLocalStatus } from '../../control/observe/status.ts';
@@ -33,6 +34,7 @@ const liveOf = (status: StatusDocument): Live => ({
   changes: {},
   changing: {},
   outlook: {},
+  measures: {},
 });
 
 export class Feed {
@@ -44,7 +46,8 @@ export class Feed {
   #last: { live: Live; at: number } | null = null;
   #heardAt = 0;
   #sentAt = 0;
-  #isKnown = false;
+  /** Aborted when this host's agent names another leading agent. */
+  #leader = { host: null as string | null, changed: new AbortController() };
   #reason = NO_LEADER;
   #local: StatusDocument | null = null;
   #events: OrbitEvent[] = [];
@@ -57,13 +60,19 @@ export class Feed {
   subscribe(listener: Listener): () => void {
     this.#listeners.add(listener);
     if (this.#life === null) this.#start();
-    if (this.#isKnown) listener(message('state', this.#state()));
+    else listener(message('state', this.#state()));
     if (this.#events.length > 0) listener(message('events', this.#events));
     return () => {
       if (!this.#listeners.delete(listener) || this.#listeners.size > 0) return;
       void this.#life?.stop();
       this.#life = null;
+      this.#leader.changed.abort();
     };
+  }
+
+  /** A call to a leading agent whose machine is lost would only end at its time limit. */
+  stateChanged(): void {
+    if (this.#serving.state().leader !== this.#leader.host) this.#leader.changed.abort();
   }
 
   #start(): void {
@@ -71,10 +80,15 @@ export class Feed {
     const life = new Lifecycle((err, what) => log.warn({ err, what }, 'the console has failed'));
     this.#life = life;
     this.#heardAt = performance.now();
-    this.#isKnown = false;
+    this.#sentAt = this.#heardAt;
     this.#local = null;
     this.#events = [];
-    life.run('following the leading agent', (signal) => this.#followLeader(signal));
+    life.run('following the leading agent', async (signal) => {
+      while (!signal.aborted) {
+        this.#leader = { host: this.#serving.state().leader, changed: new AbortController() };
+        await this.#followLeader(this.#leader.host, this.#leader.changed.signal);
+      }
+    });
     life.run('repeating the state', async (signal) => {
       while (!signal.aborted) {
         if (performance.now() - this.#sentAt >= BEAT_MS) this.#sendState();
@@ -90,7 +104,8 @@ export class Feed {
           this.#followEvents(host, signal).finally(() => followed.delete(host)),
         );
       }
-      if (this.#isLeaderless()) await this.#lookHere(life.signal);
+      // Early, so that the first state without a leading agent is complete.
+      if (performance.now() - this.#heardAt > LEADERLESS_MS / 2) await this.#lookHere(life.signal);
     });
   }
 
@@ -109,32 +124,37 @@ export class Feed {
 
   #sendState(): void {
     this.#sentAt = performance.now();
-    this.#isKnown ||= this.#isLeaderless();
-    // Until then, a comment shows that the stream is alive.
-    this.#send(this.#isKnown ? message('state', this.#state()) : ':\n\n');
+    this.#send(message('state', this.#state()));
   }
 
   #send(text: string): void {
     for (const listener of this.#listeners) listener(text);
   }
 
-  async #followLeader(signal: AbortSignal): Promise<void> {
+  /** @param leader is asked until it fails to answer; then any agent is */
+  async #followLeader(leader: string | null, signal: AbortSignal): Promise<void> {
+    let asked = leader;
     let after: string | undefined;
     while (!signal.aborted) {
       try {
-        const { live, cursor } = await nextLive(await this.#serving.cluster(), after, signal);
+        const { live, cursor } = await nextLive(
+          await this.#serving.cluster(),
+          asked,
+          after,
+          signal,
+        );
         if (signal.aborted) return;
         after = cursor;
         this.#heardAt = performance.now();
         this.#last = { live, at: this.#heardAt };
-        this.#isKnown = true;
         this.#local = null;
         this.#reason = NO_LEADER;
         this.#sendState();
       } catch (error) {
         if (signal.aborted) return;
         after = undefined;
-        this.#reason = hasCode(error, 'agent-unreachable') ? NO_LEADER : toReport(error).message;
+        asked = null;
+        this.#reason = isSilence(error) ? NO_LEADER : toReport(error).message;
         await sleep(RETRY_MS, signal);
       }
     }
@@ -152,9 +172,7 @@ export class Feed {
     if (last !== null && at > (this.#last?.at ?? -Infinity) + LEADERLESS_MS)
       this.#last = { live: liveOf(last.status), at };
     const local = await readLocalStatus({ ...control, signal }, cluster);
-    if (signal.aborted || !this.#isLeaderless()) return;
-    this.#local = local;
-    this.#sendState();
+    if (!signal.aborted) this.#local = local;
   }
 
   async #followEvents(host: string, signal: AbortSignal): Promise<void> {
@@ -182,12 +200,16 @@ export class Feed {
 
 async function nextLive(
   cluster: Cluster,
+  host: string | null,
   after: string | undefined,
   signal: AbortSignal,
 ): Promise<{ live: Live; cursor: string }> {
   const options = { signal, timeoutMs: ASK_MS };
   try {
-    return await cluster.call('GET /v1/live', after === undefined ? {} : { after }, options);
+    const wish = after === undefined ? {} : { after };
+    return await (host === null
+      ? cluster.call('GET /v1/live', wish, options)
+      : cluster.callHost(host, 'GET /v1/live', wish, options));
   } catch (error) {
     // A leading agent of 0.1.0 only has the status.
     if (!hasCode(error, 'older-release')) throw error;

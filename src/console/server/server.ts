@@ -91,6 +91,7 @@ export class ConsoleServer {
 
   /** Called when the agent has sent a new state. */
   stateChanged(): void {
+    this.#feed.stateChanged();
     const { tls } = this.#serving.state();
     if (tls !== null && this.listener instanceof https.Server) this.listener.setSecureContext(tls);
   }

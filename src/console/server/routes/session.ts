@@ -1,6 +1,7 @@
 /** The routes about the caller's own session. */
 import * as z from 'zod';
 import { hashSecret } from '../../../agent/identity/token.ts';
+import { RELEASE } from '../../../contract/release.ts';
 import { loginUrl } from '../../../control/observe/console.ts';
 import { SESSION_MS } from '../../../model/console.ts';
 import type { Session, Ticket, Tickets } from '../../api/session.ts';
@@ -24,6 +25,7 @@ export const session = route({
   handle: ({ caller, serving }): Session => ({
     cluster: serving.clusterName,
     host: serving.host,
+    release: RELEASE,
     role: caller.role,
     expires: new Date(caller.expires).toISOString(),
     forgeryToken: caller.session?.forgeryToken ?? null,
