@@ -57,6 +57,7 @@ const LONG = [
   'test/lost-wal',
   'test/maintenance',
   'test/majority-lost',
+  'test/measurements',
   'test/mishaps',
   'test/network-operations',
   'test/ordinary-user',

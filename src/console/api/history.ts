@@ -1,6 +1,7 @@
 /**
  * The measurements of the last day: `GET /api/history?group=G&from=MS&to=MS&stepMs=MS`. Times are
- * milliseconds since 1970. `member=NAME` leaves out the other members, and `member=` all of them.
+ * milliseconds since 1970. `to` is now by default, and `spanMs` may be given in place of `from`.
+ * `member=NAME` leaves out the other members, and `member=` all of them.
  */
 import type { Measure } from '../../model/history.ts';
 
@@ -23,6 +24,10 @@ export interface History {
   /** A multiple of 10 s, which is also the default. */
   stepMs: number;
   steps: number;
+  /** The end of the newest measurement in the range; null if there is none. */
+  until: number | null;
+  /** The time on the host that has answered. */
+  now: number;
   /** The writes and WAL of whichever member was the primary, the highest lag, and other sums. */
   group: Curves;
   members: Record<string, Curves>;

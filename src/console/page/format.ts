@@ -57,6 +57,11 @@ export function duration(ms: Figure): string {
   return wholeUnits(Math.round(ms / 1000), 2);
 }
 
+/** Like duration(), with the tenths of a millisecond that the lag within a data centre needs. */
+export function delay(ms: Figure): string {
+  return ms != null && ms < 9.95 ? `${Number(ms.toFixed(1))} ms` : duration(ms);
+}
+
 /** A running time, in its largest whole unit: `3 s`, `12 min`. */
 export function age(ms: Figure): string {
   return ms == null ? DASH : wholeUnits(Math.max(0, Math.floor(ms / 1000)), 1);

@@ -16,3 +16,4 @@ export { branches } from './branches/branches.tsx';
 export { actions } from './actions/actions.tsx';
 
 // member: one member, at `#member/NAME`.
+export { member } from './member/member.tsx';

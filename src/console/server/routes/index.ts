@@ -2,6 +2,8 @@
 import type { Route } from '../route.ts';
 import * as actions from './actions.ts';
 import * as branches from './branches.ts';
+import * as history from './history.ts';
+import * as member from './member.ts';
 import * as session from './session.ts';
 import * as stream from './stream.ts';
 
@@ -9,6 +11,8 @@ const MODULES: Record<string, Route>[] = [
   // One line for each subject.
   actions,
   branches,
+  history,
+  member,
   session,
   stream,
 ];

@@ -6,6 +6,7 @@ import { Section, Table } from '../../common/parts.tsx';
 import { ago, DASH } from '../../format.ts';
 import { groupHealth } from '../../health/group.ts';
 import { HealthSentence } from '../../health/sentence.tsx';
+import { Plots } from '../../plots/plots.tsx';
 import { groupLink } from '../../route.ts';
 import { health, isOld, now, oldForMs, silentMs } from '../../state.ts';
 import type { View, ViewProps } from '../view.ts';
@@ -36,6 +37,7 @@ function Overview({ live, group }: ViewProps): JSX.Element {
         >
           <Picture live={live} group={group} />
         </Section>
+        <Plots live={live} group={group} />
       </div>
     </>
   );

@@ -1,0 +1,48 @@
+import { texts } from '../texts.ts';
+
+export const t = texts({
+  en: {
+    titles: ['Last 15 minutes', 'Last hour', 'Last 6 hours', 'Last 24 hours'],
+    ranges: ['15 min', '1 h', '6 h', '24 h'],
+    range: 'Range',
+    measures: {
+      writes: 'Commits per second',
+      reads: 'Reads per second',
+      lagMs: 'Replication lag',
+      sessions: 'Connections',
+      wal: 'WAL per second',
+    },
+    kinds: { failover: 'failover', switchover: 'switchover' },
+    highest: 'highest',
+    total: 'in all',
+    between: (low: string, high: string) => `${low} to ${high}`,
+    band: 'The band shows the highest and lowest second, so that a short stop stays visible. A gap was not measured.',
+    log: 'Lag has a logarithmic scale, and a gap while a member is the primary.',
+    cursor: 'Time in the plots. The arrow keys move it, with Shift in larger steps.',
+    now: 'now',
+    loading: 'Asking the agents for their measurements…',
+    nothing: 'Nothing was measured in this time.',
+  },
+  zh: {
+    titles: ['最近 15 分钟', '最近 1 小时', '最近 6 小时', '最近 24 小时'],
+    ranges: ['15 分钟', '1 小时', '6 小时', '24 小时'],
+    range: '时间范围',
+    measures: {
+      writes: '每秒提交数',
+      reads: '每秒只读事务数',
+      lagMs: '复制延迟',
+      sessions: '连接数',
+      wal: '每秒 WAL 量',
+    },
+    kinds: { failover: '故障切换', switchover: '主备切换' },
+    highest: '最高',
+    total: '合计',
+    between: (low, high) => `${low} 至 ${high}`,
+    band: '色带是逐秒数值的最高值和最低值，再短的停顿也看得见。空白处没有测量数据。',
+    log: '延迟使用对数刻度，成员担任主库期间没有延迟数据。',
+    cursor: '图表中的时间。用方向键移动，按住 Shift 步长更大。',
+    now: '现在',
+    loading: '正在向 agent 读取测量数据…',
+    nothing: '这段时间没有测量数据。',
+  },
+});
