@@ -1,5 +1,6 @@
 /** One member: how it is, how far its WAL has come, its plots, and its log. */
 import type { JSX } from 'preact';
+import { actionsOfMember } from '../../../api/actions.ts';
 import { StateMark } from '../../common/marks.tsx';
 import { memberWords } from '../../common/member.ts';
 import { Command, Failure, Prose, Section, Sentence } from '../../common/parts.tsx';
@@ -7,7 +8,9 @@ import { ago, DASH, delay, moment } from '../../format.ts';
 import { command } from '../../health/group.ts';
 import { Plots } from '../../plots/plots.tsx';
 import { link, route } from '../../route.ts';
-import { ageMs, isOld } from '../../state.ts';
+import { ageMs, isOld, session } from '../../state.ts';
+import { openAction } from '../actions/dialog.tsx';
+import { actionName } from '../actions/names.ts';
 import type { View, ViewProps } from '../view.ts';
 import { Log } from './log.tsx';
 import { t } from './texts.ts';
@@ -76,6 +79,20 @@ function Head(subject: Subject): JSX.Element {
       {error && (
         <div lang="en">
           <Failure error={error} />
+        </div>
+      )}
+      {session.value?.role === 'operator' && (
+        <div class="row member-actions">
+          {actionsOfMember(subject.group, subject.member).map((request) => (
+            <button
+              key={request.kind}
+              type="button"
+              class="button"
+              onClick={() => openAction(request)}
+            >
+              {actionName(request)}…
+            </button>
+          ))}
         </div>
       )}
     </Sentence>

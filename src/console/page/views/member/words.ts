@@ -56,9 +56,12 @@ function dutiesOf({ live, group, member }: Subject): string[] {
 export function factsOf({ live, group, member }: Subject): [string, string][] {
   const { name, pid, release, timeline, lagBytes, retainedBytes, pendingRestart } = member;
   const measures = live.measures[group.name]?.[name];
-  const usage = live.status.volumes
-    .flatMap(({ members }) => members)
-    .find((one) => [name, `${group.name}/${name}`].includes(one.name));
+  // A volume does not say of which group a member is.
+  const isUnique = live.status.groups.every(
+    (one) => one === group || one.members.every((other) => other.name !== name),
+  );
+  const sizes = isUnique ? live.status.volumes.flatMap(({ members }) => members) : [];
+  const usage = sizes.find((one) => one.name === name);
   const followers = group.members.filter(
     (one) => one.upstream === name && one.state === 'streaming',
   );
