@@ -134,7 +134,7 @@ export class Agent {
   readonly #options: AgentOptions;
   readonly #standing: Standing;
   /** The certificate of this host's PostgreSQL servers and loggers. */
-  readonly #serverCertificate: ServerCertificate;
+  readonly serverCertificate: ServerCertificate;
   /** Rings when the cluster's documents change. */
   readonly #certificateBell = new Bell();
   readonly #shardsBell = new Bell();
@@ -241,7 +241,7 @@ export class Agent {
       log,
       now,
       ca: () => this.credentials.identity.ca,
-      serverCertificate: () => this.#serverCertificate.current,
+      serverCertificate: () => this.serverCertificate.current,
       clientOf: (host: string) => this.clientOf(host),
       status: () => this.#bulletin.newest,
     };
@@ -266,7 +266,7 @@ export class Agent {
       voters: () => this.voters(),
       tell,
     });
-    this.#serverCertificate = new ServerCertificate({
+    this.serverCertificate = new ServerCertificate({
       host: config.host,
       ca: common.ca,
       log,
@@ -311,7 +311,7 @@ export class Agent {
     this.monitor = new Monitor({
       ...common,
       superseded: () => this.#gate.superseded(),
-      tls: () => this.#serverCertificate.current ?? this.credentials.identity,
+      tls: () => this.serverCertificate.current ?? this.credentials.identity,
       facts: () => factsOf(this),
       onNews: () => this.#reporter.soon(),
     });
@@ -419,7 +419,7 @@ export class Agent {
     if (predecessor !== null)
       this.#life.run('campaigning', () => this.store.campaignAsSuccessor(predecessor.led));
     this.#unwatch = this.store.onLeadership((leadership) => this.#led(leadership));
-    await this.#serverCertificate.load();
+    await this.serverCertificate.load();
     this.#standing.start(this.#life, this.view, this.enrolment);
     this.#life.every(
       CERTIFICATE_EVERY_MS,
@@ -567,13 +567,13 @@ export class Agent {
 
   async renewCertificate(): Promise<{ validTo: string; issuer: string }> {
     const renewed = await this.#standing.renew();
-    await this.#serverCertificate.renew(true);
+    await this.serverCertificate.renew(true);
     return renewed;
   }
 
   async #renewServers(): Promise<void> {
     try {
-      await this.#serverCertificate.renew();
+      await this.serverCertificate.renew();
     } catch (error) {
       // There may be no leading agent at the moment, or it may not know this host yet.
       this.log.warn({ err: error }, "this host's servers have no new certificate yet");

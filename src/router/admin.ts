@@ -15,6 +15,8 @@ import { ClientError, type ServerConnection } from '../wire/server.ts';
 import { COLUMNS, type Table } from './admin-tables.ts';
 
 export const ADMIN_DATABASE = 'pgorbit';
+/** The application_name with which the agent logs in to a router. */
+export const AGENT_APPLICATION = 'pgorbit agent';
 const COMMANDS = ['PAUSE', 'RESUME', 'RELOAD'];
 
 export interface Administered {

@@ -4,7 +4,7 @@ import type { CancelKeys } from '../wire/cancel.ts';
 import type { ClientConnection } from '../wire/client.ts';
 import { forwardMessages, type DetachedSocket } from '../wire/forward.ts';
 import { ClientError, ServerConnection } from '../wire/server.ts';
-import { ADMIN_DATABASE, administer, type Administered } from './admin.ts';
+import { ADMIN_DATABASE, administer, AGENT_APPLICATION, type Administered } from './admin.ts';
 import type { Table } from './admin-tables.ts';
 import { answerCheck } from './health.ts';
 import type { Outage } from './login/outage.ts';
@@ -165,8 +165,9 @@ export class Listener {
     const { seats, cancelKeys, administered, sessions } = this.#options;
     const { user, database, facts } = login;
     const { isSuperuser } = facts;
-    // For a member of pg_monitor, a real database of that name comes first.
-    if (database === ADMIN_DATABASE && (isSuperuser || (facts.monitors && !facts.hasDatabase))) {
+    // For a member of pg_monitor, a real database of that name comes first, unless it is the agent.
+    const wantsReal = facts.hasDatabase && login.startup['application_name'] !== AGENT_APPLICATION;
+    if (database === ADMIN_DATABASE && (isSuperuser || (facts.monitors && !wantsReal))) {
       await client.welcome(ADMIN_PARAMETERS);
       return administer(client, administered, isSuperuser);
     }

@@ -1,8 +1,129 @@
-/** Collects what this host knows, when Prometheus scrapes it. */
+/** Collects what this host knows, when Prometheus scrapes it. It asks no other host. */
+import { X509Certificate } from 'node:crypto';
 import { RELEASE } from '../../contract/release.ts';
-import type { MetricFacts } from '../../monitoring/metrics/facts.ts';
+import { storageHostOf, volumeOf } from '../../decide/group/on-volume.ts';
+import type { MemberReport } from '../../model/report.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import type { AgentFacts, GroupFacts, MetricFacts } from '../../monitoring/metrics/facts.ts';
 import type { Agent } from '../agent.ts';
+import { reportsOf } from '../host/services.ts';
+import { certificatesIn } from '../identity/ca.ts';
+import { preparedOn, Spaces, tablesOf } from './sources.ts';
+
+const spaces = new Spaces();
 
 export async function factsOf(agent: Agent): Promise<MetricFacts> {
-  return { cluster: agent.config.cluster, host: agent.config.host, release: RELEASE };
+  const { config, view, services } = agent;
+  const volumes = volumesHere(agent);
+  const folders = foldersHere(agent);
+  // Ask first, so that all other facts are read at one moment, and are not old when they are sent.
+  const [space, tables, prepared] = await Promise.all([
+    spaces.of([...volumes.map(({ path }) => path), ...folders.values()]),
+    Promise.all(services.routers.runners().map(async (one) => [one, await tablesOf(one)] as const)),
+    Promise.all(
+      agent.members
+        .reports()
+        .map(async (one) => [keyOf(one), await askPrepared(agent, one)] as const),
+    ).then((entries) => new Map(entries)),
+  ]);
+  return {
+    cluster: config.cluster,
+    host: config.host,
+    agent: agentFacts(agent),
+    // No status is sent while a document can't be read.
+    status: view.obstacle() === null ? agent.lastStatus() : null,
+    groups: groupsOf(agent),
+    members: agent.members.reports().map((report) => ({
+      report,
+      holds: agent.monitor.holds(report.group, report.member),
+      space: space.get(folders.get(keyOf(report)) ?? '') ?? null,
+      prepared: prepared.get(keyOf(report)) ?? null,
+    })),
+    routers: tables.flatMap(([runner, shown]) => {
+      const report = runner.report();
+      return report === null ? [] : { report, tables: shown };
+    }),
+    archives: reportsOf(services).archives,
+    volumes: volumes.map(({ name, path }) => ({ name, space: space.get(path) ?? null })),
+    certificates: certificatesOf(agent),
+  };
+}
+
+const keyOf = ({ group, member }: Pick<MemberReport, 'group' | 'member'>): string =>
+  `${group}/${member}`;
+
+const specOf = ({ view }: Agent): ClusterSpec | undefined => view.cluster?.document.spec;
+
+function groupsOf(agent: Agent): GroupFacts[] {
+  const { groups, changes } = agent.view;
+  return Object.values(specOf(agent)?.groups ?? {}).flatMap((spec) => {
+    const record = groups.get(spec.name)?.record;
+    return record === undefined ? [] : { spec, record, changes: changes.get(spec.name) ?? null };
+  });
+}
+
+function agentFacts(agent: Agent): AgentFacts {
+  const { user, system } = process.cpuUsage();
+  const heardMs = agent.monitor.heardMsAgo;
+  return {
+    release: RELEASE,
+    leads: agent.isDecider,
+    votes: agent.voters().includes(agent.config.host),
+    heardAt: heardMs === Infinity ? null : Date.now() - heardMs,
+    startedAt: performance.timeOrigin,
+    cpuSeconds: (user + system) / 1e6,
+    residentBytes: process.memoryUsage.rss(),
+  };
+}
+
+/** The volumes that this host stores, or on which its members have their folders. */
+function volumesHere(agent: Agent): { name: string; path: string }[] {
+  const { host } = agent.config;
+  const used = new Set(
+    groupsOf(agent).flatMap(({ spec, record }) =>
+      Object.values(record.members).flatMap((one) =>
+        one.host === host ? volumeOf(spec, one) : [],
+      ),
+    ),
+  );
+  return Object.values(specOf(agent)?.volumes ?? {}).filter((volume) =>
+    volume.host === undefined ? used.has(volume.name) : volume.host === host,
+  );
+}
+
+/** The data directories, by member, that are on a disk or an image of their own. */
+function foldersHere(agent: Agent): Map<string, string> {
+  const cluster = specOf(agent);
+  const own = agent.members.dataFolders().filter(({ group, member }) => {
+    const spec = cluster?.groups[group];
+    const record = agent.view.groups.get(group)?.record.members[member];
+    if (spec === undefined || record === undefined) return false;
+    return volumeOf(spec, record) === null || storageHostOf(cluster!, spec, record) !== undefined;
+  });
+  return new Map(own.map((one) => [keyOf(one), one.dataDir]));
+}
+
+/** A server that is known to hang is not asked, because each attempt would leave a process. */
+async function askPrepared(agent: Agent, report: MemberReport): ReturnType<typeof preparedOn> {
+  const { group, member, ready, inRecovery, stall } = report;
+  const allows = Number(specOf(agent)?.groups[group]?.settings['max_prepared_transactions']) > 0;
+  const host = agent.members.socketDirOf(group, member);
+  const port = agent.view.groups.get(group)?.record.members[member]?.port;
+  const account = agent.view.secrets?.monitor;
+  if (!allows || !ready || inRecovery !== false || stall !== undefined) return null;
+  if (host === null || port === undefined || account === undefined) return null;
+  return preparedOn({ host, port, ...account });
+}
+
+function certificatesOf({ credentials, serverCertificate }: Agent): MetricFacts['certificates'] {
+  const { cert, ca } = credentials.identity;
+  const all = [
+    ['agent', cert],
+    ['server', serverCertificate.current?.cert],
+    // The first authority is the one that signs.
+    ['authority', certificatesIn(ca)[0]],
+  ] as const;
+  return all.flatMap(([kind, pem]) =>
+    pem === undefined ? [] : { kind, expires: Date.parse(new X509Certificate(pem).validTo) },
+  );
 }

@@ -62,6 +62,11 @@ export class Monitor {
     return this.#held.size > 0;
   }
 
+  /** The time since this agent has heard from a leading agent; Infinity if it never has. */
+  get heardMsAgo(): number {
+    return this.#heard.ago;
+  }
+
   /** Whether the member answers `/leader` with 200. */
   holds(group: string, member: string): boolean {
     return this.#held.holds(group, member, sharedNow());

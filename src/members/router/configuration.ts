@@ -9,6 +9,7 @@ import {
   routerHosts,
 } from '../../manifest/routers.ts';
 import type { ClusterSpec, RouterEndpoint, SecretsDocument } from '../../model/spec.ts';
+import { ADMIN_DATABASE } from '../../router/admin.ts';
 import type { RouterConfig } from '../../router/router.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
 import { type AddressBook, knownIps } from '../../system/addresses.ts';
@@ -91,8 +92,8 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
     // router must therefore reject replication itself.
     hba: [
       `host all,replication ${secrets.replication.user} all reject`,
-      // The agent logs in to see whether the router works.
-      `host postgres ${secrets.monitor.user} samehost scram-sha-256`,
+      // The agent logs in to see whether the router works, and to read its figures.
+      `host postgres,${ADMIN_DATABASE} ${secrets.monitor.user} samehost scram-sha-256`,
       ...(group.hba ?? []),
       'host replication all all reject',
     ],

@@ -6,6 +6,7 @@ import { chmod, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { RouterReport } from '../../model/report.ts';
+import { AGENT_APPLICATION } from '../../router/admin.ts';
 import type { RouterConfig } from '../../router/router.ts';
 import type { Companion } from '../../system/companion.ts';
 import { exists } from '../../system/durable.ts';
@@ -151,21 +152,32 @@ export class RouterRunner {
     }
   }
 
-  /** Logs in like a client, because a running router may still be unable to reach a server. */
-  async #logIn({ endpoints, account, remoteTls }: RouterConfig): Promise<void> {
-    const [first] = endpoints;
-    if (first === undefined) return void (this.#error = null);
-    try {
-      const connection = await ClientConnection.connect({
+  /** Logs in with the router's own account; null if no router runs, or it has no port. */
+  async connect(
+    database: string,
+    signal?: AbortSignal,
+    config = this.#config,
+  ): Promise<ClientConnection | null> {
+    const first = config?.endpoints[0];
+    if (config === null || first === undefined || this.#process === null) return null;
+    return ClientConnection.connect(
+      {
         host: this.#options.address?.() ?? first.host,
         port: first.port,
-        ...account,
-        applicationName: 'pgorbit agent',
-        parameters: { database: 'postgres' },
-        remoteTls: remoteTls ?? undefined,
+        ...config.account,
+        applicationName: AGENT_APPLICATION,
+        parameters: { database },
+        remoteTls: config.remoteTls ?? undefined,
         timeoutMs: LOGIN_MS,
-      });
-      connection.destroy();
+      },
+      signal,
+    );
+  }
+
+  /** Logs in like a client, because a running router may still be unable to reach a server. */
+  async #logIn(config: RouterConfig): Promise<void> {
+    try {
+      (await this.connect('postgres', undefined, config))?.destroy();
       // Not earlier: a router that keeps logins waiting would look healthy during each attempt.
       this.#error = null;
     } catch (error) {

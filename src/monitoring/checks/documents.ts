@@ -38,7 +38,7 @@ const STATES: Readonly<Record<MemberState, string>> = {
 const stateOf = (state: string | undefined): string => STATES[state as MemberState] ?? 'unknown';
 
 /** `18.4` is 180004, and `19beta1` is 190000. */
-function versionNumber(release: string): number {
+export function versionNumber(release: string): number {
   const [, major, minor = '0'] = /^(\d+)(?:\.(\d+))?/.exec(release) ?? [];
   return Number(major) * 10_000 + Number(minor);
 }
