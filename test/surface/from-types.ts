@@ -20,7 +20,8 @@ export function namesInTypes(root: string): Name[] {
       .map((file) => program.getSourceFile(file)!);
     return [
       ...jsonFields(files, checker),
-      ...eventKinds(files, checker),
+      ...withLevel('kind', files, checker).map((kind): Name => ['event', kind]),
+      ...withLevel('code', files, checker).map((code): Name => ['problem', code]),
       ...routes(files, checker),
     ];
   } finally {
@@ -89,8 +90,8 @@ function jsonFields(files: SourceFile[], checker: Checker): Name[] {
     });
 }
 
-/** The `kind` of each object with a `level`, and the arguments that reach it through a parameter. */
-function eventKinds(files: SourceFile[], checker: Checker): Name[] {
+/** This field of each object with a `level`, and the arguments that reach it through a parameter. */
+function withLevel(field: string, files: SourceFile[], checker: Checker): string[] {
   function values(node: Node): string[] {
     const literals = variants(checker.getTypeAtLocation(node)!).flatMap((type) =>
       type.isStringLiteralType() ? [type.value] : [],
@@ -115,13 +116,12 @@ function eventKinds(files: SourceFile[], checker: Checker): Name[] {
     .filter(({ text }) => text.includes('level'))
     .flatMap((file) => find(file, is.isObjectLiteralExpression))
     .filter(({ properties }) => properties.some((property) => nameOf(property) === 'level'))
-    .flatMap(({ properties }) => properties.filter((property) => nameOf(property) === 'kind'))
+    .flatMap(({ properties }) => properties.filter((property) => nameOf(property) === field))
     .flatMap((kind) =>
       values(
         is.isPropertyAssignment(kind) ? kind.initializer : (kind as Node & { name: Node }).name,
       ),
-    )
-    .map((kind): Name => ['event', kind]);
+    );
 }
 
 /** The keys of the type `Calls`, which the agents' server and their clients are checked against. */

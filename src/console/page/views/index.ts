@@ -5,7 +5,8 @@ export { overview } from './overview/overview.tsx';
 
 // shards: coordinators, datanodes and tables.
 
-// events: what happened.
+// What happened.
+export { events } from './events/events.tsx';
 
 // storage: volumes, the archive and backups.
 

@@ -4,6 +4,7 @@ import type { Live, Risk } from '../../../../model/live.ts';
 import { lagOf, memberWords } from '../../common/member.ts';
 import { ago, bytes, clock, day, duration, list, zone } from '../../format.ts';
 import { groupLink } from '../../route.ts';
+import { changeArgs } from '../events/stories.ts';
 import { t } from './texts.ts';
 
 export interface Fact {
@@ -118,7 +119,7 @@ function lastChange(live: Live, group: GroupStatus, now: number): Fact {
   return {
     label,
     value: when(last.time, now),
-    href: groupLink(group.name, 'events'),
+    href: groupLink(group.name, 'events', ...changeArgs(last)),
     note:
       last.waitedMs === null
         ? t().kinds[last.kind]

@@ -9,6 +9,8 @@ import { HealthSentence } from '../../health/sentence.tsx';
 import { Plots } from '../../plots/plots.tsx';
 import { groupLink } from '../../route.ts';
 import { health, isOld, now, oldForMs, silentMs } from '../../state.ts';
+import { RunningPhases } from '../events/phases.tsx';
+import { LatestEvents } from '../events/story.tsx';
 import type { View, ViewProps } from '../view.ts';
 import { Mark, type OfGroup } from './cards.tsx';
 import { factsOf } from './facts.ts';
@@ -23,7 +25,9 @@ function Overview({ live, group }: ViewProps): JSX.Element {
   const old = isOld.value ? 'old' : '';
   return (
     <>
-      <HealthSentence health={health.value!} />
+      <HealthSentence health={health.value!}>
+        <RunningPhases live={live} group={group} />
+      </HealthSentence>
       <div class={old}>
         {!(group.name in live.changing) && <Facts live={live} group={group} />}
         {several && <Groups live={live} group={group} />}
@@ -39,6 +43,7 @@ function Overview({ live, group }: ViewProps): JSX.Element {
         </Section>
         <Plots live={live} group={group} />
       </div>
+      <LatestEvents />
     </>
   );
 }

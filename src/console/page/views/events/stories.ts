@@ -1,0 +1,118 @@
+/** Puts the events that belong together into stories. Pure. */
+import type { ChangeOfPrimary } from '../../../../model/live.ts';
+import type { OrbitEvent } from '../../../../system/event.ts';
+
+/** A change of primary, an operation, or a single event. */
+export interface Story {
+  /** Its address below `#events`. */
+  args: string[];
+  group: string | null;
+  /** When it began, in ISO 8601 format. */
+  time: string;
+  change: ChangeOfPrimary | null;
+  /** Oldest first. Empty only for a change whose events are no longer kept. */
+  events: OrbitEvent[];
+}
+
+export interface Filter {
+  /** The lowest level. */
+  level: OrbitEvent['level'];
+  /** An empty string matches everything. */
+  group: string;
+  member: string;
+  text: string;
+}
+
+const LEVELS: readonly OrbitEvent['level'][] = ['info', 'warning', 'error'];
+
+/** Events are written a moment after what they tell, and by hosts whose clocks differ. */
+const SLACK_MS = 2_000;
+/** These go on whoever is the primary. */
+const UNRELATED = /^(backup|branch|drill|admin|passwords|volume|paused|resumed)/;
+/** Single events that are worth a line of their own although nothing is wrong. */
+const NOTABLE =
+  /^(backup-(done|tested)|branch-|group-created|host-|member-(added|removed|st)|paused|resumed|site-|datanode-|drill|passwords-)/;
+
+export const changeArgs = ({ group, term }: Pick<ChangeOfPrimary, 'group' | 'term'>): string[] => [
+  'change',
+  group,
+  String(term),
+];
+
+/** @returns the stories, the one that began last first */
+export function storiesOf(
+  events: readonly OrbitEvent[],
+  changes: readonly ChangeOfPrimary[],
+): Story[] {
+  const ofChanges = changes
+    .toSorted((a, b) => b.began.localeCompare(a.began))
+    .map((change) => ({
+      story: {
+        args: changeArgs(change),
+        group: change.group,
+        time: change.began,
+        change,
+        events: [],
+      } as Story,
+      change,
+      isDuring: duringOf(change),
+    }));
+  const others = new Map<string, Story>();
+  for (const event of events) {
+    const { operation, host, sequence, group, time } = event;
+    const ofGroup = ofChanges.filter(({ change }) => change.group === group);
+    const found =
+      ofGroup.find(({ change }) => operation !== null && change.operation === operation) ??
+      // An event shortly before a change belongs to the preceding one, if that was still going on.
+      ofGroup.find(({ change, isDuring }) => change.began <= time && isDuring(event)) ??
+      ofGroup.findLast(({ isDuring }) => isDuring(event));
+    const args = operation === null ? ['event', host, String(sequence)] : ['operation', operation];
+    const key = JSON.stringify(args);
+    const story = found?.story ??
+      others.get(key) ?? { args, group, time, change: null, events: [] };
+    if (found === undefined) others.set(key, story);
+    story.events.push(event);
+  }
+  return [...ofChanges.map(({ story }) => story), ...[...others.values()].toReversed()].sort(
+    (a, b) => b.time.localeCompare(a.time),
+  );
+}
+
+/** The old primary may return hours later. What happens in between is another story. */
+function duringOf(change: ChangeOfPrimary): (event: OrbitEvent) => boolean {
+  const began = Date.parse(change.began);
+  const spans = [
+    [began, Date.parse(change.time)] as const,
+    ...change.phases.map(({ startMs, ms }) => [began + startMs, began + startMs + ms] as const),
+  ];
+  return ({ time, kind, operation }) => {
+    if (UNRELATED.test(kind) || (operation !== null && kind !== 'primary-lost')) return false;
+    const at = Date.parse(time);
+    return spans.some(([from, to]) => at >= from - SLACK_MS && at <= to + SLACK_MS);
+  };
+}
+
+export const levelOf = ({ events }: Story): OrbitEvent['level'] =>
+  LEVELS.findLast((level) => events.some((event) => event.level === level)) ?? 'info';
+
+export const isNotable = (story: Story): boolean =>
+  story.args[0] !== 'event' || levelOf(story) !== 'info' || NOTABLE.test(story.events[0]!.kind);
+
+/** @param titleOf the title that the page shows for an event, which is searched too */
+export function matches(
+  event: OrbitEvent,
+  { level, group, member, text }: Filter,
+  titleOf: (event: OrbitEvent) => string,
+): boolean {
+  const { message, kind, host } = event;
+  const whole = [message, kind, host, event.member, titleOf(event)].join(' ').toLowerCase();
+  return (
+    LEVELS.indexOf(event.level) >= LEVELS.indexOf(level) &&
+    (group === '' || event.group === group) &&
+    (member === '' || event.member === member) &&
+    text
+      .toLowerCase()
+      .split(/\s+/)
+      .every((word) => whole.includes(word))
+  );
+}

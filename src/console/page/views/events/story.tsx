@@ -1,0 +1,105 @@
+/** How a story and an event are put into words, and the list of the latest stories. */
+import { computed } from '@preact/signals';
+import type { JSX } from 'preact';
+import type { OrbitEvent } from '../../../../system/event.ts';
+import { StateMark } from '../../common/marks.tsx';
+import { Prose, Section } from '../../common/parts.tsx';
+import { clock, day, duration, zone } from '../../format.ts';
+import { link } from '../../route.ts';
+import { events, live, now } from '../../state.ts';
+import { language } from '../../texts.ts';
+import { isNotable, levelOf, storiesOf, type Story } from './stories.ts';
+import { t } from './texts.ts';
+import { chineseTitle } from './titles.ts';
+import './events.css';
+
+/** As text, so that the stories are made anew only when a change of primary has news. */
+const changes = computed(() =>
+  JSON.stringify(Object.values(live.value?.changes ?? {}).flatMap(({ latest }) => latest)),
+);
+
+export const stories = computed(() => storiesOf(events.value, JSON.parse(changes.value)));
+
+export const titleOf = (event: OrbitEvent): string =>
+  language.value === 'zh' ? chineseTitle(event) : event.message;
+
+/** The event that says most about an operation: its result, or else its beginning. */
+export const chiefOf = ({ events: all }: Story): OrbitEvent =>
+  all.findLast(({ kind }) => /^[a-z]+-(done|failed)$/.test(kind)) ?? all[0]!;
+
+export function StoryTitle({ story }: { story: Story }): JSX.Element {
+  const { change } = story;
+  return change === null ? (
+    <Prose text={titleOf(chiefOf(story))} />
+  ) : (
+    <>{t().change[change.kind](change.from, change.to)}</>
+  );
+}
+
+/** What follows the title: the group if there are several, and the wait or the number of events. */
+export function notesOf({ change, group, events: all }: Story): string[] {
+  const where = group !== null && (live.value?.status.groups.length ?? 0) > 1 ? [group] : [];
+  if (change === null) return all.length > 1 ? [...where, t().steps(all.length)] : where;
+  return [...where, change.waitedMs === null ? t().untimed : t().waited(duration(change.waitedMs))];
+}
+
+const SHAPES = {
+  failover: 'M1.5 2.5h11L7 12.5z',
+  switchover: 'M7 1.5L12.5 7 7 12.5 1.5 7z',
+  other: 'M3.5 3.5h7v7h-7z',
+};
+
+export function LevelMark({ level }: { level: OrbitEvent['level'] }): JSX.Element | null {
+  return level === 'info' ? null : (
+    <span class="level" role="img" aria-label={t().marks[level]}>
+      <StateMark level={level === 'error' ? 'bad' : 'warn'} />
+    </span>
+  );
+}
+
+export function StoryMark({ story }: { story: Story }): JSX.Element {
+  const level = levelOf(story);
+  if (story.change === null && level !== 'info') return <LevelMark level={level} />;
+  const shape = story.change?.kind ?? 'other';
+  return (
+    <svg class={`mark story-${shape}`} viewBox="0 0 14 14" aria-hidden="true">
+      <path d={SHAPES[shape]} />
+    </svg>
+  );
+}
+
+/** For the overview. */
+export function LatestEvents(): JSX.Element {
+  const latest = stories.value.filter(isNotable).slice(0, 5);
+  return (
+    <Section
+      title={t().happened}
+      note={zone()}
+      end={
+        <a class="link" href={link('events')}>
+          {t().all}
+        </a>
+      }
+    >
+      {latest.length === 0 && <p class="quiet">{t().none}</p>}
+      <ul class="latest-stories">
+        {latest.map((story) => (
+          <li key={story.args.join('/')}>
+            <a href={link('events', ...story.args)}>
+              <StoryMark story={story} />
+              <span class="quiet">
+                {day(story.time, now.value)} {clock(story.time, 'min')}
+              </span>
+              <span>
+                <b>
+                  <StoryTitle story={story} />
+                </b>{' '}
+                <span class="quiet">{notesOf(story).join(t().comma)}</span>
+              </span>
+            </a>
+          </li>
+        ))}
+      </ul>
+    </Section>
+  );
+}
