@@ -46,6 +46,7 @@ const LONG = [
   'test/bad-input',
   'test/change',
   'test/changed-servers',
+  'test/changes-of-primary',
   'test/detach',
   'test/detach-killed',
   'test/differential',

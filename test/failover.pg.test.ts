@@ -110,6 +110,13 @@ for (const scene of EVERYTHING ? [SCENES.btrfs, SCENES.xfs] : [SCENES.btrfs]) {
           expect((await cluster().events()).map((event) => event.kind)).toEqual(
             expect.arrayContaining(['primary-lost', 'promoted']),
           );
+          const { live } = await cluster().call('GET /v1/live', {});
+          const { term, primary } = await cluster().group();
+          expect(live.changes['main']?.latest.at(-1)).toMatchObject({
+            kind: 'failover',
+            term,
+            to: primary,
+          });
         });
       }
 

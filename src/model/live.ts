@@ -145,6 +145,7 @@ export interface ChangeInProgress extends Change {
  * - `votes`: too few voters would be left for a commit or an election.
  * - `no-successor`, `manual`, `paused`: it has the primary, and no replica would be promoted.
  * - `async`: it has the primary, whose last commits may be nowhere else.
+ * - `router`: it has the only running router or coordinator.
  */
 export type Risk =
   | 'no-primary'
@@ -155,7 +156,8 @@ export type Risk =
   | 'no-successor'
   | 'manual'
   | 'paused'
-  | 'async';
+  | 'async'
+  | 'router';
 
 /** What would happen to a group if one more host failed now. */
 export interface Outlook {

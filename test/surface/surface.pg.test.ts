@@ -38,13 +38,22 @@ test('fields of --json, routes, and event kinds except the three that were renam
 });
 
 test('the console has a Chinese title for every kind of event', () => {
-  const operations: Record<Operation['kind'], 0> = { switchover: 0, promote: 0, restart: 0, reclone: 0 };
+  const operations: Record<Operation['kind'], 0> = {
+    switchover: 0,
+    promote: 0,
+    restart: 0,
+    reclone: 0,
+  };
   const kinds = [
     // The code of a member's problem is the kind of its event.
-    ...(inTypes ??= namesInTypes(ROOT)).flatMap(([place, name]) => (place === 'event' || place === 'problem' ? name : [])),
+    ...(inTypes ??= namesInTypes(ROOT)).flatMap(([place, name]) =>
+      place === 'event' || place === 'problem' ? name : [],
+    ),
     ...Object.keys(operations).flatMap((kind) => [`${kind}-done`, `${kind}-failed`]),
   ];
-  expect(kinds).toEqual(expect.arrayContaining(['promoted', 'disk-full', 'storage-silent', 'replay-paused']));
+  expect(kinds).toEqual(
+    expect.arrayContaining(['promoted', 'disk-full', 'storage-silent', 'replay-paused']),
+  );
   expect(kinds.filter((kind) => !Object.hasOwn(CHINESE_TITLES, kind))).toEqual([]);
 });
 

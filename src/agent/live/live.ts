@@ -39,8 +39,15 @@ async function liveOf(agent: Agent): Promise<Live> {
   for (const [name, { record }] of view.groups) {
     measures[name] = measuresOf(record, decider.seen(name), agent.now());
     const context = decider.contextOf(name);
-    if (context !== null && view.cluster !== null)
-      outlook[name] = outlookOf(context, view.cluster.document.spec, status.agents, dialled);
+    const routers = status.groups.find((group) => group.name === name)?.routers ?? [];
+    const cluster = view.cluster?.document.spec;
+    if (context !== null && cluster !== undefined)
+      outlook[name] = outlookOf(context, {
+        cluster,
+        agents: status.agents,
+        routers,
+        ipOf: dialled,
+      });
   }
   return {
     status,

@@ -5,28 +5,33 @@
 import { candidates, isStopped, streams, type Context } from '../../decide/group/context.ts';
 import { acknowledgementsOf } from '../../decide/group/quorum.ts';
 import { areConclusive, arePromisesAFence, voterSets } from '../../decide/group/witnesses.ts';
-import type { AgentStatus } from '../../model/api.ts';
+import type { AgentStatus, RouterStatus } from '../../model/api.ts';
 import type { Outlook, Risk } from '../../model/live.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { isLoopback } from '../../system/addresses.ts';
+import { isWeakened } from './trouble.ts';
 
 type Cluster = Pick<ClusterSpec, 'hosts' | 'volumes' | 'groups'>;
-type Agents = readonly Pick<AgentStatus, 'host' | 'state' | 'voter' | 'recovering'>[];
 
-/** @param ipOf the IP address that a host's name stands for, as far as that is known */
-export function outlookOf(
-  context: Context,
-  cluster: Cluster,
-  agents: Agents,
-  ipOf: (address: string) => string,
-): Outlook {
+/** What a group depends on besides its members. */
+export interface Surroundings {
+  cluster: Cluster;
+  agents: readonly Pick<AgentStatus, 'host' | 'state' | 'voter' | 'recovering'>[];
+  routers: readonly Pick<RouterStatus, 'host' | 'pid'>[];
+  /** The IP address that a host's name stands for, as far as that is known. */
+  ipOf: (address: string) => string;
+}
+
+export function outlookOf(context: Context, around: Surroundings): Outlook {
   const { record, spec } = context;
+  const { cluster, agents, routers } = around;
   const storage = cluster.volumes[spec.volume ?? '']?.host;
-  const used = new Set([storage, ...Object.values(record.members).map(({ host }) => host)]);
-  const machines = machinesOf(cluster, ipOf);
+  const parts = [...Object.values(record.members), ...routers];
+  const used = new Set([storage, ...parts.map(({ host }) => host)]);
+  const machines = machinesOf(around);
   const risksOf = (hosts: readonly string[]): Risk[] =>
-    risksOfLosing(context, agents, hosts, storage);
+    risksOfLosing(context, around, hosts, storage);
   const hosts = agents
     .filter(({ host, state, voter }) => state !== 'unreachable' && (voter || used.has(host)))
     .map(({ host }): Outlook['hosts'][number] => {
@@ -42,10 +47,8 @@ export function outlookOf(
 }
 
 /** For each host, all hosts on its machine: they have one address, or members on one local volume. */
-function machinesOf(
-  { hosts, volumes, groups }: Cluster,
-  ipOf: (address: string) => string,
-): Map<string, string[]> {
+function machinesOf({ cluster, ipOf }: Surroundings): Map<string, string[]> {
+  const { hosts, volumes, groups } = cluster;
   const byAddress = new Map<string, string[]>();
   for (const { name, address } of Object.values(hosts)) {
     const ip = ipOf(address);
@@ -91,7 +94,7 @@ function successorAmong(context: Context, left: readonly string[]): string | und
 
 function risksOfLosing(
   context: Context,
-  agents: Agents,
+  { agents, routers }: Surroundings,
   hosts: readonly string[],
   storage: string | undefined,
 ): Risk[] {
@@ -116,14 +119,20 @@ function risksOfLosing(
     ({ host, state, recovering }) =>
       state !== 'unreachable' && !recovering && !hosts.includes(host),
   );
+  const routing = routers.filter(({ pid }) => pid !== null);
   const needsAgents = losesPrimary || (needsLease && spec.withoutMajority === 'stop');
   return [
     ...when(storage !== undefined && hosts.includes(storage), 'storage'),
     ...when(losesPrimary && successor === undefined, 'no-successor'),
     ...(losesPrimary ? holdsBack(context) : []),
-    ...when(needsElection && !arePromisesAFence(context), 'async'),
+    ...when(
+      (needsElection && !arePromisesAFence(context)) ||
+        (losesPrimary && isWeakened(context.input.seen)),
+      'async',
+    ),
     ...when(!commits || !elects, 'votes'),
     ...when(needsAgents && running.length * 2 <= control.length, 'majority'),
+    ...when(routing.length > 0 && routing.every(({ host }) => hosts.includes(host)), 'router'),
   ];
 }
 

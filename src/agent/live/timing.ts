@@ -9,7 +9,14 @@ import { acknowledgementsOf, countsForCommits } from '../../decide/group/quorum.
 import type { ChangeInProgress, ChangeOfPrimary, Phase, PhaseName } from '../../model/live.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
-import { troubleOf, UNKNOWN_HEALTH, watchHealth, type Health, type Sight } from './trouble.ts';
+import {
+  isWeakened,
+  troubleOf,
+  UNKNOWN_HEALTH,
+  watchHealth,
+  type Health,
+  type Sight,
+} from './trouble.ts';
 
 const HOLDS_WRITES: Readonly<Record<PhaseName, boolean>> = {
   checkpoint: false,
@@ -176,7 +183,8 @@ function proceed(before: Run, sight: Sight): Run {
   let run = before;
   if (promotion !== null) {
     const hasQuorum = voters.length > 1 && (voterChange?.to.length ?? 2) > 1;
-    const isSafe = traitsOf(spec).readsLeftWal || hasQuorum || promotion.planned;
+    const isSafe =
+      promotion.planned || ((traitsOf(spec).readsLeftWal || hasQuorum) && !isWeakened(sight.seen));
     const keepsCommits = run.change.keepsCommits && isSafe && !promotion.acceptLoss;
     run = { ...run, change: { ...run.change, to: promotion.candidate, term, keepsCommits } };
   } else if (run.time === null && record.primary === run.change.to)

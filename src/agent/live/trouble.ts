@@ -89,3 +89,9 @@ export function troubleOf(health: Health, sight: Sight, from: string): Trouble {
   if (record.promotion?.operation != null) return { cause: 'request', since: now };
   return { cause: own.report.ready ? 'cut-off' : 'unknown', since: null };
 }
+
+/** Whether a setting lets commits be acknowledged before they are safe. */
+export const isWeakened = (seen: Sight['seen']): boolean =>
+  Object.values(seen).some(({ report }) =>
+    report.problems.some(({ code }) => code === 'commits-weakened' || code === 'setting-harmful'),
+  );

@@ -21,6 +21,7 @@ export const t = texts({
       manual: 'failovers are manual',
       paused: 'the cluster is paused',
       async: 'the last commits would be lost',
+      router: 'no router would be left',
     },
     successor: (name: string) => `${name} would take over`,
 
@@ -128,6 +129,7 @@ export const t = texts({
       manual: '故障切换是手动的',
       paused: '集群已暂停',
       async: '最后的提交会丢失',
+      router: '将没有可用的路由器',
     },
     successor: (name) => `将由 ${name} 接管`,
 
