@@ -42,13 +42,13 @@ it('drops what has expired, or has logged out on another host', () => {
 it('keeps a limited number of grants, and drops tickets first', () => {
   const session = grant('session', 's');
   let [ofOne, ofMany] = [[session], [session]];
-  for (let i = 0; i < 1_100; i += 1) {
+  for (let i = 0; i < 1_010; i += 1) {
     ofOne = withGrant(ofOne, grant('ticket', `${i}`));
     ofMany = withGrant(ofMany, grant('ticket', `${i}`, `${i}`));
   }
   expect([ofOne.length, ofMany.length]).toEqual([17, 1_000]);
   for (const kept of [ofOne, ofMany])
-    expect([kept[0], kept.at(-1)?.hash]).toEqual([session, '1099']);
+    expect([kept[0], kept.at(-1)?.hash]).toEqual([session, '1009']);
 });
 
 it('gives a name to one valid token, and keeps a limited number of them', () => {

@@ -122,3 +122,19 @@ it('ends with its session or token', async () => {
   }
   expect(staying.got.end).toEqual([]);
 });
+
+it('gives scripts the events since a time, and names the hosts that do not answer', async () => {
+  const { served } = await open();
+  const times = ['2026-01-01T10:00:00.000Z', '2026-01-01T12:00:00.000Z'];
+  served.answers['GET /v1/events'] = (_, host) => {
+    if (host === 'h2') throw new PgorbitError('agent-unreachable', 'away');
+    return { events: times.map((time) => ({ host, time })) };
+  };
+  const viewer = served.token('v', 'viewer');
+  const { body } = await served.ask('GET', '/api/events?since=2026-01-01T19:00:00%2B08:00', viewer);
+  expect(JSON.parse(body)).toEqual({
+    events: [{ host: 'h1', time: times[1] }],
+    unreachable: ['h2'],
+  });
+  expect((await served.ask('GET', '/api/events?since=soon', viewer)).status).toBe(400);
+});

@@ -1,5 +1,7 @@
 /** The state of the cluster: as a stream for the page, and as a document for scripts. */
 import * as z from 'zod';
+import { CONNECT_MS } from '../../../control/cluster.ts';
+import { mergeEvents } from '../../../control/observe/events.ts';
 import { readStatus } from '../../../control/observe/status.ts';
 import { callerOf } from '../callers.ts';
 import { message } from '../feed.ts';
@@ -36,4 +38,29 @@ export const status = route({
   role: 'viewer',
   request: z.object({}),
   handle: ({ control, cluster }) => readStatus(control, cluster),
+});
+
+export const events = route({
+  method: 'GET',
+  path: '/api/events',
+  role: 'viewer',
+  request: z.object({ since: z.iso.datetime({ offset: true }).exactOptional() }),
+  async handle({ cluster, serving, control: { signal } }, { since }) {
+    const wish = { after: '0', waitMs: '0', latest: 'true' } as const;
+    const unreachable: string[] = [];
+    const answers = await Promise.all(
+      serving.state().agents.map(({ host }) =>
+        cluster.callHost(host, 'GET /v1/events', wish, { signal, timeoutMs: CONNECT_MS }).then(
+          (answer) => answer.events,
+          () => void unreachable.push(host),
+        ),
+      ),
+    );
+    const from = since === undefined ? 0 : Date.parse(since);
+    const all = mergeEvents(answers.map((list) => list ?? []));
+    return {
+      events: all.filter(({ time }) => Date.parse(time) >= from),
+      unreachable: unreachable.sort(),
+    };
+  },
 });
