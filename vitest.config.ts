@@ -47,6 +47,7 @@ const LONG = [
   'test/change',
   'test/changed-servers',
   'test/changes-of-primary',
+  'test/console-states',
   'test/detach',
   'test/detach-killed',
   'test/differential',

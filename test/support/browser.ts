@@ -10,7 +10,7 @@ import { cleanUpWith } from './cleanup.ts';
 import type { TestCluster } from './cluster.ts';
 
 export const PHONE = { width: 390, height: 844 };
-const DESK = { width: 1280, height: 800 };
+export const DESK = { width: 1280, height: 800 };
 
 /** Without these, Chromium connects to Google's hosts. */
 const QUIET = [
@@ -100,6 +100,26 @@ export class TestBrowser {
 export async function openView(page: Page, address: string): Promise<void> {
   await page.evaluate(`location.hash = ${JSON.stringify(address)}`);
   await page.locator(`main[data-view="${/^\w+/.exec(address)?.[0]}"] h1`).waitFor();
+}
+
+/** The addresses of the views in the sidebar, and of one member. */
+export async function viewsOf(page: Page): Promise<string[]> {
+  const links = await page.locator('.sidebar nav:first-of-type a').all();
+  const all = [...links, page.locator('.sidebar a.member').last()];
+  const hrefs = await Promise.all(all.map((link) => link.getAttribute('href')));
+  return hrefs.map((href) => href!.replace(/^#|\?.*/g, ''));
+}
+
+/** Chooses language and theme with the page's buttons. */
+export async function setLook(
+  page: Page,
+  look: { language: 'en' | 'zh'; theme: 'light' | 'dark'; size: typeof DESK },
+): Promise<void> {
+  await page.setViewportSize(look.size);
+  const buttons = page.locator('.settings:visible .choice button');
+  // A click would scroll to them, and leave the pointer there.
+  await buttons.nth(look.language === 'en' ? 0 : 1).dispatchEvent('click');
+  await buttons.nth(look.theme === 'light' ? 2 : 3).dispatchEvent('click');
 }
 
 /** What axe-core finds in the page as it is now, one line for each element. Expect `[]`. */

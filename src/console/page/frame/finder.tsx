@@ -2,9 +2,12 @@
 import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { actionsOf } from '../../api/actions.ts';
 import { roleName } from '../common/marks.tsx';
 import { go, groupLink, link } from '../route.ts';
-import { live } from '../state.ts';
+import { live, session } from '../state.ts';
+import { openAction } from '../views/actions/dialog.tsx';
+import { actionName } from '../views/actions/names.ts';
 import { t } from './texts.ts';
 import { listed } from './views.ts';
 
@@ -38,7 +41,17 @@ function entries(): Entry[] {
         open: () => go(groupLink(group.name, 'member', name)),
       })),
     ),
+    ...actions(several),
   ];
+}
+
+function actions(severalGroups: boolean): Entry[] {
+  if (live.value === null || session.value?.role !== 'operator') return [];
+  return actionsOf(live.value.status).map((request) => ({
+    name: `${actionName(request)}${severalGroups && 'group' in request ? ` (${request.group})` : ''}`,
+    note: t().action,
+    open: () => openAction(request),
+  }));
 }
 
 export function Finder(): JSX.Element {

@@ -1,6 +1,6 @@
 /** A group's health: what is wrong, what still works, and what to do. Pure. */
 import type { GroupStatus, MemberStatus } from '../../../model/api.ts';
-import type { Live } from '../../../model/live.ts';
+import type { ChangeOfPrimary, Live } from '../../../model/live.ts';
 import type { Level } from '../common/marks.tsx';
 import { lagOf, memberLevel, memberWords } from '../common/member.ts';
 import { age, duration, list } from '../format.ts';
@@ -202,10 +202,11 @@ function down({ live, group }: Look): Verdict | null {
 
 /** @param hosts those that matter; without `group`, they have no members */
 export function silence(
-  { live, silentMs }: Scene,
+  scene: Scene,
   hosts: readonly string[],
   group?: GroupStatus,
 ): Verdict | null {
+  const { live, silentMs } = scene;
   const silent = live.status.agents
     .filter(({ host, state }) => state === 'unreachable' && hosts.includes(host))
     .map(({ host }) => host);
@@ -214,6 +215,9 @@ export function silence(
   const since = times.length === silent.length ? age(Math.min(...times)) : null;
   const unwatched = group?.members.filter(({ host }) => silent.includes(host)) ?? [];
   const primary = unwatched.find(({ name }) => name === group?.primary);
+  const replaced = unwatched.flatMap(
+    (one) => replacementOf({ ...scene, group: group! }, one) ?? [],
+  );
   const streams =
     primary &&
     group?.members.some(
@@ -226,6 +230,7 @@ export function silence(
       group ? [group] : live.status.groups,
     ),
     text: [
+      ...replaced.map(({ to, from }) => t().sentence(t().tookOver(to, from))),
       ...(streams ? [t().stillRuns(primary.name)] : []),
       ...(unwatched.length > 0 ? [t().unwatched(namesOf(unwatched))] : []),
       t().startAgent(list(silent)),
@@ -234,7 +239,19 @@ export function silence(
   };
 }
 
-function illMembers({ live, group, now }: Look): Verdict | null {
+/** The recent change in which the member ceased to be the primary, if it has not come back since. */
+function replacementOf(
+  { live, group, now }: Look,
+  member: MemberStatus,
+): ChangeOfPrimary | undefined {
+  const last = live.changes[group.name]?.latest.at(-1);
+  if (last?.term !== group.term || last.from !== member.name) return undefined;
+  const isBack = last.phases.some(({ name }) => name === 'rejoin');
+  return isBack || now - Date.parse(last.time) > RECENT_MS ? undefined : last;
+}
+
+function illMembers(look: Look): Verdict | null {
+  const { live, group } = look;
   const ill = group.members.filter((member) => memberLevel(member) !== 'ok');
   const worst = ill.find((member) => memberLevel(member) !== 'work') ?? ill[0];
   if (worst === undefined) return null;
@@ -244,15 +261,9 @@ function illMembers({ live, group, now }: Look): Verdict | null {
     ill.length > 1 || works
       ? t().ill(namesOf(ill), ill.length > 1)
       : t().member(worst.name, memberWords(worst));
-  const last = live.changes[group.name]?.latest.at(-1);
   const level = memberLevel(worst) === 'work' ? 'work' : 'warn';
-  if (
-    last?.term !== group.term ||
-    last.from !== worst.name ||
-    now - Date.parse(last.time) > RECENT_MS ||
-    works
-  )
-    return { ...impaired(group, what, advice), level };
+  const last = works || worst.stoppedSince !== undefined ? undefined : replacementOf(look, worst);
+  if (last === undefined) return { ...impaired(group, what, advice), level };
   const took = t().tookOver(last.to, last.from);
   return {
     ...impaired(group, took, advice),

@@ -172,7 +172,7 @@ export const t = texts({
     noFollowing: '本站点没有在跟随',
     shut: '没有路由器接受客户端',
     shutText: '仍可直接连接各成员。原因见日志：',
-    router: (names) => `${names} 不接受客户端`,
+    router: (names) => `${names}${/\w$/.test(names) ? ' ' : ''}不接受客户端`,
     routerOn: (host) => `${host} 上的路由器`,
     silent: (hosts, _many, age) => `${hosts} ${age === null ? '' : `已有 ${age}`}没有应答`,
     unwatched: (names) => `${names} 无人看管。`,

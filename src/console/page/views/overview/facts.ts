@@ -51,6 +51,8 @@ function mayFail(live: Live, group: GroupStatus): Fact {
           value: t().anyHost,
           ...(successor && !group.sharding && { note: t().successor(successor) }),
         };
+  if (cause === 'machine' && safe.length === 0 && successor && group.primary !== null)
+    return { label, value: t().onlyServer(group.primary), note: t().oneMachine(successor) };
   if (safe.length === 0) return { label, value: t().nothing, note: t().risks[cause] };
   const butNot = t().butNot(unsafe.length > 3 ? t().hosts(unsafe.length) : list(unsafe, 'or'));
   return {

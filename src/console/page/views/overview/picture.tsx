@@ -232,8 +232,7 @@ function VolumeBox({
   return (
     <a class="volume" style={{ '--span': span }} href={groupLink(group.name, 'storage')}>
       <span>
-        <b>{bytes(isShared ? shared : logical)}</b>{' '}
-        {isShared ? t().shared(members.length) : t().unshared}
+        <b>{bytes(isShared ? shared : logical)}</b> {isShared ? t().shared : t().unshared}
       </span>
       <span class="quiet">{t().volume(name, host, percent(1 - free / total))}</span>
     </a>

@@ -23,6 +23,8 @@ export const t = texts({
       async: 'the last commits would be lost',
       router: 'no router would be left',
     },
+    onlyServer: (primary: string) => `${primary}, but no host`,
+    oneMachine: (name: string) => `${name} would take over; the hosts share a machine`,
     successor: (name: string) => `${name} would take over`,
 
     restorable: 'Can be restored',
@@ -78,8 +80,6 @@ export const t = texts({
     direct: 'no router',
     to: (names: string) => `to ${names}`,
     toBoth: 'to both',
-    clients: (clients: string, one: boolean, where: string) =>
-      `${clients} client${one ? '' : 's'}, ${where}`,
     waitsFor: (name: string) => `waiting for ${name}`,
     writesWait: 'writes wait',
     nowhere: 'no member serves it',
@@ -103,8 +103,7 @@ export const t = texts({
     takesWrites: 'Takes the writes',
 
     own: (name: string) => `${name}'s own`,
-    shared: (members: number) =>
-      `shared: one copy of the data for ${members === 2 ? 'both' : `all ${members}`}`,
+    shared: 'shared: the members store it only once',
     unshared: 'in all; each member has its own copy',
     volume: (name: string, host: string | undefined, full: string) =>
       `volume ${name}${host === undefined ? '' : ` on ${host}`}, ${full} full`,
@@ -131,6 +130,8 @@ export const t = texts({
       async: '最后的提交会丢失',
       router: '将没有可用的路由器',
     },
+    onlyServer: (primary) => `${primary}，但主机不行`,
+    oneMachine: (name) => `将由 ${name} 接管；各主机在同一台机器上`,
     successor: (name) => `将由 ${name} 接管`,
 
     restorable: '可恢复到',
@@ -186,7 +187,6 @@ export const t = texts({
     direct: '直连',
     to: (names) => `到 ${names}`,
     toBoth: '两者都用',
-    clients: (clients, _one, where) => `${clients} 个客户端，${where}`,
     waitsFor: (name) => `在等 ${name}`,
     writesWait: '写入在等待',
     nowhere: '没有成员提供服务',
@@ -210,7 +210,7 @@ export const t = texts({
     takesWrites: '负责写入',
 
     own: (name) => `${name} 独占`,
-    shared: (members) => `共享：${members} 个成员共用一份数据`,
+    shared: '共享：各成员共用，只存一份',
     unshared: '合计；每个成员各有一份数据',
     volume: (name, host, full) =>
       `${host === undefined ? '' : `${host} 上的`}卷 ${name}，已用 ${full}`,
