@@ -20,7 +20,7 @@ const KINDS = {
   'a quorum group': ['', 'storage: local\n    commit: quorum'],
   'a primary that runs without a majority': [
     '',
-    'storage: local\n    commit: async\n    without_majority: run',
+    'storage: local\n    commit: quorum\n    without_majority: run',
   ],
   'a network volume': [
     'volumes:\n  main: { host: store, path: /srv/volume, size: 1GB }',
