@@ -203,7 +203,7 @@ groups:
       const results = await Promise.all(queries.map((query) => prometheus.query(query)));
       return queries.filter((_, i) => results[i]!.length === 0);
     };
-    await expect.poll(empty, { ...POLL, interval: 2_000 }).toEqual([]);
+    await expect.poll(empty, { timeout: 150_000, interval: 2_000 }).toEqual([]);
   });
 
   test('has no alert', () => expectQuiet(prometheus));
