@@ -48,6 +48,7 @@ const LONG = [
   'test/changed-servers',
   'test/changes-of-primary',
   'test/console-states',
+  'test/console-hosts',
   'test/detach',
   'test/detach-killed',
   'test/differential',

@@ -48,7 +48,7 @@ function serve(): ConsoleServer {
       clusterName: start.cluster,
       state: () => state,
       control,
-      cluster: keepOpen(control, start.cluster, () => state.agents),
+      cluster: keepOpen(control, start.cluster, () => state),
       tell: (event) => send({ event }),
       pageDir: join(import.meta.dirname, 'page'),
       log,

@@ -42,6 +42,8 @@ export interface ConsoleState {
   leader: string | null;
   /** The control hosts, including this one, with their addresses in the manifest. */
   consoles: { host: string; address: string }[];
+  /** Changes when the agent gets a new certificate, or trusts other authorities. */
+  identity: string;
   /** The agent's certificate and key; null on loopback. */
   tls: { cert: string; key: string } | null;
 }

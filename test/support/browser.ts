@@ -13,7 +13,7 @@ export const PHONE = { width: 390, height: 844 };
 export const DESK = { width: 1280, height: 800 };
 
 /** Without these, Chromium connects to Google's hosts. */
-const QUIET = [
+export const QUIET = [
   '--disable-gpu',
   '--disable-quic',
   '--no-first-run',
@@ -141,7 +141,7 @@ export function sidewaysOverflow(page: Page): Promise<number> {
   );
 }
 
-function findChromium(): string {
+export function findChromium(): string {
   for (const folder of (process.env['PATH'] ?? '').split(delimiter))
     for (const name of ['chromium', 'chromium-browser', 'google-chrome']) {
       try {

@@ -246,7 +246,7 @@ export class HostConsole {
 
   #state(address: string): ConsoleState {
     const { view, credentials } = this.#agent;
-    const { cert, key } = credentials.identity;
+    const { ca, cert, key } = credentials.identity;
     const agents = this.#agent.agents();
     const voters = agents.filter(({ host }) => this.#agent.voters().includes(host));
     return {
@@ -255,6 +255,7 @@ export class HostConsole {
       agents,
       leader: this.#agent.store.leadership().leader,
       consoles: voters.map(({ host }) => ({ host, address: this.#addressOf(host) })),
+      identity: hashSecret(ca + cert),
       tls: schemeOf(address) === 'https' ? { cert, key } : null,
     };
   }

@@ -4,43 +4,46 @@ import { readIdentity } from '../../agent/identity/files.ts';
 import { Cluster } from '../../control/cluster.ts';
 import type { Control } from '../../control/control.ts';
 import { requireRights } from '../../control/machine/joined.ts';
-import type { AgentAddress } from '../../model/agents.ts';
+import type { ConsoleState } from '../../model/console.ts';
 import { adminDir } from '../../system/home.ts';
 
-/** The certificate is renewed, and the authority replaced, while the console runs. */
+/** A command may replace the administrator's certificate while the console runs. */
 const RECHECK_MS = 3_000;
 
 /** Returns a function that gives the open cluster. It throws like Cluster.open(). */
 export function keepOpen(
   control: Control,
   name: string,
-  agents: () => readonly AgentAddress[],
+  state: () => Pick<ConsoleState, 'agents' | 'identity'>,
 ): () => Promise<Cluster> {
-  let open: { cluster: Cluster; basis: unknown } | null = null;
+  let open: { cluster: Cluster; told: unknown; admin: unknown } | null = null;
   let checking: Promise<Cluster> | null = null;
   let checkedAt = -Infinity;
+  const toldNow = (): unknown => [state().agents, state().identity];
 
   const check = async (): Promise<Cluster> => {
+    const told = toldNow();
     await requireRights(control, name);
-    const basis = [await readIdentity(adminDir(control.home, name)), agents()];
+    const admin = await readIdentity(adminDir(control.home, name));
     // The former one may still be in use. Its connections close when they have become idle.
-    if (open === null || !isDeepStrictEqual(basis, open.basis)) {
+    if (open === null || !isDeepStrictEqual([told, admin], [open.told, open.admin])) {
       const cluster = await Cluster.open(control, name);
-      cluster.learn(agents());
-      open = { cluster, basis };
+      cluster.learn(state().agents);
+      open = { cluster, told, admin };
     }
     return open.cluster;
   };
 
   return async () => {
-    if (checking === null && (open === null || performance.now() - checkedAt > RECHECK_MS))
+    const current = isDeepStrictEqual(open?.told, toldNow()) ? open : null;
+    if (checking === null && (current === null || performance.now() - checkedAt > RECHECK_MS))
       checking = check().finally(() => {
         checking = null;
         checkedAt = performance.now();
       });
-    if (open === null) return checking!;
-    // No request waits for this host's agent, which may hang.
+    if (current === null) return checking!;
+    // A routine check is not waited for: it asks this host's agent, which may hang.
     checking?.catch(() => undefined);
-    return open.cluster;
+    return current.cluster;
   };
 }

@@ -77,7 +77,15 @@ export class TestConsole {
       { host: 'h2', address: '127.0.0.2', port: 7400 },
     ];
     const tls = identity === undefined ? null : { cert: identity.cert, key: identity.key };
-    this.state = { grants: [], tokens: {}, agents, consoles: agents, leader: 'h2', tls };
+    this.state = {
+      grants: [],
+      tokens: {},
+      agents,
+      consoles: agents,
+      leader: 'h2',
+      identity: '',
+      tls,
+    };
     const callHost = async (host: string, name: string, request: never, options = {}) => {
       this.calls.push(`${host} ${name}`);
       const answer = this.answers[name];
