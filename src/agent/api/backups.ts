@@ -3,7 +3,9 @@
  * (control/backup/main.ts), so that copying never delays a heartbeat of the agent.
  */
 import { fork } from 'node:child_process';
+import { groupAmong } from '../../decide/cluster/names.ts';
 import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
+import type { RecoveryWindow } from '../../model/recovery.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { programFile } from '../../system/programs.ts';
@@ -25,6 +27,13 @@ export interface KnownCluster {
 export interface BackupJob extends KnownCluster {
   call: BackupCall;
   request: Calls['POST /v1/backup']['request'];
+}
+
+/** It needs no status, because what can be restored matters most when there is no leader. */
+export interface WindowJob extends Pick<KnownCluster, 'home' | 'document'> {
+  call: 'GET /v1/backups/window';
+  group: string;
+  systemIdentifier: string;
 }
 
 export type BackupResult<Answer> = ({ answer: Answer } | { error: ErrorReport }) & {
@@ -53,7 +62,31 @@ export async function runBackupCall<K extends BackupCall>(
   return result.answer;
 }
 
-function run<Answer>(job: BackupJob, signal: AbortSignal): Promise<BackupResult<Answer>> {
+export async function readWindowOf(
+  { home, view }: Agent,
+  wanted: string | undefined,
+  { signal }: CallContext,
+): Promise<{ window: RecoveryWindow; document: ClusterDocument; hasOtherSite: boolean }> {
+  const document = view.cluster?.document;
+  const group = document && groupAmong(Object.values(document.spec.groups), wanted).name;
+  const systemIdentifier = view.groups.get(group ?? '')?.record.systemIdentifier;
+  if (document === undefined || group === undefined || systemIdentifier == null)
+    throw new PgorbitError('operation-failed', 'the group is not set up yet', {
+      hint: '`pgorbit status` shows what it waits for',
+    });
+  const call = 'GET /v1/backups/window';
+  const result = await run<RecoveryWindow>(
+    { call, home, document, group, systemIdentifier },
+    signal,
+  );
+  if ('error' in result) throw PgorbitError.fromReport(result.error);
+  return { window: result.answer, document, hasOtherSite: view.site !== null };
+}
+
+function run<Answer>(
+  job: BackupJob | WindowJob,
+  signal: AbortSignal,
+): Promise<BackupResult<Answer>> {
   return new Promise((resolve, reject) => {
     const child = fork(programFile('backup'), { execArgv: [], signal });
     const fail = (reason: unknown): void =>

@@ -1,5 +1,6 @@
 /** Finds where exactly the WAL of a backup, or its last transaction, ends. */
 import { formatLsn, type Lsn, parseLsn } from '../../system/lsn.ts';
+import { decodeRecord } from '../../wal/blocks.ts';
 import { historyFileName, isAncestor, type TimelineHistory } from '../../wal/history.ts';
 import { decodePageHeader, firstRecordOffset, WAL_PAGE } from '../../wal/page.ts';
 import { RecordWalker, type WalkedRecord } from '../../wal/walker.ts';
@@ -12,6 +13,8 @@ import type { BackupInfo, Complete } from '../../contract/backups.ts';
 
 /** A longer record than this many segments is not looked for. */
 const MOST_SEGMENTS = 4;
+/** The last transaction is looked for in this many segments. */
+const MOST_SILENT = 16;
 
 /**
  * The chain with the end of its last whole record, in place of the end of that record's segment.
@@ -63,6 +66,43 @@ export async function endOfLastTransaction(
     if (found > segment.start) break;
     next = bytes;
   }
+  return found;
+}
+
+/**
+ * The time of the last commit or abort that a replay of the chain finds, in milliseconds since 1970.
+ * Null if its last segments have none.
+ * @param seen results that are shared between the backups of one listing
+ */
+export async function lastTransactionTime(
+  system: SystemFolder,
+  info: BackupInfo,
+  chain: Chain,
+  seen: Map<string, number | null>,
+): Promise<number | null> {
+  // A restore also replays the incomplete segment with which a gap begins.
+  const last = chain.segments.filter(({ start }) => start <= chain.end).slice(-MOST_SILENT);
+  const key = `${last[0]?.name} ${last.at(-1)?.name}`;
+  if (seen.has(key)) return seen.get(key) ?? null;
+  let found: number | null = null;
+  let next: Buffer = Buffer.alloc(0);
+  for (const segment of last.toReversed()) {
+    // PostgreSQL prefers the archive's copy to that of the backup.
+    const bytes =
+      (await readSegment(system, info, { ...segment, archived: true }).catch(ifDamaged(null))) ??
+      (await readSegment(system, info, segment).catch(ifDamaged(null))) ??
+      Buffer.alloc(0);
+    walk(Buffer.concat([bytes, next]), segment.start, info, chain.history, (record) => {
+      if (!endsTransaction(record.head)) return;
+      // xact_time is the first field of xl_xact_commit and xl_xact_abort.
+      const { buffer, byteOffset } = record.head;
+      const us = new DataView(buffer, byteOffset).getBigInt64(decodeRecord(record).dataAt, true);
+      found = Math.max(found ?? 0, Date.UTC(2000, 0) + Number(us) / 1000);
+    });
+    if (found !== null) break;
+    next = bytes;
+  }
+  seen.set(key, found);
   return found;
 }
 

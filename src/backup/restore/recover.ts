@@ -13,7 +13,7 @@ import { readTail, removeTree, replaceFile } from '../../system/files.ts';
 import type { Engine } from '../../engine/find.ts';
 import type { Account } from '../../system/account.ts';
 import { giveTree } from '../../system/os-user.ts';
-import { formatHistory, isAncestor, parseHistory } from '../../wal/history.ts';
+import { formatHistory, parseHistory } from '../../wal/history.ts';
 import { type Postmaster, startPostgres, stopPostgres } from '../../engine/postmaster.ts';
 import { isAlive } from '../../system/proc.ts';
 import { reach } from '../../system/reach.ts';
@@ -30,7 +30,7 @@ import { FolderStore } from '../folder-store.ts';
 import { SystemFolder } from '../repository.ts';
 import { WalExchange } from './exchange.ts';
 import { reopenData, straightenHistory } from './straighten.ts';
-import { type Target, describeTarget, targetSettings } from './target.ts';
+import { type Target, certainEnd, describeTarget, targetSettings } from './target.ts';
 
 export interface Recovery {
   engine: Engine;
@@ -266,12 +266,9 @@ const hasCaughtUp = async ({ target, chain, system, signal }: RecoverOptions): P
 async function endAtTarget({ target, system, chain }: RecoverOptions): Promise<Lsn | null> {
   // No record begins at or after the position, so all of them are wanted, if they reach it.
   if (target.kind === 'lsn') return parseLsn(target.lsn);
-  if (target.kind === 'time' && chain.closedAt !== undefined)
-    return chain.missing.length === 0 ? chain.closedAt : null;
-  const complete = target.kind === 'time' ? await readComplete(system) : null;
-  if (complete === null || target.kind !== 'time' || complete.at < target.ms) return null;
-  const least = { timeline: complete.timeline, lsn: parseLsn(complete.lsn) };
-  return chain.missing.length === 0 && isAncestor(chain.history, least) ? least.lsn : null;
+  if (target.kind !== 'time') return null;
+  const certain = certainEnd(chain, chain.closedAt === undefined ? await readComplete(system) : null);
+  return certain !== null && certain.at >= target.ms ? certain.lsn : null;
 }
 
 /**

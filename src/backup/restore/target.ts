@@ -1,9 +1,10 @@
 /** The target of a restore: parses it, and checks whether a backup and its WAL reach it. Pure. */
 import { PgorbitError } from '../../system/errors.ts';
-import { formatLsn, parseLsn } from '../../system/lsn.ts';
+import { formatLsn, type Lsn, parseLsn } from '../../system/lsn.ts';
+import { isAncestor, type TimelineHistory } from '../../wal/history.ts';
 import type { Chain } from '../chain.ts';
-import type { Moment } from './abandoned.ts';
-import type { BackupInfo } from '../../contract/backups.ts';
+import { type Moment, timelineOf } from './abandoned.ts';
+import type { BackupInfo, Complete } from '../../contract/backups.ts';
 
 /** `timeline` is the one to follow. By default, it is the one that the cluster was on. */
 export type Target = Point & { timeline?: number };
@@ -96,6 +97,47 @@ export function chooseBackup(infos: readonly BackupInfo[], target: Target): Back
 }
 
 /**
+ * Like chooseBackup(), on the timeline that leads to the target. Also throws the errors of `chainOf`.
+ */
+export async function backupAmong(
+  infos: readonly BackupInfo[],
+  histories: readonly TimelineHistory[],
+  target: Target,
+  chainOf: (info: BackupInfo, moment: Moment) => Promise<Chain>,
+): Promise<BackupInfo> {
+  const present = Math.max(...histories.map(({ timeline }) => timeline));
+  const isChosen = timelineOf(histories, momentOf(target)) !== null;
+  // A backup whose end a failover has undone lacks all later commits, so it is the last resort.
+  let undone: BackupInfo | undefined;
+  for (let info: BackupInfo | undefined = chooseBackup(infos, target); info !== undefined;) {
+    const chain = await chainOf(info, momentOf(target));
+    if (!chain.abandoned) {
+      if (isChosen || chain.history.timeline >= present)
+        return chain.pruned ? (undone ?? info) : info;
+      undone ??= info;
+    }
+    info = infos.slice(0, infos.indexOf(info)).findLast((one) => before(one, target) === null);
+  }
+  if (undone === undefined) throw offTimeline('no backup leads', target);
+  return undone;
+}
+
+/**
+ * If complete.json, or the end of an abandoned timeline, shows that the chain has all commits up to
+ * a time: that time, and the position that a replay of all of them reaches.
+ */
+export function certainEnd(
+  { missing, closedAt, history }: Chain,
+  complete: Complete | null,
+): { at: number; lsn: Lsn } | null {
+  if (missing.length > 0) return null;
+  if (closedAt !== undefined) return { at: Infinity, lsn: closedAt };
+  if (complete === null) return null;
+  const end = { ...complete, lsn: parseLsn(complete.lsn) };
+  return isAncestor(history, end) ? end : null;
+}
+
+/**
  * Checks that the backup and its WAL reach the target. Throws PgorbitError `target-unreachable`
  * with the reason, or `backup-damaged` with the name of the missing segment.
  */
@@ -144,7 +186,7 @@ export function before(info: BackupInfo, target: Target): string | null {
 }
 
 /** @param subject such as "no backup leads" */
-export const offTimeline = (subject: string, target: Target): PgorbitError =>
+const offTimeline = (subject: string, target: Target): PgorbitError =>
   new PgorbitError(
     'target-unreachable',
     `${subject} to ${describeTarget(target)} on ${target.timeline === undefined ? 'the timeline that the cluster was on' : `timeline ${target.timeline}`}`,

@@ -10,6 +10,7 @@ import * as home from '../home.ts';
 import * as logger from '../logger.ts';
 import * as memberFiles from '../member-files.ts';
 import * as record from '../record.ts';
+import * as recovery from '../recovery.ts';
 import * as reports from '../reports.ts';
 import * as router from '../router.ts';
 import { isObject } from '../schema.ts';
@@ -27,6 +28,7 @@ export const MODULES = {
   logger,
   'member-files': memberFiles,
   record,
+  recovery,
   reports,
   router,
   status,

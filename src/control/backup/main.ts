@@ -3,15 +3,18 @@
  * group's schedule (agent/host/backups.ts). If the agent ends it or exits, it gives up an incomplete
  * backup and exits.
  */
-import type { BackupJob, BackupResult, KnownCluster } from '../../agent/api/backups.ts';
+import type { BackupJob, BackupResult, KnownCluster, WindowJob } from '../../agent/api/backups.ts';
 import type { ScheduleOrders } from '../../agent/host/backups.ts';
-import { toReport } from '../../system/errors.ts';
+import { away } from '../../backup/folder-store.ts';
+import { isS3 } from '../../backup/s3/settings.ts';
+import { hasCode, toReport } from '../../system/errors.ts';
 import type { Control } from '../control.ts';
 import { backUp } from './back-up.ts';
 import { stateOf } from './job.ts';
 import { Scheduler } from './scheduler.ts';
-import { placeOf } from './repository.ts';
+import { placeOf, repositoryOf } from './repository.ts';
 import { listStored, plainBackup } from './stored.ts';
+import { readWindow } from './window.ts';
 import { inheritBook } from '../../system/addresses.ts';
 
 const ending = new AbortController();
@@ -21,7 +24,10 @@ const checks: BackupResult<object>['checks'] = [];
 
 const ignore = (): void => {};
 
-function controlFor({ home, document: { spec } }: KnownCluster): Control {
+function controlFor({
+  home,
+  document: { spec },
+}: Pick<KnownCluster, 'home' | 'document'>): Control {
   return {
     home,
     // The default repository must not depend on the shell in which the agent was started.
@@ -42,7 +48,24 @@ function controlFor({ home, document: { spec } }: KnownCluster): Control {
   };
 }
 
-async function carryOut(job: BackupJob): Promise<object> {
+async function windowOf(job: WindowJob): Promise<object> {
+  const { group, systemIdentifier } = job;
+  const { spec } = job.document;
+  const control = controlFor(job);
+  const request = { named: undefined, group, spec: async () => spec };
+  const { where, keyFile } = await placeOf(control, { option: '--from', ...request });
+  const store = await repositoryOf(control, '--from', where, { keyFile }).catch(
+    (error: unknown) => {
+      // The archiver has created the manifest's repository.
+      throw hasCode(error, 'no-such-backup') && !isS3(where) ? away(where) : error;
+    },
+  );
+  const isSharded = spec.groups[group]?.sharding !== undefined;
+  return readWindow(store, { cluster: spec.cluster, group, systemIdentifier, isSharded });
+}
+
+async function carryOut(job: BackupJob | WindowJob): Promise<object> {
+  if (job.call === 'GET /v1/backups/window') return windowOf(job);
   const { spec } = job.document;
   const control = controlFor(job);
   const { group, repository: named, source, checkpoint = 'fast' } = job.request;
@@ -88,7 +111,7 @@ async function follow(first: ScheduleOrders): Promise<void> {
 }
 
 inheritBook();
-process.once('message', (job: BackupJob | ScheduleOrders) => {
+process.once('message', (job: BackupJob | WindowJob | ScheduleOrders) => {
   if (job.call === 'schedule') return void follow(job);
   carryOut(job).then(
     (answer) => reply({ answer }),

@@ -5,6 +5,8 @@ import { requireRoom } from '../../backup/copy/room.ts';
 import { lineageOf } from '../../backup/incremental/lineage.ts';
 import { checkRestorable, restoreData } from '../../backup/restore/restore.ts';
 import { describeTarget, type Target } from '../../backup/restore/target.ts';
+import type { Store } from '../../backup/store.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 import type { Engine } from '../../engine/find.ts';
 import { LAST_TRANSACTION } from '../../members/postgres/recovery-point.ts';
 import type { Control } from '../control.ts';
@@ -28,11 +30,16 @@ export async function requireRoomFor(
   hint: string,
 ): Promise<void> {
   const lineage = (await lineageOf(system, info)).map((one) => one.info);
+  await requireRoom(folder, roomFor(system.store, lineage), hint);
+}
+
+/** The free space that a restore of these backups needs. */
+export function roomFor(store: Store, lineage: readonly BackupInfo[]): number {
   // Backups that are combined may have to be fetched first.
-  const isRemote = system.store.local('.') === null;
+  const isRemote = store.local('.') === null;
   const fetched = lineage.length > 1 && (isRemote || lineage.some(({ bundled }) => bundled));
   const bytes = bytesOf(lineage) * (fetched ? 2 : 1);
-  await requireRoom(folder, bytes + Math.min(bytes, WAL_BYTES), hint);
+  return bytes + Math.min(bytes, WAL_BYTES);
 }
 
 /** Describes progress with the time that is left. Create one function for each step. */

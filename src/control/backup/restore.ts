@@ -4,17 +4,9 @@ import { chmod, mkdir } from 'node:fs/promises';
 import { placeIn } from '../../agent/host/storage.ts';
 import { dirname, join } from 'node:path';
 import { readTimelines } from '../../backup/holdings.ts';
-import { timelineOf } from '../../backup/restore/abandoned.ts';
 import { checkRestorable, restoreData, type RestoreOptions } from '../../backup/restore/restore.ts';
 import { settleCopy } from '../../backup/restore/settle.ts';
-import {
-  type Target,
-  before,
-  chooseBackup,
-  describeTarget,
-  momentOf,
-  offTimeline,
-} from '../../backup/restore/target.ts';
+import { type Target, backupAmong, describeTarget } from '../../backup/restore/target.ts';
 import { chainOf, type Verdict } from '../../backup/verify.ts';
 import { findEngine } from '../../engine/find.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
@@ -90,22 +82,7 @@ export async function backupFor(
   const infos: BackupInfo[] = [];
   for (const label of await system.labels()) infos.push(await system.info(label));
   const { histories } = await readTimelines(system, infos);
-  const present = Math.max(...histories.map(({ timeline }) => timeline));
-  const isChosen = timelineOf(histories, momentOf(target)) !== null;
-  // A backup whose end a failover has undone lacks all later commits, so it is the last resort.
-  let undone: BackupInfo | undefined;
-  for (let info: BackupInfo | undefined = chooseBackup(infos, target); info !== undefined;) {
-    const chain = await chainOf(system, info, momentOf(target));
-    if (!chain.abandoned) {
-      if (isChosen || chain.history.timeline >= present)
-        return chain.pruned ? (undone ?? info) : info;
-      undone ??= info;
-    }
-    infos.length = infos.indexOf(info);
-    info = infos.findLast((one) => before(one, target) === null);
-  }
-  if (undone === undefined) throw offTimeline('no backup leads', target);
-  return undone;
+  return backupAmong(infos, histories, target, (info, moment) => chainOf(system, info, moment));
 }
 
 /**

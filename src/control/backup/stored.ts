@@ -61,10 +61,17 @@ export interface StoredList {
 /** Lists all backups of the selected cluster and group. */
 export async function listStored(control: Control, options: StoredOptions): Promise<StoredList> {
   const { store, whose } = await openSelected(control, options);
+  const systems = await systemsOf(await SystemFolder.all(store), whose);
+  return { repository: store.where, ...(await listSystems(systems)) };
+}
+
+export async function listSystems(
+  systems: readonly SystemFolder[],
+): Promise<Omit<StoredList, 'repository'>> {
   const backups: Listed[] = [];
   const ends = new Map<string, Lsn | null>();
   const damaged: StoredList['damaged'] = [];
-  for (const system of await systemsOf(await SystemFolder.all(store), whose)) {
+  for (const system of systems) {
     const pins = await readPins(system);
     for (const label of await system.labels()) {
       const note = (error: unknown): null => {
@@ -85,7 +92,7 @@ export async function listStored(control: Control, options: StoredOptions): Prom
       });
     }
   }
-  return { repository: store.where, backups, damaged };
+  return { backups, damaged };
 }
 
 /** Returns the label of a backup; `latest` selects the newest. Throws `no-such-backup`. */

@@ -1,7 +1,9 @@
 /** The calls that take and list backups. */
 import * as z from 'zod';
-import { runBackupCall } from '../backups.ts';
-import { call, name, onlyGroup } from '../define.ts';
+import { CLUSTER } from '../../../contract/documents.ts';
+import { RECOVERY_WINDOW } from '../../../contract/recovery.ts';
+import { readWindowOf, runBackupCall } from '../backups.ts';
+import { call, name, onlyGroup, stored } from '../define.ts';
 import { ADMINISTRATOR } from '../../rpc/rights.ts';
 
 const repository = z
@@ -56,3 +58,16 @@ export const list = call({
 }).handledBy((agent, request, context) =>
   runBackupCall(agent, 'GET /v1/backups', request, context),
 );
+
+export const window = call({
+  name: 'GET /v1/backups/window',
+  summary: "The times to which a group can be restored, as the asked agent's host finds them",
+  since: '0.2.0',
+  callers: ADMINISTRATOR,
+  request: z.strictObject({ group: onlyGroup }),
+  answer: z.object({
+    window: stored(RECOVERY_WINDOW),
+    document: stored(CLUSTER),
+    hasOtherSite: z.boolean(),
+  }),
+}).handledBy((agent, { group }, context) => readWindowOf(agent, group, context));

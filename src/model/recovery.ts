@@ -1,0 +1,81 @@
+/** What a repository can restore of one group. Times are whole milliseconds since 1970. */
+import type { BackupKind } from './backups.ts';
+
+/** Why a restore refuses a time. */
+export type Obstacle =
+  /** Some WAL is missing. */
+  | 'gap'
+  /** Retention has removed the WAL. */
+  | 'pruned'
+  /** The backup that a restore would choose is damaged, or lacks one on which it builds. */
+  | 'damaged'
+  /** No backup leads to the timeline that the cluster was on. */
+  | 'timeline'
+  /** The archive is not known to have these commits yet. While it works, a restore waits for them. */
+  | 'pending';
+
+/** A time in which each moment is restored in the same way, or refused for the same reason. */
+export interface Span {
+  /** Both ends belong to it. */
+  from: number;
+  to: number;
+  obstacle: Obstacle | null;
+  /** The label of the backup that a restore chooses. */
+  backup: string | null;
+  /** Whether a later restore in place has undone the commits of this time, or some before it. */
+  abandoned: boolean;
+  /** About how much WAL a restore to some of its moments replays, from early to late. */
+  wal: { at: number; bytes: number }[];
+}
+
+/** A backup. That of a sharded cluster has the sizes of all its parts. */
+export interface Restorable {
+  label: string;
+  kind: BackupKind;
+  source: string;
+  startedAt: number;
+  stoppedAt: number;
+  stopLsn: string;
+  bytes: number;
+  /** Its size in the repository, which compression makes smaller. */
+  storedBytes: number;
+  pinned: boolean;
+  /** Whether a restore in place has left its timeline behind. */
+  abandoned: boolean;
+  /**
+   * The backups that a restore combines, their size, and the free space that it needs. Null if one
+   * of them, or the part of a datanode, is missing.
+   */
+  needs: { backups: number; bytes: number; room: number } | null;
+}
+
+/** The last test restore. */
+export interface Rehearsal {
+  backup: string;
+  startedAt: number;
+  /** Null if it has passed. */
+  failure: string | null;
+  /** How long it took to check and copy the backup, and to replay the WAL. */
+  copyMs: number;
+  replayMs: number;
+  /** How much was copied and replayed; null if the backup has been removed since. */
+  bytes: number | null;
+  walBytes: number | null;
+}
+
+export interface RecoveryWindow {
+  repository: string;
+  /** The value of `--cluster` that selects these backups, also if an earlier cluster had the name. */
+  selector: string;
+  readAt: number;
+  /** From old to new. */
+  backups: Restorable[];
+  /**
+   * From the end of the first backup to `readAt` or later, without holes. A sharded cluster has none,
+   * because it is restored only to the moment of a backup.
+   */
+  spans: Span[];
+  /** What is wrong with backups that can't be read. A restore then has to name its backup. */
+  damaged: string[];
+  test: Rehearsal | null;
+}
