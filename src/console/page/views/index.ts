@@ -3,12 +3,14 @@
 // The health, and who does what.
 export { overview } from './overview/overview.tsx';
 
-// shards: coordinators, datanodes and tables.
+// Coordinators, datanodes and tables.
+export { shards } from './shards/shards.tsx';
 
 // What happened.
 export { events } from './events/events.tsx';
 
-// storage: volumes, the archive and backups.
+// Volumes, the archive and backups.
+export { storage } from './storage/storage.tsx';
 
 // Writable copies of the cluster.
 export { branches } from './branches/branches.tsx';

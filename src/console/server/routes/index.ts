@@ -5,6 +5,8 @@ import * as branches from './branches.ts';
 import * as history from './history.ts';
 import * as member from './member.ts';
 import * as session from './session.ts';
+import * as shards from './shards.ts';
+import * as storage from './storage.ts';
 import * as stream from './stream.ts';
 
 const MODULES: Record<string, Route>[] = [
@@ -14,6 +16,8 @@ const MODULES: Record<string, Route>[] = [
   history,
   member,
   session,
+  shards,
+  storage,
   stream,
 ];
 

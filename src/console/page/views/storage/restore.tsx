@@ -1,0 +1,271 @@
+/** Choosing a moment, and what a restore to it would take. */
+import type { JSX } from 'preact';
+import { useId, useState } from 'preact/hooks';
+import type { ChangeOfPrimary } from '../../../../model/live.ts';
+import type { Span } from '../../../../model/recovery.ts';
+import type { History } from '../../../api/history.ts';
+import {
+  commandsFor,
+  estimateMs,
+  planAt,
+  rangesOf,
+  readMoment,
+  writeMoment,
+  type Backups,
+  type Refusal,
+  type Way,
+} from '../../../api/storage.ts';
+import { StateMark } from '../../common/marks.tsx';
+import { Command, Prose, Section } from '../../common/parts.tsx';
+import { useFetched } from '../../common/use-fetched.ts';
+import { useSettled } from '../../common/use-settled.ts';
+import { bytes, date, duration, moment, zone } from '../../format.ts';
+import { ActionButton } from './action.tsx';
+import { closeAxis, MINUTE, wholeAxis } from './axis.ts';
+import { Commits, Lens, TimeBar } from './bars.tsx';
+import { t } from './texts.ts';
+
+/** `centre` is that of the lower bar, which stays in place while the moment moves on it. */
+export interface Chosen {
+  at: number;
+  centre: number;
+}
+
+interface RestoreProps {
+  backups: Backups;
+  spans: readonly Span[];
+  changes: readonly ChangeOfPrimary[];
+  now: number;
+  chosen: Chosen;
+  onChoose: (chosen: Chosen) => void;
+}
+
+const exactly = (at: number): string => moment(at, at % 1000 === 0 ? 's' : 'ms');
+
+export function Restore({
+  backups,
+  spans,
+  changes,
+  now,
+  chosen,
+  onChoose,
+}: RestoreProps): JSX.Element {
+  const { window, isSharded, group } = backups;
+  const { at } = chosen;
+  const [typed, setTyped] = useState<string | null>(null);
+  const id = useId();
+  const whole = wholeAxis(window.backups, spans, at, now);
+  const close = closeAxis(chosen.centre, now);
+  const end = useSettled(close.to, 150);
+  const query = { group, member: '', ...closeAxis(end, end) };
+  const history = useFetched<History>(isSharded ? null : '/api/history', query, 10_000).data;
+  const plan = planAt(window.backups, spans, at);
+  const isWrong = typed !== null && readMoment(typed) === null;
+
+  const choose = (ms: number, keepsBar = false): void => {
+    setTyped(null);
+    onChoose({
+      at: ms,
+      centre: keepsBar && ms >= close.from && ms <= close.to ? chosen.centre : ms,
+    });
+  };
+  const ends = window.backups.map(({ stoppedAt }) => stoppedAt);
+  const snap = (ms: number): number =>
+    ends.reduce((a, b) => (Math.abs(b - ms) < Math.abs(a - ms) ? b : a));
+  const step = (steps: number, sizeMs: number, keepsBar: boolean): void => {
+    if (!Number.isFinite(steps)) {
+      const { before, after } = planAt(window.backups, spans, steps) as Refusal;
+      choose(before ?? after ?? at);
+    } else if (isSharded) choose(ends[ends.indexOf(at) + steps] ?? at);
+    else choose(at + steps * sizeMs, keepsBar);
+  };
+  // Nothing before the first backup can be restored, nor the time between those of a sharded cluster.
+  const before = { from: 0, to: spans[0]?.from ?? now, obstacle: 'pruned' } as const;
+  const shown = {
+    ranges: [before, ...rangesOf(spans)],
+    backups: window.backups,
+    changes,
+    at,
+    spoken: `${exactly(at)}: ${plan.to === 'nothing' ? t().cannot : t().can}`,
+  };
+  const daysStep = whole.to - whole.from > 2880 * MINUTE ? [60, 1440] : [1, 10];
+  return (
+    <Section
+      class="restore"
+      title={t().restore}
+      note={(isSharded ? t().onlyBackups : t().howToChoose)(zone(at))}
+    >
+      <TimeBar
+        {...shown}
+        kind="days"
+        axis={whole}
+        onPoint={(ms) => choose(isSharded ? snap(ms) : ms)}
+        onStep={(steps, isLarge) => step(steps, daysStep[Number(isLarge)]! * MINUTE, false)}
+      />
+      {!isSharded && (
+        <>
+          <Lens whole={whole} close={close} />
+          <TimeBar
+            {...shown}
+            kind="minutes"
+            axis={close}
+            onPoint={(ms) => choose(ms, true)}
+            onStep={(steps, isLarge) => step(steps, isLarge ? MINUTE : 1000, true)}
+          >
+            {history && <Commits history={history} axis={close} />}
+          </TimeBar>
+        </>
+      )}
+      <ul class="time-key row small quiet">
+        <li>
+          <i class="backup full" /> {t().fullBackup}
+        </li>
+        <li>
+          <i class="backup incremental" /> {t().kinds['incremental']}
+        </li>
+        {!isSharded && (
+          <li>
+            <i class="can" /> {t().can}
+          </li>
+        )}
+        <li>
+          <i class="cannot" /> {t().cannot}
+        </li>
+        {changes.length > 0 && (
+          <li>
+            <i class="new-primary" /> {t().newPrimary}
+          </li>
+        )}
+      </ul>
+      {!isSharded && (
+        <div class="row moment">
+          <label for={id} class="quiet">
+            {t().moment}
+          </label>
+          <input
+            id={id}
+            class="mono"
+            size={29}
+            autocomplete="off"
+            spellcheck={false}
+            value={typed ?? writeMoment(at)}
+            aria-invalid={isWrong}
+            aria-describedby={`${id}-says`}
+            onInput={({ currentTarget: { value } }) => {
+              const ms = readMoment(value);
+              if (ms !== null) choose(ms);
+              setTyped(value);
+            }}
+            onBlur={() => isWrong || setTyped(null)}
+          />
+          <button
+            type="button"
+            class="button"
+            title={t().earlier}
+            onClick={() => step(-1, 1000, true)}
+          >
+            −1 s
+          </button>
+          <button
+            type="button"
+            class="button"
+            title={t().later}
+            onClick={() => step(1, 1000, true)}
+          >
+            +1 s
+          </button>
+        </div>
+      )}
+      {isWrong ? (
+        <Refused id={`${id}-says`} text={t().notAMoment(writeMoment(at))} />
+      ) : plan.to === 'nothing' ? (
+        <>
+          <Refused id={`${id}-says`} text={t().refused[plan.reason] ?? t().cannot} />
+          <p class="row nearest">
+            {(plan.before ?? plan.after) !== null && <span class="quiet">{t().nearest}</span>}
+            {[plan.before, plan.after].map(
+              (ms) =>
+                ms !== null && (
+                  <button type="button" class="button" onClick={() => choose(ms)}>
+                    {exactly(ms)}
+                  </button>
+                ),
+            )}
+          </p>
+        </>
+      ) : (
+        <Plan id={`${id}-says`} backups={backups} way={plan} />
+      )}
+    </Section>
+  );
+}
+
+function Refused({ id, text }: { id: string; text: string }): JSX.Element {
+  return (
+    <p id={id} class="refused" role="status">
+      <StateMark level="warn" /> {text}
+    </p>
+  );
+}
+
+function Plan({ id, backups, way }: { id: string; backups: Backups; way: Way }): JSX.Element {
+  const { at, backup } = way;
+  const { test } = backups.window;
+  const commands = commandsFor(backups, way);
+  const takes = estimateMs(way, test);
+  const says = way.to === 'moment' ? t().makes : t().makesEnd;
+  return (
+    <>
+      <div class="plan">
+        <div>
+          <p id={id}>
+            {says(commands.name, exactly(at), backups.cluster)} {way.abandoned && t().abandoned}
+          </p>
+          {way.to === 'moment' && backups.window.damaged.length === 0 && (
+            <ActionButton
+              main
+              request={{
+                kind: 'branch-create',
+                group: backups.group,
+                at: new Date(at).toISOString(),
+              }}
+            >
+              {t().branch}
+            </ActionButton>
+          )}
+        </div>
+        <dl class="facts">
+          <dt>{t().builtFrom}</dt>
+          <dd title={backup.label}>
+            {t().built(moment(backup.stoppedAt, 'min'), backup.needs.backups)}
+          </dd>
+          {way.to === 'moment' && (
+            <>
+              <dt>{t().wal}</dt>
+              <dd>{t().walOf(duration(at - backup.stoppedAt), bytes(way.walBytes))}</dd>
+            </>
+          )}
+          <dt>{t().takes}</dt>
+          <dd>
+            {takes === null
+              ? t().unmeasured
+              : t().byTest(duration(Math.ceil(takes / 1000) * 1000), date(test!.startedAt))}
+          </dd>
+          <dt>{t().needs}</dt>
+          <dd>{t().free(bytes(backup.needs.room))}</dd>
+        </dl>
+      </div>
+      <Command text={commands.asNew} />
+      <p class="small quiet run-on">{t().runOn(backups.host)}</p>
+      {commands.inPlace !== null && (
+        <details>
+          <summary>{t().inPlace}</summary>
+          <p class="quiet">
+            <Prose text={t().inPlaceText} />
+          </p>
+          <Command text={commands.inPlace} />
+        </details>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,138 @@
+/** Storage and backups: what can be restored, the archive, and the volumes. */
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { planAt, spansOf, type Backups, type Refusal } from '../../../api/storage.ts';
+import { Empty, Failure, Prose, Section, Sentence } from '../../common/parts.tsx';
+import { useFetched } from '../../common/use-fetched.ts';
+import { useSettled } from '../../common/use-settled.ts';
+import { events, isOld, now as browserTime } from '../../state.ts';
+import { useRuns } from '../actions/run.tsx';
+import type { View, ViewProps } from '../view.ts';
+import { Archive, BackupList, NoArchive } from './backups.tsx';
+import { Restore, type Chosen } from './restore.tsx';
+import './storage.css';
+import { t } from './texts.ts';
+import { verdictOf } from './verdict.ts';
+import { Volume } from './volume.tsx';
+
+const EVERY_MS = 30_000;
+/** For a while after news, because the server shares its answers for 5 s. */
+const SOON_MS = 6_000;
+
+export const storage: View = {
+  title: () => t().title,
+  tab: () => t().tab,
+  Page({ live, group, args }) {
+    // A datanode is backed up with its gtm.
+    const owner =
+      live.status.groups.find(({ sharding }) => sharding?.datanodes.includes(group.name)) ?? group;
+    return <Storage key={owner.name} live={live} group={owner} args={args} />;
+  },
+};
+
+function Storage({ live, group }: ViewProps): JSX.Element {
+  const { archive } = group;
+  const { volumes, groups } = live.status;
+  const event = events.value.findLast(({ kind }) => /backup|archive|restore/.test(kind));
+  const news = JSON.stringify([
+    useRuns().map(({ state }) => state),
+    event,
+    group.backups?.last,
+    archive?.gap,
+    archive?.state,
+    archive?.timeline,
+  ]);
+  const isRecent = useSettled(news, 2 * SOON_MS + 1000) !== news;
+  const answer = useFetched<Backups>(
+    archive === null ? null : '/api/storage',
+    { group: group.name },
+    isRecent ? SOON_MS : EVERY_MS,
+  );
+  const backups = answer.data;
+  // The browser's clock may be wrong.
+  const ageMs = (backups?.ageMs ?? 0) + Math.max(0, browserTime.value - (answer.at ?? Infinity));
+  const now = (backups?.window.readAt ?? 0) + ageMs;
+  const isArchiving =
+    archive?.state === 'streaming' &&
+    archive.gap === null &&
+    archive.host === backups?.host &&
+    !isOld.value;
+  const spans = backups
+    ? spansOf(
+        backups.window,
+        isArchiving && archive.lagMs !== null ? now - archive.lagMs - 1000 : null,
+      )
+    : [];
+  const [chosen, choose] = useState<Chosen | null>(null);
+  const latest = backups && (planAt(backups.window.backups, spans, Infinity) as Refusal).before;
+  useEffect(() => {
+    if (chosen === null && latest !== null) choose({ at: latest, centre: latest });
+  }, [chosen, latest]);
+  const verdict = verdictOf({
+    group,
+    volumes,
+    spans,
+    now,
+    backups: answer.error ? 'failed' : backups,
+  });
+  const members = groups.flatMap((one) => one.members);
+  return (
+    <div class="storage">
+      <Sentence {...verdict} />
+      {answer.error && <Failure error={answer.error} />}
+      <div class={answer.error ? 'old' : ''}>
+        {backups && chosen && backups.window.backups.length > 0 && (
+          <Restore
+            backups={backups}
+            spans={spans}
+            changes={live.changes[group.name]?.latest ?? []}
+            now={now}
+            chosen={chosen}
+            onChoose={choose}
+          />
+        )}
+        {backups && (
+          <BackupList
+            backups={backups}
+            status={group.backups}
+            ageMs={ageMs > 2 * EVERY_MS || answer.error ? ageMs : 0}
+            onChoose={(at) => {
+              choose({ at, centre: at });
+              document.querySelector<HTMLElement>('.restore [role=slider]')?.focus();
+            }}
+          />
+        )}
+      </div>
+      {archive === null ? (
+        <NoArchive group={group.name} />
+      ) : (
+        <Archive archive={archive} spans={backups && !backups.isSharded ? spans : null} />
+      )}
+      {volumes.map((volume) => (
+        <Volume key={volume.name} volume={volume} members={members} />
+      ))}
+      {groups.every((one) => one.storage === 'local') && volumes.length === 0 && (
+        <Section title={t().storage}>
+          <Empty text={t().local} command={VOLUME} />
+        </Section>
+      )}
+      {group.members.flatMap(({ name, keptData = [] }) =>
+        keptData.map(
+          ({ path }) =>
+            path !== null && (
+              <p class="kept quiet">
+                <Prose text={t().keptData(name, path)} />
+              </p>
+            ),
+        ),
+      )}
+    </div>
+  );
+}
+
+const VOLUME = `volumes:
+  main: { path: /srv/volume, size: 100GB }
+groups:
+  main:
+    storage: shared
+    volume: main`;

@@ -1,0 +1,26 @@
+/** Gives all browsers the same answer for a while, so that their number does not add to the work. */
+
+const LEAST_MS = 5_000;
+/** An answer that was slow is kept for this many times as long as it took. */
+const REST = 4;
+
+export class SharedAnswers<T> {
+  readonly #kept = new Map<string, { answer: Promise<T>; askedAt: number; until: number }>();
+
+  /** A failure is shared, too. */
+  async get(key: string, read: () => Promise<T>): Promise<{ value: T; ageMs: number }> {
+    const askedAt = performance.now();
+    for (const [name, { until }] of this.#kept) if (until <= askedAt) this.#kept.delete(name);
+    let kept = this.#kept.get(key);
+    if (kept === undefined) {
+      const fresh = (kept = { answer: read(), askedAt, until: Infinity });
+      this.#kept.set(key, fresh);
+      const keep = (factor: number) => (): void => {
+        fresh.until = askedAt + Math.max(LEAST_MS, factor * (performance.now() - askedAt));
+      };
+      void fresh.answer.then(keep(REST), keep(1));
+    }
+    const value = await kept.answer;
+    return { value, ageMs: Math.round(performance.now() - kept.askedAt) };
+  }
+}

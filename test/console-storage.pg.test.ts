@@ -1,0 +1,123 @@
+/** The view of storage and backups, in Chromium: from no archive to a restore of a chosen moment. */
+import { rename, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Page } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { readMoment, writeMoment } from '../src/console/api/storage.ts';
+import {
+  accessibilityFaults,
+  openView,
+  PHONE,
+  sidewaysOverflow,
+  TestBrowser,
+} from './support/browser.ts';
+import { TestCluster } from './support/cluster.ts';
+import { sharedManifest } from './support/manifest.ts';
+import { EMBEDDED_18 } from './support/scenes.ts';
+import { commitNote, restoredBy, runShown } from './support/shown-restore.ts';
+
+let cluster: TestCluster;
+let browser: TestBrowser;
+let page: Page;
+let manifest: string;
+let repository: string;
+let uri: string;
+
+const sentence = (): Promise<string> => page.locator('h1').innerText();
+const command = (): Promise<string> => page.locator('.storage .command code').first().innerText();
+const field = (): ReturnType<Page['locator']> => page.getByRole('textbox', { name: 'Moment' });
+const chosen = async (): Promise<number> => readMoment(await field().inputValue())!;
+
+beforeAll(async () => {
+  cluster = await TestCluster.open();
+  repository = join(cluster.folder, "<i>it's");
+  const { volume, firstPort } = cluster;
+  const settings = { shared_buffers: '16MB', track_commit_timestamp: 'on' };
+  manifest = sharedManifest({ volume, firstPort, version: EMBEDDED_18, replicas: 1, settings });
+  await cluster.up(manifest);
+  uri = await cluster.uri('--member', 'n1');
+  browser = await TestBrowser.open();
+  page = await browser.login(cluster, { timezoneId: 'Asia/Kolkata', hasTouch: true });
+  await openView(page, 'storage');
+});
+afterEach(() => browser.check());
+afterAll(async () => {
+  await browser?.close().finally(() => cluster.destroy());
+  await cluster?.destroy();
+});
+
+test('without an archive, shows the volume and manifest lines that work', async () => {
+  expect(await sentence()).toContain('Nothing is archived');
+  await page.getByRole('cell', { name: 'n2’s own' }).waitFor();
+  expect(await accessibilityFaults(page)).toEqual([]);
+  const lines = (await command())
+    .split('\n')
+    .slice(2)
+    .join('\n')
+    .replace('/srv/backups', repository);
+  const file = join(cluster.folder, 'planned.yaml');
+  await writeFile(file, manifest.replace('    members:', `${lines}\n    members:`));
+  expect(JSON.stringify(await cluster.must('up', file, '--dry-run'))).toContain('02:30');
+});
+
+test('without a backup, shows the command that takes it, as the archiving host reads the repository', async () => {
+  await cluster.up(
+    manifest.replace(
+      '    members:',
+      `    archive: { to: "${repository}", hosts: [h2] }\n    members:`,
+    ),
+  );
+  await expect.poll(sentence).toBe('There is no backup yet');
+  await page.getByText('as h2 reads them').waitFor();
+  await page.getByText(repository, { exact: true }).waitFor();
+  await commitNote(uri, 1);
+  expect(await runShown(cluster, await command())).toMatchObject({ code: 0 });
+  await expect.poll(sentence).toMatch(/^Every moment since .* UTC\+5:30 can be restored$/);
+});
+
+test('the command for a typed moment restores exactly the rows of that moment', async () => {
+  const second = await commitNote(uri, 2);
+  await commitNote(uri, 3);
+  await field().fill(writeMoment(second, -180));
+  await expect.poll(command).toContain(`--to '${writeMoment(second, 330)}'`);
+  expect(await restoredBy(cluster, await command())).toEqual([1, 2]);
+  await page.getByText('not known until a test restore has passed').waitFor();
+  await cluster.must('backup', 'verify', '--restore');
+  await page.getByText('judging by the test restore').waitFor();
+  expect(await accessibilityFaults(page)).toEqual([]);
+}, 400_000);
+
+test('keys, the pointer and a finger move the moment, and what is refused leads back', async () => {
+  const bar = page.getByRole('slider', { name: 'Moment within 40 minutes' });
+  const before = await chosen();
+  await bar.press('ArrowRight');
+  await bar.press('Shift+ArrowLeft');
+  await expect.poll(chosen).toBe(before - 59_000);
+  await bar.click({ position: { x: 200, y: 20 } });
+  await page.getByText('This is before the end of the oldest backup.').waitFor();
+  expect(await page.locator('.restore .command').count()).toBe(0);
+  const clicked = await chosen();
+  await bar.tap({ position: { x: 20, y: 20 } });
+  await expect.poll(chosen).toBeLessThan(clicked);
+  await page.locator('.nearest button').click();
+  await expect.poll(command).toMatch(/^pgorbit restore --as test-/);
+  await field().fill('2026-02-31 10:00');
+  await page.getByText('This is not a time.').waitFor();
+  await bar.press('End');
+  await expect.poll(chosen).toBeGreaterThan(before);
+});
+
+test('offers a branch of the chosen moment, and fits a phone', async () => {
+  await page.getByRole('button', { name: 'Make a branch of this moment…' }).click();
+  await expect
+    .poll(() => page.locator('dialog .command code').first().innerText())
+    .toMatch(/^pgorbit .*branch create .*--at/);
+  await page.keyboard.press('Escape');
+  await page.setViewportSize(PHONE);
+  await expect.poll(() => sidewaysOverflow(page)).toBe(0);
+});
+
+test('says that the repository is gone, instead of what it had', async () => {
+  await rename(repository, `${repository}.away`);
+  await expect.poll(sentence).toBe('The backups can’t be read');
+});
