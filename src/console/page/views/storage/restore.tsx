@@ -222,16 +222,19 @@ function Plan({ id, backups, way }: { id: string; backups: Backups; way: Way }):
             {says(commands.name, exactly(at), backups.cluster)} {way.abandoned && t().abandoned}
           </p>
           {way.to === 'moment' && backups.window.damaged.length === 0 && (
-            <ActionButton
-              main
-              request={{
-                kind: 'branch-create',
-                group: backups.group,
-                at: new Date(at).toISOString(),
-              }}
-            >
-              {t().branch}
-            </ActionButton>
+            <>
+              <ActionButton
+                main
+                request={{
+                  kind: 'branch-create',
+                  group: backups.group,
+                  at: new Date(at).toISOString(),
+                }}
+              >
+                {t().branch}
+              </ActionButton>
+              <p class="small quiet run-on">{t().branchText}</p>
+            </>
           )}
         </div>
         <dl class="facts">

@@ -53,9 +53,9 @@ export const t = texts({
     later: 'One second later',
     notAMoment: (example: string) => `This is not a time. Write it as ${example}.`,
     makes: (name: string, time: string, cluster: string) =>
-      `The command makes a new cluster ${name} with everything that was committed until ${time}, and nothing later. ${cluster} goes on untouched.`,
+      `The command below makes a new cluster ${name} with everything that was committed until ${time}, and nothing later. ${cluster} goes on untouched.`,
     makesEnd: (name: string, time: string, cluster: string) =>
-      `The command makes a new cluster ${name} from the backup that ended at ${time}. ${cluster} goes on untouched.`,
+      `The command below makes a new cluster ${name} from the backup that ended at ${time}. ${cluster} goes on untouched.`,
     abandoned: 'This is what the cluster had then, before a restore in place took it back.',
     refused: {
       early: 'This is before the end of the oldest backup.',
@@ -78,6 +78,7 @@ export const t = texts({
     needs: 'Needs',
     free: (size: string) => `${size} of free space`,
     branch: 'Make a branch of this moment…',
+    branchText: 'A branch is a writable copy beside the cluster, for example to get a table back.',
     runOn: (host: string) => `Run it on ${host}, or another machine that reaches the repository.`,
     inPlace: 'Take this cluster itself back instead',
     inPlaceText:
@@ -235,6 +236,7 @@ export const t = texts({
     needs: '所需空间',
     free: (size) => size,
     branch: '从这个时间点创建分支…',
+    branchText: '分支是集群旁的一份可写副本，可用来找回误删的表。',
     runOn: (host) => `请在 ${host} 或其他能访问备份仓库的机器上执行。`,
     inPlace: '改为把本集群原地回退',
     inPlaceText:
