@@ -131,7 +131,7 @@ function invalidRule({ key, rule, error }: InForce['ruleErrors'][number]): Findi
  * already has the higher value, so a restart is enough.
  */
 function pausedReplay({ member, inForce, limits }: Looked): Finding {
-  const code = 'replay-paused';
+  const code = 'replay-paused' as const;
   const level = 'warning';
   const tooLow = LIMITS.filter(
     ([name, key]) => limits !== null && (inForce.limits[name] ?? Infinity) < limits[key],
