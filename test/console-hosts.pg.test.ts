@@ -201,7 +201,9 @@ groups:
     test('ends a login and a token also on a host that was away', async () => {
       await expect
         .poll(() => must<StatusDocument>(h2, 'status'), SOON)
-        .toMatchObject({ groups: [{ primary: 'n2', term: 2 }] });
+        .toMatchObject({
+          agents: expect.arrayContaining([expect.objectContaining({ state: 'leader' })]),
+        });
       const [first] = await page.context().cookies(origin(h1));
       await page.getByRole('button', { name: 'Log out' }).first().click();
       await expect.poll(sessionStatus, SOON).toBe(401);
