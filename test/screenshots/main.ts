@@ -17,7 +17,7 @@ import { startLoad } from './load.ts';
 import { HEALTHY, says, shopManifest, STATES } from './states.ts';
 
 const { values } = parseArgs({
-  options: { all: { type: 'string' }, seconds: { type: 'string', default: '240' } },
+  options: { all: { type: 'string' }, seconds: { type: 'string', default: '840' } },
 });
 const seconds = Number(values.seconds);
 if (!(seconds >= 0)) throw new Error('--seconds must be a number');
@@ -92,7 +92,7 @@ try {
       await cluster.must('switchover', '--to', 'n1');
     }
     await cluster.waitHealthy();
-    await cluster.must('volume', 'reclaim');
+    await cluster.must('volume', 'reclaim', '--reclone', '--drain', '1s');
     await sleep(seconds * 200);
     const browser = await TestBrowser.open();
     const page = await browser.login(cluster, { args: ['--host', 'h1'] });

@@ -18,7 +18,7 @@ export function HealthSentence({
       {command && <Command text={command} />}
       {children}
       <OtherHosts />
-      {detail && (
+      {detail && !head.startsWith(detail) && (
         <p class="detail">
           {t().agentsSay}
           <span lang="en">

@@ -25,10 +25,11 @@ export function endpointsOf(live: Live, group: GroupStatus): Endpoint[] {
   const name = waits ? successorOf(live, group) : writerOf(group)?.name;
   const writer = name === undefined ? null : { name, waits };
   const readers = readersOf(group);
+  const nowhere = live.status.site?.role === 'standby' ? t().atPrimarySite : t().nowhere;
   const writeWords = !waits
     ? name
       ? t().to(name)
-      : t().nowhere
+      : nowhere
     : name
       ? t().waitsFor(name)
       : t().writesWait;

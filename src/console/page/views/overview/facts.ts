@@ -51,7 +51,10 @@ function mayFail(live: Live, group: GroupStatus): Fact {
           value: t().anyHost,
           ...(successor && !group.sharding && { note: t().successor(successor) }),
         };
-  if (cause === 'machine' && safe.length === 0 && successor && group.primary !== null)
+  const isOneMachine =
+    risks.size > 1 && outlooks[0]!.hosts.every(({ shares }) => shares.length >= risks.size - 1);
+  const isOnlyThat = causes.every((risk) => risk === 'machine' || risk === 'router');
+  if (isOneMachine && isOnlyThat && successor && group.primary !== null)
     return { label, value: t().onlyServer(group.primary), note: t().oneMachine(successor) };
   if (safe.length === 0) return { label, value: t().nothing, note: t().risks[cause] };
   const butNot = t().butNot(unsafe.length > 3 ? t().hosts(unsafe.length) : list(unsafe, 'or'));

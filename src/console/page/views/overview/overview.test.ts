@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ArchiveStatus, GroupStatus } from '../../../../model/api.ts';
 import type { Live, Risk } from '../../../../model/live.ts';
@@ -97,7 +97,11 @@ describe('the endpoints', () => {
 describe('the facts', () => {
   const outlook = (...risks: Risk[][]): Live['outlook'][string] => ({
     successor: 'n2',
-    hosts: risks.map((own, at) => ({ host: `h${at + 1}`, risks: own, shares: [] })),
+    hosts: risks.map((own, at) => ({
+      host: `h${at + 1}`,
+      risks: own,
+      shares: risks.flat().includes('machine') ? [`h${2 - at}`] : [],
+    })),
   });
   const fact = (at: number, live: Live): (string | undefined)[] => {
     const { value, note } = factsOf(live, live.status.groups[0]!, 0)[at]!;
@@ -109,7 +113,7 @@ describe('the facts', () => {
       fact(0, { ...demoLive(), outlook: { main: outlook(...risks) } });
     expect(of([], [], [])).toEqual(['any one host', 'n2 would take over']);
     expect(of([], [], ['storage'])).toEqual(['h1 or h2', 'but not h3: it has the volume']);
-    expect(of(['machine'], ['machine'])).toEqual([
+    expect(of(['router'], ['machine'])).toEqual([
       'n1, but no host',
       'n2 would take over; the hosts share a machine',
     ]);

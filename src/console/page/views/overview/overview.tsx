@@ -23,15 +23,14 @@ export const overview: View = { title: () => t().title, Page: Overview };
 function Overview({ live, group }: ViewProps): JSX.Element {
   const several = live.status.groups.length > 1;
   const old = isOld.value ? 'old' : '';
+  const isChanging = group.name in live.changing;
+  const facts = !isChanging && <Facts live={live} group={group} />;
   return (
     <>
       <HealthSentence health={health.value!}>
-        <RunningPhases live={live} group={group} />
+        {!isOld.value && <RunningPhases live={live} group={group} />}
       </HealthSentence>
-      <div class={old}>
-        {!(group.name in live.changing) && <Facts live={live} group={group} />}
-        {several && <Groups live={live} group={group} />}
-      </div>
+      <div class={old}>{several ? <Groups live={live} group={group} /> : facts}</div>
       <div class="overview">
         <Section
           class={old}
@@ -40,10 +39,11 @@ function Overview({ live, group }: ViewProps): JSX.Element {
           end={oldForMs.value > 0 && <b class="small">{t().asOf(ago(oldForMs.value))}</b>}
         >
           <Picture live={live} group={group} />
+          {several && facts}
         </Section>
         <Plots live={live} group={group} />
+        <LatestEvents />
       </div>
-      <LatestEvents />
     </>
   );
 }
