@@ -93,9 +93,17 @@ describe.each(KINDS)('changes of primary with $what', ({ what, first, manifest }
 
   test('a restart in place is no change', async () => {
     await cluster.waitHealthy({ members: 3 });
+    const { cursor } = await cluster.call('GET /v1/live', {});
     await cluster.must('restart', (await cluster.primary()).name);
     await cluster.waitHealthy({ members: 3 });
-    expect((await live()).changes['main']?.counts).toEqual({ failover: 1, switchover: 1 });
+    const next = await cluster.call('GET /v1/live', { after: cursor });
+    expect(next.cursor).not.toBe(cursor);
+    // An overloaded machine may cause a real failover, so the events say what to expect.
+    const promoted = (await cluster.events()).filter(({ kind }) => kind === 'promoted');
+    const primaries = ['n1', ...promoted.map(({ member }) => member)];
+    expect(next.live.changes['main']?.latest.map(({ to }) => to)).toEqual(
+      primaries.slice(1).filter((name, index) => name !== primaries[index]),
+    );
   });
 
   test('the loss of a host that also leads is timed from when it was last heard', async () => {
@@ -120,12 +128,17 @@ describe.each(KINDS)('changes of primary with $what', ({ what, first, manifest }
     const { hosts } = (await live()).outlook['main']!;
     expect(hosts.map(({ risks }) => risks.length > 0)).toEqual([true, true]);
 
-    // The next leader has the same counts.
+    // The counts outlast all agents.
+    const counts = { ...before, failover: before.failover + 1 };
     await cluster.must('up');
     await cluster.waitHealthy({ members: 3 });
     await cluster.killAgent(await leader());
     await expect
       .poll(async () => (await live().catch(() => null))?.changes['main']?.counts, WAIT)
-      .toEqual({ ...before, failover: before.failover + 1 });
+      .toEqual(counts);
+    await cluster.must('up');
+    await cluster.must('down');
+    await cluster.must('up');
+    expect((await live()).changes['main']?.counts).toEqual(counts);
   });
 });

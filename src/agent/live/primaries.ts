@@ -28,6 +28,8 @@ export class Primaries {
   readonly due = new Bell();
   /** Increases when a completed change has gained something. */
   steps = 0;
+  /** The last term of Raft in which this agent has led. */
+  #led: number | null = null;
 
   /** @param isCurrent false while the agent may still apply records from before its start */
   constructor(agent: Agent, isCurrent: () => boolean) {
@@ -49,6 +51,7 @@ export class Primaries {
   #look(): void {
     const { view, store, decider } = this.#agent;
     const { self, term } = store.leadership();
+    if (self) this.#led = term;
     const now = this.#agent.now();
     for (const name of this.#groups.keys()) {
       if (view.groups.has(name)) continue;
@@ -56,7 +59,10 @@ export class Primaries {
       this.due.ring();
     }
     for (const [name, { record }] of view.groups) {
-      const watched = this.#groups.get(name) ?? { timing: NO_TIMING, seen: [] };
+      let watched = this.#groups.get(name);
+      // A snapshot may replace a group by a new one of the same name.
+      if (watched === undefined || record.term < (watched.timing.last?.term ?? 0))
+        watched = { timing: NO_TIMING, seen: [] };
       this.#groups.set(name, watched);
       const spec = view.cluster?.document.spec.groups[name];
       if (spec === undefined) continue;
@@ -67,7 +73,8 @@ export class Primaries {
         seen: decider.seen(name),
         now,
         date: Date.now(),
-        leads: self ? term : null,
+        // A mandate that lapses and comes back leaves the same clock in charge.
+        leads: term === this.#led ? term : null,
         lostAt: this.#lostAt,
       });
       const { last } = watched.timing;

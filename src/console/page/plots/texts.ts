@@ -34,7 +34,7 @@ export const t = texts({
       sessions: '连接数',
       wal: '每秒 WAL 量',
     },
-    kinds: { failover: '故障切换', switchover: '主备切换' },
+    kinds: { failover: '故障切换', switchover: '主动切换' },
     highest: '最高',
     total: '合计',
     between: (low, high) => `${low} 至 ${high}`,

@@ -27,8 +27,10 @@ const LEVELS: readonly OrbitEvent['level'][] = ['info', 'warning', 'error'];
 
 /** Events are written a moment after what they tell, and by hosts whose clocks differ. */
 const SLACK_MS = 2_000;
+/** The old primary may tell of its return well after its upstream has. */
+const RETURN_MS = 30_000;
 /** These go on whoever is the primary. */
-const UNRELATED = /^(backup|branch|drill|admin|passwords|volume|paused|resumed)/;
+const UNRELATED = /^(backup|branch|console|drill|admin|passwords|volume|paused|resumed)/;
 /** Single events that are worth a line of their own although nothing is wrong. */
 const NOTABLE =
   /^(backup-(done|tested)|branch-|group-created|host-|member-(added|removed|st)|paused|resumed|site-|datanode-|drill|passwords-)/;
@@ -85,10 +87,12 @@ function duringOf(change: ChangeOfPrimary): (event: OrbitEvent) => boolean {
     [began, Date.parse(change.time)] as const,
     ...change.phases.map(({ startMs, ms }) => [began + startMs, began + startMs + ms] as const),
   ];
-  return ({ time, kind, operation }) => {
+  return ({ time, kind, member, operation }) => {
     if (UNRELATED.test(kind) || (operation !== null && kind !== 'primary-lost')) return false;
     const at = Date.parse(time);
-    return spans.some(([from, to]) => at >= from - SLACK_MS && at <= to + SLACK_MS);
+    const isReturn = member === change.from && (kind === 'attached' || kind === 'member-joined');
+    const after = isReturn ? RETURN_MS : SLACK_MS;
+    return spans.some(([from, to]) => at >= from - SLACK_MS && at <= to + after);
   };
 }
 

@@ -4,7 +4,7 @@ import type { JSX } from 'preact';
 import type { OrbitEvent } from '../../../../system/event.ts';
 import { StateMark } from '../../common/marks.tsx';
 import { Prose, Section } from '../../common/parts.tsx';
-import { clock, day, duration, zone } from '../../format.ts';
+import { clock, day, duration, list, zone } from '../../format.ts';
 import { link } from '../../route.ts';
 import { events, live, now } from '../../state.ts';
 import { language } from '../../texts.ts';
@@ -36,10 +36,14 @@ export function StoryTitle({ story }: { story: Story }): JSX.Element {
   );
 }
 
-/** What follows the title: the group if there are several, and the wait or the number of events. */
+/** What follows the title: the group if there are several, and the wait or the members. */
 export function notesOf({ change, group, events: all }: Story): string[] {
   const where = group !== null && (live.value?.status.groups.length ?? 0) > 1 ? [group] : [];
-  if (change === null) return all.length > 1 ? [...where, t().steps(all.length)] : where;
+  if (change === null) {
+    const members = [...new Set(all.flatMap(({ member }) => member ?? []))];
+    const whom = members.length > 0 && members.length <= 3 ? list(members) : t().steps(all.length);
+    return all.length > 1 ? [...where, whom] : where;
+  }
   return [...where, change.waitedMs === null ? t().untimed : t().waited(duration(change.waitedMs))];
 }
 

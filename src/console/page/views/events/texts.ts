@@ -137,7 +137,7 @@ export const t = texts({
     counts: (group, failovers, switchovers) =>
       failovers + switchovers === 0
         ? `组 ${group} 没有主库切换的记录。`
-        : `组 ${group} 共发生 ${failovers} 次故障切换、${switchovers} 次主备切换。`,
+        : `组 ${group} 共发生 ${failovers} 次故障切换、${switchovers} 次主动切换。`,
     none: '还没有收到事件。',
     noMatch: '没有符合条件的事件。',
     clear: '清除筛选',
@@ -161,7 +161,7 @@ export const t = texts({
     steps: (count) => `${count} 条事件`,
     change: {
       failover: (from, to) => `故障切换，${from} → ${to}`,
-      switchover: (from, to) => `主备切换，${from} → ${to}`,
+      switchover: (from, to) => `主动切换，${from} → ${to}`,
     },
     waited: (span) => `写入等待 ${span}`,
     untimed: '未测得等待时间',
@@ -191,7 +191,7 @@ export const t = texts({
     kept: '已确认的提交没有丢失。',
     mayBeLost: (from) => `${from} 最后的提交可能已丢失。`,
     back: (from, span) => `${span}后，${from} 恢复为只读节点。`,
-    newLeader: '期间 leader agent 发生了更换，因此没有各阶段的耗时。',
+    newLeader: '期间领导 agent 发生了更换，因此没有各阶段的耗时。',
     noStart: '无法确定写入从何时开始等待。',
     facts: (time, group, term) => `${time}，组 ${group}，任期 ${term}`,
     log: (member) => `${member} 的日志`,
