@@ -16,7 +16,9 @@ export function namesInTypes(root: string): Name[] {
     const { program, checker } = api.updateSnapshot({ openProject: config }).getProject(config)!;
     const files = program
       .getSourceFileNames()
-      .filter((file) => file.startsWith(`${root}/src/`) && !/\.test\.ts$|\/testing\//.test(file))
+      .filter(
+        (file) => file.startsWith(`${root}/src/`) && !/\.test\.ts$|\/(testing|page)\//.test(file),
+      )
       .map((file) => program.getSourceFile(file)!);
     return [
       ...jsonFields(files, checker),
