@@ -84,7 +84,7 @@ select r.recovery as "inRecovery",
   case when r.recovery then
     case when pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn() then 0
          else (extract(epoch from clock_timestamp() - pg_last_xact_replay_timestamp()) * 1000)::int8::float8 end end as "lagMs",
-  (select count(*)::int from pg_stat_activity where backend_type = 'client backend' and application_name <> 'pgorbit') as sessions,
+  (select count(*)::int from pg_stat_activity where backend_type = 'client backend' and application_name not in ('pgorbit', 'pgorbit agent', 'pgorbit router')) as sessions,
   (select count(*) from pg_stat_activity where backend_type = 'client backend') + current_setting('superuser_reserved_connections')::int
     + coalesce(current_setting('reserved_connections', true), '0')::int >= current_setting('max_connections')::int as crowded,
   (select count(*) from pg_stat_activity where backend_type = 'walsender') >= current_setting('max_wal_senders')::int as "sendersUsedUp",
