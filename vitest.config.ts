@@ -51,6 +51,7 @@ const LONG = [
   'test/console-hosts',
   'test/console-shards',
   'test/console-storage',
+  'test/console-actions',
   'test/detach',
   'test/detach-killed',
   'test/differential',

@@ -11,7 +11,7 @@ import { findEngine, type Engine } from '../../engine/find.ts';
 import { accountOn } from '../../members/branch/access.ts';
 import { Branch, readBranch, SUFFIX } from '../../members/branch/branch.ts';
 import type { BranchContext } from '../../members/branch/context.ts';
-import { findSource } from '../../members/branch/fill.ts';
+import { findSource, prefersBackup } from '../../members/branch/fill.ts';
 import { addressOf } from '../../members/branch/server.ts';
 import { measureBranches } from '../../members/branch/usage.ts';
 import type { StatusDocument } from '../../model/api.ts';
@@ -130,9 +130,13 @@ export class HostBranches {
   /** Where a branch would get its data. @throws like findSource() */
   async source(
     origin: BranchOrigin & { group: string },
-  ): Promise<{ member: string | null; clones: boolean }> {
-    const { server, volume } = await findSource(this.#context, origin);
-    return { member: server?.member ?? null, clones: volume !== null };
+  ): Promise<{ member: string | null; clones: boolean; restores: boolean }> {
+    const source = await findSource(this.#context, origin);
+    return {
+      member: source.server?.member ?? null,
+      clones: source.volume !== null,
+      restores: source.server === null || prefersBackup(origin, source),
+    };
   }
 
   /** The bytes that only each branch occupies. A branch that can't be measured is left out. */

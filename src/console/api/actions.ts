@@ -34,6 +34,8 @@ export interface Effect {
   subject: { name: string; role: string; host: string } | null;
   /** The servers that stop, in this order, with their client connections; null if not known. */
   stops: { name: string; connections: number | null }[];
+  /** Present if commits wait while the subject, which is not the primary, is down. */
+  holdsCommits?: true;
   /** Where new data come from: a member, or the label of a backup. */
   copy?: { how: 'clone' | 'copy' | 'backup'; source: string };
   /** The size of what is copied or deleted, if it has been measured. */
@@ -118,7 +120,7 @@ const successorsIn = ({ members, primary }: GroupStatus): MemberStatus[] =>
 
 /** All actions that make sense now, except those on existing branches. */
 export function actionsOf({ groups, paused }: StatusDocument): ActionRequest[] {
-  const datanodes = groups.flatMap(({ sharding }) => sharding?.datanodes ?? []);
+  const datanodes = new Set(groups.flatMap(({ sharding }) => sharding?.datanodes ?? []));
   const isSharded = groups.some(({ sharding }) => sharding !== undefined);
   const ofGroup = (one: GroupStatus): ActionRequest[] => {
     const group = one.name;
@@ -128,7 +130,7 @@ export function actionsOf({ groups, paused }: StatusDocument): ActionRequest[] {
       one.commit === 'quorum' && { kind: 'add', group, role: 'logger' },
       { kind: 'add', group, role: 'standby' },
       one.members.length > 1 && { kind: 'restart', group },
-      !datanodes.includes(group) && { kind: 'backup', group },
+      !datanodes.has(group) && { kind: 'backup', group },
       !isSharded && { kind: 'branch-create', group },
     ];
     return all.filter((request) => request !== false);

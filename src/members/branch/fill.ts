@@ -117,6 +117,10 @@ async function serverOf(
   };
 }
 
+/** Whether the present data come from the newest backup and the archive, if there is a backup. */
+export const prefersBackup = ({ from }: Pick<BranchFile, 'from'>, source: Source): boolean =>
+  source.volume === null && from === null && Boolean(source.spec.archive);
+
 /** Prefers a clone, then a backup, which puts no load on a member, and then a base backup. */
 export async function fill(
   context: BranchContext,
@@ -153,7 +157,7 @@ export async function fill(
     return { how: 'backup', source: label, lsn };
   };
   if (server === null) return restore(file.at!);
-  if (source.volume === null && file.from === null && source.spec.archive) {
+  if (prefersBackup(file, source)) {
     onStep('wait until the last commits are archived');
     try {
       if (await isArchived(context, file.group, server, signal)) return await restore('latest');

@@ -133,7 +133,11 @@ export const source = call({
   since: '0.2.0',
   callers: ADMINISTRATOR,
   request: z.strictObject({ group: name, from: text, at: text }),
-  answer: z.object({ member: text.describe('null for a point in time'), clones: z.boolean() }),
+  answer: z.object({
+    member: text.describe('null for a point in time'),
+    clones: z.boolean(),
+    restores: z.boolean().describe('from a backup, if there is one'),
+  }),
 }).handledBy(({ services }, origin) => services.branches.source(origin));
 
 export const usage = call({

@@ -9,11 +9,12 @@ import type { Cluster } from '../../../control/cluster.ts';
 import type { Control } from '../../../control/control.ts';
 import { chooseClientGroup, chooseMember, groupAmong } from '../../../decide/cluster/names.ts';
 import { volumeOf } from '../../../decide/group/on-volume.ts';
+import { acknowledgementsOf } from '../../../decide/group/quorum.ts';
 import type { Rehearsed } from '../../../decide/group/rehearsal.ts';
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../../model/api.ts';
 import type { BranchOrigin, BranchStatus } from '../../../model/branch.ts';
 import type { GroupSpec, Role } from '../../../model/spec.ts';
-import { PgorbitError } from '../../../system/errors.ts';
+import { hasCode, PgorbitError } from '../../../system/errors.ts';
 import type { ActionKind, ActionRequest, Effect, RequestOf } from '../../api/actions.ts';
 import { FIRST_BRANCH, memberOf, targetOf } from './table.ts';
 
@@ -83,6 +84,15 @@ function votesOf({ commit, members }: GroupStatus, change: number): Pick<Effect,
   return commit === 'quorum' && change !== 0 ? { votes: { before, after: before + change } } : {};
 }
 
+/** Whether too few voters would be left to acknowledge commits while this one is down. */
+function holdsCommits({ commit, members, primary }: GroupStatus, down: MemberStatus): boolean {
+  const voters = members.filter(({ voter }) => voter);
+  const left = voters.filter(
+    (one) => one !== down && one.name !== primary && one.state === 'streaming',
+  );
+  return commit === 'quorum' && down.voter && left.length < acknowledgementsOf(voters.length);
+}
+
 function measured(
   { volumes }: StatusDocument,
   spec: GroupSpec,
@@ -143,15 +153,26 @@ async function branchSource(
   const { control, cluster, status } = scene;
   // A branch of the past needs no primary.
   if (at === null) await dryRun(scene, groupAmong(status.groups, group));
-  const { member, clones } = await cluster.callHost(
+  const { member, clones, restores } = await cluster.callHost(
     host,
     'POST /v1/host/branch-source',
     { group, from, at },
     { signal: control.signal },
   );
-  if (member !== null) return { copy: { how: clones ? 'clone' : 'copy', source: member } };
-  const { parts } = await chooseRestore(control, { group }, 'latest', parseTarget(at!));
-  return { copy: { how: 'backup', source: parts[0]!.info.label } };
+  try {
+    if (restores) {
+      const { parts } = await chooseRestore(
+        control,
+        { group },
+        'latest',
+        parseTarget(at ?? 'latest'),
+      );
+      return { copy: { how: 'backup', source: parts[0]!.info.label } };
+    }
+  } catch (error) {
+    if (member === null || !hasCode(error, 'no-such-backup')) throw error;
+  }
+  return { copy: { how: clones ? 'clone' : 'copy', source: member! } };
 }
 
 const onBranch = ({ status }: Scene, branch: BranchStatus, rest: Partial<Effect>): Effect =>
@@ -215,6 +236,9 @@ const PLANS: { [K in ActionKind]: Planner<RequestOf<K>> } = {
           members.toSorted((a, b) => isPrimary(a) - isPrimary(b)),
           sessions,
         ),
+        ...(one !== null &&
+          !isPrimary(one.member) &&
+          holdsCommits(group, one.member) && { holdsCommits: true }),
       }),
       mark: members.map(({ pid }) => pid),
     };

@@ -23,9 +23,12 @@ const DELETES: ReadonlySet<ActionRequest['kind']> = new Set([
 ]);
 
 /** A server without clients at the time of the preview may have some a moment later. Pure. */
-export function confirmationOf({ kind }: ActionRequest, { subject, stops }: Effect): Confirmation {
+export function confirmationOf(
+  { kind }: ActionRequest,
+  { subject, stops, holdsCommits }: Effect,
+): Confirmation {
   if (DELETES.has(kind)) return { by: 'name', name: subject!.name };
-  return { by: stops.length > 0 ? 'second-click' : 'click' };
+  return { by: stops.length > 0 || holdsCommits ? 'second-click' : 'click' };
 }
 
 /** Changes with the request, with the primary or term of its group, and when it has run. Pure. */

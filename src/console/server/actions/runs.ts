@@ -29,9 +29,9 @@ export class Runs {
   }
 
   /** Starts an order, unless it or an equal one has been started. Throws what `admit` throws. */
-  start(order: Order, admit: () => Promise<Admitted>): Promise<Run> {
+  async start(order: Order, admit: () => Promise<Admitted>): Promise<Run> {
     const known = this.#admitting.get(order.id) ?? this.#answerTo(order);
-    if (known !== undefined) return Promise.resolve(known);
+    if (known !== undefined) return known;
     const started = admit()
       .then((admitted) => this.#answerTo(order) ?? this.#begin(order.id, admitted))
       .finally(() => this.#admitting.delete(order.id));

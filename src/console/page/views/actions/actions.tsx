@@ -11,7 +11,7 @@ import { actionName } from './names.ts';
 import { offersOf } from './options.tsx';
 import { ActionPanel, words } from './panel.tsx';
 import { COSTS, rowTexts, type RowKind } from './rows.ts';
-import { RUN_LEVELS, Steps, useRuns } from './run.tsx';
+import { ownRuns, RUN_LEVELS, Steps, useRuns } from './run.tsx';
 import { mayOperate, whyOff } from './standing.ts';
 
 const t = texts({
@@ -81,7 +81,7 @@ function Row({ live, kind, offer, isOpen, setOpen }: RowProps): JSX.Element | nu
 
 function Recent({ run }: { run: Run }): JSX.Element {
   const { state, request, startedAt, ms } = run;
-  const [wasRunning] = useState(state === 'running');
+  const [wasRunning] = useState(state === 'running' && !ownRuns.has(run.id));
   return (
     <details class="act" open={wasRunning || undefined}>
       <summary>

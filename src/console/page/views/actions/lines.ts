@@ -45,9 +45,10 @@ function english(): Wording {
     return `${n === 1 ? `1 connection to ${stopped} is` : `${count(n)} connections to ${stopped} are`} closed.`;
   };
   const clients = (f: Facts): Line => [
-    closed(f),
+    (f.stops.length > 0 || !f.holdsCommits) && closed(f),
+    f.holdsCommits && `Commits need the vote of ${f.name}, and wait until it is back.`,
     f.stopsPrimary && 'Writes wait until a primary runs again.',
-    f.stops.length > 0 &&
+    f.connections !== 0 &&
       f.routed &&
       'Clients of the routers stay connected, but may have to repeat an open transaction.',
   ];
@@ -204,9 +205,10 @@ function chinese(): Wording {
       : `到 ${stopped} 的 ${count(n)} 个连接会断开。`;
   };
   const clients = (f: Facts): Line => [
-    closed(f),
+    (f.stops.length > 0 || !f.holdsCommits) && closed(f),
+    f.holdsCommits && `提交需要 ${f.name} 的一票，在它恢复之前会一直等待。`,
     f.stopsPrimary && '主库重新可用之前，写入需要等待。',
-    f.stops.length > 0 && f.routed && '经路由器连接的客户端不会掉线，但未结束的事务可能需要重试。',
+    f.connections !== 0 && f.routed && '经路由器连接的客户端不会掉线，但未结束的事务可能需要重试。',
   ];
   const votes = ({ quorum: q }: Facts): string | undefined =>
     q &&

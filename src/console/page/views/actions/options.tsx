@@ -23,8 +23,8 @@ const t = texts({
     now: 'As they are',
     past: 'As they were',
     moment: 'Moment',
-    keep: 'Keep for',
-    ever: 'Ever',
+    keep: 'Keep',
+    ever: 'Until removed',
   },
   zh: {
     to: '新主库',

@@ -124,7 +124,7 @@ export function ActionPanel({ live, request, after }: Props): JSX.Element {
       setStarted(null);
     };
     return (
-      <Started started={started}>
+      <Started live={live} started={started}>
         {after ?? (
           <button type="button" class="button" onClick={back}>
             {words().again}
@@ -201,13 +201,13 @@ export function ActionPanel({ live, request, after }: Props): JSX.Element {
   );
 }
 
-function Started({
-  started,
-  children,
-}: {
+interface StartedProps {
+  live: Live;
   started: Run;
   children: ComponentChildren;
-}): JSX.Element {
+}
+
+function Started({ live, started, children }: StartedProps): JSX.Element {
   const known = useRuns().find(({ id }) => id === started.id);
   const last = useRef(started);
   const run = (last.current = known ?? last.current);
@@ -220,7 +220,7 @@ function Started({
       <p ref={head} tabIndex={-1} role="status" class="act-outcome">
         <StateMark level={isLost ? 'unknown' : RUN_LEVELS[run.state]} />
         <span>
-          <b>{actionName(run.request)}</b> {isLost ? words().lost : outcomeOf(run)}
+          <b>{actionName(run.request)}</b> {isLost ? words().lost : outcomeOf(run, live)}
         </span>
       </p>
       {!isLost && <Steps run={run} />}

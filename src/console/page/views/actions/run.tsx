@@ -2,6 +2,7 @@
 import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
+import type { Live } from '../../../../model/live.ts';
 import type { Order, Run } from '../../../api/actions.ts';
 import { StateMark, type Level } from '../../common/marks.tsx';
 import { Failure, Prose } from '../../common/parts.tsx';
@@ -17,12 +18,14 @@ const t = texts({
     running: 'It runs, and goes on if you leave this page.',
     done: (took: string) => `Done in ${took}.`,
     failed: (took: string) => `Failed after ${took}.`,
+    waited: (span: string) => ` Writes waited ${span}.`,
     old: 'The console does not answer, so this may be out of date.',
   },
   zh: {
     running: '正在执行，离开本页也会继续。',
     done: (took) => `已完成，用时 ${took}。`,
     failed: (took) => `执行 ${took}后失败。`,
+    waited: (span) => `写入等待了 ${span}。`,
     old: '控制台没有响应，以上内容可能已过时。',
   },
 });
@@ -56,8 +59,12 @@ export function useRuns(): readonly Run[] {
   return runs.value;
 }
 
+/** The runs that this page has started, and so shows where they were started. */
+export const ownRuns = new Set<string>();
+
 export async function startRun(order: Order): Promise<Run> {
   const run = await post<Run>('/api/actions/run', order);
+  ownRuns.add(run.id);
   runs.value = [run, ...runs.value.filter(({ id }) => id !== run.id)];
   void look();
   return run;
@@ -69,8 +76,21 @@ export const RUN_LEVELS: Record<Run['state'], Level> = {
   failed: 'bad',
 };
 
-export const outcomeOf = ({ state, ms }: Run): string =>
-  state === 'running' ? t().running : t()[state](duration(ms));
+export function outcomeOf({ request, startedAt, state, ms }: Run, { changes }: Live): string {
+  if (state === 'running') return t().running;
+  const ended = t()[state](duration(ms));
+  if (state === 'failed' || request.kind !== 'switchover') return ended;
+  const change = Object.values(changes)
+    .flatMap(({ latest }) => latest)
+    .find(
+      ({ group, kind, to, time }) =>
+        kind === 'switchover' &&
+        group === (request.group ?? group) &&
+        to === request.to &&
+        time >= startedAt,
+    );
+  return change?.waitedMs == null ? ended : ended + t().waited(duration(change.waitedMs));
+}
 
 /** The steps are those that the command prints, which is in English. */
 export function Steps({ run }: { run: Run }): JSX.Element {
