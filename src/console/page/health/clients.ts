@@ -1,11 +1,32 @@
 /** What the clients of a group get at present. Pure. */
 import type { GroupStatus, MemberStatus, RouterStatus } from '../../../model/api.ts';
+import type { Live } from '../../../model/live.ts';
 
-export const accepts = ({ pid, error }: RouterStatus): boolean => pid !== null && error === null;
+/**
+ * Routers outlive their agents. An agent tests its router by a login to the primary, so an error
+ * says nothing about the router while the group is down.
+ */
+export function routerState({ status }: Live, group: GroupStatus, { host, pid, error }: RouterStatus): 'up' | 'down' | 'unknown' {
+  if (status.agents.some((one) => one.host === host && one.state === 'unreachable')) return 'unknown';
+  return pid !== null && (error === null || group.state === 'down') ? 'up' : 'down';
+}
 
-/** Whether the group has routers, and none of them is known to accept clients. */
-export const isShut = ({ routers }: GroupStatus): boolean =>
-  routers.length > 0 && !routers.some(accepts);
+export const failedRouters = (live: Live, group: GroupStatus): RouterStatus[] =>
+  group.routers.filter((one) => routerState(live, group, one) === 'down');
+
+/** Whether the group has routers, and none of them accepts clients. */
+export const isShut = (live: Live, group: GroupStatus): boolean =>
+  group.routers.length > 0 && failedRouters(live, group).length === group.routers.length;
+
+/** Whether clients are known to reach the group. */
+export const isOpen = (live: Live, group: GroupStatus): boolean =>
+  group.routers.length === 0 || group.routers.some((one) => routerState(live, group, one) === 'up');
+
+/** The primary, if its agent is silent but replicas still stream from it. */
+export function unwatchedWriterOf({ state, primary, members }: GroupStatus): MemberStatus | undefined {
+  const streams = members.some((one) => one.upstream === primary && one.state === 'streaming');
+  return members.find((one) => streams && state !== 'down' && one.name === primary && one.state === 'unknown');
+}
 
 /** The primary, if it is known to take writes. */
 export function writerOf({ state, primary, members }: GroupStatus): MemberStatus | undefined {

@@ -4,7 +4,7 @@ import type { ChangeOfPrimary, Live } from '../../../model/live.ts';
 import type { Level } from '../common/marks.tsx';
 import { lagOf, memberLevel, memberWords } from '../common/member.ts';
 import { age, duration, list } from '../format.ts';
-import { accepts, isShut, readersOf, writerOf } from './clients.ts';
+import { failedRouters, isOpen, isShut, readersOf, unwatchedWriterOf, writerOf } from './clients.ts';
 import { t } from './texts.ts';
 
 export interface Health {
@@ -73,7 +73,7 @@ const RULES: Rules<Look> = {
       : null,
   down,
   shut: ({ live, group }) =>
-    isShut(group)
+    isShut(live, group)
       ? {
           level: 'bad',
           head: t().shut,
@@ -90,21 +90,20 @@ const RULES: Rules<Look> = {
     ),
   member: illMembers,
   router: ({ live, group }) => {
-    const names = group.routers
-      .filter((one) => !accepts(one))
+    const names = failedRouters(live, group)
       .map(({ name, host }) => name ?? t().routerOn(host));
     return names.length === 0
       ? null
-      : impaired(group, t().router(list(names), names.length > 1), {
+      : impaired(live, group, t().router(list(names), names.length > 1), {
           text: [t().readLog],
           command: routerLog(live, group),
         });
   },
-  archive: ({ group }) =>
-    group.archive?.error ? impaired(group, t().archive, { text: [t().archiveText] }) : null,
+  archive: ({ live, group }) =>
+    group.archive?.error ? impaired(live, group, t().archive, { text: [t().archiveText] }) : null,
   backups: ({ live, group }) =>
     group.backups && /backup|test restore/.test(group.reason)
-      ? impaired(group, t().backups, {
+      ? impaired(live, group, t().backups, {
           text: [t().backupsText],
           command: command(live, 'backup verify'),
         })
@@ -113,10 +112,10 @@ const RULES: Rules<Look> = {
     if (group.state === 'healthy') return null;
     const { site, change } = live.status;
     if (site?.peer.answers === false)
-      return impaired(group, t().peerSilent(site.peer.cluster), { text: [] });
+      return impaired(live, group, t().peerSilent(site.peer.cluster), { text: [] });
     if (change?.state === 'running' && !change.stuck)
-      return { ...impaired(group, t().changing, { text: [t().bySelf] }), level: 'work' };
-    return impaired(group, t().degraded, {
+      return { ...impaired(live, group, t().changing, { text: [t().bySelf] }), level: 'work' };
+    return impaired(live, group, t().degraded, {
       text: [t().readEvents],
       command: command(live, 'events'),
     });
@@ -128,21 +127,20 @@ export function groupHealth(scene: Scene, group: GroupStatus): Health {
 }
 
 /** Says that clients are served only if that is known. */
-export function andServed(head: string, groups: readonly GroupStatus[]): string {
-  const served = groups.length > 0 && groups.every((group) => writerOf(group) && !isShut(group));
+export function andServed(live: Live, head: string, groups = live.status.groups): string {
+  const served = groups.length > 0 && groups.every((group) => writerOf(group) && isOpen(live, group));
   return served ? t().both(head, t().goOn) : head;
 }
 
-function impaired(
-  group: GroupStatus,
+function impaired(live: Live, group: GroupStatus,
   head: string,
   advice: Pick<Health, 'text' | 'command'>,
 ): Verdict {
-  return { level: 'warn', head: andServed(head, [group]), detail: group.reason, ...advice };
+  return { level: 'warn', head: andServed(live, head, [group]), detail: group.reason, ...advice };
 }
 
-function reads(group: GroupStatus): string {
-  const readers = isShut(group) ? [] : readersOf(group);
+function reads(live: Live, group: GroupStatus): string {
+  const readers = isShut(live, group) ? [] : readersOf(group);
   return readers.length === 0 ? t().noReads : t().readsGoOn(namesOf(readers));
 }
 
@@ -153,7 +151,7 @@ const pathOf = ({ status }: Live, group: GroupStatus, name: string): string =>
   status.groups.length > 1 ? `${group.name}/${name}` : name;
 
 function routerLog(live: Live, group: GroupStatus): string {
-  const { name, host } = group.routers.find((one) => !accepts(one))!;
+  const { name, host } = failedRouters(live, group)[0]!;
   return command(live, `logs ${pathOf(live, group, name ?? `router@${host}`)}`);
 }
 
@@ -173,7 +171,7 @@ function primaryChanges({ live, group }: Look): Verdict | null {
           : t().failover(from, to),
     text: [
       waitingMs === null || waitingMs < 1000 ? waits : t().waitedFor(age(waitingMs)),
-      reads(group),
+      reads(live, group),
       keepsCommits ? t().keeps : t().mayLose,
     ],
     // What holds a long change up is in the reason.
@@ -195,7 +193,7 @@ function down({ live, group }: Look): Verdict | null {
     level: 'bad',
     head: site?.role === 'standby' ? t().noFollowing : t().noWrites(group.primary),
     ...chosen,
-    text: [reads(group), ...chosen.text],
+    text: [reads(live, group), ...chosen.text],
     detail: group.reason,
   };
 }
@@ -214,24 +212,18 @@ export function silence(
   const times = silent.flatMap((host) => silentMs[host] ?? []);
   const since = times.length === silent.length ? age(Math.min(...times)) : null;
   const unwatched = group?.members.filter(({ host }) => silent.includes(host)) ?? [];
-  const primary = unwatched.find(({ name }) => name === group?.primary);
+  const primary = group && unwatchedWriterOf(group);
   const replaced = unwatched.flatMap(
     (one) => replacementOf({ ...scene, group: group! }, one) ?? [],
   );
-  const streams =
-    primary &&
-    group?.members.some(
-      ({ upstream, state }) => upstream === primary.name && state === 'streaming',
-    );
   return {
     level: 'warn',
-    head: andServed(
-      t().silent(list(silent), silent.length > 1, since),
+    head: andServed(live, t().silent(list(silent), silent.length > 1, since),
       group ? [group] : live.status.groups,
     ),
     text: [
       ...replaced.map(({ to, from }) => t().sentence(t().tookOver(to, from))),
-      ...(streams ? [t().stillRuns(primary.name)] : []),
+      ...(primary ? [t().stillRuns(primary.name)] : []),
       ...(unwatched.length > 0 ? [t().unwatched(namesOf(unwatched))] : []),
       t().startAgent(list(silent)),
     ],
@@ -263,10 +255,10 @@ function illMembers(look: Look): Verdict | null {
       : t().member(worst.name, memberWords(worst));
   const level = memberLevel(worst) === 'work' ? 'work' : 'warn';
   const last = works || worst.stoppedSince !== undefined ? undefined : replacementOf(look, worst);
-  if (last === undefined) return { ...impaired(group, what, advice), level };
+  if (last === undefined) return { ...impaired(live, group, what, advice), level };
   const took = t().tookOver(last.to, last.from);
   return {
-    ...impaired(group, took, advice),
+    ...impaired(live, group, took, advice),
     ...(last.waitedMs !== null && { head: t().both(took, t().waited(duration(last.waitedMs))) }),
     text: [t().sentence(what), ...advice.text],
     level: last.kind === 'failover' ? 'warn' : level,

@@ -302,6 +302,14 @@ describe("the cluster's health", () => {
     expect(during(false).at(-1)).toBe('Commits that no replica has received are lost.');
   });
 
+  it('does not take a router for dead because the primary or its own agent is', () => {
+    const routers = [{ ...demoRouter('h1'), error: ERROR }];
+    const failover = { ...demoLive([ill('down', {}, { routers })]), changing: { main: demoChanging() } };
+    expect(healthOf(failover).text).toContain('Reads go on at n2 and n3.');
+    const unwatched = demoLive([ill('degraded', {}, { routers: [demoRouter('h2', null)] })], {}, ['h2']);
+    expect(healthOf(unwatched).head).toBe('h2 does not answer');
+  });
+
   it('is ok only if every group is healthy and every agent answers, and promises no writes that are refused', () => {
     const memberState = fc.constantFrom(
       'running',

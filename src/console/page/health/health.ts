@@ -85,7 +85,7 @@ const RULES: Rules<Scene> = {
     status.change?.stuck
       ? {
           level: 'warn',
-          head: andServed(t().stuck, status.groups),
+          head: andServed(live, t().stuck),
           text: [t().readEvents],
           command: command(live, 'events'),
           detail: stepOf(status.change),
@@ -96,11 +96,11 @@ const RULES: Rules<Scene> = {
       scene,
       scene.live.status.agents.map(({ host }) => host),
     ),
-  site: ({ live: { status } }) =>
+  site: ({ live, live: { status } }) =>
     status.site?.peer.answers === false
       ? {
           level: 'warn',
-          head: andServed(t().peerSilent(status.site.peer.cluster), status.groups),
+          head: andServed(live, t().peerSilent(status.site.peer.cluster)),
           text: [t().peerText],
         }
       : null,
@@ -110,7 +110,7 @@ const RULES: Rules<Scene> = {
     return volume
       ? {
           level: 'warn',
-          head: andServed(t().volume(volume.name), status.groups),
+          head: andServed(live, t().volume(volume.name)),
           text: [t().volumeText],
           command: command(live, 'volume du'),
           detail: volume.warning!,
@@ -126,22 +126,22 @@ const RULES: Rules<Scene> = {
           command: command(live, 'rotate credentials'),
         }
       : null,
-  preparing: ({ live: { status } }) => {
+  preparing: ({ live, live: { status } }) => {
     const restore = status.groups.find((group) => group.restore)?.restore;
     return restore
       ? {
           level: 'work',
-          head: andServed(t().preparing(restore.member), status.groups),
+          head: andServed(live, t().preparing(restore.member)),
           text: [t().preparingText],
           detail: [restore.doing, restore.detail].filter(Boolean).join(': '),
         }
       : null;
   },
-  change: ({ live: { status } }) =>
+  change: ({ live, live: { status } }) =>
     status.change?.state === 'running'
       ? {
           level: 'work',
-          head: andServed(t().changing, status.groups),
+          head: andServed(live, t().changing),
           text: [t().bySelf],
           detail: stepOf(status.change),
         }

@@ -2,7 +2,7 @@
 import type { GroupStatus, MemberStatus, RouterStatus } from '../../../../model/api.ts';
 import type { Live } from '../../../../model/live.ts';
 import { list } from '../../format.ts';
-import { accepts, readersOf, writerOf } from '../../health/clients.ts';
+import { readersOf, routerState, unwatchedWriterOf, writerOf } from '../../health/clients.ts';
 import { MOST_COLUMNS } from './layout.ts';
 import { t } from './texts.ts';
 
@@ -13,7 +13,7 @@ export interface Endpoint {
   /** Where it leads, in words. */
   words: string;
   /** Present unless all its routers accept clients. */
-  trouble?: 'warn' | 'bad';
+  trouble?: 'warn' | 'bad' | 'unknown';
   /** Who gets its writes or, if they wait, will get them. */
   writer: { name: string; waits: boolean } | null;
   readers: string[];
@@ -22,7 +22,7 @@ export interface Endpoint {
 export function endpointsOf(live: Live, group: GroupStatus): Endpoint[] {
   const change = live.changing[group.name];
   const waits = change !== undefined && change.phase.name !== 'checkpoint';
-  const name = waits ? successorOf(live, group) : writerOf(group)?.name;
+  const name = waits ? successorOf(live, group) : (writerOf(group) ?? unwatchedWriterOf(group))?.name;
   const writer = name === undefined ? null : { name, waits };
   const readers = readersOf(group);
   const nowhere = live.status.site?.role === 'standby' ? t().atPrimarySite : t().nowhere;
@@ -44,15 +44,17 @@ export function endpointsOf(live: Live, group: GroupStatus): Endpoint[] {
     writer,
     readers: read.readers,
   };
-  const through = (routers: RouterStatus[], endpoint: Endpoint): Endpoint => {
-    if (routers.every(accepts)) return endpoint;
-    if (routers.some(accepts)) return { ...endpoint, trouble: 'warn' };
-    return { ...endpoint, trouble: 'bad', words: t().shut, writer: null, readers: [] };
-  };
-
   const gtm = live.status.groups.find(
     (one) => one.sharding && (one === group || one.sharding.datanodes.includes(group.name)),
   );
+  const through = (routers: RouterStatus[], endpoint: Endpoint): Endpoint => {
+    const states = routers.map((one) => routerState(live, gtm ?? group, one));
+    if (states.every((state) => state === 'up')) return endpoint;
+    if (states.includes('up')) return { ...endpoint, trouble: 'warn' };
+    if (states.includes('unknown')) return { ...endpoint, trouble: 'unknown' };
+    return { ...endpoint, trouble: 'bad', words: t().shut, writer: null, readers: [] };
+  };
+
   if (gtm !== undefined) {
     const { routers } = gtm;
     if (routers.length > MOST_COLUMNS)

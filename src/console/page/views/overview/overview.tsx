@@ -1,9 +1,8 @@
 /** Is it well? Who takes the writes? What may still fail? What happened? */
 import type { JSX } from 'preact';
-import { Aged } from '../../common/aged.tsx';
 import { RoleMark } from '../../common/marks.tsx';
 import { Section, Table } from '../../common/parts.tsx';
-import { ago, DASH } from '../../format.ts';
+import { age, ago, DASH } from '../../format.ts';
 import { groupHealth } from '../../health/group.ts';
 import { HealthSentence } from '../../health/sentence.tsx';
 import { Plots } from '../../plots/plots.tsx';
@@ -30,6 +29,7 @@ function Overview({ live, group }: ViewProps): JSX.Element {
       <HealthSentence health={health.value!}>
         {!isOld.value && <RunningPhases live={live} group={group} />}
       </HealthSentence>
+      {oldForMs.value > 0 && <p class="last-known">{t().lastKnown(age(oldForMs.value))}</p>}
       <div class={old}>{several ? <Groups live={live} group={group} /> : facts}</div>
       <div class="overview">
         <Section
@@ -55,9 +55,9 @@ function Facts({ live, group }: OfGroup): JSX.Element {
         <div>
           <dt class="small faint">{label}</dt>
           <dd>
-            <Aged>
+            
               <b>{href === undefined ? value : <a href={href}>{value}</a>}</b>
-            </Aged>
+            
             {note && <small class="quiet">{note}</small>}
           </dd>
         </div>

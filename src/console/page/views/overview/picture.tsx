@@ -5,6 +5,7 @@ import type { Live } from '../../../../model/live.ts';
 import { RoleMark } from '../../common/marks.tsx';
 import { Bar, Table } from '../../common/parts.tsx';
 import { bytes, DASH, percent } from '../../format.ts';
+import { unwatchedWriterOf } from '../../health/clients.ts';
 import { rankOf } from '../../health/health.ts';
 import { groupLink } from '../../route.ts';
 import {
@@ -146,6 +147,8 @@ function wiresOf(
     return from && to ? [{ kind, from, to, broken }] : [];
   };
   const replay = replayOf(of);
+  const change = live.changing[group.name];
+  const lost = change?.kind === 'failover' ? change.from : undefined;
   const toSite = live.status.site?.role === 'primary' && siteLag(live, group) !== null;
   return [
     ...endpoints.flatMap(({ writer, readers }, column) => [
@@ -157,6 +160,7 @@ function wiresOf(
       if (
         upstream === null ||
         name === replay?.to ||
+        upstream === lost ||
         (state !== 'streaming' && lagText(of, member) === null)
       )
         return [];
@@ -293,7 +297,7 @@ export function Votes({ live, group }: OfGroup): JSX.Element | null {
   if (live.status.site?.role === 'standby') return null;
   if (voters.length === 0) return <>{group.storage === 'local' ? t().async : t().onVolume}</>;
   const counts = ({ name, state, synchronous }: MemberStatus): boolean =>
-    name === group.primary ? state === 'running' : synchronous || state === 'streaming';
+    name === group.primary ? state === 'running' || unwatchedWriterOf(group) !== undefined : synchronous || state === 'streaming';
   return (
     <>
       <ul class="votes" aria-label={t().voters}>

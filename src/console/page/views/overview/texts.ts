@@ -12,7 +12,7 @@ export const t = texts({
     butNot: (hosts: string) => `but not ${hosts}`,
     because: (fact: string, cause: string) => `${fact}: ${cause}`,
     risks: {
-      'no-primary': 'there is no working primary',
+      'no-primary': 'no primary is known to work',
       machine: 'the hosts share a machine',
       storage: 'it has the volume',
       majority: 'no majority of agents would be left',
@@ -55,6 +55,7 @@ export const t = texts({
 
     groups: 'Groups',
     group: 'Group',
+    lastKnown: (age: string) => `The last known state, which is ${age} old`,
     asOf: (ago: string) => `as of ${ago}`,
     members: 'Members',
     member: 'Member',
@@ -120,7 +121,7 @@ export const t = texts({
     butNot: (hosts) => `但 ${hosts} 不行`,
     because: (fact, cause) => `${fact}：${cause}`,
     risks: {
-      'no-primary': '没有正常的主库',
+      'no-primary': '无法确认主库正常',
       machine: '各主机在同一台机器上',
       storage: '卷在它上面',
       majority: '剩下的 agent 不足多数',
@@ -163,6 +164,7 @@ export const t = texts({
 
     groups: '各组',
     group: '组',
+    lastKnown: (age) => `以下是 ${age}前最后一次得知的状态`,
     asOf: (ago) => `${ago}的状态`,
     members: '成员',
     member: '成员',
