@@ -31,7 +31,7 @@ export const ageMs = signal(0);
 export const oldForMs = computed(() => (ageMs.value < OLD_MS ? 0 : ageMs.value));
 
 /** Why `live` may not describe the present; null if it does. */
-export const outage = computed((): Outage | null => {
+const outage = computed((): Outage | null => {
   const facts = { host: session.value?.host ?? location.host, forMs: ageMs.value };
   if (contact.value?.state === 'lost') return { lost: 'host', ...facts };
   if (leaderless.value !== null)

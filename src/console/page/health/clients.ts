@@ -6,8 +6,13 @@ import type { Live } from '../../../model/live.ts';
  * Routers outlive their agents. An agent tests its router by a login to the primary, so an error
  * says nothing about the router while the group is down.
  */
-export function routerState({ status }: Live, group: GroupStatus, { host, pid, error }: RouterStatus): 'up' | 'down' | 'unknown' {
-  if (status.agents.some((one) => one.host === host && one.state === 'unreachable')) return 'unknown';
+export function routerState(
+  { status }: Live,
+  group: GroupStatus,
+  { host, pid, error }: RouterStatus,
+): 'up' | 'down' | 'unknown' {
+  if (status.agents.some((one) => one.host === host && one.state === 'unreachable'))
+    return 'unknown';
   return pid !== null && (error === null || group.state === 'down') ? 'up' : 'down';
 }
 
@@ -23,9 +28,15 @@ export const isOpen = (live: Live, group: GroupStatus): boolean =>
   group.routers.length === 0 || group.routers.some((one) => routerState(live, group, one) === 'up');
 
 /** The primary, if its agent is silent but replicas still stream from it. */
-export function unwatchedWriterOf({ state, primary, members }: GroupStatus): MemberStatus | undefined {
+export function unwatchedWriterOf({
+  state,
+  primary,
+  members,
+}: GroupStatus): MemberStatus | undefined {
   const streams = members.some((one) => one.upstream === primary && one.state === 'streaming');
-  return members.find((one) => streams && state !== 'down' && one.name === primary && one.state === 'unknown');
+  return members.find(
+    (one) => streams && state !== 'down' && one.name === primary && one.state === 'unknown',
+  );
 }
 
 /** The primary, if it is known to take writes. */

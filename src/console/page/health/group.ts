@@ -4,7 +4,14 @@ import type { ChangeOfPrimary, Live } from '../../../model/live.ts';
 import type { Level } from '../common/marks.tsx';
 import { lagOf, memberLevel, memberWords } from '../common/member.ts';
 import { age, duration, list } from '../format.ts';
-import { failedRouters, isOpen, isShut, readersOf, unwatchedWriterOf, writerOf } from './clients.ts';
+import {
+  failedRouters,
+  isOpen,
+  isShut,
+  readersOf,
+  unwatchedWriterOf,
+  writerOf,
+} from './clients.ts';
 import { t } from './texts.ts';
 
 export interface Health {
@@ -90,8 +97,7 @@ const RULES: Rules<Look> = {
     ),
   member: illMembers,
   router: ({ live, group }) => {
-    const names = failedRouters(live, group)
-      .map(({ name, host }) => name ?? t().routerOn(host));
+    const names = failedRouters(live, group).map(({ name, host }) => name ?? t().routerOn(host));
     return names.length === 0
       ? null
       : impaired(live, group, t().router(list(names), names.length > 1), {
@@ -128,11 +134,14 @@ export function groupHealth(scene: Scene, group: GroupStatus): Health {
 
 /** Says that clients are served only if that is known. */
 export function andServed(live: Live, head: string, groups = live.status.groups): string {
-  const served = groups.length > 0 && groups.every((group) => writerOf(group) && isOpen(live, group));
+  const served =
+    groups.length > 0 && groups.every((group) => writerOf(group) && isOpen(live, group));
   return served ? t().both(head, t().goOn) : head;
 }
 
-function impaired(live: Live, group: GroupStatus,
+function impaired(
+  live: Live,
+  group: GroupStatus,
   head: string,
   advice: Pick<Health, 'text' | 'command'>,
 ): Verdict {
@@ -218,7 +227,9 @@ export function silence(
   );
   return {
     level: 'warn',
-    head: andServed(live, t().silent(list(silent), silent.length > 1, since),
+    head: andServed(
+      live,
+      t().silent(list(silent), silent.length > 1, since),
       group ? [group] : live.status.groups,
     ),
     text: [

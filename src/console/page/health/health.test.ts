@@ -304,9 +304,14 @@ describe("the cluster's health", () => {
 
   it('does not take a router for dead because the primary or its own agent is', () => {
     const routers = [{ ...demoRouter('h1'), error: ERROR }];
-    const failover = { ...demoLive([ill('down', {}, { routers })]), changing: { main: demoChanging() } };
+    const failover = {
+      ...demoLive([ill('down', {}, { routers })]),
+      changing: { main: demoChanging() },
+    };
     expect(healthOf(failover).text).toContain('Reads go on at n2 and n3.');
-    const unwatched = demoLive([ill('degraded', {}, { routers: [demoRouter('h2', null)] })], {}, ['h2']);
+    const unwatched = demoLive([ill('degraded', {}, { routers: [demoRouter('h2', null)] })], {}, [
+      'h2',
+    ]);
     expect(healthOf(unwatched).head).toBe('h2 does not answer');
   });
 

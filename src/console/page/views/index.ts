@@ -1,22 +1,20 @@
-/** The table of views. Each is exported under its name in `VIEW_IDS`. */
+/** The table of views. `VIEW_IDS` has their order. */
+import type { ViewId } from '../route.ts';
+import { actions } from './actions/actions.tsx';
+import { branches } from './branches/branches.tsx';
+import { events } from './events/events.tsx';
+import { member } from './member/member.tsx';
+import { overview } from './overview/overview.tsx';
+import { shards } from './shards/shards.tsx';
+import { storage } from './storage/storage.tsx';
+import type { View } from './view.ts';
 
-// The health, and who does what.
-export { overview } from './overview/overview.tsx';
-
-// Coordinators, datanodes and tables.
-export { shards } from './shards/shards.tsx';
-
-// What happened.
-export { events } from './events/events.tsx';
-
-// Volumes, the archive and backups.
-export { storage } from './storage/storage.tsx';
-
-// Writable copies of the cluster.
-export { branches } from './branches/branches.tsx';
-
-// What an operator can do.
-export { actions } from './actions/actions.tsx';
-
-// member: one member, at `#member/NAME`.
-export { member } from './member/member.tsx';
+export const VIEWS: Record<ViewId, View> = {
+  overview,
+  shards,
+  events,
+  storage,
+  branches,
+  actions,
+  member,
+};

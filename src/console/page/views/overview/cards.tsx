@@ -104,7 +104,8 @@ export function Sessions({ live, group, member }: OfGroup & { member: MemberStat
 /** In time if that is known, and else in bytes. */
 export function lagText({ live, group }: OfGroup, member: MemberStatus): string | null {
   const change = live.changing[group.name];
-  if (member.upstream === null || (change?.kind === 'failover' && change.from === member.upstream)) return null;
+  if (member.upstream === null || (change?.kind === 'failover' && change.from === member.upstream))
+    return null;
   const ms = lagOf(live, group, member);
   return ms !== null ? duration(ms) : member.lagBytes !== null ? bytes(member.lagBytes) : null;
 }

@@ -22,7 +22,9 @@ export interface Endpoint {
 export function endpointsOf(live: Live, group: GroupStatus): Endpoint[] {
   const change = live.changing[group.name];
   const waits = change !== undefined && change.phase.name !== 'checkpoint';
-  const name = waits ? successorOf(live, group) : (writerOf(group) ?? unwatchedWriterOf(group))?.name;
+  const name = waits
+    ? successorOf(live, group)
+    : (writerOf(group) ?? unwatchedWriterOf(group))?.name;
   const writer = name === undefined ? null : { name, waits };
   const readers = readersOf(group);
   const nowhere = live.status.site?.role === 'standby' ? t().atPrimarySite : t().nowhere;

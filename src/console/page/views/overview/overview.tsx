@@ -55,9 +55,8 @@ function Facts({ live, group }: OfGroup): JSX.Element {
         <div>
           <dt class="small faint">{label}</dt>
           <dd>
-            
-              <b>{href === undefined ? value : <a href={href}>{value}</a>}</b>
-            
+            <b>{href === undefined ? value : <a href={href}>{value}</a>}</b>
+
             {note && <small class="quiet">{note}</small>}
           </dd>
         </div>

@@ -297,7 +297,9 @@ export function Votes({ live, group }: OfGroup): JSX.Element | null {
   if (live.status.site?.role === 'standby') return null;
   if (voters.length === 0) return <>{group.storage === 'local' ? t().async : t().onVolume}</>;
   const counts = ({ name, state, synchronous }: MemberStatus): boolean =>
-    name === group.primary ? state === 'running' || unwatchedWriterOf(group) !== undefined : synchronous || state === 'streaming';
+    name === group.primary
+      ? state === 'running' || unwatchedWriterOf(group) !== undefined
+      : synchronous || state === 'streaming';
   return (
     <>
       <ul class="votes" aria-label={t().voters}>
