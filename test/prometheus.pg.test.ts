@@ -131,7 +131,7 @@ groups:
     await cluster.killWithAgent(name);
     await expectLabels('patroni_primary == 1', 'name', [heir]);
     const failover = `pgorbit_group_primary_change_timestamp_seconds{kind="failover",from="${name}"}`;
-    await expectLabels(`max by (to) (${failover})`, 'to', [heir]);
+    await expectLabels(`count by (to) (${failover}) == 2`, 'to', [heir]);
     await expectAlerts(
       prometheus,
       'Failover',

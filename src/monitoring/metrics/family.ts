@@ -27,17 +27,27 @@ export function family<Subject>(
   labels: Record<string, (subject: Subject, facts: MetricFacts) => string>,
   rows: Record<string, [help: string, read: (subject: Subject, facts: MetricFacts) => Value]>,
 ): Series[] {
+  const labelled = new WeakMap<MetricFacts, [Subject, Sample['labels']][]>();
+  const label = (subject: Subject, facts: MetricFacts): [Subject, Sample['labels']] => [
+    subject,
+    Object.fromEntries(Object.entries(labels).map(([name, of]) => [name, of(subject, facts)])),
+  ];
   return Object.entries(rows).map(([name, [help, read]]) => ({
     name,
     help,
     labels: Object.keys(labels),
-    samples: (facts) =>
-      subjectsOf(facts).flatMap((subject) => {
-        const value = Number(read(subject, facts) ?? NaN);
-        if (!Number.isFinite(value)) return [];
-        const named = Object.entries(labels).map(([label, of]) => [label, of(subject, facts)]);
-        return { labels: Object.fromEntries(named) as Sample['labels'], value };
-      }),
+    samples(facts) {
+      // All series of a family share this work, which takes longer than reading their values.
+      if (!labelled.has(facts))
+        labelled.set(
+          facts,
+          subjectsOf(facts).map((subject) => label(subject, facts)),
+        );
+      return labelled
+        .get(facts)!
+        .map(([subject, named]) => ({ labels: named, value: Number(read(subject, facts) ?? NaN) }))
+        .filter(({ value }) => Number.isFinite(value));
+    },
   }));
 }
 

@@ -41,10 +41,12 @@ const OF_MEMBER = {
   member: ({ report }: MemberFacts): string => report.member,
 };
 
-/** The other members of the group, as a member with their replication slots sees them. */
-const followersOf = (facts: MetricFacts): (Member & { follower: string })[] =>
+/** The members for which each member has a replication slot. */
+const followersOf = (facts: MetricFacts): (MemberFacts & { follower: string })[] =>
   membersOf(facts).flatMap((member) =>
-    Object.keys(member.record.members).map((follower) => ({ ...member, follower })),
+    Object.keys(member.record.members)
+      .filter((follower) => slotName(follower) in member.report.retained)
+      .map((follower) => ({ ...member, follower })),
   );
 
 /** As for a commit, only an acknowledgement under the present term counts. */
