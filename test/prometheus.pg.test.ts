@@ -93,7 +93,12 @@ groups:
       'main',
     ]);
     await askMember(cluster, `commit prepared 'one'`);
-    await expectLabels('pgorbit_member_commits_total > 0', 'member', ['n1', 'n2']);
+    const counted = async (): Promise<string[]> => {
+      await askMember(cluster, 'insert into t values (3)');
+      const both = 'pgorbit_member_commits_total * pgorbit_member_write_transactions_total > 0';
+      return prometheus.labels(both, 'group');
+    };
+    await expect.poll(counted, { ...POLL, interval: 1_000 }).toEqual(['main']);
     await expectLabels('pgorbit_member_running == 1', 'member', ['n1', 'n2', 'n3']);
     await expectLabels('sum by (scope) (patroni_primary) == 1', 'scope', ['test/main']);
     await expectQuiet(prometheus);

@@ -123,7 +123,7 @@ export const MEMBER_SERIES: Series[] = [
       ({ report }) => report.activity?.rollbacks,
     ],
     pgorbit_member_write_transactions_total: [
-      'On a primary: transactions that have written.',
+      'On a primary: transactions and subtransactions that have written.',
       ({ report }) => (report.inRecovery === false ? report.activity?.writes : null),
     ],
     pgorbit_member_connections: [
