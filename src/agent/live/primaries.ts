@@ -12,7 +12,7 @@ import { advance, inProgress, NO_TIMING, type Timing } from './timing.ts';
 /** The records that follow a promotion go first. Also the pause after a write has failed. */
 const STORE_AFTER_MS = 500;
 /** A host that fell silent earlier than this before an election may have run on for long. */
-const ELECTION_MS = 5_000;
+const ELECTION_MS = 10_000;
 
 interface Watched {
   timing: Timing;
