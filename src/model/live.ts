@@ -16,7 +16,7 @@ export interface Activity {
   since?: string | undefined;
   /** Absent unless the server has just been measured twice in its present role. */
   rates?: Rates | undefined;
-  /** By follower; only those that have been sent WAL in the last seconds. */
+  /** By follower; absent for one that is up to date and for which no delay is known. */
   senders?: Record<string, Sender> | undefined;
 }
 

@@ -9,7 +9,7 @@ type Row = Record<string, string | number | boolean | null>;
 export type Table = Row[];
 
 /** What a worker can be asked for. `LINKS` has a row for each server connection. */
-export type Source = 'CLIENTS' | 'SERVERS' | 'WORKERS' | 'TOTALS' | 'LINKS';
+export type Source = 'CLIENTS' | 'ENDPOINTS' | 'SERVERS' | 'WORKERS' | 'TOTALS' | 'LINKS';
 
 export interface Shown {
   /** Returns the rows of all workers. */
@@ -28,6 +28,7 @@ export const COLUMNS: Record<string, string[] | undefined> = {
   CLIENTS: 'user database address endpoint member state worker pid application_name wait_us'.split(
     ' ',
   ),
+  ENDPOINTS: ['endpoint', 'clients'],
   POOLS:
     'database user cl_active cl_waiting sv_active sv_idle sv_used sv_tested sv_login maxwait maxwait_us pool_mode'.split(
       ' ',
@@ -59,6 +60,14 @@ export function tablesOf({ read, settings, version }: Shown): Record<string, () 
   ];
   return {
     CLIENTS: () => read('CLIENTS'),
+    ENDPOINTS: async () => {
+      const rows = await read('ENDPOINTS');
+      // The clients of a worker of an earlier release would be missing.
+      if (rows.some((row) => !('endpoint' in row))) return [];
+      return groupsOf(rows, 'endpoint').map((all) =>
+        rowOf('ENDPOINTS', [all[0]!['endpoint']!, sumOf(all, 'clients')]),
+      );
+    },
     SERVERS: () => read('SERVERS'),
     WORKERS: () => read('WORKERS'),
     STATS: stats('STATS'),

@@ -92,6 +92,11 @@ export class Listener {
     this.#options = options;
   }
 
+  /** For the command SHOW ENDPOINTS. */
+  count(): Table[number] {
+    return { endpoint: this.#options.endpoint, clients: this.#sessions.size };
+  }
+
   /** For the command SHOW CLIENTS. */
   clients(): Table {
     return [...this.#sessions].map(([session, { login, pid, address }]) => ({

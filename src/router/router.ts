@@ -160,6 +160,7 @@ export class Router {
     const listeners = [...this.#listeners.values()];
     if (table === 'SERVERS') return this.#service.all.flatMap((one) => one.table());
     if (table === 'TOTALS') return listeners.flatMap((listener) => listener.totals());
+    if (table === 'ENDPOINTS') return listeners.map((listener) => listener.count());
     if (table === 'LINKS')
       return servers.backends.map(({ database, login, user }) => ({
         database,

@@ -13,6 +13,7 @@ interface Case {
   role?: MemberRecord['role'];
   report?: Partial<MemberReport>;
   now?: number;
+  wal?: number;
 }
 
 function measured({
@@ -21,6 +22,7 @@ function measured({
   role = 'replica',
   report,
   now = 0,
+  wal = 90,
 }: Case): Record<string, MemberMeasures> {
   const goal = { kind: 'follow', upstream: { member: 'n1' } } as Goal;
   const members = { n1: memberRecord('n1'), n2: memberRecord('n2', { goal, role }) };
@@ -34,7 +36,7 @@ function measured({
       commits: 0,
       rollbacks: 0,
       maxConnections: 100,
-      rates: { writes: 7, reads: 2, wal: 90 },
+      rates: { writes: 7, reads: 2, wal },
       senders: sender && { n2: sender },
     },
   });
@@ -53,7 +55,7 @@ test('rates come from the member, and positions from its upstream', () => {
 test.each<[string, Case, number | null]>([
   ['is the time until the replay', { sender: SENDER }, 4],
   ['of a logger is the time until the flush', { sender: SENDER, role: 'logger' }, 3],
-  ['is 0 when nothing is written', { position: '0/30' }, 0],
+  ['is 0 when nothing is written', { position: '0/30', sender: SENDER, wal: 0 }, 0],
   ["is the member's own figure if the upstream has none", {}, 60],
   ['grows while the upstream is silent', { sender: SENDER, report: { heardMs: 9_000 } }, 9_000],
   ['is unknown without a stream', { report: { streamingFrom: null, lagMs: 0 } }, null],

@@ -37,7 +37,7 @@ export function measuresOf(
 }
 
 function streamOf(
-  { name, goal }: MemberRecord,
+  { name, role, goal }: MemberRecord,
   report: MemberReport,
   reportOf: ReportOf,
 ): Stream | null {
@@ -46,14 +46,20 @@ function streamOf(
   const upstream = reportOf(goal.upstream.member);
   const follower = upstream?.followers.find((one) => one.name === name);
   if (upstream === undefined || follower === undefined) return null;
+  const end = upstream.received ?? upstream.lsn;
+  // PostgreSQL keeps the last delays for a while when nothing is written, and a logger's for ever.
+  const isIdle =
+    upstream.activity?.rates?.wal === 0 &&
+    follower.flush === end &&
+    (role === 'logger' || follower.replay === end);
   return {
-    upstream: upstream.received ?? upstream.lsn,
+    upstream: end,
     sent: follower.flush,
     written: follower.flush,
     writeMs: null,
     flushMs: null,
     replayMs: null,
-    ...upstream.activity?.senders?.[name],
+    ...(!isIdle && upstream.activity?.senders?.[name]),
     flushed: follower.flush,
     replayed: follower.replay,
   };

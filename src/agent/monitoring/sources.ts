@@ -30,17 +30,31 @@ async function inTime<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T |
 }
 
 /** The connection is not kept, because a router waits for its clients when it replaces a worker. */
-export const tablesOf = (router: Pick<RouterRunner, 'connect'>): Promise<RouterTables | null> =>
+const askRouter = <T>(
+  router: Pick<RouterRunner, 'connect'>,
+  ask: (connection: ClientConnection) => Promise<T>,
+): Promise<T | null> =>
   inTime(async (signal) => {
     const connection = await router.connect(ADMIN_DATABASE, signal);
     if (connection === null) return null;
     signal.addEventListener('abort', () => connection.destroy());
     if (signal.aborted) connection.destroy();
-    return {
-      pools: await show(connection, 'POOLS'),
-      stats: await show(connection, 'STATS_TOTALS'),
-    };
+    return ask(connection);
   });
+
+export const tablesOf = (router: Pick<RouterRunner, 'connect'>): Promise<RouterTables | null> =>
+  askRouter(router, async (connection) => ({
+    pools: await show(connection, 'POOLS'),
+    stats: await show(connection, 'STATS_TOTALS'),
+  }));
+
+/** The number of clients by endpoint; empty if the router has not answered. */
+export async function clientsOf(
+  router: Pick<RouterRunner, 'connect'>,
+): Promise<Record<string, number>> {
+  const rows = await askRouter(router, (connection) => show(connection, 'ENDPOINTS'));
+  return Object.fromEntries((rows ?? []).map((row) => [row['endpoint'], Number(row['clients'])]));
+}
 
 async function show(connection: ClientConnection, table: string): Promise<RouterRow[]> {
   connection.write(query(`SHOW ${table}`));

@@ -6,6 +6,8 @@ import { parseLsn } from '../../system/lsn.ts';
 const STATISTICS_LATE_MS = 12_000;
 /** Rates over a shorter time would be mostly noise. */
 const MEASURE_MS = 700;
+/** Agents log in every few seconds, directly and through each router. */
+const OWN_LOGINS = 5;
 const OLD_MS = 3_000;
 /** Sessions publish their commits once a second, so reads are averaged over several measurements. */
 const READS_OVER = 3;
@@ -34,7 +36,7 @@ export const COUNTERS = `(select json_build_object(
     'xid', case when not r.recovery then pg_snapshot_xmax(pg_current_snapshot())::text::int8 end,
     'commits', sum(pg_stat_get_db_xact_commit(oid)), 'rollbacks', sum(pg_stat_get_db_xact_rollback(oid)), 'logins', sum(pg_stat_get_db_sessions(oid)),
     'used', exists (select from pg_stat_get_activity(null) where backend_type = 'client backend' and application_name !~ '^pgorbit($| router| coordinator| definitions)'
-      and (state <> 'idle' or state_change > now() - interval '${STATISTICS_LATE_MS} ms')),
+      and pg_get_userbyid(usesysid) !~ '^pgorbit_' and (state <> 'idle' or state_change > now() - interval '${STATISTICS_LATE_MS} ms')),
     'maxConnections', current_setting('max_connections')::int,
     'since', to_char(pg_postmaster_start_time() at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'),
     'senders', (select json_object_agg(split_part(application_name, '@', 1), json_build_object('sent', sent_lsn, 'written', write_lsn,
@@ -96,8 +98,8 @@ export class ActivityMeter {
       Math.max(0, (to.counters[key] ?? 0) - (from.counters[key] ?? 0));
     const perSecond = (count: number): number => (count * 1000) / (to.at - from.at);
     const writes = growth('xid');
-    // Clients with short sessions are seldom seen. The agent itself logs in every few seconds.
-    const used = to.counters.used || writes > 0 || growth('logins') > 1;
+    // Clients with short sessions are seldom seen, but their logins are.
+    const used = to.counters.used || writes > 0 || growth('logins') > OWN_LOGINS;
     const commits = used ? growth('commits') : 0;
     const rollbacks = used ? growth('rollbacks') : 0;
     // The agent's own query is one commit more.

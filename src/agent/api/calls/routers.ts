@@ -6,6 +6,7 @@ import { routersDir, type RouterRunner } from '../../../members/router/runner.ts
 import { PgorbitError } from '../../../system/errors.ts';
 import { readLog } from '../../../system/tail.ts';
 import type { Agent } from '../../agent.ts';
+import { clientsOf } from '../../monitoring/sources.ts';
 import { ADMINISTRATOR, OWN_HOST } from '../../rpc/rights.ts';
 import { call, name, nothing } from '../define.ts';
 
@@ -32,6 +33,17 @@ export const routerLog = call({
   const dir = join(routersDir(agent.home, agent.config.cluster, agent.config.host), request.router);
   return readLog(logFile(dir), Number(request.offset), Number(request.lines));
 });
+
+export const routerClients = call({
+  name: 'GET /v1/router/clients',
+  summary: "The number of a router's clients by endpoint; empty if it does not answer",
+  since: '0.2.0',
+  callers: ADMINISTRATOR,
+  request: z.object({ router }),
+  answer: z.object({ clients: z.record(z.string(), z.int()) }),
+}).handledBy(async (agent, request) => ({
+  clients: await clientsOf(runnerOf(agent, request.router)),
+}));
 
 export const restartRouter = call({
   name: 'POST /v1/router/restart',

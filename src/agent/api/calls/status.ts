@@ -79,7 +79,7 @@ export const logs = call({
   answer: z.object({ text: z.string(), offset: z.int() }),
 }).handledBy(async (agent, { group, member, offset, lines }, { caller, signal }) => {
   const record = agent.view.groups.get(group)?.record.members[member];
-  if (record === undefined)
+  if (record?.name !== member)
     throw new PgorbitError('no-such-member', `group ${group} has no member ${member}`);
   if (record.host !== agent.config.host) {
     if (!agent.mayForward()) throw withoutVote();

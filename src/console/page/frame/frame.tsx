@@ -90,7 +90,7 @@ function Main(): JSX.Element {
 }
 
 function Content(): JSX.Element {
-  const [error] = useErrorBoundary(reportError);
+  const [error] = useErrorBoundary((thrown) => reportError(thrown));
   if (error !== undefined) return <Sentence level="bad" head={t().broken} text={t().brokenText} />;
   const { Page } = current.value;
   if (live.value !== null && group.value !== null)

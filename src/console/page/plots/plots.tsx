@@ -74,7 +74,8 @@ function Loading({ live, group, member }: PlotsProps): JSX.Element {
           <p class="plots-legend small faint">
             {names.length > 1 && names.map((name, style) => <Key {...{ name, style }} />)}
             <span>
-              {t().band} {plots.some(({ measure }) => measure === 'lagMs') && t().log}
+              {t().band}
+              {plots.some(({ measure }) => measure === 'lagMs') && t().log}
             </span>
           </p>
         </>
@@ -137,6 +138,10 @@ function Stack({ plots, changes, times, from, to }: StackProps): JSX.Element {
     const { left, width } = currentTarget.getBoundingClientRect();
     setCursor(from + ((clientX - left) / width) * (to - from));
   };
+  // A finger leaves when it is lifted, and the mouse must not undo what the keys have done.
+  const leave = ({ pointerType, currentTarget }: TargetedPointerEvent<HTMLElement>): void => {
+    if (pointerType !== 'touch' && !currentTarget.matches(':focus-visible')) setCursor(null);
+  };
   const press = (event: KeyboardEvent): void => {
     const far = event.shiftKey ? 10 : 1;
     const moves = { ArrowLeft: -far, ArrowDown: -far, ArrowRight: far, ArrowUp: far };
@@ -190,7 +195,7 @@ function Stack({ plots, changes, times, from, to }: StackProps): JSX.Element {
         aria-valuetext={cursor === null ? t().now : [clock(time), ...said].join('. ')}
         onPointerMove={point}
         onPointerDown={point}
-        onPointerLeave={({ pointerType }) => pointerType !== 'touch' && setCursor(null)}
+        onPointerLeave={leave}
         onBlur={() => setCursor(null)}
         onKeyDown={press}
       />

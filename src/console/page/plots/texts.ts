@@ -17,7 +17,7 @@ export const t = texts({
     total: 'in all',
     between: (low: string, high: string) => `${low} to ${high}`,
     band: 'The band shows the highest and lowest second, so that a short stop stays visible. A gap was not measured.',
-    log: 'Lag has a logarithmic scale, and a gap while a member is the primary.',
+    log: ' Lag has a logarithmic scale, and a gap while a member is the primary.',
     cursor: 'Time in the plots. The arrow keys move it, with Shift in larger steps.',
     now: 'now',
     loading: 'Asking the agents for their measurements…',

@@ -2,6 +2,7 @@
 import type { Route } from '../route.ts';
 import * as actions from './actions.ts';
 import * as branches from './branches.ts';
+import * as clients from './clients.ts';
 import * as history from './history.ts';
 import * as member from './member.ts';
 import * as session from './session.ts';
@@ -13,6 +14,7 @@ const MODULES: Record<string, Route>[] = [
   // One line for each subject.
   actions,
   branches,
+  clients,
   history,
   member,
   session,

@@ -11,7 +11,11 @@ const CHARACTERS = 2_000;
 const INVISIBLE = /(?!\t)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 /** Only the first word of this form is the level: later ones are part of the message. */
 const LEVEL = /\b([A-Z]{3,9}\d?): /;
+/** A logger writes the level after the time. */
+const LOGGER_LEVEL = /^\S+Z (\w+) /;
 const LEVELS: Record<string, LogLine['level']> = {
+  warn: 'warn',
+  error: 'bad',
   WARNING: 'warn',
   ERROR: 'warn',
   FATAL: 'bad',
@@ -27,6 +31,9 @@ export function linesOf(text: string): LogLine[] {
       (sign) => `\\u{${sign.codePointAt(0)!.toString(16)}}`,
     ),
     // A line that begins with a tab continues a statement.
-    level: (!line.startsWith('\t') && LEVELS[LEVEL.exec(line)?.[1] ?? '']) || '',
+    level:
+      (!line.startsWith('\t') &&
+        LEVELS[(LOGGER_LEVEL.exec(line) ?? LEVEL.exec(line))?.[1] ?? '']) ||
+      '',
   }));
 }

@@ -78,7 +78,7 @@ export const t = texts({
     title: '成员',
     missing: (name, group) => `组 ${group} 中没有成员 ${name}`,
     missingText: '它可能已被移除。',
-    toOverview: '回到概览',
+    toOverview: '回到总览',
     space: '',
     inState: (name, words) => `${name} ${words}`,
     lastKnown: (name) => `${name} 目前的状态未知`,

@@ -1,7 +1,9 @@
 /** Where the clients of a group connect, and where that leads. Pure. */
 import type { GroupStatus, MemberStatus, RouterStatus } from '../../../../model/api.ts';
 import type { Live } from '../../../../model/live.ts';
-import { list } from '../../format.ts';
+import type { RouterEndpoint } from '../../../../model/spec.ts';
+import { clientsAt, type Clients } from '../../../api/clients.ts';
+import { count, list } from '../../format.ts';
 import { readersOf, routerState, unwatchedWriterOf, writerOf } from '../../health/clients.ts';
 import { MOST_COLUMNS } from './layout.ts';
 import { t } from './texts.ts';
@@ -19,7 +21,11 @@ export interface Endpoint {
   readers: string[];
 }
 
-export function endpointsOf(live: Live, group: GroupStatus): Endpoint[] {
+export function endpointsOf(
+  live: Live,
+  group: GroupStatus,
+  clients: Clients | null = null,
+): Endpoint[] {
   const change = live.changing[group.name];
   const waits = change !== undefined && change.phase.name !== 'checkpoint';
   const name = waits
@@ -49,8 +55,16 @@ export function endpointsOf(live: Live, group: GroupStatus): Endpoint[] {
   const gtm = live.status.groups.find(
     (one) => one.sharding && (one === group || one.sharding.datanodes.includes(group.name)),
   );
-  const through = (routers: RouterStatus[], endpoint: Endpoint): Endpoint => {
+  const through = (
+    routers: RouterStatus[],
+    way: Endpoint,
+    kind: RouterEndpoint = 'rw',
+  ): Endpoint => {
     const states = routers.map((one) => routerState(live, gtm ?? group, one));
+    const running = routers.filter((_, i) => states[i] !== 'down');
+    const sum = clientsAt(clients, group.name, running, kind);
+    const words = sum === null ? way.words : t().clients(count(sum), sum === 1, way.words);
+    const endpoint = { ...way, words };
     if (states.every((state) => state === 'up')) return endpoint;
     if (states.includes('up')) return { ...endpoint, trouble: 'warn' };
     if (states.includes('unknown')) return { ...endpoint, trouble: 'unknown' };
@@ -78,7 +92,7 @@ export function endpointsOf(live: Live, group: GroupStatus): Endpoint[] {
   return all.flatMap(([kind, title, way]) => {
     if (routers.length === 0) return kind === 'split' ? [] : { title, address: null, ...way };
     const port = routers[0]!.ports[kind];
-    return port === null ? [] : through(routers, { title, address: `:${port}`, ...way });
+    return port === null ? [] : through(routers, { title, address: `:${port}`, ...way }, kind);
   });
 }
 

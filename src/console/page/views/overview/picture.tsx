@@ -33,6 +33,7 @@ import {
 } from './layout.ts';
 import './picture.css';
 import { t } from './texts.ts';
+import { useClients } from './use-clients.ts';
 
 /** With more members, the picture is a table. */
 const MOST_MEMBERS = 12;
@@ -43,7 +44,7 @@ const SITE = '/';
 export function Picture(of: OfGroup): JSX.Element {
   const { live, group } = of;
   const { site, agents } = live.status;
-  const endpoints = endpointsOf(live, group);
+  const endpoints = endpointsOf(live, group, useClients(live));
   const volume = volumeOf(live, group);
   const items = [
     ...group.members.map((member) => ({ name: member.name, host: member.host, member })),

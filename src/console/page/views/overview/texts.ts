@@ -81,6 +81,8 @@ export const t = texts({
     direct: 'no router',
     to: (names: string) => `to ${names}`,
     toBoth: 'to both',
+    clients: (clients: string, one: boolean, where: string) =>
+      `${clients} client${one ? '' : 's'}, ${where}`,
     waitsFor: (name: string) => `waiting for ${name}`,
     writesWait: 'writes wait',
     atPrimarySite: 'only at the primary site',
@@ -190,6 +192,7 @@ export const t = texts({
     direct: '直连',
     to: (names) => `到 ${names}`,
     toBoth: '两者都用',
+    clients: (clients, _one, where) => `${clients} 个客户端，${where}`,
     waitsFor: (name) => `在等 ${name}`,
     writesWait: '写入在等待',
     atPrimarySite: '只能在主站点写入',
