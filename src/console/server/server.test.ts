@@ -284,7 +284,10 @@ describe('a request', () => {
       const reply = await served.ask('POST', '/api/change', { ...script, ...headers }, body);
       return { status: reply.status, ...JSON.parse(reply.body) };
     };
-    expect(await post('{"what":1}')).toMatchObject({ status: 400, message: expect.stringContaining("wrong at what") });
+    expect(await post('{"what":1}')).toMatchObject({
+      status: 400,
+      message: expect.stringContaining('wrong at what'),
+    });
     expect(await post('{')).toMatchObject({ status: 400, code: 'usage' });
     expect(await post('{"what":"too much"}')).toMatchObject({ status: 409, hint: 'less' });
     const large = JSON.stringify({ what: 'x'.repeat(100) });
