@@ -8,7 +8,7 @@ import { askMember } from './support/ask.ts';
 import { accessibilityFaults, openView, TestBrowser } from './support/browser.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
-import { carryOut, start } from './support/console-actions.ts';
+import { carryOut, GIVEN_UP, start } from './support/console-actions.ts';
 import { sharedManifest } from './support/manifest.ts';
 
 const MARKUP = '<img src=x onerror=document.title=1><b id=planted>';
@@ -112,9 +112,8 @@ test('a switchover needs a second click, and closes the connections that it name
     await expectAccessible(page);
     expect((await cluster.events()).filter(({ kind }) => kind === 'console-action')).toEqual([]);
 
-    // The agents give a switchover up if a busy machine delays the replica's reports.
     let outcome = await carryOut(row);
-    while (outcome.includes('it does not stream from')) {
+    while (GIVEN_UP.test(outcome)) {
       await row.getByRole('button', { name: 'Back to the preview' }).click();
       await choose();
       outcome = await carryOut(row);
