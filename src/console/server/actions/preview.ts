@@ -23,7 +23,7 @@ const DELETES: ReadonlySet<ActionRequest['kind']> = new Set([
 ]);
 
 /** A server without clients at the time of the preview may have some a moment later. Pure. */
-export function confirmationOf(
+function confirmationOf(
   { kind }: ActionRequest,
   { subject, stops, holdsCommits }: Effect,
 ): Confirmation {
@@ -32,7 +32,7 @@ export function confirmationOf(
 }
 
 /** Changes with the request, with the primary or term of its group, and when it has run. Pure. */
-export function basisOf({ request, effect, mark }: Plan, { groups }: StatusDocument): string {
+function basisOf({ request, effect, mark }: Plan, { groups }: StatusDocument): string {
   const terms = groups
     .filter(({ name }) => name === (effect.group ?? name))
     .map(({ name, term, primary }) => [name, term, primary]);
