@@ -40,12 +40,12 @@ describeEngines([EMBEDDED_18], (engine, version) => {
   beforeAll(async () => {
     cluster = await TestCluster.open();
     const archive = `archive: ${join(cluster.folder, 'backups')}\n    `;
-    await cluster.up(
-      shardedManifest({ version, firstPort: cluster.firstPort }).replace(
-        'sharding: {',
-        `${archive}sharding: { engine: ${engine},`,
-      ),
-    );
+    // With a single agent, no lease expires on a busy machine.
+    const manifest = shardedManifest({ version, firstPort: cluster.firstPort })
+      .replace(/ {2}h2:.*\n/, '')
+      .replace('host: h2', 'host: h1')
+      .replace('sharding: {', `${archive}sharding: { engine: ${engine},`);
+    await cluster.up(manifest);
     await runAt(await cluster.uri(), `create database ${quoteIdent(DATABASE)}`);
     uri = await cluster.uri('--db', DATABASE);
     browser = await TestBrowser.open();

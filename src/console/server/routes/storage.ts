@@ -14,7 +14,9 @@ const answers = new SharedAnswers<Omit<Backups, 'ageMs'>>();
 
 /** Only the archiving host is certain to reach the repository. The others are asked if it is away. */
 async function read(cluster: Cluster, own: string, group: string): Promise<Omit<Backups, 'ageMs'>> {
-  const status = await cluster.status({ timeoutMs: STATUS_MS }).catch(() => null);
+  const status = await cluster
+    .callHost(own, 'GET /v1/status', {}, { timeoutMs: STATUS_MS })
+    .catch(() => null);
   const archiving = status?.groups.find(({ name }) => name === group)?.archive?.host ?? own;
   cluster.learn(status?.agents ?? []);
   let failure: unknown;

@@ -59,6 +59,14 @@ test('adds partitions to their tables, counts copies once, and puts trouble firs
   expect(spread.datanodes.map(({ rows }) => rows)).toEqual([59_005, 52_000]);
 });
 
+test('sees no skew in a datanode that has only forgotten its counts', () => {
+  const forgetful = datanode({ even: 50_000 });
+  forgetful.value!.tables[0]!.rows = 0;
+  expect(spreadOf(readings({ tables }, first, forgetful), 'even').tables).toMatchObject([
+    { skew: null },
+  ]);
+});
+
 test('has no sums and no skew while a datanode is silent', () => {
   const spread = spreadOf(readings({ tables }, first, unheard('away')), 'LOG');
   expect(spread.tables).toMatchObject([{ name: 'log', rows: null, bytes: null, skew: null }]);

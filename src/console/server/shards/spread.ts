@@ -54,6 +54,11 @@ export function spreadOf(
       known.length < parts.length ? null : sumOf(known, (size) => size[of]);
     const isCopied = method === 'replication';
     const values = parts.map((one) => ({ name: one.name, value: one.size?.rows ?? null }));
+    const skew = excessOf(values, LEAST_ROWS);
+    const largest = excessOf(
+      parts.map((one) => ({ name: one.name, value: one.size?.bytes ?? null })),
+      0,
+    );
     return {
       name,
       method,
@@ -66,7 +71,8 @@ export function spreadOf(
         engine === 'citus' && method !== 'hash'
           ? []
           : [...datanodes.keys()].filter((node) => !table.nodes.includes(node)),
-      skew: isCopied ? null : excessOf(values, LEAST_ROWS),
+      // A server forgets its counts in a crash or a failover, so the sizes have to agree.
+      skew: !isCopied && skew?.name === largest?.name ? skew : null,
     };
   };
   const urgency = ({ skew, unused }: Spread): number => (skew ? 2 : Math.min(unused.length, 1));

@@ -44,7 +44,11 @@ function Sharded({ live: { status }, group: gtm, args: [database] }: ViewProps):
   const shown = value?.database === (database ?? value?.database) ? value : null;
   const ageMs = (shown?.ageMs ?? 0) + now.value - (at ?? now.value);
   const isStale = shown !== null && ageMs > OLD_MS;
-  const { command, ...sentence } = verdictOf(status, gtm, error ? 'failed' : shown);
+  const { command, ...sentence } = verdictOf(
+    status,
+    gtm,
+    error ? 'failed' : isStale ? null : shown,
+  );
   const chosen = database ?? value?.database;
   return (
     <div class="shards">

@@ -30,7 +30,7 @@ export const t = texts({
     skewed: (name: string, share: string, table: string) =>
       `${name} has ${share} of the rows of ${table}`,
     skewedText: (fair: string, column: string) =>
-      `Its fair share is ${fair}. Probably a few values of ${column} are very common, so a rebalance would not help. Distribute the table by a column with more values:`,
+      `Its fair share is ${fair}. Probably a few values of ${column} are very common, so a rebalance would not help. Put a column with more values in place of OTHER_COLUMN:`,
     rebalanceText: (fair: string) =>
       `Its fair share is ${fair}. This command moves shards where that helps:`,
     roundRobinText: (fair: string) =>
@@ -115,7 +115,7 @@ export const t = texts({
     busyText: '各节点均正常响应。分布列的某些值比其他值访问得更频繁。',
     skewed: (name, share, table) => `${table} 有 ${share} 的行在 ${name} 上`,
     skewedText: (fair, column) =>
-      `均分应为 ${fair}。多半是 ${column} 的少数几个值特别多，重新均衡解决不了。请改用取值更分散的列：`,
+      `均分应为 ${fair}。多半是 ${column} 的少数几个值特别多，重新均衡解决不了。请把 OTHER_COLUMN 换成取值更分散的列：`,
     rebalanceText: (fair) => `均分应为 ${fair}。下面的命令会迁移分片，尽量使其均衡：`,
     roundRobinText: (fair) => `均分应为 ${fair}。改为按哈希分布即可均衡：`,
     narrow: (n) => `有 ${n} 张表没有用到全部数据节点`,

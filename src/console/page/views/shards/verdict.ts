@@ -14,7 +14,7 @@ export interface Verdict {
 }
 
 /** Fewer rows in a second say nothing about the spread of the work. */
-export const LEAST_LOAD = 200;
+const LEAST_LOAD = 200;
 
 /** @param shards `failed` if they could not be read */
 export function verdictOf(

@@ -57,12 +57,9 @@ function Storage({ live, group }: ViewProps): JSX.Element {
     archive.gap === null &&
     archive.host === backups?.host &&
     !isOld.value;
-  const spans = backups
-    ? spansOf(
-        backups.window,
-        isArchiving && archive.lagMs !== null ? now - archive.lagMs - 1000 : null,
-      )
-    : [];
+  const lagMs = isArchiving ? archive.lagMs : null;
+  // The lag itself is up to a second old.
+  const spans = backups ? spansOf(backups.window, lagMs === null ? null : now - lagMs - 1000) : [];
   const [chosen, choose] = useState<Chosen | null>(null);
   const latest = backups && (planAt(backups.window.backups, spans, Infinity) as Refusal).before;
   useEffect(() => {
@@ -70,6 +67,7 @@ function Storage({ live, group }: ViewProps): JSX.Element {
   }, [chosen, latest]);
   const verdict = verdictOf({
     group,
+    lagMs,
     volumes,
     spans,
     now,

@@ -26,10 +26,11 @@ function say(
   const window = { backups: [{ stoppedAt: at(0.5), needs: {} }], damaged: [], test: null };
   const { level, head, text } = verdictOf({
     group: {
-      archive: { state: 'streaming', gap: null, lagMs: 800, ...archive } as ArchiveStatus,
+      archive: { state: 'streaming', gap: null, ...archive } as ArchiveStatus,
       ...(schedule && { backups: { errors: [], ...schedule } as BackupStatus }),
     },
     volumes: [],
+    lagMs: archive.state === undefined ? 800 : null,
     backups: { window } as unknown as Backups,
     spans,
     now: spans.at(-1)!.to,

@@ -19,6 +19,8 @@ interface Facts {
   backups: Backups | 'failed' | null;
   spans: readonly Span[];
   now: number;
+  /** Null unless the archiver is known to work at present. */
+  lagMs: number | null;
 }
 
 /** The worst news comes first. What can still be restored then moves to the second line. */
@@ -39,7 +41,7 @@ export function verdictOf(facts: Facts): Verdict {
   return { level: 'warn', head: trouble, text: t().both(base.head, base.text) };
 }
 
-function restorable({ group, backups, spans, now }: Facts): Verdict {
+function restorable({ group, backups, spans, now, lagMs }: Facts): Verdict {
   const { archive } = group;
   if (archive === null) return { level: 'warn', head: t().noArchive, text: t().noArchiveText };
   if (backups === null) return { level: 'work', head: t().reading, text: archive.to };
@@ -75,10 +77,9 @@ function restorable({ group, backups, spans, now }: Facts): Verdict {
   const minute = Math.ceil(first.from / 60_000) * 60_000;
   const since =
     minute <= first.to ? moment(minute, 'min') : moment(Math.ceil(first.from / 1000) * 1000);
-  const lag = archive.state === 'streaming' ? archive.lagMs : null;
   return {
     level: 'ok',
     head: t().since(since, good.length - 1),
-    text: loses(lag ?? now - last.to),
+    text: loses(lagMs ?? now - last.to),
   };
 }
