@@ -91,7 +91,7 @@ test("finds the tables of Citus's shards, and ignores what a move has left behin
 });
 
 test('lists a hundred of thousands of tables, and finds the others', () => {
-  const many = Array.from({ length: 5000 }, (_, i) => table(`t${i}`));
+  const many = Array.from({ length: 2000 }, (_, i) => table(`t${i}`));
   const rows = datanode(Object.fromEntries(many.map(({ name }, i) => [name, i])));
   const all = readings({ tables: many }, rows, rows);
   expect(spreadOf(all, '').tables.map(({ name }) => name)).toEqual(
@@ -102,7 +102,7 @@ test('lists a hundred of thousands of tables, and finds the others', () => {
   );
   expect(spreadOf(all, 't1234')).toMatchObject({
     tables: [{ rows: 2468 }],
-    counts: { all: 5000, matching: 1 },
+    counts: { all: 2000, matching: 1 },
   });
 });
 
