@@ -62,6 +62,11 @@ async function bundle([name, main]) {
     // The CLI loads only the command that it runs. The other programs are single files, because they
     // continue to run when pgorbit is updated, and some may not read dist after giving up root.
     splitting: name === 'cli',
+    // A process keeps its source in memory, with two bytes for each character if one comment of a
+    // package needs them. Names and lines remain for stack traces.
+    minifyWhitespace: true,
+    legalComments: 'none',
+    lineLimit: 160,
     external: ['pg-native'],
     define: { __dirname: 'DIST' },
     banner: { js: PRELUDE },

@@ -118,7 +118,10 @@ describe.skipIf(reason !== null)(`health checks${reason ? ` (skipped: ${reason})
 
   longTest('say so if another program has taken a port, and get it back', async () => {
     await cluster.killAgent('h3');
-    const thief = createServer((socket) => socket.destroy()).listen(Number(new URL(urls['n3']!).port), '127.0.0.1');
+    const thief = createServer((socket) => socket.destroy()).listen(
+      Number(new URL(urls['n3']!).port),
+      '127.0.0.1',
+    );
     await once(thief, 'listening');
     const up = cluster.start(['up']);
     await expect

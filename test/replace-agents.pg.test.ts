@@ -21,7 +21,10 @@ async function installNext(cluster: TestCluster, release = RELEASE): Promise<voi
   await writeFile(join(dist, 'BUILD'), 'next');
   const agent = join(dist, 'agent', 'main.js');
   const text = await readFile(agent, 'utf8');
-  await writeFile(agent, text.replace(`var RELEASE = "${RELEASE}"`, `var RELEASE = "${release}"`));
+  // The build may break a line anywhere, also in a string.
+  const declaration = /\bRELEASE=\s*"[\d.\\\n]+"/;
+  expect(text).toMatch(declaration);
+  await writeFile(agent, text.replace(declaration, `RELEASE="${release}"`));
 }
 
 const programsOn = ({ home }: TestCluster, host: string): string =>

@@ -128,7 +128,15 @@ export const clusterSpec = objectOf<ClusterSpec>({
     version: numberOrNull,
     bin: textOrNull,
   }),
-  hosts: map(objectOf({ name: text, address: text, port: numberOrNull, metricsPort: optional(number), consolePort: optional(number) })),
+  hosts: map(
+    objectOf({
+      name: text,
+      address: text,
+      port: numberOrNull,
+      metricsPort: optional(number),
+      consolePort: optional(number),
+    }),
+  ),
   volumes: map(
     objectOf({
       name: text,

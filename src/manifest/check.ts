@@ -236,8 +236,18 @@ function* checkPorts({ spec, isValid }: CheckInput): Problems {
       yield* claim(path, `coordinator \`${name}\``, host, port);
     }
   for (const { name, metricsPort, consolePort } of Object.values(spec.hosts)) {
-    yield* claim(['hosts', name, 'metrics_port'], `the metrics of host \`${name}\``, name, metricsPort);
-    yield* claim(['hosts', name, 'console_port'], `the console of host \`${name}\``, name, consolePort);
+    yield* claim(
+      ['hosts', name, 'metrics_port'],
+      `the metrics of host \`${name}\``,
+      name,
+      metricsPort,
+    );
+    yield* claim(
+      ['hosts', name, 'console_port'],
+      `the console of host \`${name}\``,
+      name,
+      consolePort,
+    );
   }
   for (const { path, member } of membersOf(spec)) {
     const who = `the health checks of member \`${member.name}\``;

@@ -59,7 +59,11 @@ export function diffSpecs(
   );
   return [
     ...siteChanges(before.standbyOf, after.standbyOf),
-    ...fieldsOf('cluster', after.cluster)('monitoring', String(before.monitoring ?? false), String(after.monitoring ?? false)),
+    ...fieldsOf('cluster', after.cluster)(
+      'monitoring',
+      String(before.monitoring ?? false),
+      String(after.monitoring ?? false),
+    ),
     ...engineChanges(before.engine, after.engine, running),
     ...pairs(
       before.hosts,

@@ -131,8 +131,14 @@ const Member = shortOrMapping(role, 'a role, or `{ host, role, port }`', {
     "With `monitoring`, the port of the member's health checks. Default: the first free one from 8008.",
   ).optional(),
   tags: z
-    .record(z.string(), z.union([z.string(), z.number(), z.boolean()], { error: 'text, a number, true or false' }), { error: 'tags as `name: value`' })
-    .describe('Values that health checks can ask for, as in `/replica?tag_zone=east`. Default: none.')
+    .record(
+      z.string(),
+      z.union([z.string(), z.number(), z.boolean()], { error: 'text, a number, true or false' }),
+      { error: 'tags as `name: value`' },
+    )
+    .describe(
+      'Values that health checks can ask for, as in `/replica?tag_zone=east`. Default: none.',
+    )
     .optional(),
 }).describe(
   'A node of the group: `{ host, role, port }`, or only the role if there is a single host.',

@@ -1,5 +1,10 @@
 /** What the leading agent asks the hosts before it accepts a change: their checks, and free ports. */
-import { newMembers, newMonitoringPorts, newRouterPorts, unaskedPort } from '../../decide/cluster/ports.ts';
+import {
+  newMembers,
+  newMonitoringPorts,
+  newRouterPorts,
+  unaskedPort,
+} from '../../decide/cluster/ports.ts';
 import type { HostCheck, StatusDocument } from '../../model/api.ts';
 import type { Change } from '../../model/change.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
@@ -34,7 +39,11 @@ export function hostsToCheck(
     ),
   );
   const members = changed.flatMap((group) => Object.values(group.members));
-  const added = [...newMembers(before, after), ...newRouterPorts(before, after), ...newMonitoringPorts(before, after)];
+  const added = [
+    ...newMembers(before, after),
+    ...newRouterPorts(before, after),
+    ...newMonitoringPorts(before, after),
+  ];
   const stores = Object.values(after.volumes).flatMap(({ name, host }) =>
     host !== undefined &&
     (changes.some((change) => change.kind === 'volume' && change.name === name) ||

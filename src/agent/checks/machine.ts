@@ -22,7 +22,12 @@ import { nearestFolder } from '../../system/nearest-folder.ts';
 import { chooseImageFs, imageObstacle } from './image.ts';
 import { judgeMemory, memoryFacts } from './memory.ts';
 import { placeIn } from '../host/storage.ts';
-import { FIRST_AGENT_PORT, newMembers, newMonitoringPorts, newRouterPorts } from '../../decide/cluster/ports.ts';
+import {
+  FIRST_AGENT_PORT,
+  newMembers,
+  newMonitoringPorts,
+  newRouterPorts,
+} from '../../decide/cluster/ports.ts';
 import { volumeMemberDir } from '../../system/home.ts';
 import { obstacleTo, requireOwnFolder, type Side } from '../../volume/network/needs.ts';
 

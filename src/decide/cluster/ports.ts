@@ -77,7 +77,10 @@ export function monitoringPorts({ monitoring, hosts, groups }: ClusterSpec): Mon
       assign: (port: number) => void (member.healthPort = port),
     })),
   );
-  return [...checks, ...metrics].map((one) => ({ ...one, address: hosts[one.host]?.address ?? '127.0.0.1' }));
+  return [...checks, ...metrics].map((one) => ({
+    ...one,
+    address: hosts[one.host]?.address ?? '127.0.0.1',
+  }));
 }
 
 /** The ports of `monitoring` in `after` that had no such use on their address. */
