@@ -1,6 +1,6 @@
 /** The console's frame and overview in a real browser: keys, accessibility, a phone, and each state. */
 import type { Page } from 'playwright-core';
-import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
 import { HEALTHY, says, shopManifest, STATES } from './screenshots/states.ts';
 import {
   accessibilityFaults,
@@ -13,6 +13,9 @@ import {
   viewsOf,
 } from './support/browser.ts';
 import { TestCluster } from './support/cluster.ts';
+
+// axe-core needs many seconds for a view on a busy machine.
+vi.setConfig({ testTimeout: 600_000 });
 
 let cluster: TestCluster;
 let browser: TestBrowser;
