@@ -267,7 +267,10 @@ async function endAtTarget({ target, system, chain }: RecoverOptions): Promise<L
   // No record begins at or after the position, so all of them are wanted, if they reach it.
   if (target.kind === 'lsn') return parseLsn(target.lsn);
   if (target.kind !== 'time') return null;
-  const certain = certainEnd(chain, chain.closedAt === undefined ? await readComplete(system) : null);
+  const certain = certainEnd(
+    chain,
+    chain.closedAt === undefined ? await readComplete(system) : null,
+  );
   return certain !== null && certain.at >= target.ms ? certain.lsn : null;
 }
 

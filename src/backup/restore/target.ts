@@ -179,7 +179,7 @@ export function refuseTarget(info: BackupInfo, chain: Chain, target: Target): vo
  * The end of the backup if the target is before it, otherwise null. A backup can't be restored to a
  * target before its end.
  */
-export function before(info: BackupInfo, target: Target): string | null {
+function before(info: BackupInfo, target: Target): string | null {
   if (target.kind === 'time' && target.ms < Date.parse(info.stoppedAt)) return info.stoppedAt;
   if (target.kind === 'lsn' && parseLsn(target.lsn) < parseLsn(info.stopLsn)) return info.stopLsn;
   return null;
