@@ -8,6 +8,7 @@ import type { MemberReport } from '../model/report.ts';
 import { isLoopback } from '../system/addresses.ts';
 import { answer, METHODS, type Answer } from './answer.ts';
 import type { View } from './checks/view.ts';
+import { tidyHeap } from './heap.ts';
 import type { Documents, ThreadData, ToAgent, ToThread } from './messages.ts';
 import { Moment } from './moment.ts';
 import { Ports, type WantedPort } from './ports.ts';
@@ -54,7 +55,7 @@ function send(response: ServerResponse, { status, type, body }: Answer): void {
     Connection: 'close',
     ...(status === 405 && { Allow: METHODS.join(', ') }),
   });
-  response.end(hasBody ? body : undefined);
+  response.end(hasBody ? body : undefined, tidyHeap);
 }
 
 function answerer(port: number): RequestListener {

@@ -49,6 +49,10 @@ const NODE_FLAGS: readonly string[] = [
   // collector's threads on a busy machine.
   '--no-flush-bytecode',
   '--single-threaded-gc',
+  // Each thread that optimizes code keeps a few megabytes from malloc().
+  '--v8-pool-size=1',
+  // See monitoring/heap.ts.
+  '--expose-gc',
 ];
 
 /**
