@@ -14,11 +14,17 @@ export interface Stall {
   forMs: number;
 }
 
+export const UNANSWERED = 'does not answer them';
+
+/** Whether new clients wait in vain. A server that refuses them, because it is full, works. */
+export const leavesClientsWaiting = (problems: readonly MemberProblem[]): boolean =>
+  problems.some(({ code, message }) => code === 'clients-refused' && message.endsWith(UNANSWERED));
+
 export const STALL_PROBLEMS: Record<Stall['cause'], Omit<MemberProblem, 'since'>> = {
   postmaster: {
     code: 'clients-refused',
     level: 'warning',
-    message: "new clients can't connect: the postmaster hangs, and does not answer them",
+    message: `new clients can't connect: the postmaster hangs, and ${UNANSWERED}`,
     hint: 'if no failover follows, `pgorbit switchover`, or kill the postmaster',
   },
   disk: {

@@ -3,6 +3,7 @@ import { groupStatus, memberStatus } from '../decide/cluster/testing/specs.ts';
 import { down, memberSpec, reportOn, Scene } from '../decide/group/testing/build.ts';
 import type { MemberReport } from '../model/report.ts';
 import type { MemberSpec } from '../model/spec.ts';
+import { STALL_PROBLEMS } from '../model/stall.ts';
 import { answer, type Answer } from './answer.ts';
 import { CHECKS } from './checks/checks.ts';
 import type { View } from './checks/view.ts';
@@ -85,6 +86,13 @@ describe('the checks that pass', () => {
     expect(passes(draining, '/replica')).toBe(false);
   });
 
+  it('on a server that leaves new clients waiting, and on one that is only full', () => {
+    const hangs = { ...STALL_PROBLEMS.postmaster, since: '' };
+    expect(passed(viewOf('n2', {}, { problems: [hangs] }))).toBe('/liveness');
+    const full = { ...hangs, message: "new clients can't connect: all connections are in use" };
+    expect(passed(viewOf('n2', {}, { problems: [full] }))).toBe(passed(viewOf('n2')));
+  });
+
   it('while the agent hangs', () => {
     expect(passed(viewOf('n2', { ranMs: 10_000 }))).toBe('');
   });
@@ -95,6 +103,8 @@ describe('parameters', () => {
     ['/replica?lag=1024', true],
     ['/replica?lag=1023', false],
     ['/replica?lag=1kB', true],
+    ['/replica?lag=0.5kb', false],
+    ['/replica?lag=0.5K', false],
     ['/replica/?lag=0', false],
     ['/replica?lag=much', true],
     ['/read-only?lag=0', false],
@@ -131,26 +141,34 @@ describe('documents', () => {
       replayPaused: false,
     };
     const release = { runs: '18.4', installed: '18.4' };
-    expect(document(viewOf('n2', {}, { server, release }, { promote: false }), '/patroni')).toEqual(
-      {
-        state: 'running',
-        role: 'replica',
-        postmaster_start_time: '2026-01-02 03:04:05+00:00',
-        server_version: 180004,
-        xlog: {
-          received_location: 256,
-          replayed_location: 256,
-          replayed_timestamp: null,
-          paused: false,
-        },
-        timeline: 1,
-        replication_state: 'streaming',
-        dcs_last_seen: 1_000_000,
-        tags: { nofailover: true },
-        database_system_identifier: '7',
-        patroni: { version: '4.1.0', scope: 'shop/main', name: 'n2' },
+    expect(
+      document(
+        viewOf(
+          'n2',
+          {},
+          { server, release },
+          { promote: false, tags: { rack: '1', fast: 'true', zone: '01' } },
+        ),
+        '/patroni',
+      ),
+    ).toEqual({
+      state: 'running',
+      role: 'replica',
+      postmaster_start_time: '2026-01-02 03:04:05+00:00',
+      server_version: 180004,
+      xlog: {
+        received_location: 256,
+        replayed_location: 256,
+        replayed_timestamp: null,
+        paused: false,
       },
-    );
+      timeline: 1,
+      replication_state: 'streaming',
+      dcs_last_seen: 1_000_000,
+      tags: { nofailover: true, rack: 1, fast: true, zone: '01' },
+      database_system_identifier: '7',
+      patroni: { version: '4.1.0', scope: 'shop/main', name: 'n2' },
+    });
   });
 
   it('/cluster has texts for positions, and names no leader while the host is cut off', () => {

@@ -4,6 +4,7 @@
  */
 import { DatabaseError } from 'pg';
 import { isAway, TOO_MANY_CONNECTIONS } from '../../engine/sql.ts';
+import { UNANSWERED } from '../../model/stall.ts';
 import type { Clock } from '../../system/clock.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -104,7 +105,7 @@ function refusalIn(error: unknown): Refusal | null {
     };
   if (isTimeout(error))
     return {
-      message: 'the server does not answer them',
+      message: `the server ${UNANSWERED}`,
       hint: 'a session may have locked a system catalog such as pg_authid (`select * from pg_locks where granted`)',
     };
   if (!(error instanceof DatabaseError) || isAway(error) || ACCOUNT.test(error.code ?? ''))

@@ -14,13 +14,12 @@ type Check = (view: View, query: URLSearchParams) => boolean;
 
 /** The default of `lag` for /readiness. */
 const READY_LAG = 1024 ** 2;
-const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
 
-/** Like Patroni, ignores a value that can't be read. */
+/** Like Patroni, ignores a value that can't be read. Unlike it, also reads `1mb` and `1M`. */
 function lagIn(query: URLSearchParams): number | null {
-  const [, amount, unit = 'B'] =
-    /^\s*(\d+(?:\.\d+)?)\s*([kMGT]?B)?\s*$/.exec(query.get('lag') ?? '') ?? [];
-  return amount === undefined ? null : Number(amount) * 1024 ** UNITS.indexOf(unit);
+  const [, amount, unit] =
+    /^\s*(\d+(?:\.\d+)?)\s*(?:([kmgt])i?)?b?\s*$/.exec(query.get('lag')?.toLowerCase() ?? '') ?? [];
+  return amount === undefined ? null : Number(amount) * 1024 ** ' kmgt'.indexOf(unit ?? ' ');
 }
 
 const hasTags: Check = (view, query) => {
@@ -28,9 +27,9 @@ const hasTags: Check = (view, query) => {
   return [...query].every(([key, wanted]) => {
     if (!key.startsWith('tag_')) return true;
     const value = tags.get(key.slice('tag_'.length));
-    const isWord = value === true || value === 'true' || value === 'false';
     return (
-      String(value ?? null) === (isWord ? wanted.toLowerCase() : wanted) && value !== undefined
+      value !== undefined &&
+      String(value) === (typeof value === 'string' ? wanted : wanted.toLowerCase())
     );
   });
 };

@@ -2,6 +2,7 @@
 import { FRESH_MS, lsnNumber } from '../../decide/group/context.ts';
 import type { GroupStatus } from '../../model/api.ts';
 import type { MemberReport } from '../../model/report.ts';
+import { leavesClientsWaiting } from '../../model/stall.ts';
 import type { KnownGroup } from '../messages.ts';
 
 export interface View extends KnownGroup {
@@ -30,10 +31,11 @@ export const statusOf = ({ status, heardMs }: View): GroupStatus | null =>
 export const isLogger = ({ spec }: KnownGroup, name: string): boolean =>
   spec.members[name]?.role === 'logger';
 
-/** The report, if the member is a PostgreSQL server that answers its agent and is not stopping. */
+/** The report, if the member is a PostgreSQL server that answers, and is not stopping. */
 export function serverOf(view: View): MemberReport | null {
   const { report } = view;
-  const runs = report?.ready === true && report.state !== 'stopping';
+  const runs =
+    report?.ready === true && report.state !== 'stopping' && !leavesClientsWaiting(report.problems);
   return runs && isAlive(view) && !isLogger(view, view.name) ? report : null;
 }
 
@@ -65,11 +67,21 @@ export function lagOf(view: View, report: MemberReport, by: 'lsn' | 'received'):
   return Math.max(head ?? 0, lsnNumber(report.received)) - lsnNumber(report[by]);
 }
 
+const valueOf = (text: string): string | number | boolean =>
+  text === 'true' || text === 'false'
+    ? text === 'true'
+    : String(Number(text)) === text && Number.isFinite(Number(text))
+      ? Number(text)
+      : text;
+
 /** The member's tags, with Patroni's names for `promote: false` and `reads: false`. */
-export function tagsOf({ spec }: KnownGroup, name: string): Record<string, string | true> {
-  const { tags, promote, reads } = spec.members[name] ?? {};
+export function tagsOf(
+  { spec }: KnownGroup,
+  name: string,
+): Record<string, string | number | boolean> {
+  const { tags = {}, promote, reads } = spec.members[name] ?? {};
   return {
-    ...tags,
+    ...Object.fromEntries(Object.entries(tags).map(([key, text]) => [key, valueOf(text)])),
     ...(promote === false && { nofailover: true }),
     ...(reads === false && { noloadbalance: true }),
   };
