@@ -59,6 +59,7 @@ const activity = objectOf<Activity>({
   writes: number,
   commits: number,
   rollbacks: number,
+  backends: optional(number),
   maxConnections: number,
   since: optional(text),
   rates: optional(objectOf<Rates>({ writes: number, reads: number, wal: number })),

@@ -11,6 +11,11 @@ export interface Activity {
   /** Transactions that were committed, including those that have only read. */
   commits: number;
   rollbacks: number;
+  /**
+   * All client backends, with pgorbit's own: what counts against `maxConnections`. Absent unless the
+   * server has just answered.
+   */
+  backends?: number | undefined;
   maxConnections: number;
   /** When the server started, in ISO 8601 format. */
   since?: string | undefined;
@@ -47,6 +52,7 @@ export interface MemberMeasures {
   reads: number | null;
   wal: number | null;
   sessions: number | null;
+  backends: number | null;
   maxConnections: number | null;
   /** How far it is behind its upstream. A logger's lag ends with the flush. */
   lagMs: number | null;

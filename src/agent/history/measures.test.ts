@@ -35,6 +35,7 @@ function measured({
       writes: 0,
       commits: 0,
       rollbacks: 0,
+      backends: 11,
       maxConnections: 100,
       rates: { writes: 7, reads: 2, wal },
       senders: sender && { n2: sender },
@@ -47,7 +48,7 @@ function measured({
 
 test('rates come from the member, and positions from its upstream', () => {
   expect(measured({ sender: SENDER })).toMatchObject({
-    n1: { writes: 7, reads: 2, wal: 90, maxConnections: 100, stream: null },
+    n1: { writes: 7, reads: 2, wal: 90, backends: 11, maxConnections: 100, stream: null },
     n2: { writes: null, stream: { ...SENDER, upstream: '0/30', replayed: '0/20' } },
   });
 });

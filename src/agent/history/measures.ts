@@ -20,13 +20,14 @@ export function measuresOf(
   for (const member of Object.values(record.members)) {
     const report = reportOf(member.name);
     if (report === undefined) continue;
-    const { rates, maxConnections = null, since = null } = report.activity ?? {};
+    const { rates, backends = null, maxConnections = null, since = null } = report.activity ?? {};
     const stream = streamOf(member, report, reportOf);
     all[member.name] = {
       writes: report.inRecovery === false ? (rates?.writes ?? null) : null,
       reads: rates?.reads ?? null,
       wal: rates?.wal ?? null,
       sessions: report.sessions,
+      backends,
       maxConnections,
       lagMs: lagOf(member, report, stream),
       since,

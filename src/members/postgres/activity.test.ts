@@ -8,6 +8,7 @@ const START: Counters = {
   rollbacks: 10,
   logins: 3,
   used: false,
+  backends: 11,
   maxConnections: 100,
   since: '2026-01-01T00:00:00.000Z',
   senders: null,
@@ -62,10 +63,10 @@ test('there is no rate across a restart or a promotion', () => {
   expect(promoted.map(({ rates }) => rates?.writes)).toEqual([undefined, 0, undefined, 5]);
 });
 
-test('an old rate is not reported', () => {
+test('an old rate or number of backends is not reported', () => {
   const meter = new ActivityMeter();
   meter.take({ counters: START, lsn: null }, 0);
-  meter.take({ counters: { ...START, xid: 705 }, lsn: null }, 1_000);
-  expect(meter.activity(2_000)?.rates?.writes).toBe(5);
-  expect(meter.activity(5_000)).toMatchObject({ writes: 5, rates: undefined });
+  meter.take({ counters: { ...START, xid: 705, backends: 12 }, lsn: null }, 1_000);
+  expect(meter.activity(2_000)).toMatchObject({ backends: 12, rates: { writes: 5 } });
+  expect(meter.activity(5_000)).toMatchObject({ writes: 5, backends: undefined, rates: undefined });
 });

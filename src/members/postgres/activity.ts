@@ -21,6 +21,7 @@ export interface Counters {
   logins: number;
   /** Whether a client has done something whose statistics may still arrive. */
   used: boolean;
+  backends: number;
   maxConnections: number;
   since: string;
   senders: Record<string, Sender> | null;
@@ -37,6 +38,7 @@ export const COUNTERS = `(select json_build_object(
     'commits', sum(pg_stat_get_db_xact_commit(oid)), 'rollbacks', sum(pg_stat_get_db_xact_rollback(oid)), 'logins', sum(pg_stat_get_db_sessions(oid)),
     'used', exists (select from pg_stat_get_activity(null) where backend_type = 'client backend' and application_name !~ '^pgorbit($| router| coordinator| definitions)'
       and pg_get_userbyid(usesysid) !~ '^pgorbit_' and (state <> 'idle' or state_change > now() - interval '${STATISTICS_LATE_MS} ms')),
+    'backends', (select count(*) from pg_stat_get_activity(null) where backend_type = 'client backend'),
     'maxConnections', current_setting('max_connections')::int,
     'since', to_char(pg_postmaster_start_time() at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'),
     'senders', (select json_object_agg(split_part(application_name, '@', 1), json_build_object('sent', sent_lsn, 'written', write_lsn,
@@ -61,7 +63,7 @@ export class ActivityMeter {
   /** @param at monotonic time, in milliseconds */
   take({ counters, lsn }: { counters?: Counters; lsn: string | null }, at: number): void {
     if (counters === undefined) return;
-    const { since, maxConnections, senders, xid } = counters;
+    const { since, backends, maxConnections, senders, xid } = counters;
     if (this.#activity?.since !== since) {
       this.#activity = { writes: 0, commits: 0, rollbacks: 0, maxConnections };
       this.interrupt();
@@ -73,6 +75,7 @@ export class ActivityMeter {
       ...this.#activity,
       ...(due && last !== null && this.#measure(this.#activity, last, { at, counters, lsn })),
       since,
+      backends,
       senders: senders ?? undefined,
     };
   }
@@ -81,7 +84,8 @@ export class ActivityMeter {
   activity(now: number): Activity | undefined {
     if (this.#activity === null) return undefined;
     const isOld = now - (this.#last?.at ?? -Infinity) > OLD_MS;
-    return isOld ? { ...this.#activity, rates: undefined, senders: undefined } : this.#activity;
+    if (!isOld) return this.#activity;
+    return { ...this.#activity, backends: undefined, rates: undefined, senders: undefined };
   }
 
   /** Called when the server has not answered. It may have crashed, which resets its statistics. */

@@ -78,8 +78,11 @@ export function factsOf({ live, group, member }: Subject): [string, string][] {
     [t().position, member.lsn && `\`${member.lsn}\``, !!lagBytes && t().lacks(bytes(lagBytes))],
     [
       t().connections,
-      measures?.maxConnections != null &&
-        t().of(count(measures.sessions), count(measures.maxConnections)),
+      measures?.backends != null &&
+        t().of(count(measures.backends), count(measures.maxConnections)),
+      measures?.backends != null &&
+        measures.sessions !== null &&
+        t().ofClients(count(measures.sessions)),
     ],
     [t().followers, list(followers.map((one) => one.name))],
     [

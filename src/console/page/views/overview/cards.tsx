@@ -93,10 +93,10 @@ export function rateOf({ live, group }: OfGroup, member: MemberStatus): string {
 
 export function Sessions({ live, group, member }: OfGroup & { member: MemberStatus }): JSX.Element {
   const measures = live.measures[group.name]?.[member.name];
-  if (measures?.sessions == null) return <>{DASH}</>;
+  if (measures?.backends == null) return <>{DASH}</>;
   return (
     <>
-      {count(measures.sessions)} <span class="faint">/ {count(measures.maxConnections)}</span>
+      {count(measures.backends)} <span class="faint">/ {count(measures.maxConnections)}</span>
     </>
   );
 }
