@@ -97,7 +97,7 @@ export const STATES: Record<string, (stage: Stage) => Promise<void>> = {
     await cluster.killAgent('h3');
     await look('agent-unreachable', /^h3 has not answered for \d+ (s|min)/);
     await cluster.killAgent('h2');
-    await look('no-leader', /^No agent leads: nobody would take over/);
+    await look('no-leader', /^No agent leads: (nobody would take over|n\d has stopped)/);
     await cluster.killAgent('h1');
     await look('no-contact', /^No contact with h1 for \d+ (s|min)/);
   },

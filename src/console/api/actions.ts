@@ -104,7 +104,7 @@ export function actionsOfMember(group: GroupStatus, member: MemberStatus): Actio
     [isStopped || isDown, { kind: 'start', ...which }],
     [isPrimary && successors.length > 0, { kind: 'switchover', group: group.name }],
     [successors.includes(member), { kind: 'switchover', group: group.name, to: member.name }],
-    [!isStopped, { kind: 'restart', ...which }],
+    [!isStopped && member.state !== 'unknown', { kind: 'restart', ...which }],
     [!isStopped && !isPrimary, { kind: 'stop', ...which }],
     [!isStopped && !isPrimary, { kind: 'reinit', ...which }],
     [!isPrimary, { kind: 'remove', ...which }],
@@ -114,8 +114,12 @@ export function actionsOfMember(group: GroupStatus, member: MemberStatus): Actio
 
 const successorsIn = ({ members, primary }: GroupStatus): MemberStatus[] =>
   members.filter(
-    ({ name, role, promote, stoppedSince }) =>
-      role === 'replica' && name !== primary && promote !== false && stoppedSince === undefined,
+    ({ name, role, state, promote, stoppedSince }) =>
+      role === 'replica' &&
+      state !== 'unknown' &&
+      name !== primary &&
+      promote !== false &&
+      stoppedSince === undefined,
   );
 
 /** All actions that make sense now, except those on existing branches. */

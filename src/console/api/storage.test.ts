@@ -6,6 +6,7 @@ import type { RecoveryWindow, Restorable, Span } from '../../model/recovery.ts';
 import {
   commandsFor,
   estimateMs,
+  estimateRoom,
   planAt,
   rangesOf,
   readMoment,
@@ -95,6 +96,17 @@ test('extends the window only as far as a working archiver has come, and not for
   expect(end(1e9)).toEqual(['180000 null']);
   const cutOff = { ...window, spans: window.spans.slice(0, 3) };
   expect(spansOf(cutOff, 95_000)).toEqual(cutOff.spans);
+});
+
+test('counts the WAL that a replay keeps into the free space', () => {
+  const room = (walBytes: number): number => estimateRoom({ ...(plan(60_000) as Way), walBytes });
+  expect([0, 60 * MB, 9_000 * MB].map(room)).toEqual([200 * MB, 260 * MB, 1224 * MB]);
+});
+
+test('a time of day is on the day of the chosen moment', () => {
+  const near = new Date(2026, 11, 15, 3).getTime();
+  expect(readMoment('22:37:05', near)).toBe(new Date(2026, 11, 15, 22, 37, 5).getTime());
+  expect([readMoment('22:37:05'), readMoment('25:00', near)]).toEqual([null, null]);
 });
 
 test('estimates the time only from a test restore that has passed', () => {

@@ -129,6 +129,13 @@ export function estimateMs({ backup, walBytes }: Way, test: Rehearsal | null): n
   return Math.round((test.copyMs * backup.needs.bytes) / test.bytes + test.replayMs * replays);
 }
 
+/** The WAL that a server keeps while it replays, by default. */
+const KEPT_WAL = 1024 ** 3;
+
+/** An estimate of the free space. A restore itself checks only for that of the backup. */
+export const estimateRoom = ({ backup, walBytes }: Way): number =>
+  backup.needs.room + Math.min(walBytes, KEPT_WAL);
+
 const pad = (value: number): string => String(value).padStart(2, '0');
 
 /**
@@ -144,9 +151,14 @@ export function writeMoment(at: number, east = -new Date(at).getTimezoneOffset()
 const MOMENT =
   /^([2-8]\d{3}-\d\d-\d\d)[ T]+(\d\d:\d\d(?::\d\d(?:\.\d{1,6})?)?)\s*(Z|UTC|(?:UTC)?([+-])(\d\d?)(?::?(\d\d))?)?$/i;
 
-/** Null unless the text is a time. One without a zone is in that of this machine. */
-export function readMoment(text: string): number | null {
-  const [, day, time, named, sign, hours = '0', minutes = '00'] = MOMENT.exec(text.trim()) ?? [];
+/**
+ * Null unless the text is a time. One without a zone is in that of this machine.
+ * @param near gives the day to a text that has only a time of day
+ */
+export function readMoment(text: string, near?: number): number | null {
+  const isBare = near !== undefined && /^\d\d:\d\d[\d:.]*$/.test(text.trim());
+  const whole = isBare ? `${writeMoment(near).slice(0, 10)} ${text.trim()}` : text.trim();
+  const [, day, time, named, sign, hours = '0', minutes = '00'] = MOMENT.exec(whole) ?? [];
   const zone = named === undefined ? '' : `${sign ?? '+'}${pad(Number(hours))}:${minutes}`;
   const at = Date.parse(`${day}T${time}${zone}`);
   // Date takes February 31 for a day in March.

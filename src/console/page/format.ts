@@ -62,6 +62,9 @@ export function delay(ms: Figure): string {
   return ms != null && ms < 9.95 ? `${Number(ms.toFixed(1))} ms` : duration(ms);
 }
 
+/** `100 s`. */
+export const seconds = (ms: number): string => `${count(ms / 1000)} ${t().units.s}`;
+
 /** A running time, in its largest whole unit: `3 s`, `12 min`. */
 export function age(ms: Figure): string {
   return ms == null ? DASH : wholeUnits(Math.max(0, Math.floor(ms / 1000)), 1);
@@ -72,13 +75,13 @@ export function ago(ms: Figure): string {
   return ms == null ? DASH : t().ago(age(ms));
 }
 
-function wholeUnits(seconds: number, parts: number): string {
+function wholeUnits(total: number, parts: number): string {
   const { s, min, h, d } = t().units;
   const all: [number, string][] = [
-    [Math.floor(seconds / 86_400), d],
-    [Math.floor(seconds / 3600) % 24, h],
-    [Math.floor(seconds / 60) % 60, min],
-    [seconds % 60, s],
+    [Math.floor(total / 86_400), d],
+    [Math.floor(total / 3600) % 24, h],
+    [Math.floor(total / 60) % 60, min],
+    [total % 60, s],
   ];
   const first = all.findIndex(([value]) => value > 0);
   if (first === -1) return `0 ${s}`;

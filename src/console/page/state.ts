@@ -34,8 +34,7 @@ export const oldForMs = computed(() => (ageMs.value < OLD_MS ? 0 : ageMs.value))
 const outage = computed((): Outage | null => {
   const facts = { host: session.value?.host ?? location.host, forMs: ageMs.value };
   if (contact.value?.state === 'lost') return { lost: 'host', ...facts };
-  if (leaderless.value !== null)
-    return { lost: 'leader', ...facts, agents: leaderless.value.local?.agents ?? [] };
+  if (leaderless.value !== null) return { lost: 'leader', ...facts, local: leaderless.value.local };
   return oldForMs.value > 0 && live.value !== null ? { lost: 'news', ...facts } : null;
 });
 
@@ -43,6 +42,13 @@ export const isOld = computed(() => outage.value !== null);
 
 /** For how long each silent host has been so, if the page has seen it answer before. */
 export const silentMs = signal<Readonly<Record<string, number>>>({});
+
+/** The hosts whose agents are known not to answer. */
+export const silentHosts = computed((): string[] =>
+  ((leaderless.value?.local ?? live.value?.status)?.agents ?? [])
+    .filter(({ state }) => state === 'unreachable')
+    .map(({ host }) => host),
+);
 
 /** The latest events of all hosts, oldest first. */
 export const events = signal<readonly OrbitEvent[]>([]);

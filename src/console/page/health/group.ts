@@ -196,8 +196,8 @@ function down({ live, group }: Look): Verdict | null {
   const advice = ill ? adviceOn(live, group, ill) : null;
   const resume = { text: [t().pausedShort], command: command(live, 'resume') };
   const events = { text: [t().readEvents], command: command(live, 'events') };
-  const chosen =
-    paused && ill?.stoppedSince === undefined ? resume : advice?.command ? advice : events;
+  const helps = advice !== null && (advice.command ?? cureOf(ill!)) !== undefined;
+  const chosen = paused && ill?.stoppedSince === undefined ? resume : helps ? advice : events;
   return {
     level: 'bad',
     head: site?.role === 'standby' ? t().noFollowing : t().noWrites(group.primary),
@@ -287,8 +287,19 @@ function adviceOn(
   if (member.state === 'unknown')
     return { text: [t().startAgent(member.host)], command: START_AGENTS };
   if (memberLevel(member) === 'work') return { text: [t().bySelf] };
-  return { text: [t().readLogOf(member.name)], command: command(live, `logs ${path}`) };
+  const cure = cureOf(member);
+  if (cure !== undefined) return { text: [t().cure(cure)] };
+  return {
+    text: [...(member.state === 'failed' ? [t().triesAgain] : []), t().readLogOf(member.name)],
+    command: command(live, `logs ${path}`),
+  };
 }
+
+/** The hint of the problem, if that is all that is wrong with a member that runs. */
+const cureOf = ({ error, pid, problems }: MemberStatus): string | undefined =>
+  error === null && pid !== null
+    ? problems.find(({ level }) => level === 'warning')?.hint
+    : undefined;
 
 function healthy(live: Live, group: GroupStatus): Verdict {
   const { site } = live.status;

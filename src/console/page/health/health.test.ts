@@ -145,7 +145,7 @@ const CASES: Record<string, [Live, string, string, string, string?]> = {
     },
     'bad',
     'n2 takes over from n1',
-    'n2 正在接管 n1',
+    'n2 正在接替 n1',
   ],
   election: [
     { ...demoLive(), changing: { main: demoChanging({ phase: { name: 'elect', ms: 1 } }) } },
@@ -172,7 +172,7 @@ const CASES: Record<string, [Live, string, string, string, string?]> = {
     },
     'warn',
     'n2 took over from n1; writes waited 1.08 s',
-    'n2 已接管 n1；写入等待了 1.08 秒',
+    'n2 已接替 n1；写入等待了 1.08 秒',
   ],
   'the former primary is stopped later': [
     {
@@ -302,6 +302,14 @@ describe("the cluster's health", () => {
     expect(during(false).at(-1)).toBe('Commits that no replica has received are lost.');
   });
 
+  it("gives the cure of a member's problem, and not its log", () => {
+    const problems: MemberStatus['problems'] = [
+      { code: 'replay-paused', level: 'warning', message: 'm', hint: 'resume it', since: '' },
+    ];
+    const { text, command } = healthOf(demoLive([ill('degraded', { 2: { problems } })]));
+    expect([text, command]).toEqual([['What helps: resume it'], undefined]);
+  });
+
   it('does not take a router for dead because the primary or its own agent is', () => {
     const routers = [{ ...demoRouter('h1'), error: ERROR }];
     const failover = {
@@ -373,18 +381,38 @@ describe('without news', () => {
   });
 
   it('an election is no alarm, but a lost majority is one at once', () => {
-    const agents = (...silent: string[]): StatusDocument['agents'] =>
-      demoLive([], {}, silent).status.agents;
-    expect(during({ forMs: 1000, agents: agents('h2') }).level).toBe('unknown');
-    expect(during({ forMs: 1000, agents: agents('h2', 'h3') })).toMatchObject({
+    const without = (...silent: string[]): StatusDocument => demoLive([], {}, silent).status;
+    expect(during({ forMs: 1000, local: without('h2') }).level).toBe('unknown');
+    expect(during({ forMs: 1000, local: without('h2', 'h3') })).toMatchObject({
       level: 'bad',
       head: 'No agent leads: nobody would take over from n1',
       text: [
         'h2 and h3 do not answer, and the rest is no majority.',
         'Servers that run go on serving reads and writes.',
-        'To start the agent, run on h2 and h3:',
+        'Start the agent on h2 and h3, by its systemd unit or else with:',
       ],
     });
+  });
+
+  it('a primary that is seen to have stopped is said to have', () => {
+    const seen = (
+      n1: Partial<MemberStatus>,
+      primary: string | null,
+      silent: string[],
+    ): Outage['local'] =>
+      demoLive([ill('down', { 1: n1, 2: UNKNOWN, 3: UNKNOWN }, { primary })], {}, silent).status;
+    const said = (...what: Parameters<typeof seen>): ReturnType<typeof during> =>
+      during({ local: seen(...what) ?? null });
+    expect(said(STOPPED, null, ['h2', 'h3'])).toMatchObject({
+      head: 'No agent leads: n1 has stopped, and takes no writes',
+      text: expect.arrayContaining([
+        'No replica is known to serve reads either.',
+        'If h1 is only cut off from the others, they may have a new primary.',
+      ]),
+    });
+    expect(said(STOPPED, null, ['h3']).text).toContain('Replicas that still run serve reads.');
+    for (const other of [said({}, 'n1', []), said(UNKNOWN, null, []), said(STOPPED, 'n2', [])])
+      expect(other.head).toBe('No agent leads: nobody would take over from n1');
   });
 
   it('a primary with a lease is not said to go on', () => {

@@ -1,5 +1,5 @@
 /** The cluster's health in a sentence. It is `ok` only if the status is new and has no trouble. Pure. */
-import type { AgentStatus } from '../../../model/api.ts';
+import type { GroupStatus, StatusDocument } from '../../../model/api.ts';
 import type { Level } from '../common/marks.tsx';
 import { age, list, moment } from '../format.ts';
 import {
@@ -22,15 +22,15 @@ export interface Outage {
   /** The host that serves the console. */
   host: string;
   forMs: number;
-  /** Without a leader, the agents as that host finds them. */
-  agents?: readonly AgentStatus[];
+  /** Without a leader: which agents answer that host, and which servers run on its machine. */
+  local?: Pick<StatusDocument, 'agents' | 'groups'> | null;
 }
 
 /** An election takes less time than this. */
 const ELECTION_MS = 6000;
 
 export function outageHealth(
-  { lost, host, forMs, agents = [] }: Outage,
+  { lost, host, forMs, local }: Outage,
   live: Scene['live'] | null,
 ): Health {
   const kind = `no-${lost}`;
@@ -44,6 +44,7 @@ export function outageHealth(
       text: [t().noContactText],
       command: live === null ? 'pgorbit status' : command(live, 'status'),
     };
+  const agents = local?.agents ?? [];
   const silent = agents.filter(({ state }) => state === 'unreachable');
   const voters = agents.filter(({ voter }) => voter);
   const lacksMajority =
@@ -52,18 +53,46 @@ export function outageHealth(
     return { kind: 'election', level: 'unknown', head: t().electing, text: [t().noLeaderText] };
   const names = list(silent.map((agent) => agent.host));
   const groups = live?.status.groups ?? [];
+  const stopped = groups.filter((group) => hasStopped(group, local?.groups ?? []));
+  const primaries = stopped.map(({ name, primary }) =>
+    groups.length > 1 ? `${name}/${primary}` : primary!,
+  );
   const runsOn = groups.some(({ storage }) => storage === 'local') ? t().leaseEnds : t().runsOn;
+  const hasReaders = stopped.some(({ members }) =>
+    members.some(
+      (one) => one.role === 'replica' && !silent.some((agent) => agent.host === one.host),
+    ),
+  );
+  const state =
+    stopped.length === 0
+      ? [runsOn]
+      : [
+          hasReaders ? t().mayRead : t().noneKnown,
+          ...(lacksMajority ? [t().mayBeCutOff(host)] : []),
+        ];
   return {
-    kind,
+    kind: stopped.length === 0 ? kind : 'no-primary',
     level: 'bad',
-    head: t().noLeader(groups.length === 1 ? groups[0]!.primary : null),
+    head:
+      stopped.length === 0
+        ? t().noLeader(groups.length === 1 ? groups[0]!.primary : null)
+        : t().noLeaderStopped(list(primaries), primaries.length > 1),
     text: [
       lacksMajority ? t().noMajority(names, silent.length > 1) : t().noLeaderText,
-      ...(groups.length > 0 ? [runsOn] : []),
+      ...(groups.length > 0 ? state : []),
       silent.length > 0 ? t().startAgent(names) : t().startAgents,
     ],
     command: START_AGENTS,
   };
+}
+
+/** Whether the last known primary is seen not to run, and no other is seen in its place. */
+function hasStopped({ name, primary }: GroupStatus, seen: readonly GroupStatus[]): boolean {
+  const here = seen.find((group) => group.name === name);
+  return (
+    here?.primary === null &&
+    here.members.some((one) => one.name === primary && one.state === 'stopped')
+  );
 }
 
 /** What concerns no single group. */

@@ -29,20 +29,27 @@ export const t = texts({
     others: (groups: string, many: boolean) => `${groups} need${s(many)} attention too.`,
 
     old: (age: string) => `No news for ${age}: the cluster's state is not known`,
-    oldText: 'The agents are slow to answer. What you see is the last known state.',
+    oldText:
+      "The console's host or the agents do not answer in time. What you see is the last known state.",
     noContact: (host: string, age: string | null) =>
       `No contact with ${host}${age === null ? '' : ` for ${age}`}: the cluster's state is not known`,
     noContactText:
       'The cluster may be well. The page keeps trying, also through the other control hosts. If it does not come back, run:',
     noLeader: (primary: string | null) =>
       `No agent leads: nobody would take over${primary === null ? '' : ` from ${primary}`}`,
+    noLeaderStopped: (primaries: string, many: boolean) =>
+      `No agent leads: ${primaries} ${many ? 'have' : 'has'} stopped, and take${s(many)} no writes`,
+    mayRead: 'Replicas that still run serve reads.',
+    noneKnown: 'No replica is known to serve reads either.',
+    mayBeCutOff: (host: string) =>
+      `If ${host} is only cut off from the others, they may have a new primary.`,
     noLeaderText: 'An election takes seconds, if a majority of the agents is there.',
     electing: 'No agent leads at the moment',
     noMajority: (hosts: string, many: boolean) =>
       `${hosts} ${many ? 'do' : 'does'} not answer, and the rest is no majority.`,
     runsOn: 'Servers that run go on serving reads and writes.',
     leaseEnds:
-      'Replicas go on serving reads, but a primary on local storage stops when its lease runs out, unless it has `without_majority: run`.',
+      'Expect writes to have stopped: a primary on local storage stops when its lease runs out, unless it has `without_majority: run`. Replicas that still run serve reads.',
     startAgents: 'On each host whose agent does not run:',
 
     noGroup: 'The cluster is being created',
@@ -78,12 +85,14 @@ export const t = texts({
         : `${hosts} ${many ? 'have' : 'has'} not answered for ${age}`,
     unwatched: (names: string) => `Nobody watches ${names}.`,
     stillRuns: (primary: string) => `Replicas still stream from ${primary}.`,
-    startAgent: (hosts: string) => `To start the agent, run on ${hosts}:`,
+    startAgent: (hosts: string) => `Start the agent on ${hosts}, by its systemd unit or else with:`,
     ill: (names: string, many: boolean) => `${names} need${s(many)} attention`,
     member: (name: string, words: string) => `${name} ${words}`,
     bySelf: 'The agents see to it; there is nothing to do.',
     startIt: (name: string) => `To start ${name}:`,
     readLogOf: (name: string) => `The log of ${name} says why:`,
+    triesAgain: 'Its agent tries again.',
+    cure: (hint: string) => `What helps: ${hint}`,
     readLog: 'Its log says why:',
     readEvents: 'The events say what has happened:',
     archive: 'WAL is not archived',
@@ -132,19 +141,23 @@ export const t = texts({
     others: (groups) => `${groups} 也需要注意。`,
 
     old: (age) => `已有 ${age}没有新数据：集群状态未知`,
-    oldText: 'agent 应答缓慢。页面上是最后一次得知的状态。',
+    oldText: '控制台所在的主机或 agent 没有及时应答。页面上是最后一次得知的状态。',
     noContact: (host, age) =>
       `与 ${host} 失去联系${age === null ? '' : `已有 ${age}`}：集群状态未知`,
     noContactText:
       '集群本身可能正常。页面会不断重试，也会尝试其他控制主机。如果一直没有恢复，请执行：',
     noLeader: (primary) =>
-      `没有领导 agent：${primary === null ? '主库' : `${primary} `}出事时无人接管`,
+      `没有 leader agent：${primary === null ? '主库' : `${primary} `}出事时无人接管`,
+    noLeaderStopped: (primaries) => `没有 leader agent：${primaries} 已停止，无法写入`,
+    mayRead: '仍在运行的只读节点照常提供读取。',
+    noneKnown: '也没有已知可用的只读节点。',
+    mayBeCutOff: (host) => `如果只是 ${host} 与其他主机断开，那边可能已选出新主库。`,
     noLeaderText: '只要多数 agent 还在，选举只需几秒。',
-    electing: '暂时没有领导 agent',
+    electing: '暂时没有 leader agent',
     noMajority: (hosts) => `${hosts} 没有应答，其余主机构不成多数派。`,
     runsOn: '正在运行的服务器照常读写。',
     leaseEnds:
-      '只读节点照常提供读取；但本地存储上的主库会在租约到期时停止，除非设置了 `without_majority: run`。',
+      '写入很可能已中断：本地存储上的主库会在租约到期时停止，除非设置了 `without_majority: run`。仍在运行的只读节点照常提供读取。',
     startAgents: '请在 agent 没有运行的主机上执行：',
 
     noGroup: '正在创建集群',
@@ -153,14 +166,14 @@ export const t = texts({
     stopped: '集群已停止',
     stoppedText: '没有服务器在运行，数据都还在。启动集群：',
 
-    failover: (from, to) => `${to} 正在接管 ${from}`,
+    failover: (from, to) => `${to} 正在接替 ${from}`,
     election: (from) => `${from} 已失效：正在选举新主库`,
     switchover: (from, to) => `${from} 正在把主库交给 ${to}`,
     waitedFor: (age) => `写入已等待 ${age}。`,
     stillWrites: '写入暂时照常。',
     keeps: '已确认的提交不会丢失。',
     mayLose: '尚未传到任何只读节点的提交会丢失。',
-    tookOver: (to, from) => `${to} 已接管 ${from}`,
+    tookOver: (to, from) => `${to} 已接替 ${from}`,
     waited: (span) => `写入等待了 ${span}`,
 
     restoring: '正在切换到恢复出的数据',
@@ -175,14 +188,16 @@ export const t = texts({
     router: (names) => `${names}${/\w$/.test(names) ? ' ' : ''}不接受客户端`,
     routerOn: (host) => `${host} 上的路由器`,
     silent: (hosts, _many, age) => `${hosts} ${age === null ? '' : `已有 ${age}`}没有应答`,
-    unwatched: (names) => `${names} 无人看管。`,
+    unwatched: (names) => `${names} 目前不受 agent 监控。`,
     stillRuns: (primary) => `只读节点仍在从 ${primary} 接收 WAL。`,
-    startAgent: (hosts) => `请在 ${hosts} 上启动 agent：`,
+    startAgent: (hosts) => `请在 ${hosts} 上通过 systemd 或下面的命令启动 agent：`,
     ill: (names) => `${names} 需要注意`,
     member: (name, words) => `${name} ${words}`,
     bySelf: 'agent 会自行处理，无需操作。',
     startIt: (name) => `启动 ${name}：`,
     readLogOf: (name) => `原因见 ${name} 的日志：`,
+    triesAgain: 'agent 会继续重试。',
+    cure: (hint) => `解决办法：${hint}`,
     readLog: '原因见它的日志：',
     readEvents: '事件里有事情的经过：',
     archive: 'WAL 没有归档',

@@ -6,7 +6,7 @@ import type { GroupStatus } from '../../../model/api.ts';
 import { DAY_MS, HOUR_MS, WHOLE_GROUP, type Measure } from '../../../model/history.ts';
 import type { ChangeOfPrimary, Live } from '../../../model/live.ts';
 import { Choice, Failure, Section } from '../common/parts.tsx';
-import { bytes, clock, count, DASH, delay, duration, zone } from '../format.ts';
+import { bytes, clock, count, DASH, delay, duration, seconds, zone } from '../format.ts';
 import { Chart, colourOf, DASHES, type ChartProps, type Line } from './chart.tsx';
 import { t } from './texts.ts';
 import { nearest, type Timeline } from './timeline.ts';
@@ -21,10 +21,13 @@ const PRESENT_MS = 3_000;
 
 const rate = (value: number): string => count(value, value < 9.95 && value % 1 !== 0 ? 1 : 0);
 
+/** The axis has no room for two units. */
+const lag = (ms: number): string => (ms < 60_000 ? delay(ms) : seconds(ms));
+
 const KINDS: Record<Measure, Pick<ChartProps, 'scale' | 'format'>> = {
   writes: { scale: 'count', format: rate },
   reads: { scale: 'count', format: rate },
-  lagMs: { scale: 'log', format: delay },
+  lagMs: { scale: 'log', format: lag },
   sessions: { scale: 'count', format: count },
   wal: { scale: 'bytes', format: (value) => bytes(Math.round(value)) },
 };
@@ -75,6 +78,7 @@ function Loading({ live, group, member }: PlotsProps): JSX.Element {
             {names.length > 1 && names.map((name, style) => <Key {...{ name, style }} />)}
             <span>
               {t().band}
+              {plots.some(({ measure }) => measure === 'reads') && t().own}
               {plots.some(({ measure }) => measure === 'lagMs') && t().log}
             </span>
           </p>

@@ -28,7 +28,7 @@ export const words = texts({
     again: 'Back to the preview',
   },
   zh: {
-    lines: { what: '会发生什么', clients: '客户端察觉', takes: '用时', back: '如何撤回' },
+    lines: { what: '会发生什么', clients: '对客户端的影响', takes: '用时', back: '如何撤回' },
     asking: '正在向集群确认该操作的影响……',
     refused: '现在无法执行：',
     waiting: (successor) => `请等 ${successor} 接管完成。`,
@@ -150,7 +150,7 @@ export function ActionPanel({ live, request, after }: Props): JSX.Element {
             status={status}
             group={group}
             request={wanted}
-            chosen={ready?.order.request}
+            chosen={ready?.order.request ?? pinned ?? undefined}
             change={(fields) =>
               choose(JSON.parse(JSON.stringify({ ...wanted, ...fields })) as ActionRequest)
             }

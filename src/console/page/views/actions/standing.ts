@@ -9,7 +9,10 @@ const t = texts({
     lost: 'Nothing can be changed while the console does not answer.',
     leaderless: 'Nothing can be changed while no agent leads.',
   },
-  zh: { lost: '控制台没有响应，无法做任何更改。', leaderless: '没有领导 agent 时无法做任何更改。' },
+  zh: {
+    lost: '控制台没有响应，无法做任何更改。',
+    leaderless: '没有 leader agent 时无法做任何更改。',
+  },
 });
 
 export const mayOperate = (): boolean => session.value?.role === 'operator';

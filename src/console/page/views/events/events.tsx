@@ -12,7 +12,7 @@ import type { View, ViewProps } from '../view.ts';
 import { EventTable, EveryEvent } from './list.tsx';
 import { changeUnderWay, PhaseBars, RunningPhases } from './phases.tsx';
 import { isNotable, type Story } from './stories.ts';
-import { chiefOf, notesOf, stories, StoryMark, StoryTitle } from './story.tsx';
+import { chiefOf, MissingEvents, notesOf, stories, StoryMark, StoryTitle } from './story.tsx';
 import { t } from './texts.ts';
 
 const DAY_MS = 86_400_000;
@@ -33,6 +33,7 @@ function Events({ live, group, args }: ViewProps): JSX.Element {
         {address === '' ? (
           <>
             <Summary live={live} group={group} />
+            <MissingEvents />
             <EveryEvent groups={live.status.groups} />
           </>
         ) : story === undefined ? (

@@ -75,6 +75,18 @@ it('groups the events of a failover and of an operation, newest first', () => {
   ]);
 });
 
+it("keeps the old primary's return with a failover, but not the next outage", () => {
+  const events = [
+    event(100, 'primary-lost'),
+    event(102, 'primary-stopped', { member: 'n2' }),
+    event(105, 'member-error'),
+    event(115, 'attached'),
+  ];
+  expect(
+    storiesOf(events, [change(100, {})]).map((story) => story.events.map(({ kind }) => kind)),
+  ).toEqual([['primary-stopped'], ['primary-lost', 'member-error', 'attached']]);
+});
+
 it.each<[Partial<Filter>, boolean]>([
   [{}, true],
   [{ level: 'warning', group: 'main', member: 'n1' }, true],

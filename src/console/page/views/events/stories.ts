@@ -29,6 +29,9 @@ const LEVELS: readonly OrbitEvent['level'][] = ['info', 'warning', 'error'];
 const SLACK_MS = 2_000;
 /** The old primary may tell of its return well after its upstream has. */
 const RETURN_MS = 30_000;
+const OF_RETURN = /^(attached|member-joined|member-error|rewound|rewind-impossible)$/;
+/** Of the new primary, these tell of the next outage. */
+const OUTAGE = /^primary-(lost|hung|stopped|restart|resumed)$/;
 /** These go on whoever is the primary. */
 const UNRELATED = /^(backup|branch|console|drill|admin|passwords|volume|paused|resumed)/;
 /** Single events that are worth a line of their own although nothing is wrong. */
@@ -90,7 +93,8 @@ function duringOf(change: ChangeOfPrimary): (event: OrbitEvent) => boolean {
   return ({ time, kind, member, operation }) => {
     if (UNRELATED.test(kind) || (operation !== null && kind !== 'primary-lost')) return false;
     const at = Date.parse(time);
-    const isReturn = member === change.from && (kind === 'attached' || kind === 'member-joined');
+    if (member === change.to && at > Date.parse(change.time) && OUTAGE.test(kind)) return false;
+    const isReturn = member === change.from && OF_RETURN.test(kind);
     const after = isReturn ? RETURN_MS : SLACK_MS;
     return spans.some(([from, to]) => at >= from - SLACK_MS && at <= to + after);
   };

@@ -6,7 +6,7 @@ import { StateMark } from '../../common/marks.tsx';
 import { Prose, Section } from '../../common/parts.tsx';
 import { clock, day, duration, list, zone } from '../../format.ts';
 import { link } from '../../route.ts';
-import { events, live, now } from '../../state.ts';
+import { events, live, now, silentHosts } from '../../state.ts';
 import { language } from '../../texts.ts';
 import { isNotable, levelOf, storiesOf, type Story } from './stories.ts';
 import { t } from './texts.ts';
@@ -72,6 +72,15 @@ export function StoryMark({ story }: { story: Story }): JSX.Element {
   );
 }
 
+/** Each host keeps its own events. */
+export function MissingEvents(): JSX.Element | null {
+  return silentHosts.value.length === 0 ? null : (
+    <p class="missing-events">
+      <StateMark level="warn" /> {t().missing(list(silentHosts.value))}
+    </p>
+  );
+}
+
 /** For the overview. */
 export function LatestEvents(): JSX.Element {
   const latest = stories.value.filter(isNotable).slice(0, 5);
@@ -85,6 +94,7 @@ export function LatestEvents(): JSX.Element {
         </a>
       }
     >
+      <MissingEvents />
       {latest.length === 0 && <p class="quiet">{t().none}</p>}
       <ul class="latest-stories">
         {latest.map((story) => (
@@ -99,6 +109,12 @@ export function LatestEvents(): JSX.Element {
                   <StoryTitle story={story} />
                 </b>{' '}
                 <span class="quiet">{notesOf(story).join(t().comma)}</span>
+                {language.value === 'zh' && story.args[0] === 'event' && (
+                  <span class="quiet" lang="en">
+                    {' '}
+                    <Prose text={chiefOf(story).message} />
+                  </span>
+                )}
               </span>
             </a>
           </li>

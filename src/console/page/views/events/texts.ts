@@ -21,6 +21,7 @@ export const t = texts({
         ? `No change of primary is recorded for ${group}.`
         : `Group ${group} has had ${plural(failovers, 'failover')} and ${plural(switchovers, 'switchover')}.`,
     none: 'No event has arrived yet.',
+    missing: (hosts: string) => `Events of ${hosts} may be missing: no agent answers there.`,
     noMatch: 'No event matches the filter.',
     clear: 'Clear the filter',
     more: 'Show older events',
@@ -139,6 +140,7 @@ export const t = texts({
         ? `组 ${group} 没有主库切换的记录。`
         : `组 ${group} 共发生 ${failovers} 次故障切换、${switchovers} 次主动切换。`,
     none: '还没有收到事件。',
+    missing: (hosts) => `${hosts} 的 agent 没有应答，那里的事件可能缺失。`,
     noMatch: '没有符合条件的事件。',
     clear: '清除筛选',
     more: '显示更早的事件',
@@ -191,7 +193,7 @@ export const t = texts({
     kept: '已确认的提交没有丢失。',
     mayBeLost: (from) => `${from} 最后的提交可能已丢失。`,
     back: (from, span) => `${span}后，${from} 恢复为只读节点。`,
-    newLeader: '期间领导 agent 发生了更换，因此没有各阶段的耗时。',
+    newLeader: '期间 leader agent 发生了更换，因此没有各阶段的耗时。',
     noStart: '无法确定写入从何时开始等待。',
     facts: (time, group, term) => `${time}，组 ${group}，任期 ${term}`,
     log: (member) => `${member} 的日志`,
@@ -238,7 +240,7 @@ export const t = texts({
     running: '进行中',
     next: '待执行',
     waiting: (span) => `写入已等待 ${span}。`,
-    underWay: (from, to) => `${to} 正在接管 ${from}`,
+    underWay: (from, to) => `${to} 正在接替 ${from}`,
     stop: '',
     comma: '，',
   },

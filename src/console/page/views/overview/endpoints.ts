@@ -48,7 +48,7 @@ export function endpointsOf(
     readers: readers.map((one) => one.name),
   };
   const split = {
-    words: waits ? t().writesWait : writer ? t().toBoth : read.words,
+    words: waits ? t().writesWait : writer && read.readers[0] !== name ? t().toBoth : read.words,
     writer,
     readers: read.readers,
   };
@@ -66,8 +66,14 @@ export function endpointsOf(
     const words = sum === null ? way.words : t().clients(count(sum), sum === 1, way.words);
     const endpoint = { ...way, words };
     if (states.every((state) => state === 'up')) return endpoint;
-    if (states.includes('up')) return { ...endpoint, trouble: 'warn' };
-    if (states.includes('unknown')) return { ...endpoint, trouble: 'unknown' };
+    const worst = states.includes('down') ? 'down' : 'unknown';
+    const hosts = [
+      ...new Set(routers.filter((_, i) => states[i] === worst).map(({ host }) => host)),
+    ];
+    const where = hosts.length > 3 ? t().hosts(hosts.length) : list(hosts);
+    const why = (worst === 'down' ? t().routersOff : t().routersUnknown)(words, where);
+    if (states.includes('up')) return { ...endpoint, words: why, trouble: 'warn' };
+    if (states.includes('unknown')) return { ...endpoint, words: why, trouble: 'unknown' };
     return { ...endpoint, trouble: 'bad', words: t().shut, writer: null, readers: [] };
   };
 

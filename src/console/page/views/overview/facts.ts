@@ -82,12 +82,15 @@ function restorable(live: Live, group: GroupStatus, now: number): Fact {
     ...fact,
     // The lag is an upper bound, so it is rounded up.
     value: lag === 0 ? t().upToNow : t().upTo(ago(Math.ceil(lag / 1000) * 1000)),
-    note: from == null ? t().needsBackup : t().from(when(from, now)),
+    note:
+      from == null
+        ? t().needsBackup
+        : t().from(when(Math.ceil(Date.parse(from) / 1000) * 1000, now, 's')),
   };
 }
 
-const when = (time: string, now: number): string =>
-  `${day(time, now)} ${clock(time, 'min')} ${zone(time)}`;
+const when = (time: string | number, now: number, precision: 'min' | 's' = 'min'): string =>
+  `${day(time, now)} ${clock(time, precision)} ${zone(time)}`;
 
 /** How much WAL the standby site lacks. */
 export const siteLag = ({ status: { site } }: Live, group: GroupStatus): number | null =>

@@ -67,6 +67,13 @@ describe('the endpoints', () => {
     ]);
   });
 
+  it('say whose router is the trouble, and that the primary alone serves', () => {
+    const group = demoGroup({ routers: [...routers, demoRouter('h2')], members: [demoMember(1)] });
+    expect(words(group, demoLive([group], {}, ['h2'])).at(-1)).toBe(
+      'Split :6434 to n1; no news of the router on h2',
+    );
+  });
+
   it('name the successor only when it has been chosen', () => {
     const during = (name: 'elect' | 'replay'): string | undefined =>
       words(demoGroup({ routers }), {
@@ -136,7 +143,7 @@ describe('the facts', () => {
       const archive = { gap: null, lagMs: 800, ...more } as ArchiveStatus;
       return fact(1, demoLive([demoGroup({ archive })]))[0];
     };
-    expect(of({})).toBe('up to 1 s ago');
+    expect(of({})).toBe('until 1 s ago');
     expect(of({ lagMs: null })).toBe('not known');
     expect(of({ gap: { timeline: 1, from: '0/1', to: '0/2' } })).toBe('not to the present');
     expect(fact(1, demoLive())).toEqual(['only to a backup', 'WAL is not archived']);

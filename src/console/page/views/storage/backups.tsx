@@ -62,7 +62,7 @@ export function Archive({
       <Facts
         rows={[
           [t().state, <Aged>{condition}</Aged>],
-          [t().behind, <Aged>{`${duration(lagMs)}, ${bytes(lagBytes)}`}</Aged>],
+          [t().behind, <Aged>{`${duration(lagMs)} · ${bytes(lagBytes)}`}</Aged>],
           [
             t().upTo,
             <Aged>{lsn === null || timeline === null ? DASH : t().position(lsn, timeline)}</Aged>,

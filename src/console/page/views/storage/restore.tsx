@@ -7,6 +7,7 @@ import type { History } from '../../../api/history.ts';
 import {
   commandsFor,
   estimateMs,
+  estimateRoom,
   planAt,
   rangesOf,
   readMoment,
@@ -60,7 +61,7 @@ export function Restore({
   const query = { group, member: '', ...closeAxis(end, end) };
   const history = useFetched<History>(isSharded ? null : '/api/history', query, 10_000).data;
   const plan = planAt(window.backups, spans, at);
-  const isWrong = typed !== null && readMoment(typed) === null;
+  const isWrong = typed !== null && readMoment(typed, at) === null;
 
   const choose = (ms: number, keepsBar = false): void => {
     setTyped(null);
@@ -152,7 +153,7 @@ export function Restore({
             aria-invalid={isWrong}
             aria-describedby={`${id}-says`}
             onInput={({ currentTarget: { value } }) => {
-              const ms = readMoment(value);
+              const ms = readMoment(value, at);
               if (ms !== null) choose(ms);
               setTyped(value);
             }}
@@ -177,7 +178,10 @@ export function Restore({
         </div>
       )}
       {isWrong ? (
-        <Refused id={`${id}-says`} text={t().notAMoment(writeMoment(at))} />
+        <Refused
+          id={`${id}-says`}
+          text={t().notAMoment(writeMoment(Math.ceil((ends.at(-1) ?? at) / 1000) * 1000))}
+        />
       ) : plan.to === 'nothing' ? (
         <>
           <Refused id={`${id}-says`} text={t().refused[plan.reason] ?? t().cannot} />
@@ -255,7 +259,7 @@ function Plan({ id, backups, way }: { id: string; backups: Backups; way: Way }):
               : t().byTest(duration(Math.ceil(takes / 1000) * 1000), date(test!.startedAt))}
           </dd>
           <dt>{t().needs}</dt>
-          <dd>{t().free(bytes(backup.needs.room))}</dd>
+          <dd>{t().free(bytes(estimateRoom(way)))}</dd>
         </dl>
       </div>
       <Command text={commands.asNew} />
