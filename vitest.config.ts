@@ -32,6 +32,9 @@ const SLOW =
 /** These check that a short interruption costs no lease, which holds only if the cores are free. */
 const UPGRADES = 'test/{earlier-releases,replace-agents}.pg.test.ts';
 
+/** These replace modules, which needs a process of their own. */
+const MOCKED = 'src/**/*.mocked.test.ts';
+
 /**
  * Files that vary the faults or the setup of other tests, and take long. They run with
  * PGORBIT_TESTS=all, or if they are named.
@@ -119,7 +122,7 @@ export default defineConfig({
         test: {
           name: 'unit',
           include: [`${everywhere}/**/*.test.ts`],
-          exclude: ['**/*.pg.test.ts', 'sim/*.test.ts', '**/node_modules/**'],
+          exclude: ['**/*.pg.test.ts', 'sim/*.test.ts', MOCKED, '**/node_modules/**'],
           setupFiles: 'test/support/property-seed.ts',
           pool: 'threads',
           isolate: false,
@@ -131,6 +134,7 @@ export default defineConfig({
           sequence: { groupOrder: 0 },
         },
       },
+      { test: { name: 'mocked', include: [MOCKED], ...servers } },
       {
         test: { name: 'sim', include: ['sim/*.test.ts'], exclude: ['**/*.pg.test.ts'], ...servers },
       },

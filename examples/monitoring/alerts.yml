@@ -139,7 +139,7 @@ groups:
           description: "This much would be lost with the primary site. Check the network between the sites."
 
       - alert: PgorbitConnectionsHigh
-        expr: pgorbit_member_connections / pgorbit_member_max_connections > 0.8
+        expr: pgorbit_member_backends / pgorbit_member_max_connections > 0.8
         for: 5m
         labels: { severity: warning }
         annotations:

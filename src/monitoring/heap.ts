@@ -13,7 +13,8 @@ let kept = getHeapStatistics().used_heap_size;
 /** To be called after each request. It needs Node's option --expose-gc, which agents have. */
 export function tidyHeap(): void {
   requests += 1;
-  if (requests % LOOK_EVERY > 0 || getHeapStatistics().used_heap_size < kept + GARBAGE_BYTES) return;
+  if (requests % LOOK_EVERY > 0 || getHeapStatistics().used_heap_size < kept + GARBAGE_BYTES)
+    return;
   globalThis.gc?.();
   kept = getHeapStatistics().used_heap_size;
 }

@@ -59,15 +59,17 @@ describe('the ports of monitoring', () => {
     expect(portsOf(keepPorts(chosen, twoMembers()))).toEqual([]);
   });
 
-  it('are chosen again if the manifest gives them to another member', () => {
-    const taken = wanted();
-    taken.groups['main']!.members['n2']!.healthPort = 8008;
-    expect(portsOf(keepPorts(chosen, taken)).slice(0, 2)).toEqual([null, 8008]);
+  it.each([8008, 7502, 5433])('refuse %i, which the cluster has chosen for another use', (port) => {
+    const clash = wanted();
+    clash.groups['main']!.members['n2']!.healthPort = port;
+    expect(() => keepPorts(chosen, clash)).toThrow(`port ${port} of 127.0.0.1 would serve`);
   });
 
-  it('are checked if the cluster has used them for something else', () => {
-    const clash = wanted();
-    clash.groups['main']!.members['n2']!.healthPort = 5433;
-    expect(newMonitoringPorts(chosen, keepPorts(chosen, clash))).toMatchObject([{ port: 5433 }]);
+  it('can be swapped, and are checked if they are new', () => {
+    const swapped = wanted();
+    swapped.groups['main']!.members['n1']!.healthPort = 8009;
+    swapped.groups['main']!.members['n2']!.healthPort = 8008;
+    swapped.hosts['h1']!.metricsPort = 9000;
+    expect(newMonitoringPorts(chosen, keepPorts(chosen, swapped))).toMatchObject([{ port: 9000 }]);
   });
 });

@@ -2,6 +2,7 @@
 import type { AgentAddress } from '../../model/agents.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from '../../manifest/routers.ts';
+import { PgorbitError } from '../../system/errors.ts';
 
 /** The first port for PostgreSQL; 5432 is left to a server that the machine may have already. */
 export const FIRST_MEMBER_PORT = 5433;
@@ -12,7 +13,10 @@ const FIRST_METRICS_PORT = 7500;
 /** Patroni's port, which the configurations of load balancers name. */
 const FIRST_HEALTH_PORT = 8008;
 
-/** Returns `after` with its unspecified ports filled in from `before` and from `agents`. */
+/**
+ * Returns `after` with its unspecified ports filled in from `before` and from `agents`.
+ * @throws PgorbitError `port-in-use` if a port of `monitoring` would then have two uses
+ */
 export function keepPorts(
   before: ClusterSpec | null,
   after: ClusterSpec,
@@ -38,12 +42,23 @@ export function keepPorts(
       for (const endpoint of ROUTER_ENDPOINTS) group.router.ports[endpoint] ??= ports[endpoint];
   }
   const kept = before === null ? [] : monitoringPorts(before);
-  for (const { what, host, address, port, assign } of monitoringPorts(spec)) {
+  for (const { what, host, port, assign } of monitoringPorts(spec)) {
     const old = kept.find((one) => one.what === what && one.host === host)?.port;
-    // If the manifest gives that port to something else, another one is chosen.
-    if (port === null && old != null && !usedPorts(spec, address).includes(old)) assign(old);
+    if (port === null && old != null) assign(old);
   }
+  refuseShared(spec);
   return spec;
+}
+
+/** No port moves by itself, because load balancers and Prometheus are configured with it. */
+function refuseShared(spec: ClusterSpec): void {
+  for (const { what, address, port } of monitoringPorts(spec))
+    if (usedPorts(spec, address).filter((other) => other === port).length > 1)
+      throw new PgorbitError(
+        'port-in-use',
+        `port ${port} of ${address} would serve ${what}, and another part of the cluster as well`,
+        { hint: 'choose another port; `pgorbit status --json` shows those that are in use' },
+      );
 }
 
 /** A port of `monitoring`: that of a host's metrics, or of a member's health checks. */

@@ -9,3 +9,4 @@ groups:
       n2: { promote: off }
       n3: { reads: never }
       s1: { role: standby, reads: false }
+      n4: { tags: { zone: east, nofailover: true, noloadbalance: true } }

@@ -91,7 +91,7 @@ const CASES: Record<string, Case> = {
     fires: 'ReplicationLag',
   },
   'many connections': {
-    fault: ({ reports }) => (reports.n1.sessions = 90),
+    fault: ({ reports }) => (reports.n1.activity = { ...reports.n1.activity!, backends: 90 }),
     fires: 'ConnectionsHigh',
   },
   'an old prepared transaction': {

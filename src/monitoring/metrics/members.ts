@@ -127,8 +127,12 @@ export const MEMBER_SERIES: Series[] = [
       ({ report }) => (report.inRecovery === false ? report.activity?.writes : null),
     ],
     pgorbit_member_connections: [
-      "Client connections, without the agent's.",
+      "Client connections, without pgorbit's own.",
       ({ report }) => report.sessions,
+    ],
+    pgorbit_member_backends: [
+      "The connections that count against max_connections, with pgorbit's own.",
+      ({ report }) => report.activity?.backends,
     ],
     pgorbit_member_max_connections: [
       'The setting max_connections.',
