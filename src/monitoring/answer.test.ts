@@ -186,6 +186,7 @@ describe('documents', () => {
       { name: 'n3', state: 'unknown', lsn: 'unknown', lag: 'unknown' },
     ]);
     expect(ask(viewOf('n2', { heardMs: 60_000 }), '/cluster').body).not.toContain('leader');
+    expect(document(viewOf('n2', { heardMs: 60_000 }), '/patroni').cluster_unlocked).toBe(true);
   });
 
   it("show none of PostgreSQL's settings", () => {

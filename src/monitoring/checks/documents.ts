@@ -101,7 +101,7 @@ export function patroni(view: View): object {
     state: isAlive(view) ? stateOf(report?.state) : 'unknown',
     role: roleOf(view),
     ...serverFields(view),
-    ...(record?.primary == null && { cluster_unlocked: true }),
+    ...((record?.primary == null || statusOf(view) === null) && { cluster_unlocked: true }),
     ...(record?.pausedSince !== undefined && { pause: true }),
     dcs_last_seen: heardMs === Infinity ? 0 : Math.floor((now - heardMs) / 1000),
     ...withTags(view, name),

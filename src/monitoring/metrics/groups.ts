@@ -83,7 +83,7 @@ export const GROUP_SERIES: Series[] = [
         ({ time }) => timestamp(time),
       ],
       pgorbit_group_primary_change_duration_seconds: [
-        'For how long the group accepted no writes in each of them.',
+        'For how long the group accepted no writes in each of them, if one leading agent has seen all of it.',
         ({ waitedMs }) => seconds(waitedMs),
       ],
     },

@@ -89,8 +89,8 @@ export const PATRONI_SERIES: Series[] = family(
       ({ report }) => report.pendingRestart.length > 0,
     ],
     patroni_cluster_unlocked: [
-      '1 while the group has no primary, as far as this host knows.',
-      ({ record }) => record.primary === null,
+      '1 while the group has no primary, or this host hears from no leading agent.',
+      ({ record }, { status }) => record.primary === null || status === null,
     ],
     patroni_is_paused: [
       '1 while the cluster is paused.',
