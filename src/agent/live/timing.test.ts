@@ -161,6 +161,26 @@ describe('a failover', () => {
     expect(scene.timing.last).toMatchObject({ cause: 'silent', waitedMs });
   });
 
+  describe('of a primary that stopped while no agent could watch it has no wait', () => {
+    const UNSEEN = { cause: 'unknown', waitedMs: null };
+
+    it('for a new leader, whatever the replicas still say', () => {
+      const scene = new Watched();
+      const { n1 } = scene.reports;
+      delete scene.reports['n1'];
+      scene.leads = 2;
+      scene.now += 25_000;
+      scene.look();
+      scene.reports['n1'] = n1!;
+      expect(scene.step(300, CRASH).promoted(200).timing.last).toMatchObject(UNSEEN);
+    });
+
+    it('for a leader that was frozen, and first gets an old report', () => {
+      const scene = new Watched().step(25_000).step(300, CRASH);
+      expect(scene.promoted(200).timing.last).toMatchObject(UNSEEN);
+    });
+  });
+
   it('of a primary that hangs counts from the beginning of the hang', () => {
     const scene = new Watched().step(0, { n1: { stall: { cause: 'postmaster', forMs: 15_000 } } });
     expect(scene.promoted(200).timing.last).toMatchObject({ cause: 'hang', waitedMs: 15_220 });

@@ -28,10 +28,16 @@ export interface Trouble {
 export interface Health {
   /** When the primary was last known to work; null if it never was. */
   workedAt: number | null;
+  /**
+   * When its own agent last said that it runs, and from when on that is believed to be new; null
+   * until it was ready. After a freeze, reports arrive that have waited in a socket, and replicas
+   * repeat what they knew before.
+   */
+  own: { at: number; trustedFrom: number } | null;
   trouble: Trouble | null;
 }
 
-export const UNKNOWN_HEALTH: Health = { workedAt: null, trouble: null };
+export const UNKNOWN_HEALTH: Health = { workedAt: null, own: null, trouble: null };
 
 /** A report may repeat what its agent has observed this long ago. */
 const OBSERVED_MS = 1_000;
@@ -44,7 +50,7 @@ export function watchHealth(health: Health, { record, seen, now }: Sight): Healt
   if (primary === undefined) return health;
   const { workedAt, trouble } = health;
   const found = (cause: Cause, since: number | null): Health => ({
-    workedAt,
+    ...health,
     trouble: { cause, since: trouble === null ? since : trouble.since },
   });
   const report = own !== undefined && now - own.at <= FRESH_MS ? own.report : null;
@@ -63,17 +69,26 @@ export function watchHealth(health: Health, { record, seen, now }: Sight): Healt
     );
     const last = Math.max(...heard);
     return last > Math.max(workedAt ?? -Infinity, own?.at ?? -Infinity)
-      ? { workedAt: last, trouble: null }
+      ? { ...health, workedAt: last, trouble: null }
       : health;
   }
   if (report.stall !== undefined) return found('hang', own.at - report.stall.forMs);
   // Nothing shows for how long commits had hung before the image was given up.
   if (report.unattached) return found('storage', null);
+  const before = health.own;
+  const isAfterGap = before !== null && own.at - before.at > FRESH_MS;
   if (report.pid === null || report.cleanStop === false) {
+    // Its agent may have stopped it long ago, when the lease ran out.
+    if (before === null || isAfterGap || own.at < before.trustedFrom)
+      return found(report.empty ? 'storage' : (trouble?.cause ?? 'unknown'), null);
     const since = workedAt !== null && own.at - workedAt <= GAP_MS ? own.at : workedAt;
     return found(report.empty ? 'storage' : (trouble?.cause ?? 'down'), since);
   }
-  return report.ready ? { workedAt: own.at, trouble: null } : health;
+  const trustedFrom = isAfterGap ? own.at + GAP_MS : (before?.trustedFrom ?? own.at);
+  const heard = { at: own.at, trustedFrom };
+  return report.ready
+    ? { workedAt: own.at, own: heard, trouble: null }
+    : { ...health, own: before && heard };
 }
 
 /** Why the promotion that has just begun replaces `from`, and since when writes have waited. */

@@ -17,6 +17,8 @@ interface Entry {
   name: string;
   /** What it is. */
   note: string;
+  /** Its name on the command line, by which it is found too. */
+  command?: string;
   open: () => void;
 }
 
@@ -50,6 +52,7 @@ function actions(severalGroups: boolean): Entry[] {
   return actionsOf(live.value.status).map((request) => ({
     name: `${actionName(request)}${severalGroups && 'group' in request ? ` (${request.group})` : ''}`,
     note: t().action,
+    command: request.kind,
     open: () => openAction(request),
   }));
 }
@@ -60,8 +63,8 @@ export function Finder(): JSX.Element {
   // By name, because the list follows the cluster while it is open.
   const [marked, setMarked] = useState<string | null>(null);
   const words = query.toLowerCase().split(/\s+/);
-  const found = entries().filter(({ name, note }) =>
-    words.every((word) => `${name} ${note}`.toLowerCase().includes(word)),
+  const found = entries().filter(({ name, note, command = '' }) =>
+    words.every((word) => `${name} ${note} ${command}`.toLowerCase().includes(word)),
   );
   const at = Math.max(
     0,

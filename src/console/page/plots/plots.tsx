@@ -217,7 +217,7 @@ function Mark(props: { change: ChangeOfPrimary; share: number; before: number })
       style={{ left: `${before * 100}%`, width: `${(share - before) * 100}%` }}
     >
       <span class="small quiet">
-        <span>{`${clock(change.time, 'min')} ${t().kinds[change.kind]}${waited}`}</span>
+        <span>{`${clock(change.began, 'min')} ${t().kinds[change.kind]}${waited}`}</span>
       </span>
     </li>
   );

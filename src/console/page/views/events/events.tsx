@@ -11,7 +11,7 @@ import { language } from '../../texts.ts';
 import type { View, ViewProps } from '../view.ts';
 import { EventTable, EveryEvent } from './list.tsx';
 import { changeUnderWay, PhaseBars, RunningPhases } from './phases.tsx';
-import { isNotable, type Story } from './stories.ts';
+import { notableOf, type Story } from './stories.ts';
 import { chiefOf, MissingEvents, notesOf, stories, StoryMark, StoryTitle } from './story.tsx';
 import { t } from './texts.ts';
 
@@ -79,7 +79,7 @@ function Summary({ live, group }: Omit<ViewProps, 'args'>): JSX.Element {
 }
 
 function Stories({ chosen }: { chosen: string }): JSX.Element {
-  const listed = stories.value.filter(isNotable).slice(0, STORIES_LISTED);
+  const listed = notableOf(stories.value).slice(0, STORIES_LISTED);
   const current = (address: string): 'page' | undefined =>
     address === chosen ? 'page' : undefined;
   return (

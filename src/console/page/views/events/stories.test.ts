@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { ChangeOfPrimary, Phase } from '../../../../model/live.ts';
 import type { OrbitEvent } from '../../../../system/event.ts';
 import { axisOf } from './axis.ts';
-import { matches, storiesOf, type Filter } from './stories.ts';
+import { matches, notableOf, storiesOf, type Filter } from './stories.ts';
 import { chineseTitle } from './titles.ts';
 
 const at = (second: number): string => new Date(second * 1000).toISOString();
@@ -85,6 +85,13 @@ it("keeps the old primary's return with a failover, but not the next outage", ()
   expect(
     storiesOf(events, [change(100, {})]).map((story) => story.events.map(({ kind }) => kind)),
   ).toEqual([['primary-stopped'], ['primary-lost', 'member-error', 'attached']]);
+});
+
+it('lists an error that repeats itself once', () => {
+  const events = ['archive-error', 'archive-error', 'backup-failed', 'archive-error'].map(
+    (kind, second) => event(second, kind, { level: 'error' }),
+  );
+  expect(notableOf(storiesOf(events, [])).map(({ time }) => time)).toEqual([3, 2, 1].map(at));
 });
 
 it.each<[Partial<Filter>, boolean]>([

@@ -103,8 +103,19 @@ function duringOf(change: ChangeOfPrimary): (event: OrbitEvent) => boolean {
 export const levelOf = ({ events }: Story): OrbitEvent['level'] =>
   LEVELS.findLast((level) => events.some((event) => event.level === level)) ?? 'info';
 
-export const isNotable = (story: Story): boolean =>
+const isNotable = (story: Story): boolean =>
   story.args[0] !== 'event' || levelOf(story) !== 'info' || NOTABLE.test(story.events[0]!.kind);
+
+/** The stories that are worth a line. Of an error that repeats itself, only the newest is. */
+export function notableOf(stories: readonly Story[]): Story[] {
+  const errorOf = (story: Story | undefined): string | null => {
+    const event = story?.args[0] === 'event' ? story.events[0] : undefined;
+    return event?.level === 'error' ? [event.kind, event.group, event.member].join() : null;
+  };
+  return stories
+    .filter(isNotable)
+    .filter((story, i, all) => errorOf(story) === null || errorOf(story) !== errorOf(all[i - 1]));
+}
 
 /** @param titleOf the title that the page shows for an event, which is searched too */
 export function matches(

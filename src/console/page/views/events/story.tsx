@@ -8,7 +8,7 @@ import { clock, day, duration, list, zone } from '../../format.ts';
 import { link } from '../../route.ts';
 import { events, live, now, silentHosts } from '../../state.ts';
 import { language } from '../../texts.ts';
-import { isNotable, levelOf, storiesOf, type Story } from './stories.ts';
+import { levelOf, notableOf, storiesOf, type Story } from './stories.ts';
 import { t } from './texts.ts';
 import { chineseTitle } from './titles.ts';
 import './events.css';
@@ -83,7 +83,7 @@ export function MissingEvents(): JSX.Element | null {
 
 /** For the overview. */
 export function LatestEvents(): JSX.Element {
-  const latest = stories.value.filter(isNotable).slice(0, 5);
+  const latest = notableOf(stories.value).slice(0, 5);
   return (
     <Section
       title={t().happened}

@@ -72,6 +72,10 @@ function restorable(live: Live, group: GroupStatus, now: number): Fact {
   if (archives.some((one) => one!.gap !== null))
     return { ...fact, value: t().notToNow, note: t().gap };
   const { backups } = group;
+  const isUnread =
+    backups?.errors.some(({ task }) => task === 'look') ||
+    (backups?.last === null && group.archive?.error != null);
+  if (isUnread) return { ...fact, value: t().notKnown, note: t().unread };
   if (backups?.last === null) return { ...fact, value: t().noBackup, note: t().noBackupWhy };
   if (backups?.restorableFrom === null) return { ...fact, value: t().notToNow };
   const lags = archives.map((one) => one!.lagMs);
@@ -126,7 +130,7 @@ function lastChange(live: Live, group: GroupStatus, now: number): Fact {
   if (last === undefined) return { label, value: t().noneYet };
   return {
     label,
-    value: when(last.time, now),
+    value: when(last.began, now),
     href: groupLink(group.name, 'events', ...changeArgs(last)),
     note:
       last.waitedMs === null

@@ -1,6 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ArchiveStatus, GroupStatus } from '../../../../model/api.ts';
+import type { BackupStatus } from '../../../../model/backups.ts';
 import type { Live, Risk } from '../../../../model/live.ts';
 import { demoChanging, demoGroup, demoLive, demoMember, demoRouter } from '../../testing/demo.ts';
 import { endpointsOf } from './endpoints.ts';
@@ -121,7 +122,7 @@ describe('the facts', () => {
     expect(of([], [], [])).toEqual(['any one host', 'n2 would take over']);
     expect(of([], [], ['storage'])).toEqual(['h1 or h2', 'but not h3: it has the volume']);
     expect(of(['router'], ['machine'])).toEqual([
-      'n1, but no host',
+      'the server n1, but no host',
       'n2 would take over; the hosts share a machine',
     ]);
     expect(of(['paused'], ['machine'])).toEqual(['no host', 'the cluster is paused']);
@@ -138,6 +139,15 @@ describe('the facts', () => {
     ).toBe('h1');
   });
 
+  it('do not take a repository that is away for an empty one', () => {
+    const of = (...tasks: string[]): unknown => {
+      const archive = { gap: null, lagMs: 0, error: null } as ArchiveStatus;
+      const backups = { last: null, errors: tasks.map((task) => ({ task })) } as BackupStatus;
+      return fact(1, demoLive([demoGroup({ archive, backups })]))[0];
+    };
+    expect([of(), of('look')]).toEqual(['not yet', 'not known']);
+  });
+
   it('promise no restore that the archive does not allow', () => {
     const of = (more: Partial<ArchiveStatus>): unknown => {
       const archive = { gap: null, lagMs: 800, ...more } as ArchiveStatus;
@@ -146,6 +156,6 @@ describe('the facts', () => {
     expect(of({})).toBe('until 1 s ago');
     expect(of({ lagMs: null })).toBe('not known');
     expect(of({ gap: { timeline: 1, from: '0/1', to: '0/2' } })).toBe('not to the present');
-    expect(fact(1, demoLive())).toEqual(['only to a backup', 'WAL is not archived']);
+    expect(fact(1, demoLive())).toEqual(['no earlier moment', 'WAL is not archived']);
   });
 });

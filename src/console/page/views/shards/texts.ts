@@ -58,7 +58,7 @@ export const t = texts({
     touched: 'rows a second',
     size: 'size',
     sessions: 'connections',
-    lag: 'slowest copy',
+    lag: 'largest replica lag',
     shards: 'shards',
     fair: (share: string) => `fair share, ${share}`,
 
