@@ -100,6 +100,7 @@ groups:
     };
     await expect.poll(counted, { ...POLL, interval: 1_000 }).toEqual(['main']);
     await expectLabels('pgorbit_member_running == 1', 'member', ['n1', 'n2', 'n3']);
+    await expectLabels('pgorbit_member_disk_free_bytes > 0', 'member', ['n1', 'n2', 'n3']);
     await expectLabels('sum by (scope) (patroni_primary) == 1', 'scope', ['test/main']);
     await expectQuiet(prometheus);
 

@@ -139,6 +139,10 @@ export class HostMembers {
     });
   }
 
+  places(): Place[] {
+    return [...this.#running.values()].map(({ place }) => place);
+  }
+
   /** The members of this host whose servers have finished starting. */
   listening(): { member: string; pid: number; port: number }[] {
     return this.reports().flatMap(({ group, member, pid, state }) => {

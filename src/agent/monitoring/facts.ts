@@ -91,16 +91,21 @@ function volumesHere(agent: Agent): { name: string; path: string }[] {
   );
 }
 
-/** The data directories, by member, that are on a disk or an image of their own. */
+/**
+ * The folders, by member, that are on a disk or an image of their own. A member that does not run
+ * counts too, because a full disk stops it. Its image may not be mounted, however.
+ */
 function foldersHere(agent: Agent): Map<string, string> {
   const cluster = specOf(agent);
-  const own = agent.members.dataFolders().filter(({ group, member }) => {
-    const spec = cluster?.groups[group];
-    const record = agent.view.groups.get(group)?.record.members[member];
+  const running = new Set(agent.members.dataFolders().map(keyOf));
+  const own = agent.members.places().filter((place) => {
+    const spec = cluster?.groups[place.group];
+    const record = agent.view.groups.get(place.group)?.record.members[place.member];
     if (spec === undefined || record === undefined) return false;
-    return volumeOf(spec, record) === null || storageHostOf(cluster!, spec, record) !== undefined;
+    if (volumeOf(spec, record) === null) return true;
+    return storageHostOf(cluster!, spec, record) !== undefined && running.has(keyOf(place));
   });
-  return new Map(own.map((one) => [keyOf(one), one.dataDir]));
+  return new Map(own.map((place) => [keyOf(place), place.dir]));
 }
 
 /** A server that is known to hang is not asked, because each attempt would leave a process. */

@@ -151,7 +151,7 @@ export const MEMBER_SERIES: Series[] = [
       ({ prepared }) => prepared?.oldestSeconds,
     ],
     pgorbit_member_disk_size_bytes: [
-      'The size of the file system of a running server, unless it is a shared volume.',
+      'The size of the file system of its data, unless that is a shared volume.',
       ({ space }) => space?.total,
     ],
     pgorbit_member_disk_free_bytes: [
