@@ -53,6 +53,25 @@ it('shows who does what', async () => {
   await expect.poll(() => page.title()).toBe('Overview · shop · pgorbit');
 });
 
+it('has connections left for a seventh tab, and updates a tab that is shown again', async () => {
+  // A headless browser hides no tab by itself.
+  const setHidden = (tab: Page, hidden: boolean) =>
+    tab.evaluate(`Object.defineProperty(document, 'hidden', { value: ${hidden}, configurable: true });
+      document.dispatchEvent(new Event('visibilitychange'))`);
+  const tabs: Page[] = [];
+  for (let i = 0; i < 6; i += 1) {
+    tabs.push(await page.context().newPage());
+    await tabs[i]!.goto(page.url());
+    await says(tabs[i]!, HEALTHY);
+    await setHidden(tabs[i]!, true);
+  }
+  const [first] = tabs as [Page];
+  await expect.poll(() => first.locator('h1').textContent()).not.toMatch(HEALTHY);
+  await setHidden(first, false);
+  await says(first, HEALTHY);
+  for (const tab of tabs) await tab.close();
+});
+
 it('works by keyboard', async () => {
   await page.keyboard.press('Tab');
   await page.keyboard.press('Enter');

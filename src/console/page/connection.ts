@@ -50,6 +50,8 @@ let stream: EventSource | undefined;
 let timer: number | undefined;
 let link: Link['state'] | 'moving' | undefined;
 let isProbing = false;
+/** Whether this tab is hidden, and leaves its connection to others. */
+let isResting = true;
 let ticketsAskedAt = -Infinity;
 /** By host. `pid` is that of its agent: a new agent may have lost the ticket, or have another port. */
 const tickets = new Map<string, Ticket & { pid: number | null | undefined }>();
@@ -118,10 +120,29 @@ export async function logOut(): Promise<void> {
   end();
 }
 
-/** Opens the stream, and keeps it open. Call it once. */
+/**
+ * Opens the stream, and keeps it open. Call it once. A browser has six connections to a server, so
+ * at most one hidden tab keeps its stream, for the state in its title.
+ */
 export function connect(to: Listeners): void {
   listeners = to;
-  void open();
+  let hasLock = false;
+  const follow = (): void => {
+    const rests = document.hidden && !hasLock;
+    if (rests === isResting || isOver()) return;
+    isResting = rests;
+    clearTimeout(timer);
+    stream?.close();
+    if (!rests) void open();
+  };
+  document.addEventListener('visibilitychange', follow);
+  follow();
+  // There are no locks on a page that the browser thinks insecure.
+  void navigator.locks?.request('stream', () => {
+    hasLock = true;
+    follow();
+    return new Promise(() => undefined);
+  });
 }
 
 /** Goes to the same view on one of the `others` of a lost link. */
@@ -150,14 +171,15 @@ async function open(): Promise<void> {
   try {
     await readSession(AbortSignal.timeout(SILENCE_MS));
   } catch (error) {
-    if (isOver()) return;
+    if (isOver() || isResting) return;
     if (error instanceof ApiError && error.status !== 0) return after(2 * RETRY_MS, open);
     link = 'lost';
     listeners?.link({ state: link, others: [...tickets.keys()].sort() });
     void probe();
     return after(RETRY_MS, open);
   }
-  if (isOver()) return;
+  if (isOver() || isResting) return;
+  stream?.close();
   const reopen = (): void => {
     stream?.close();
     after(RETRY_MS, open);
