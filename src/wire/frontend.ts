@@ -67,6 +67,7 @@ export const saslInitial = (mechanism: string, response: string): Buffer => {
 export const saslResponse = (response: string): Buffer => message('p', Buffer.from(response));
 export const copyData = (payload: Buffer): Buffer => message('d', payload);
 export const copyDone = (): Buffer => message('c');
+export const terminate = (): Buffer => message('X');
 export const copyFail = (reason: string): Buffer => message('f', cstring(reason));
 
 export function parseSaslInitial(payload: Buffer): { mechanism: string; response: string } {

@@ -5,6 +5,7 @@
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { identifyServer, startReplication } from '../../wal/receive.ts';
+import { terminate } from '../../wire/frontend.ts';
 import { sentAt, StatusMessage } from '../../wire/replication.ts';
 import type { ReplicationClient } from '../../wire/replication-client.ts';
 import type { SystemFolder } from '../repository.ts';
@@ -99,5 +100,12 @@ async function ask(client: ReplicationClient): Promise<Complete | null> {
   const { type, payload } = await client.next();
   if (type !== 'd') return null;
   const at = sentAt(payload) - (performance.now() - asked);
+  await leave(client);
   return { at, timeline, lsn: formatLsn(position) };
+}
+
+/** Lets the server close the connection. It would log a stream that is cut off, every time. */
+async function leave(client: ReplicationClient): Promise<void> {
+  client.write(terminate());
+  while ((await client.next().catch(() => null)) !== null);
 }

@@ -12,6 +12,7 @@ import { takeBackup } from '../take.ts';
 import { SLOT, archivedBy, archiverOf, startedIn } from '../testing/archiver.ts';
 import { takeOptions } from '../testing/server.ts';
 import { chainOf, verifyStored } from '../verify.ts';
+import { askPrimary } from './complete.ts';
 import { configFile, logFile } from './files.ts';
 import { adoptArchiver, startArchiver } from './process.ts';
 import { cleanUpIn, smallDisk, temporaryFolder } from '../../system/testing/fixtures.ts';
@@ -76,6 +77,18 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     names.map((name) => Number.parseInt(name.slice(16), 16));
   const whole = (names: string[]): void =>
     expect(numbers(names)).toEqual(numbers(names).map((_, i) => numbers(names)[0]! + i));
+
+  it("asks for the primary's position without a complaint in its log", async () => {
+    const { sources, account } = config;
+    const servers = sources.map(({ address, ...source }) => ({
+      ...source,
+      host: address,
+      ...account,
+    }));
+    expect(await askPrimary(servers, new AbortController().signal, 60_000)).not.toBeNull();
+    await archived();
+    expect(server.log).not.toContain('unexpected EOF on standby connection');
+  });
 
   it('archives an exact copy of the WAL through its slot, and reports its position', async () => {
     await archived();
