@@ -62,6 +62,7 @@ const LONG = [
   'test/histories',
   'test/hosts',
   'test/interrupted',
+  'test/little-wal',
   'test/lost-hosts',
   'test/lost-wal',
   'test/maintenance',

@@ -55,7 +55,7 @@ describe('simulated groups', () => {
     'lose commits to a reverted disk only if a voter is absent, too: %s',
     async (fault, loses) => {
       const lives: Outcome[] = [];
-      for (let seed = 1; seed <= 8; seed += 1)
+      for (let seed = 1; seed <= (EVERYTHING || loses ? 8 : 4); seed += 1)
         lives.push(
           await runSeed({ seed, topology: 'local-quorum', faults: [fault], wishes: 'none' }),
         );

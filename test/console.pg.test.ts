@@ -10,6 +10,7 @@ import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { carryOut, GIVEN_UP, start } from './support/console-actions.ts';
 import { sharedManifest } from './support/manifest.ts';
+import { EVERYTHING } from './support/versions.ts';
 
 const MARKUP = '<img src=x onerror=document.title=1><b id=planted>';
 
@@ -22,8 +23,9 @@ let second: Page;
 const says = (head: RegExp): Promise<void> => page.locator('h1', { hasText: head }).waitFor();
 const openRow = (of: Page): Locator => of.locator('.acts .act[open]');
 
-async function expectAccessible(of: Page): Promise<void> {
-  await expect.poll(() => accessibilityFaults(of)).toEqual([]);
+/** axe-core takes seconds, so only PGORBIT_TESTS=all runs it on more than the overview and a dialog. */
+async function expectAccessible(of: Page, always = false): Promise<void> {
+  if (always || EVERYTHING) await expect.poll(() => accessibilityFaults(of)).toEqual([]);
 }
 
 beforeAll(async () => {
@@ -53,7 +55,7 @@ test('a link logs in once', async () => {
   const { url } = await cluster.must<{ url: string }>('console');
   page = await browser.visit(url);
   await says(/^Healthy: n\d takes the writes/);
-  await expectAccessible(page);
+  await expectAccessible(page, true);
 
   second = await browser.visit(url);
   await second.getByRole('heading', { name: 'This link was used already' }).waitFor();
@@ -148,7 +150,7 @@ test('a branch is created, and its URI works', async () => {
   await dialog.getByText('a name is a lower-case letter').waitFor();
   await dialog.getByRole('textbox', { name: 'Name' }).fill('review');
   await dialog.getByText('pgorbit branch create review --cluster test').waitFor();
-  await expectAccessible(page);
+  await expectAccessible(page, true);
   expect(await carryOut(dialog)).toContain('Done in');
   await page.keyboard.press('Escape');
 

@@ -99,7 +99,7 @@ describe.each(onVersion(18))('a disk that goes back in time, PostgreSQL %i', (ve
     expect(await told('primary-behind')).toEqual(['n1']);
   });
 
-  test('loses no commit between `down` and `up`, which otherwise change nothing', async () => {
+  longTest('loses no commit between `down` and `up`, which otherwise change nothing', async () => {
     await askMember(
       cluster,
       'create table notes (id int); create unlogged table cache as select 1',
