@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { GroupRecord } from '../../model/record.ts';
+import type { MemberReport } from '../../model/report.ts';
 import { EVERYTHING } from '../../system/testing/long-tests.ts';
 import { SEED, seeded } from '../../system/testing/random.ts';
 import { down, memberRecord, reportOn, Scene } from '../group/testing/build.ts';
@@ -25,6 +26,20 @@ describe('a claim', () => {
     expect(claimFor(record, reportOn('n1', { term: 0 }), undefined)).toBeNull();
     expect(claimFor(record, reportOn('n1', { inRecovery: true }), claim)).toBeNull();
     expect(claimFor(record, silent, undefined)).toBeNull();
+  });
+
+  it('is made for the candidate of a failover once it is promoted, and no sooner', () => {
+    const scene = new Scene();
+    scene.reports['n1'] = reportOn('n1', down(false));
+    scene.decide();
+    const { promotion, term } = scene.record!;
+    const claimOn = (report: Partial<MemberReport>) =>
+      claimFor(scene.record!, reportOn(promotion!.candidate, report), undefined);
+    expect([claimOn({ term }), claimOn({ inRecovery: false })]).toEqual([null, null]);
+    expect(claimOn({ term, inRecovery: false })).toMatchObject({
+      member: promotion!.candidate,
+      term,
+    });
   });
 
   it('is not made for a replica that somebody has promoted by hand', () => {

@@ -11,6 +11,10 @@ export type Claim = Omit<CheckClaim, 'holds'> & {
   pid: number;
 };
 
+/** A candidate counts as soon as it is promoted, so that its check waits for no further record. */
+const writerOf = ({ primary, promotion, standbySite }: GroupRecord): string | null =>
+  primary ?? (promotion?.phase === 'promote' && !standbySite ? promotion.candidate : null);
+
 /**
  * What the agent of a member claims for it; null if the member is not the running primary. The
  * leading member of a standby site counts as its primary.
@@ -21,12 +25,13 @@ export function claimFor(
   report: MemberReport,
   before: Claim | undefined,
 ): Claim | null {
-  const { group, term, primary, standbySite = false } = record;
+  const { group, term, standbySite = false } = record;
   const { member, pid, state, inRecovery } = report;
   const goal = record.members[member]?.goal.kind;
-  const serves = goal === 'checkpoint' || goal === (standbySite ? 'follow' : 'primary');
+  const serves =
+    goal === 'checkpoint' || goal === 'promote' || goal === (standbySite ? 'follow' : 'primary');
   const runs = pid !== null && state !== 'stopping' && report.cleanStop !== false;
-  if (primary !== member || !serves || !runs) return null;
+  if (writerOf(record) !== member || !serves || !runs) return null;
   const claim = { group, member, term, pid };
   if (inRecovery === null) return isSame(before, claim) ? claim : null;
   return inRecovery === standbySite && (standbySite || report.term === term) ? claim : null;
@@ -136,7 +141,7 @@ export class GrantedLeases {
       if (known === null) return [];
       const { record, overMs } = known;
       const isPrimary =
-        record.primary === claim.member &&
+        writerOf(record) === claim.member &&
         record.term === claim.term &&
         record.members[claim.member]?.host === host;
       if (!isPrimary || !this.#isFree(host, claim, record, now, overMs)) return [];
