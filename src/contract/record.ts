@@ -30,7 +30,8 @@ import {
   variants,
   word,
 } from './schema.ts';
-import { role } from './spec.ts';
+import { lastUpgrade } from './upgrade.ts';
+import { engine, role } from './spec.ts';
 
 const predecessors = list(objectOf<Predecessor>({ member: text, host: text, onlyFollowed: flag }));
 const catchUp = nullable(objectOf<CatchUp>({ ...positionFields, upstream: endpoint }));
@@ -192,6 +193,8 @@ export const GROUP_RECORD = format({
     operation: nullable(operation),
     restore: optional(restore),
     restores: optional(number),
+    engine: optional(engine),
+    upgraded: optional(lastUpgrade),
     results: operationResults,
   }),
   // The first release had other names for two fields. The second one did not read them, and may

@@ -27,6 +27,8 @@ import {
   variants,
   word,
 } from './schema.ts';
+import { engine } from './spec.ts';
+import { databaseSystem, upgradedData } from './upgrade.ts';
 
 const prepared = objectOf<PreparedData>({
   suffix: text,
@@ -34,6 +36,7 @@ const prepared = objectOf<PreparedData>({
   timelines: list(fork),
   backup: textOrNull,
   subscriptions: texts,
+  upgrade: optional(upgradedData),
 });
 
 export const abandoned = objectOf<Abandoned>({ timeline: number, lsn: textOrNull });
@@ -50,7 +53,8 @@ export const restore = objectOf<Restore>({
       jobs: optional(number),
       options: map(text),
     },
-    kept: { number },
+    kept: { number, system: optional(databaseSystem), unlessWrittenSince: optional(text) },
+    upgrade: { engine, rehearse: flag, jobs: optional(number) },
   }),
   step: oneOf('prepare', 'stop', 'switch'),
   timeline: number,
@@ -67,6 +71,7 @@ export const replacedData = list(
     since: text,
     ofPrimary: flag,
     discarded: flag,
+    system: optional(databaseSystem),
   }),
 );
 

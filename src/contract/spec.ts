@@ -118,16 +118,18 @@ export const groupSpec = objectOf<GroupSpec>({
   ),
 });
 
+export const engine = objectOf({
+  needsCitus: flag,
+  kind: oneOf('postgres'),
+  version: numberOrNull,
+  bin: textOrNull,
+});
+
 export const clusterSpec = objectOf<ClusterSpec>({
   cluster: text,
   standbyOf: optional(text),
   monitoring: flag,
-  engine: objectOf({
-    needsCitus: flag,
-    kind: oneOf('postgres'),
-    version: numberOrNull,
-    bin: textOrNull,
-  }),
+  engine,
   hosts: map(
     objectOf({
       name: text,

@@ -3,7 +3,8 @@
  */
 import type { ErrorReport } from '../system/errors.ts';
 import type { Abandoned, ReplacedData, Restore } from './restore.ts';
-import type { Role } from './spec.ts';
+import type { EngineSpec, Role } from './spec.ts';
+import type { LastUpgrade } from './upgrade.ts';
 
 /** Where a member's PostgreSQL listens. */
 export interface Endpoint {
@@ -414,6 +415,9 @@ export interface GroupRecord {
   restore?: Restore;
   /** How many restores in place have replaced the group's data. */
   restores?: number;
+  /** The group's engine after a major upgrade or its rollback, until the manifest has it too. */
+  engine?: EngineSpec;
+  upgraded?: LastUpgrade;
   results: OperationResult[];
 }
 

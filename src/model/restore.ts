@@ -1,5 +1,7 @@
 /** A restore in place: the group's data are replaced by those of an earlier moment. */
 import type { ErrorReport } from '../system/errors.ts';
+import type { EngineSpec } from './spec.ts';
+import type { DatabaseSystem, UpgradedData } from './upgrade.ts';
 
 /** Where the data come from. Paths are those of the host that prepares them. */
 export type RestoreSource =
@@ -15,8 +17,14 @@ export type RestoreSource =
       /** How to open the repository: the fields of `RepositoryOptions`, none of which is secret. */
       options: Record<string, string>;
     }
-  /** The data that the restore with this number has replaced. */
-  | { kind: 'kept'; number: number };
+  /**
+   * The data that the restore with this number has replaced. `system` is present if they are of
+   * another major version. With `unlessWrittenSince`, the restore fails if clients have written
+   * after this LSN.
+   */
+  | { kind: 'kept'; number: number; system?: DatabaseSystem; unlessWrittenSince?: string }
+  /** The primary's data, upgraded to `engine`. A rehearsal never leaves the step `prepare`. */
+  | { kind: 'upgrade'; engine: EngineSpec; rehearse?: true; jobs?: number };
 
 /** Data beside a member's folder that were shut down cleanly, on a timeline of their own. */
 export interface PreparedData {
@@ -29,6 +37,7 @@ export interface PreparedData {
   backup: string | null;
   /** The subscriptions that were disabled in them. */
   subscriptions: string[];
+  upgrade?: UpgradedData;
 }
 
 /** The timeline that a restore leaves behind, and its end if the primary was shut down cleanly. */
@@ -69,6 +78,8 @@ export interface ReplacedData {
   ofPrimary?: true;
   /** Present once a person has asked for their deletion. */
   discarded?: true;
+  /** Present if the restore has changed the major version: what these data are. */
+  system?: DatabaseSystem;
 }
 
 /** The folder of replaced data, on the member's host. */

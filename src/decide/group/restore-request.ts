@@ -111,7 +111,7 @@ function begin(context: Context, id: string, member: string, source: RestoreSour
     kind: 'restore-prepare',
     member,
     operation: id,
-    message: `preparing ${source.kind === 'kept' ? 'the data from before the last restore' : `a restore to ${source.target}`} beside the data of ${member}`,
+    message: `preparing ${source.kind === 'backup' ? `a restore to ${source.target}` : 'the data from before the last restore'} beside the data of ${member}`,
   });
 }
 

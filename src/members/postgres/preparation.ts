@@ -125,6 +125,7 @@ export class Preparation {
       await volume.createMember(dir, marker);
       return this.#run(attempt, source, timeline);
     }
+    if (source.kind === 'upgrade') throw new PgorbitError('usage', 'this is no restore');
     const kept = `${place.dir}${REPLACED}${source.number}`;
     this.#tell(attempt, { doing: `copy ${kept}` });
     if (volume.driver === 'copy') {

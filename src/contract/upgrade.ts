@@ -1,0 +1,38 @@
+/** The parts of records and reports that are about a major upgrade. */
+import type {
+  DatabaseSystem,
+  LastUpgrade,
+  Rehearsal,
+  UpgradedData,
+  UpgradeNote,
+} from '../model/upgrade.ts';
+import { flag, list, number, objectOf, optional, text } from './schema.ts';
+import { engine } from './spec.ts';
+
+export const upgradedData = objectOf<UpgradedData>({
+  systemIdentifier: text,
+  from: text,
+  to: text,
+  notes: list(objectOf<UpgradeNote>({ code: text, message: text, loses: flag })),
+  oldEnd: optional(text),
+  newEnd: optional(text),
+  rehearsal: optional(
+    objectOf<Rehearsal>({
+      steps: list(objectOf<Rehearsal['steps'][number]>({ name: text, ms: number })),
+      pauseMs: number,
+    }),
+  ),
+});
+
+export const databaseSystem = objectOf<DatabaseSystem>({
+  systemIdentifier: text,
+  engine,
+  timeline: number,
+});
+
+export const lastUpgrade = objectOf<LastUpgrade>({
+  number,
+  old: objectOf<LastUpgrade['old']>({ systemIdentifier: text, timeline: number, lsn: text }),
+  newEnd: text,
+  unfinished: flag,
+});

@@ -1,0 +1,56 @@
+/**
+ * A major upgrade of a group. It is carried out as a restore in place (restore.ts) whose data are
+ * the result of pg_upgrade, and its rollback as one whose data were kept.
+ */
+import type { EngineSpec } from './spec.ts';
+
+/** Something that a person should know before an upgrade, and that does not prevent it. */
+export interface UpgradeNote {
+  /** A stable identifier for scripts. */
+  code: string;
+  message: string;
+  /** Whether something is not carried over, so that the upgrade needs `--accept-loss`. */
+  loses?: true;
+}
+
+/** What a rehearsal has measured. */
+export interface Rehearsal {
+  /** The steps for which clients would wait, in order. */
+  steps: { name: string; ms: number }[];
+  /** The expected pause, including the steps that a rehearsal can't run. */
+  pauseMs: number;
+}
+
+/** The new database system. Until the report is `final`, it has no data of users. */
+export interface UpgradedData {
+  systemIdentifier: string;
+  /** The releases, such as `15.20` and `18.6`. */
+  from: string;
+  to: string;
+  notes: UpgradeNote[];
+  /** Once `final`: where the WAL of the old data ended when they were upgraded, `X/Y`. */
+  oldEnd?: string;
+  /** Once `final`: where the WAL of the new data ends. Clients can have written only after it. */
+  newEnd?: string;
+  rehearsal?: Rehearsal;
+}
+
+/** What it takes to run data of another major version than the group's present one. */
+export interface DatabaseSystem {
+  systemIdentifier: string;
+  engine: EngineSpec;
+  /** The highest timeline that it is known to have used. */
+  timeline: number;
+}
+
+/** The group's last major upgrade, until it is rolled back. */
+export interface LastUpgrade {
+  /** The number of the restore that carried it out. */
+  number: number;
+  /** The old primary's system identifier, and the end of its WAL. */
+  old: { systemIdentifier: string; timeline: number; lsn: string };
+  /** See `UpgradedData.newEnd`. */
+  newEnd: string;
+  /** Present until extensions and statistics are up to date. */
+  unfinished?: true;
+}
