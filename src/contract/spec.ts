@@ -118,7 +118,7 @@ export const groupSpec = objectOf<GroupSpec>({
   ),
 });
 
-export const engine = objectOf({
+export const engine = objectOf<ClusterSpec['engine']>({
   needsCitus: flag,
   kind: oneOf('postgres'),
   version: numberOrNull,

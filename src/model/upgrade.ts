@@ -2,7 +2,7 @@
  * A major upgrade of a group. It is carried out as a restore in place (restore.ts) whose data are
  * the result of pg_upgrade, and its rollback as one whose data were kept.
  */
-import type { EngineSpec } from './spec.ts';
+import type { ClusterSpec, EngineSpec } from './spec.ts';
 
 /** Something that a person should know before an upgrade, and that does not prevent it. */
 export interface UpgradeNote {
@@ -54,3 +54,9 @@ export interface LastUpgrade {
   /** Present until extensions and statistics are up to date. */
   unfinished?: true;
 }
+
+/** The engine that a group's data need. */
+export const engineOf = (
+  spec: Pick<ClusterSpec, 'engine'>,
+  record: { engine?: EngineSpec } | undefined,
+): EngineSpec => record?.engine ?? spec.engine;
