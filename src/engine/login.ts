@@ -25,19 +25,21 @@ export const cut = (client: Client): void => connectionOf(client).stream.destroy
  * Connects, and requires the server to prove by SCRAM that it knows the password, too.
  * @param password the password with which `client` was created. If it is empty, no proof is
  * required. (`client.password` may differ, because node-postgres also reads the environment.)
+ * @param anyMethod whether the server may use any method, because its rules are not pgorbit's
  * @throws PgorbitError `unsafe` if the server requests the password by another method or not at
  * all; otherwise the errors of node-postgres. After an error the connection is closed.
  */
-export async function login(client: Client, password: string): Promise<Client> {
+export async function login(client: Client, password: string, anyMethod = false): Promise<Client> {
   const connection = connectionOf(client);
   const where = `${client.host}:${client.port}`;
   const refusal = (what: string): PgorbitError =>
     new PgorbitError('unsafe', `The server at ${where} ${what}: it may not be the one expected.`, {
       hint: 'See which program listens there. PostgreSQL has to ask for scram-sha-256.',
     });
-  connection.password = () =>
-    connection.emit('error', refusal('asks for the password in clear text or as MD5'));
-  let proven = password === '';
+  if (!anyMethod)
+    connection.password = () =>
+      connection.emit('error', refusal('asks for the password in clear text or as MD5'));
+  let proven = password === '' || anyMethod;
   // This event precedes the check of the server's signature. If that check fails, connect() throws.
   connection.once('authenticationSASLFinal', () => (proven = true));
   try {

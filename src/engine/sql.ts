@@ -4,6 +4,7 @@
  */
 import { connect } from 'node:net';
 import { isAbsolute, join } from 'node:path';
+import type { ConnectionOptions } from 'node:tls';
 import { Client, DatabaseError, escapeLiteral, type ClientConfig } from 'pg';
 import { errnoOf, PgorbitError, type ErrorReport } from '../system/errors.ts';
 import { sslRequest } from '../wire/frontend.ts';
@@ -23,6 +24,10 @@ export interface SqlTarget {
   connectTimeoutMs?: number;
   /** How TLS is used if the server is on another machine. By default it is not used. */
   remoteTls?: RemoteTls | undefined;
+  /** With these options, TLS is required, and `remoteTls` is ignored. */
+  tls?: ConnectionOptions | undefined;
+  /** Accept a server that asks for the password in another way than SCRAM, or not at all. */
+  anyMethod?: boolean | undefined;
   /** Further settings of the session, such as `jit=off`. */
   settings?: readonly string[];
   /** Connect like any other client, with the settings that the role and the database have. */
@@ -231,7 +236,8 @@ export class SqlSession {
       host: dialled(target.host),
       port: target.port,
       user: target.user,
-      password: target.password,
+      // Without a password, node-postgres would look for one in the environment.
+      password: target.anyMethod === true ? () => target.password : target.password,
       database: target.database ?? 'postgres',
       application_name: 'pgorbit',
       ...(target.plain === true
@@ -243,7 +249,7 @@ export class SqlSession {
           }),
       connectionTimeoutMillis: target.connectTimeoutMs ?? CONNECT_TIMEOUT_MS,
       keepAlive: true,
-      ssl: tlsTo(target.host, target.remoteTls) ?? false,
+      ssl: target.tls ?? tlsTo(target.host, target.remoteTls) ?? false,
       ...more,
     } as ClientConfig);
     // A broken idle connection is not an error: the next query opens another.
@@ -253,7 +259,7 @@ export class SqlSession {
     };
     client.on('error', end);
     client.on('end', end);
-    await login(client, target.password);
+    await login(client, target.password, target.anyMethod);
     open = true;
     return client;
   }

@@ -5,6 +5,7 @@ import '../backup/copy/promote.ts';
 import '../backup/restore/straighten.ts';
 import '../engine/control.ts';
 import '../engine/data-directory.ts';
+import '../engine/foreign/clean.ts';
 import '../engine/pidfile.ts';
 import '../engine/preflight.ts';
 import '../engine/tablespaces.ts';

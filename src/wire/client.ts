@@ -9,7 +9,15 @@ import { PgorbitError } from '../system/errors.ts';
 import { parseError, parseParameterStatus, type ServerError } from './backend.ts';
 import { Fields, MessageSplitter, malformed } from './buffer.ts';
 import { CopyOutSplitter, type OnPiece } from './copy-out.ts';
-import { cancelRequest, saslInitial, saslResponse, sslRequest, startup } from './frontend.ts';
+import {
+  cancelRequest,
+  clearPassword,
+  md5Password,
+  saslInitial,
+  saslResponse,
+  sslRequest,
+  startup,
+} from './frontend.ts';
 import type { DetachedSocket } from './forward.ts';
 import { tlsTo, type RemoteTls } from './remote-tls.ts';
 import { SCRAM_SHA_256, ScramClient, type ScramKeys } from './scram.ts';
@@ -24,6 +32,8 @@ export interface ConnectOptions {
   password?: string | undefined;
   /** SCRAM keys that were derived from the password. They are used instead of `password`. */
   keys?: ScramKeys | undefined;
+  /** Accept a server that asks for the password in another way than SCRAM, or not at all. */
+  anyMethod?: boolean | undefined;
   applicationName: string;
   /** Additional startup parameters, such as `database`. */
   parameters?: Record<string, string>;
@@ -234,7 +244,7 @@ export class ClientConnection {
     let scram: ScramClient | null = null;
     let proven = options.keys === undefined && (options.password ?? '') === '';
     // A server that accepts a client certificate asks for no password.
-    proven ||= options.tls?.cert !== undefined;
+    proven ||= options.tls?.cert !== undefined || options.anyMethod === true;
     const password = (): string => {
       if (options.password === undefined)
         throw new PgorbitError(
@@ -274,7 +284,10 @@ export class ClientConnection {
       else if (method === 12 && scram) {
         scram.verify(fields.rest().toString());
         proven = true;
-      } else if (method !== 0)
+      } else if (method === 3 && options.anyMethod) this.write(clearPassword(password()));
+      else if (method === 5 && options.anyMethod)
+        this.write(md5Password(options.user, password(), fields.rest()));
+      else if (method !== 0)
         throw stranger(`asks for the password in another way than SCRAM (${method})`);
     }
   }

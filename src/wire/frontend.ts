@@ -2,6 +2,7 @@
  * Messages from a client to a server: functions that build them for the client side and parse them
  * for the server side.
  */
+import { createHash } from 'node:crypto';
 import { Fields, cstring, int32, malformed, message } from './buffer.ts';
 
 /** The newest supported minor version of protocol 3. Version 3.2 allows longer cancel keys. */
@@ -75,4 +76,12 @@ export function parseSaslInitial(payload: Buffer): { mechanism: string; response
   const mechanism = fields.cstring();
   const length = fields.int32();
   return { mechanism, response: length < 0 ? '' : fields.bytes(length).toString() };
+}
+
+export const clearPassword = (password: string): Buffer => message('p', cstring(password));
+
+/** The answer to AuthenticationMD5Password ("Message Flow" in PostgreSQL's manual). */
+export function md5Password(user: string, password: string, salt: Buffer): Buffer {
+  const stored = createHash('md5').update(password).update(user).digest('hex');
+  return clearPassword(`md5${createHash('md5').update(stored).update(salt).digest('hex')}`);
 }

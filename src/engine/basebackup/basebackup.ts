@@ -20,7 +20,10 @@ import { SUPPORTED } from '../../model/versions.ts';
 
 export interface BaseBackupOptions {
   /** The user needs the attribute REPLICATION. The source may be a standby. */
-  source: Pick<ConnectOptions, 'host' | 'port' | 'user' | 'applicationName' | 'remoteTls'> & {
+  source: Pick<
+    ConnectOptions,
+    'host' | 'port' | 'user' | 'applicationName' | 'remoteTls' | 'tls' | 'anyMethod'
+  > & {
     password: string;
   };
   /** The target folder. It must be missing or empty, and its parent must exist. */
