@@ -146,3 +146,19 @@ export const DETACHMENT = format({
     done: boolean,
   }),
 });
+
+/** pgorbit.carried.json in a data directory that pg_upgrade has made (engine/upgrade/carried.ts). */
+export const CARRIED = format({
+  version: 1,
+  schema: object({
+    format: oneOf(1),
+    systemIdentifier: text,
+    /** The checkpoint of the new system at which the files were as the old system had left them. */
+    start: object({ checkpoint: text, redo: text, timeline: number }),
+    /** The old system, and the end of its WAL. */
+    old: object({ systemIdentifier: text, lsn: text }),
+    /** For each folder of a database, its files with the bytes in use. A map of a relation has 0. */
+    folders: map(map(number)),
+  }),
+});
+export type Carried = Decoded<typeof CARRIED>;
