@@ -26,3 +26,14 @@ export async function confirm(
   if (!/^y(es)?$/i.test(await askUser(context, 'Continue? [y/N] ')))
     throw new PgorbitError('unsafe', 'nothing was changed, because this was not confirmed');
 }
+
+/** As with `destroy`, a script has to confirm, too. */
+export const confirmer =
+  (context: Context, options: { yes?: boolean }) =>
+  async (consequences: string[]): Promise<void> => {
+    await confirm(context, consequences, options);
+    if (options.yes !== true && !context.interactive)
+      throw new PgorbitError('unsafe', 'nothing was changed, because this was not confirmed', {
+        hint: 'run the command again with --yes',
+      });
+  };

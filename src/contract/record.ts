@@ -30,7 +30,7 @@ import {
   variants,
   word,
 } from './schema.ts';
-import { lastUpgrade } from './upgrade.ts';
+import { lastUpgrade, upgradedData } from './upgrade.ts';
 import { engine, role } from './spec.ts';
 
 const predecessors = list(objectOf<Predecessor>({ member: text, host: text, onlyFollowed: flag }));
@@ -158,6 +158,7 @@ export const operationResults = list(
     ok: boolean,
     message: text,
     error: optional(errorReport),
+    upgrade: optional(upgradedData),
   }),
 );
 

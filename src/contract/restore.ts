@@ -90,6 +90,8 @@ export const restoreStatus = objectOf<RestoreStatus>({
   id: text,
   member: text,
   step: word(),
+  purpose: word(),
+  engine: optional(engine),
   doing: text,
   detail: text,
   prepared: nullable(prepared),
@@ -102,5 +104,6 @@ export const keptData = list(
     since: text,
     ofPrimary: boolean,
     discarded: boolean,
+    major: optional(number),
   }),
 );

@@ -92,7 +92,9 @@ const group = objectOf<GroupStatus>({
   engine: textOrNull,
   operation: described(textOrNull, 'the operation that runs'),
   results: described(operationResults, 'of finished operations, the latest last'),
-  restore: optional(described(restoreStatus, 'the restore in place that runs')),
+  restore: optional(described(restoreStatus, 'the restore in place or major upgrade that runs')),
+  major: optional(described(number, 'the major version of its data')),
+  upgradedFrom: optional(described(number, 'the major version before the last upgrade')),
   archive: nullable(
     objectOf({
       ...archiveFields,

@@ -33,6 +33,7 @@ export const databaseSystem = objectOf<DatabaseSystem>({
 export const lastUpgrade = objectOf<LastUpgrade>({
   number,
   old: objectOf<LastUpgrade['old']>({ systemIdentifier: text, timeline: number, lsn: text }),
+  former: databaseSystem,
   newEnd: text,
   unfinished: flag,
 });

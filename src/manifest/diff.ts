@@ -128,7 +128,7 @@ function engineChanges(b: EngineSpec, a: EngineSpec, running: number | null): Ch
       ? 'restart'
       : {
           reason: 'PostgreSQL cannot use the data files of another major version',
-          instead: `restore \`version: ${was}\`; to upgrade, create a cluster with version ${will} and move the data with pg_dump or logical replication`,
+          instead: `restore \`version: ${was}\`; ${(will ?? was) > was ? `\`pgorbit upgrade --major ${will}\` upgrades the cluster` : `after \`pgorbit upgrade --major\`, \`pgorbit upgrade --rollback\` goes back`}`,
         };
   return [
     ...compare('version', String(was ?? 'newest'), String(will ?? 'newest'), effect),

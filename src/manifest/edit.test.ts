@@ -2,7 +2,15 @@ import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ClusterSpec, Role } from '../model/spec.ts';
 import { demoManifest } from './demo.ts';
-import { addHost, addMember, removeHost, removeMember, setRole, setSetting } from './edit.ts';
+import {
+  addHost,
+  addMember,
+  removeHost,
+  removeMember,
+  setEngine,
+  setRole,
+  setSetting,
+} from './edit.ts';
 import { loadManifest } from './load.ts';
 import { codeOf } from '../system/testing/fixtures.ts';
 import { memberSpec } from '../decide/group/testing/build.ts';
@@ -363,5 +371,21 @@ describe('edits of the hosts', () => {
     expect(
       codeOf(() => addHost('groups: {}\n', { name: 'h1', address: '10.0.0.2', port: null })),
     ).toBe('manifest-invalid');
+  });
+});
+
+describe('setEngine', () => {
+  it.each([
+    ['engine: { version: 15 } # old\n', null, 'engine: { version: 18 } # old\n'],
+    ['engine:\n  bin: /old # here\n  version: 15\n', null, 'engine:\n  version: 18\n'],
+    ['engine:\n  bin: /old # here\n', '/n w', 'engine:\n  bin: /n w # here\n  version: 18\n'],
+    ['cluster: a # name\n', '/new', 'cluster: a # name\nengine:\n  version: 18\n  bin: /new\n'],
+    [
+      'x-e: &e { version: 15 }\nengine: *e\n',
+      null,
+      'x-e:\n  version: 15\nengine:\n  version: 18\n',
+    ],
+  ])('%j with bin %j', (text, bin, edited) => {
+    expect(setEngine(text, { kind: 'postgres', version: 18, bin })).toBe(edited);
   });
 });

@@ -12,13 +12,14 @@ import {
   isMap,
   isScalar,
   parseDocument,
+  stringify,
   type Document,
   type Node,
   type Pair,
   type YAMLMap,
 } from 'yaml';
 import { PgorbitError } from '../system/errors.ts';
-import type { MemberSpec, Role } from '../model/spec.ts';
+import type { EngineSpec, MemberSpec, Role } from '../model/spec.ts';
 import { asWritten } from './parse.ts';
 import { booleanOf } from './spelling.ts';
 import { formatSize } from './units.ts';
@@ -202,6 +203,35 @@ export function removeHost(text: string, name: string): string {
     delete data[name];
     return removePair(text, hosts, pair);
   });
+}
+
+/** Sets `engine.version` and `engine.bin`. The layout is given up if that is the only way. */
+export function setEngine(text: string, { version, bin }: EngineSpec): string {
+  const withKey = (before: string, key: string, value: string | number | null): string => {
+    const doc = read(before);
+    const intended = dataOf(doc);
+    const engine = pairOf(doc.contents, 'engine')?.value;
+    const pair = pairOf(engine, key);
+    if (value === null && (intended['engine'] as Data | undefined)?.[key] === undefined)
+      return before;
+    const data = child(intended, 'engine');
+    if (value === null) delete data[key];
+    else data[key] = value;
+    const plain = typeof value === 'string' ? yamlText(value) : String(value);
+    const spliced = (): string => {
+      if (value === null) return pair && isMap(engine) ? removePair(before, engine, pair) : before;
+      if (isScalar(pair?.value)) return replaceNode(before, pair.value, plain);
+      return isMap(doc.contents)
+        ? insert(before, doc.contents, 'engine', [`${key}: ${plain}`])
+        : before;
+    };
+    try {
+      return checked(spliced(), intended, 'the engine');
+    } catch {
+      return stringify(intended);
+    }
+  };
+  return withKey(withKey(text, 'version', version), 'bin', bin);
 }
 
 function editHosts(text: string, change: (node: YAMLMap, data: Data) => string): string {

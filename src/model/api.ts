@@ -115,8 +115,12 @@ export interface GroupStatus {
   /** A description of the running operation, or null. */
   operation: string | null;
   results: OperationResult[];
-  /** Present during `pgorbit restore --in-place` or `--undo`. */
+  /** Present during `pgorbit restore --in-place` or `--undo`, and during a major upgrade. */
   restore?: RestoreStatus;
+  /** The major version of its data; absent while that is not known. */
+  major?: number;
+  /** The major version before the last upgrade, unless that was rolled back. */
+  upgradedFrom?: number;
   /** Null if the manifest does not configure archiving. */
   archive: ArchiveStatus | null;
   /** Absent without `backup` in the manifest, and until the archiving host has reported. */

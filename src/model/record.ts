@@ -4,7 +4,7 @@
 import type { ErrorReport } from '../system/errors.ts';
 import type { Abandoned, ReplacedData, Restore } from './restore.ts';
 import type { EngineSpec, Role } from './spec.ts';
-import type { LastUpgrade } from './upgrade.ts';
+import type { LastUpgrade, Purpose, UpgradedData } from './upgrade.ts';
 
 /** Where a member's PostgreSQL listens. */
 export interface Endpoint {
@@ -319,11 +319,13 @@ export type Operation =
 /** The result of a finished operation. The CLI waits for it. */
 export interface OperationResult {
   id: string;
-  kind: Operation['kind'] | 'reload' | 'restore';
+  kind: Operation['kind'] | 'reload' | Purpose;
   ok: boolean;
   message: string;
   /** Why a restore has failed on its member's host. */
   error?: ErrorReport;
+  /** What an upgrade or its rehearsal has found. */
+  upgrade?: UpgradedData;
 }
 
 /**

@@ -1,7 +1,7 @@
 /** A restore in place: the group's data are replaced by those of an earlier moment. */
 import type { ErrorReport } from '../system/errors.ts';
 import type { EngineSpec } from './spec.ts';
-import type { DatabaseSystem, UpgradedData } from './upgrade.ts';
+import type { DatabaseSystem, Purpose, UpgradedData } from './upgrade.ts';
 
 /** Where the data come from. Paths are those of the host that prepares them. */
 export type RestoreSource =
@@ -58,7 +58,10 @@ export interface Restore {
   step: 'prepare' | 'stop' | 'switch';
   /** The prepared data must be on this timeline or a later one. */
   timeline: number;
-  /** From `stop` on: the data, and when the user asked for the switch, in ISO 8601. */
+  /**
+   * From the user's request for the switch on: the data, and its time in ISO 8601. An upgrade then
+   * stays in `prepare` until the primary has run a checkpoint.
+   */
   prepared?: PreparedData;
   at?: string;
   /** In `switch`: the members that may have accepted writes. */
@@ -101,6 +104,9 @@ export interface RestoreReport {
 }
 
 export interface RestoreStatus extends Pick<Restore, 'id' | 'member' | 'step'> {
+  purpose: Purpose;
+  /** The engine of an upgrade, a rehearsal or a rollback. */
+  engine?: EngineSpec;
   doing: string;
   detail: string;
   /** Null until the data are ready. */
@@ -115,12 +121,16 @@ export interface KeptDataStatus {
   /** Whether `restore --undo` can put them back. */
   ofPrimary: boolean;
   discarded: boolean;
+  /** Present if they are of another major version than the group. */
+  major?: number;
 }
 
 /** `at` is the time of the request, in ISO 8601. */
 export type RestoreAction =
   | { do: 'begin'; source: Extract<RestoreSource, { kind: 'backup' }> }
   | { do: 'undo' }
+  | { do: 'upgrade'; engine: EngineSpec; rehearse?: true; jobs?: number }
+  | { do: 'rollback'; acceptLoss: boolean }
   | { do: 'switch'; id: string; at: string }
   | { do: 'cancel'; id: string }
   | { do: 'discard' };

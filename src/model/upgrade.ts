@@ -2,6 +2,7 @@
  * A major upgrade of a group. It is carried out as a restore in place (restore.ts) whose data are
  * the result of pg_upgrade, and its rollback as one whose data were kept.
  */
+import type { RestoreSource } from './restore.ts';
 import type { ClusterSpec, EngineSpec } from './spec.ts';
 
 /** Something that a person should know before an upgrade, and that does not prevent it. */
@@ -49,6 +50,7 @@ export interface LastUpgrade {
   number: number;
   /** The old primary's system identifier, and the end of its WAL. */
   old: { systemIdentifier: string; timeline: number; lsn: string };
+  former: DatabaseSystem;
   /** See `UpgradedData.newEnd`. */
   newEnd: string;
   /** Present until extensions and statistics are up to date. */
@@ -60,3 +62,11 @@ export const engineOf = (
   spec: Pick<ClusterSpec, 'engine'>,
   record: { engine?: EngineSpec } | undefined,
 ): EngineSpec => record?.engine ?? spec.engine;
+
+export type Purpose = 'restore' | 'upgrade' | 'rehearsal' | 'rollback';
+
+/** What a person has asked for. */
+export function purposeOf(source: RestoreSource): Purpose {
+  if (source.kind === 'upgrade') return source.rehearse ? 'rehearsal' : 'upgrade';
+  return source.kind === 'kept' && source.system !== undefined ? 'rollback' : 'restore';
+}

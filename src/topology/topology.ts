@@ -5,6 +5,7 @@
 import type { ClusterDocument, MemberStatus, StatusDocument } from '../model/api.ts';
 import type { GroupRecord } from '../model/record.ts';
 import type { Role } from '../model/spec.ts';
+import { purposeOf } from '../model/upgrade.ts';
 
 export interface Topology {
   cluster: string;
@@ -124,8 +125,10 @@ function writesIn({
   operation,
   primary,
   promotion,
+  restore,
 }: GroupRecord): GroupTopology['writes'] {
   if (promotion !== null) return 'paused';
+  if (restore?.step === 'switch' && purposeOf(restore.source) !== 'restore') return 'paused';
   const goal = primary === null ? undefined : members[primary]?.goal.kind;
   if (primary === null || goal === undefined || goal === 'create') return 'closed';
   if (members[primary]?.stoppedSince !== undefined) return 'closed';

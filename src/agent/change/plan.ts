@@ -2,7 +2,7 @@
  * Plans a change on the leading agent, and makes every check that can refuse it. Nothing is changed
  * here.
  */
-import { refuseLosingKept } from '../../decide/cluster/restore.ts';
+import { refuseDuringUpgrade, refuseLosingKept } from '../../decide/cluster/restore.ts';
 import { lacking, requireRelease } from '../../contract/release.ts';
 import { compareSpecs, keepChoices } from '../../decide/cluster/compare.ts';
 import { editCluster, readSpec, settledSpec } from '../../decide/cluster/edit.ts';
@@ -125,6 +125,7 @@ export async function checkChange(
   requireChanges(status);
   refuseDatanodeChanges(agent.view, after);
   refuseLosingKept(status, after);
+  refuseDuringUpgrade(status);
   const hosts = hostsToCheck(before, after, changes);
   const { answers, silent } = await checkHosts(agent, hosts, { before, after }, status);
   // If none of these hosts can be asked, the leading agent's PostgreSQL judges the settings.

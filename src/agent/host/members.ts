@@ -9,7 +9,9 @@ import { Lease } from './lease.ts';
 import type { HostVolumes } from './volumes.ts';
 import { isIP } from 'node:net';
 import { dirname } from 'node:path';
-import { buildOf, findEngine, type Engine } from '../../engine/find.ts';
+import type { Engine } from '../../engine/find.ts';
+import { engineOf } from '../../model/upgrade.ts';
+import { HostEngines } from './engines.ts';
 import {
   needsCertificate,
   remoteTlsOf,
@@ -105,7 +107,7 @@ export class HostMembers {
   readonly #options: HostMembersOptions;
   readonly #running = new Map<string, Running>();
   readonly lease: Lease;
-  #engine: { wanted: string; found: Engine; build: string | null } | null = null;
+  readonly #engines: HostEngines;
   #updating: Promise<void> = Promise.resolve();
   #stopped = false;
   #current = false;
@@ -119,11 +121,21 @@ export class HostMembers {
 
   constructor(options: HostMembersOptions) {
     this.#options = options;
+    this.#engines = new HostEngines(options.home);
     this.lease = new Lease({ ...options, clock: MACHINE.clock });
   }
 
+  /** The engine of the manifest; null if no member of this host uses it. */
   get engine(): Engine | null {
-    return this.#engine?.found ?? null;
+    return this.engineOf('');
+  }
+
+  /** Like `engine`, but a major upgrade changes it first. */
+  engineOf(group: string): Engine | null {
+    const { cluster, groups } = this.#options.view;
+    return (
+      cluster && this.#engines.known(engineOf(cluster.document.spec, groups.get(group)?.record))
+    );
   }
 
   loggers(): LoggerRunner[] {
@@ -277,7 +289,7 @@ export class HostMembers {
     const { cluster, groups } = this.#options.view;
     const group = spec.groups[record.group] ?? cluster?.document.leaving?.[record.group];
     if (group === undefined) return;
-    const engine = await this.#findEngine(spec);
+    const engine = await this.#engines.find(engineOf(spec, record));
     if (!this.#running.has(key)) await this.#options.placed();
     const orders: Orders = {
       engine,
@@ -472,7 +484,7 @@ export class HostMembers {
     }
     return {
       detached,
-      major: (await this.#findEngine(cluster.document.spec)).major,
+      major: (await this.#engines.find(engineOf(cluster.document.spec, record))).major,
       secrets: secretsAfter(secrets, member.role, detached.owner),
       dir: place.dir,
       inHome: place.dir.startsWith(`${place.homeDir}/`),
@@ -592,32 +604,18 @@ export class HostMembers {
     return { place, volume: await volumes.openFolder(dirname(place.dir)) };
   }
 
-  async #findEngine(spec: ClusterSpec): Promise<Engine> {
-    const wanted = JSON.stringify(spec.engine);
-    if (this.#engine?.wanted !== wanted) {
-      const found = await findEngine(spec.engine, this.#options.home);
-      this.#engine = { wanted, found, build: await buildOf(found, this.#options.home) };
-    }
-    return this.#engine.found;
-  }
-
   /**
    * Checks whether PostgreSQL was updated on this host. Running servers keep the old release until
    * their next start.
    */
   async watchEngine(): Promise<void> {
-    const { view, home, log } = this.#options;
-    const known = this.#engine;
-    if (known === null || view.cluster === null) return;
-    const build = await buildOf(known.found, home);
-    if (build === null || build === known.build) return;
-    const { engine } = view.cluster.document.spec;
-    const found = await findEngine({ ...engine, version: known.found.major }, home);
-    // The manifest may have changed meanwhile.
-    if (this.#engine !== known) return;
-    this.#engine = { ...known, found, build };
-    log.info({ from: known.found.version, to: found.version }, 'PostgreSQL was updated');
-    await this.update();
+    const { view, log } = this.#options;
+    if (view.cluster === null) return;
+    const { spec } = view.cluster.document;
+    const wanted = [...view.groups.values()].map(({ record }) => engineOf(spec, record));
+    const changed = await this.#engines.refresh([spec.engine, ...wanted]);
+    for (const releases of changed) log.info(releases, 'PostgreSQL was updated');
+    if (changed.length > 0) await this.update();
   }
 
   /** Stops the runners. With `halt`, it also shuts down the members' processes cleanly. */

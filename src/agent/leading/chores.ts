@@ -1,6 +1,7 @@
 /** The periodic tasks that run only while this agent is the leading agent. */
 import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
 import type { Agent } from '../agent.ts';
+import { noteEngine } from '../change/engine.ts';
 import { lookAfterVolumes } from '../host/volume-upkeep.ts';
 import { settleVoters } from '../membership/voters.ts';
 import { recordReleases } from './releases.ts';
@@ -22,9 +23,10 @@ export class Chores {
     const { store, view, enrolment, decider, transport } = this.#agent;
     lookAfterVolumes(this.#agent, this.#life, (...task) => this.every(...task));
     this.every(VOTERS_EVERY_MS, "sharing the authority's key", () => enrolment.shareAuthority());
-    this.every(VOTERS_EVERY_MS, 'recording the releases', () =>
-      recordReleases(store, view.agents, decider.agents),
-    );
+    this.every(VOTERS_EVERY_MS, 'recording the releases', async () => {
+      await recordReleases(store, view.agents, decider.agents);
+      await noteEngine(this.#agent);
+    });
     const { primaries } = this.#agent;
     this.every(Infinity, 'storing the changes of primary', () => primaries.store(), primaries.due);
     this.every(1_000, 'measuring', async () => this.#agent.history.measure());

@@ -404,6 +404,7 @@ export class Decider {
     for (const host of Object.values(spec.hosts)) addresses[host.name] = host.address;
     const input: DecisionInput = {
       spec: group,
+      engine: spec.engine,
       record,
       seen: this.seen(group.name),
       now: this.#options.clock.now(),

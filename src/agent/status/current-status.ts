@@ -56,6 +56,7 @@ export async function currentStatus(
     settled: (group) => decider.settled(group),
     volumes: measured,
     engine: agent.members.engine,
+    upgradedEngine: (group) => agent.members.engineOf(group),
     now: hearing.now,
   });
   return credentials === null ? status : { ...status, credentials };

@@ -1,26 +1,49 @@
-/** The parts of the status that are about a restore in place. Pure. */
+/** The parts of the status that are about a restore in place or a major upgrade. Pure. */
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
+import { purposeOf, type Purpose } from '../../model/upgrade.ts';
+
+const OPERATIONS: Record<Purpose, string> = {
+  restore: 'restore in place',
+  upgrade: 'major upgrade',
+  rehearsal: 'rehearsal of a major upgrade',
+  rollback: 'rollback of a major upgrade',
+};
 
 export function restoreStatus(
   record: GroupRecord | null,
   reportOf: (member: string) => MemberReport | null,
-): Partial<Pick<GroupStatus, 'restore' | 'operation'>> {
-  if (record?.restore === undefined) return {};
-  const { id, member, step } = record.restore;
+): Partial<Pick<GroupStatus, 'restore' | 'operation' | 'upgradedFrom'>> {
+  const upgradedFrom = record?.upgraded?.former.engine.version;
+  const past = upgradedFrom == null ? {} : { upgradedFrom };
+  if (record?.restore === undefined) return past;
+  const { id, member, step, source, at } = record.restore;
+  const purpose = purposeOf(source);
   const report = reportOf(member);
   const own = report?.restore?.id === id ? report.restore : undefined;
+  const isUpgrade = purpose === 'upgrade';
   const [doing, detail] = {
-    prepare: [own?.doing ?? `wait for the agent of ${member}`, own?.detail ?? ''],
-    stop: ['stop the primary, and archive its last WAL', ''],
-    switch: [`switch to the restored data of ${member}`, report?.error?.message ?? ''],
+    prepare:
+      at === undefined
+        ? [own?.doing ?? `wait for the agent of ${member}`, own?.detail ?? '']
+        : ['run a checkpoint', ''],
+    stop: isUpgrade
+      ? ['stop the primary, and upgrade its data', report?.pid === null ? (own?.doing ?? '') : '']
+      : ['stop the primary, and archive its last WAL', ''],
+    switch: [
+      `switch to the ${isUpgrade ? 'upgraded' : 'restored'} data of ${member}`,
+      report?.error?.message ?? '',
+    ],
   }[step] as [string, string];
   const prepared = record.restore.prepared ?? own?.prepared ?? null;
+  const { engine } =
+    source.kind === 'upgrade' ? source : (source.kind === 'kept' && source.system) || {};
   return {
-    restore: { id, member, step, doing, detail, prepared },
+    ...past,
+    restore: { id, member, step, purpose, ...(engine && { engine }), doing, detail, prepared },
     ...(record.operation === null && {
-      operation: `restore in place: ${doing}${detail === '' ? '' : ` (${detail})`}`,
+      operation: `${OPERATIONS[purpose]}: ${doing}${detail === '' ? '' : ` (${detail})`}`,
     }),
   };
 }
@@ -33,7 +56,9 @@ export function restoreReason({
   promotion,
 }: GroupRecord): string | null {
   if (restore !== undefined && restore.step !== 'prepare')
-    return 'a restore is switching to the restored data';
+    return restore.source.kind === 'upgrade'
+      ? 'a major upgrade is in progress'
+      : 'a restore is switching to the restored data';
   return restores !== undefined && primary === null && promotion === null
     ? 'a restore was not completed: run `pgorbit restore --in-place` again, or `pgorbit restore --undo`'
     : null;
@@ -42,15 +67,18 @@ export function restoreReason({
 export function keptDataOf(
   { replaced }: MemberRecord,
   report: MemberReport | null,
+  systemIdentifier: string | null | undefined,
 ): Pick<MemberStatus, 'keptData'> {
   if (replaced === undefined) return {};
   return {
-    keptData: replaced.map(({ number, since, ofPrimary = false, discarded = false }) => ({
+    keptData: replaced.map(({ number, since, system, ofPrimary = false, discarded = false }) => ({
       number,
       path: report?.keptData?.find((one) => one.number === number)?.path ?? null,
       since,
       ofPrimary,
       discarded,
+      ...(system?.engine.version != null &&
+        system.systemIdentifier !== systemIdentifier && { major: system.engine.version }),
     })),
   };
 }

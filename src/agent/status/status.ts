@@ -85,6 +85,8 @@ export interface StatusInput {
   volumes: VolumeStatus[];
   /** The PostgreSQL installation on the leading agent's host; null while it is not known. */
   engine: Pick<Engine, 'version' | 'source'> | null;
+  /** The engine of a group whose record names one. */
+  upgradedEngine?: (group: string) => StatusInput['engine'];
   /** Monotonic time, in milliseconds. */
   now: number;
 }
@@ -137,10 +139,13 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     return seen !== undefined && input.now - seen.at <= FRESH_MS ? seen.report : null;
   };
   const primary = record?.primary == null ? null : reportOf(record.primary);
+  const major =
+    (record?.engine ?? input.document?.spec.engine)?.version ??
+    Number.parseInt(primary?.release?.runs ?? input.engine?.version ?? '', 10);
   const members = Object.values(record?.members ?? {}).map((member): MemberStatus => ({
     ...memberStatus(member, record!, reportOf, primary),
     ...restrictions(member, spec),
-    ...keptDataOf(member, reportOf(member.name)),
+    ...keptDataOf(member, reportOf(member.name), record?.systemIdentifier),
   }));
   for (const wanted of Object.values(spec.members)) {
     if (record?.members[wanted.name] === undefined)
@@ -181,8 +186,12 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     primary: record?.standbySite === true ? null : (record?.primary ?? null),
     state,
     reason,
-    engine: engineOf(input.engine, members),
+    engine: engineOf(
+      (record?.engine && input.upgradedEngine?.(spec.name)) ?? input.engine,
+      members,
+    ),
     operation: operationOf(record),
+    ...(!Number.isNaN(major) && { major }),
     ...restoreStatus(record, reportOf),
     results: record?.results ?? [],
     ...(spec.sharding && { sharding: { datanodes: spec.sharding.datanodes } }),

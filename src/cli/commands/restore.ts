@@ -1,16 +1,11 @@
 import { describeTarget, parseTarget } from '../../backup/restore/target.ts';
 import { jobsOption, storedOptions } from '../backup-options.ts';
-import {
-  discardKept,
-  restoreInPlace,
-  type Confirm,
-  type InPlaceOptions,
-} from '../../control/backup/in-place.ts';
+import { discardKept, restoreInPlace, type InPlaceOptions } from '../../control/backup/in-place.ts';
 import { chooseRestore, restoreAs } from '../../control/backup/restore.ts';
 import type { Define } from '../command.ts';
 import { requireName } from '../../manifest/names.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { confirm } from '../confirm.ts';
+import { confirmer } from '../confirm.ts';
 import { primaryUri } from '../connect.ts';
 import type { Context } from '../context.ts';
 import { asPort } from '../quantities.ts';
@@ -107,17 +102,6 @@ async function asNewCluster(
     uri,
   });
 }
-
-/** As with `destroy`, a script has to confirm, too. */
-const confirmer =
-  (context: Context, options: Options): Confirm =>
-  async (consequences) => {
-    await confirm(context, consequences, options);
-    if (options.yes !== true && !context.interactive)
-      throw new PgorbitError('unsafe', 'nothing was changed, because this was not confirmed', {
-        hint: 'run the command again with --yes',
-      });
-  };
 
 async function inPlace(context: Context, backup: string, options: Options): Promise<void> {
   const target =

@@ -1,13 +1,29 @@
 import { upgrade } from '../../control/operate/upgrade.ts';
+import { NEWEST, OLDEST, SUPPORTED } from '../../model/versions.ts';
+import { PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
+import type { MajorUse } from '../major-upgrade.ts';
 
 export const define: Define = (command) => {
   command
     .argument('[version]', 'the minor release, such as 18.7 (default: the installed one)')
-    .option('-g, --group <name>', 'only this group (default: all)');
-  command.example('pgorbit upgrade\npgorbit upgrade 18.7');
-  command.run<{ group?: string }>(async (context, [wanted], { group }) => {
-    const upgraded = await upgrade(context, { wanted, group });
+    .option('-g, --group <name>', 'only this group, for a minor release or --discard')
+    .option('--major <version>', 'upgrade the data to this major version', asMajor)
+    .option('--bin <folder>', "with --major: the new version's programs on every host")
+    .option('--rehearse', 'with --major: upgrade a copy, and forecast the pause')
+    .option('-j, --jobs <number>', "with --major: pg_upgrade's processes", asJobs)
+    .option('--rollback', 'return to the data from before the last major upgrade')
+    .option('--accept-loss', "give up what --major can't carry over, or what --rollback drops")
+    .option('--discard', 'delete the data that major upgrades and restores have kept')
+    .option('-y, --yes', 'with --discard: do not ask');
+  command.example(
+    'pgorbit upgrade\npgorbit upgrade 18.7\npgorbit upgrade --major 18 --rehearse\npgorbit upgrade --major 18',
+  );
+  command.run<MajorUse>(async (context, [wanted], options) => {
+    checkUse(wanted, options);
+    if (options.major !== undefined || options.rollback === true || options.discard === true)
+      return (await import('../major-upgrade.ts')).runMajor(context, options);
+    const upgraded = await upgrade(context, { wanted, group: options.group });
     const names = upgraded.members.map(({ member }) => member).join(', ');
     const now = `PostgreSQL ${upgraded.releases.join(' and ')}`;
     context.out.text(
@@ -18,3 +34,38 @@ export const define: Define = (command) => {
     context.out.document(upgraded);
   });
 };
+
+function asMajor(text: string): number {
+  if (/^\d+$/.test(text) && Number(text) >= OLDEST && Number(text) <= NEWEST) return Number(text);
+  throw new PgorbitError('usage', `${JSON.stringify(text)} is not a supported major version`, {
+    hint: `pgorbit supports PostgreSQL ${SUPPORTED}; write a number such as 18`,
+  });
+}
+
+function asJobs(text: string): number {
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= 256) return Number(text);
+  throw new PgorbitError('usage', `${JSON.stringify(text)} is not a number from 1 to 256`);
+}
+
+function checkUse(wanted: string | undefined, options: MajorUse): void {
+  const { major, rollback, discard, bin, rehearse, jobs, acceptLoss, group } = options;
+  const given = (...values: unknown[]): number => values.filter((one) => one !== undefined).length;
+  const faults: [boolean, string][] = [
+    [
+      given(wanted, major, rollback, discard) > 1,
+      'a minor release, --major, --rollback and --discard exclude each other',
+    ],
+    [
+      given(major) < 1 && given(bin, rehearse, jobs) > 0,
+      '--bin, --rehearse and --jobs need --major',
+    ],
+    [given(major, rollback) < given(acceptLoss), '--accept-loss needs --major or --rollback'],
+    [
+      given(major, rollback) > 0 && given(group) > 0,
+      'all groups of a cluster have one major version, so --group is not possible here',
+    ],
+  ];
+  const [, fault] = faults.find(([applies]) => applies) ?? [];
+  if (fault !== undefined)
+    throw new PgorbitError('usage', fault, { hint: 'see `pgorbit upgrade --help`' });
+}

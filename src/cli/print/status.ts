@@ -134,9 +134,9 @@ function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): st
       lines.push(
         `  ${level === 'warning' ? style.red('!') : style.yellow('!')} ${member.name}: ${message} (since ${localTime(since)})\n    ${hint}\n`,
       );
-    for (const { path, since, discarded } of member.keptData ?? [])
+    for (const { path, since, discarded, major } of member.keptData ?? [])
       lines.push(
-        `  ${style.yellow('!')} ${member.name}: its data from before the restore of ${localTime(since)} are ${discarded ? 'being deleted' : 'kept'}${path === null ? '' : ` in ${path}`} on ${member.host}${discarded ? '' : ' (`pgorbit restore --discard`)'}\n`,
+        `  ${style.yellow('!')} ${member.name}: its data ${major === undefined ? 'from before the restore of' : `of PostgreSQL ${major} from`} ${localTime(since)} are ${discarded ? 'being deleted' : 'kept'}${path === null ? '' : ` in ${path}`} on ${member.host}${discarded ? '' : ` (\`pgorbit ${major === undefined ? 'restore' : 'upgrade'} --discard\`)`}\n`,
       );
     if (member.stoppedSince !== undefined)
       lines.push(

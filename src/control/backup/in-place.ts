@@ -7,13 +7,12 @@ import { whyNotInPlace } from '../../decide/cluster/restore.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { PreparedData, RestoreAction } from '../../model/restore.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
-import { isSilence } from '../../agent/site/peer-line.ts';
 import { requireRelease } from '../../contract/release.ts';
-import { PgorbitError } from '../../system/errors.ts';
 import { type Cluster, withCluster } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
 import { waitFor } from '../observe/wait.ts';
 import { COPY_TIMEOUT_MS } from '../operate/operate.ts';
+import { awaitedAfterSwitch, followSwitch } from '../operate/switch-data.ts';
 import { placeOf } from './repository.ts';
 import type { StoredOptions } from './stored.ts';
 
@@ -32,8 +31,6 @@ export interface RestoredInPlace {
   status: StatusDocument;
 }
 
-/** How long an interrupted command tries to cancel the preparation. */
-const CANCEL_MS = 5_000;
 /** How long the members get to confirm a deletion. */
 const DISCARD_MS = 600_000;
 
@@ -113,66 +110,15 @@ async function carryOut(
   const deadline = new Deadline(control, COPY_TIMEOUT_MS);
   const groupIn = (status: StatusDocument): GroupStatus => groupAmong(status.groups, group);
   const { id } = await cluster.call('POST /v1/restore', { group, action }, { signal });
-  let prepared: PreparedData | null = null;
-  let doing = '';
-  const follow = async (status: StatusDocument): Promise<string[]> => {
-    const { restore, results } = groupIn(status);
-    const result = results.find((one) => one.id === id);
-    if (result?.ok === false)
-      throw new PgorbitError(result.error?.code ?? 'operation-failed', result.message, {
-        hint: result.error?.hint ?? 'see `pgorbit events` and `pgorbit status`',
-      });
-    if (result !== undefined) return [];
-    if (restore?.id !== id) return ['it has not begun'];
-    if (restore.doing !== doing) progress.step(restore.doing);
-    doing = restore.doing;
-    prepared = restore.prepared ?? prepared;
-    if (restore.step === 'prepare' && restore.prepared !== null) {
-      progress.background = `The switch to the restored data continues without this command: \`pgorbit status\` shows it.`;
-      const go = { do: 'switch', id, at: new Date().toISOString() } as const;
-      await cluster.call('POST /v1/restore', { group, action: go }, { signal }).catch(unlessAgain);
-    }
-    return [restore.detail];
-  };
-  try {
-    await waitFor(control, cluster, deadline, `for the restore of group ${group}`, follow);
-  } catch (error) {
-    // If this request fails, the agents give the restore up by themselves.
-    const limit = { signal: AbortSignal.timeout(CANCEL_MS) };
-    await cluster
-      .call('POST /v1/restore', { group, action: { do: 'cancel', id } }, limit)
-      .catch(() => undefined);
-    throw error;
-  }
+  const { prepared } = await followSwitch(control, cluster, { group, id, deadline });
   progress.step('start the primary, and copy the other members');
   progress.background = `The data are restored. The members of group ${group} are copied without this command: \`pgorbit status\` shows them.`;
   const status = await waitFor(control, cluster, deadline, `for group ${group}`, (now) =>
-    awaited(groupIn(now)),
+    awaitedAfterSwitch(groupIn(now)),
   );
   progress.done();
   progress.background = undefined;
   return { group: groupIn(status), prepared, status };
-}
-
-/** A new leading agent has no report of the prepared data yet, and is asked again. */
-function unlessAgain(error: unknown): void {
-  if (!isSilence(error) && !(error instanceof PgorbitError && error.code === 'state-conflict'))
-    throw error;
-}
-
-/** What the group lacks, apart from members that are absent, fail, or are stopped on request. */
-function awaited({ state, reason, members, archive }: GroupStatus): string[] {
-  if (state === 'down') return [reason];
-  const copied = members
-    .filter((one) => !['running', 'streaming', 'unknown'].includes(one.state))
-    .filter(({ stoppedSince, state: own }) => stoppedSince === undefined && own !== 'failed')
-    .map(({ name, state: own, step }) => `${name}: ${step ?? own}`);
-  const { timeline } = members.find(({ role }) => role === 'primary') ?? {};
-  const isArchived = archive?.timeline === timeline && archive?.lsn != null;
-  const hasFailed = archive?.error != null && archive.error.code !== 'host-unreachable';
-  return archive === null || isArchived || hasFailed
-    ? copied
-    : [...copied, `timeline ${timeline} is not archived yet`];
 }
 
 /** Deletes the data that restores have kept. @returns their folders, and those on absent hosts */

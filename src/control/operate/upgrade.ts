@@ -110,7 +110,7 @@ function refuseRelease(groups: readonly GroupStatus[], wanted: string): void {
       'unsafe',
       `the cluster runs PostgreSQL ${running}, and ${wanted} is another major version, which can't use the same data files`,
       {
-        hint: `create a cluster with version ${wanted.split('.')[0]}, and move the data with pg_dump or logical replication`,
+        hint: `\`pgorbit upgrade --major ${wanted.split('.')[0]}\` upgrades the data to a later major version`,
       },
     );
   const lacking = members.filter(

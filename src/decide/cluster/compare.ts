@@ -59,10 +59,15 @@ export function keepMajor(
     : { ...after, engine: { ...after.engine, version } };
 }
 
-/** The major version that the cluster runs: 18 for the engine "PostgreSQL 18.4 (embedded)". */
+/**
+ * The major version that the cluster runs: 18 for the engine "PostgreSQL 18.4 (embedded)". Null also
+ * while only some of its groups are upgraded.
+ */
 export function runningMajor({ groups }: StatusDocument): number | null {
-  const major = Number.parseInt(groups[0]?.engine?.replace(/^\D*/, '') ?? '', 10);
-  return Number.isNaN(major) ? null : major;
+  const [major = NaN, ...others] = new Set(
+    groups.map((one) => one.major ?? Number.parseInt(one.engine?.replace(/^\D*/, '') ?? '', 10)),
+  );
+  return Number.isNaN(major) || others.some((one) => !Number.isNaN(one)) ? null : major;
 }
 
 /**

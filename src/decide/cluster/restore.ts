@@ -23,6 +23,34 @@ export function whyNotInPlace(
     : refusal('it is on a network volume');
 }
 
+/** @returns null if the groups can be upgraded to another major version */
+export function whyNoUpgrade(spec: ClusterSpec, hasOtherSite: boolean): PgorbitError | null {
+  const refusal = (why: string, hint: string): PgorbitError =>
+    new PgorbitError('unsafe', `cluster ${spec.cluster} can't be upgraded in place: ${why}`, {
+      hint,
+    });
+  if (Object.values(spec.groups).some(({ sharding }) => sharding !== undefined))
+    return refusal(
+      'the groups of a sharded cluster would have to change their version at one moment',
+      'create a sharded cluster with the new version, define and distribute its tables as here, and copy the rows through the coordinators with pg_dump --data-only or COPY',
+    );
+  return hasOtherSite
+    ? refusal(
+        'the other site could not follow the new database system',
+        'run `pgorbit site detach`, destroy the former standby site, upgrade the other one, and create the standby site again',
+      )
+    : null;
+}
+
+/** An upgrade has checked the manifest in force. @throws `locked` until it has ended */
+export function refuseDuringUpgrade({ groups }: StatusDocument): void {
+  for (const { name, restore } of groups)
+    if (restore?.purpose === 'upgrade' || restore?.purpose === 'rollback')
+      throw new PgorbitError('locked', `the ${restore.purpose} of group ${name} is in progress`, {
+        hint: 'try again when it has ended; `pgorbit status` shows how far it is',
+      });
+}
+
 /** A member's files are deleted with it. @throws `unsafe` if a restore has kept some of them */
 export function refuseLosingKept({ groups }: StatusDocument, after: ClusterSpec): void {
   for (const { name: group, members } of groups)
@@ -34,7 +62,7 @@ export function refuseLosingKept({ groups }: StatusDocument, after: ClusterSpec)
       if (kept !== undefined && after.groups[group]?.members[name] === undefined)
         throw new PgorbitError(
           'unsafe',
-          `${name} keeps data from before a restore in ${kept.path ?? `a folder on ${host}`}`,
+          `${name} keeps data from before a restore or an upgrade in ${kept.path ?? `a folder on ${host}`}`,
           { hint: 'delete them first with `pgorbit restore --discard`, or move that folder away' },
         );
     }

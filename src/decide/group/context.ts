@@ -4,7 +4,7 @@ import type { EventDraft } from '../../system/event.ts';
 import { NO_TERM } from './quorum.ts';
 import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/record.ts';
 import type { ArchiveReport, MemberProblem, MemberReport } from '../../model/report.ts';
-import type { GroupSpec } from '../../model/spec.ts';
+import type { EngineSpec, GroupSpec } from '../../model/spec.ts';
 import type { SiteView } from './site-view.ts';
 import { FENCE_UNAVAILABLE, STORAGE_SILENT } from '../../model/images.ts';
 
@@ -24,6 +24,8 @@ export type Timers = Readonly<Record<string, number>>;
 
 export interface DecisionInput {
   spec: GroupSpec;
+  /** The engine of the manifest. Only major upgrades need it. */
+  engine?: EngineSpec;
   record: GroupRecord | null;
   seen: Readonly<Record<string, Seen>>;
   /** In milliseconds, on the decider's monotonic clock. */

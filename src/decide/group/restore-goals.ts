@@ -29,6 +29,8 @@ export function restoreGoal(context: Context, own: MemberRecord): Goal | null {
   const { record } = context;
   const { restore } = record;
   const { name, goal } = own;
+  if (restore?.step === 'prepare' && restore.at !== undefined && name === record.primary)
+    return { kind: 'checkpoint' };
   if (restore === undefined || restore.step === 'prepare')
     return awaitsPrimary(context, own) ? goal : null;
   const { member, prepared, abandoned, writers = [] } = restore;

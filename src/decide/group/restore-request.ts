@@ -1,23 +1,29 @@
 /** Checks the requests of `pgorbit restore --in-place`, `--undo` and `--discard`. */
 import type { Restore, RestoreAction, RestoreSource } from '../../model/restore.ts';
+import { purposeOf } from '../../model/upgrade.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { isMember, type Context } from './context.ts';
+import type { Context } from './context.ts';
 import { finish } from './finish.ts';
 import { endRestore, failRestore, PATIENCE_MS, preparationOf } from './restore.ts';
 import { isSwitching } from './restore-goals.ts';
 import { newestTimeline, nextTimeline } from './timelines.ts';
+import { answers, wantedRollback, wantedUpgrade, type Wanted } from './upgrade-request.ts';
 
 /** @throws PgorbitError if the request has to be refused */
 export function acceptRestore(context: Context, action: RestoreAction, id: string): void {
   const { restore } = context.record;
   switch (action.do) {
     case 'begin':
-      return begin(context, id, chooseMember(context), action.source);
+      return begin(context, id, onNewTimeline(context, chooseMember(context), action.source));
     case 'undo':
       return undo(context, id);
+    case 'upgrade':
+      return begin(context, id, wantedUpgrade(context, action));
+    case 'rollback':
+      return begin(context, id, wantedRollback(context, action.acceptLoss));
     case 'switch':
       // A request can be repeated, and the result tells its sender if the restore has failed.
-      if (restore?.id === action.id && restore.step === 'prepare')
+      if (restore?.id === action.id && restore.at === undefined)
         stopWriters(context, restore, action.at);
       return;
     case 'cancel':
@@ -31,25 +37,22 @@ export function acceptRestore(context: Context, action: RestoreAction, id: strin
 
 /** @throws `state-conflict` while a restore has stopped the group */
 export function refuseDuringSwitch({ record }: Context): void {
-  if (isSwitching(record))
+  if (record.restore !== undefined && isSwitching(record))
     throw new PgorbitError(
       'state-conflict',
-      `group ${record.group} is busy: a restore is switching to the restored data`,
+      `group ${record.group} is busy: its ${purposeOf(record.restore.source)} is switching to other data`,
       { hint: 'Try again when it is done; `pgorbit status` shows its progress.' },
     );
 }
 
-function refuseIfPaused({ record }: Context): void {
+function refuseIfPaused({ record }: Context, source: RestoreSource): void {
   if (record.pausedSince !== undefined)
     throw new PgorbitError(
       'paused',
-      'a restore gives all members new data, and nothing is repaired while the cluster is paused',
+      `${source.kind === 'upgrade' ? 'an upgrade' : 'a restore'} gives all members new data, and nothing is repaired while the cluster is paused`,
       { hint: 'Run `pgorbit resume` first.' },
     );
 }
-
-const answers = (context: Context, name: string): boolean =>
-  isMember(context, name) && context.report(name) !== null;
 
 /** The primary, even if its data are lost. If its agent is silent, a replica. */
 function chooseMember(context: Context): string {
@@ -69,7 +72,7 @@ function chooseMember(context: Context): string {
 }
 
 function undo(context: Context, id: string): void {
-  const { members, group } = context.record;
+  const { members, group, systemIdentifier } = context.record;
   const [newest] = Object.values(members)
     .flatMap(({ name, replaced = [] }) => replaced.map((data) => ({ name, ...data })))
     .filter(({ discarded }) => !discarded)
@@ -80,57 +83,81 @@ function undo(context: Context, id: string): void {
       `group ${group} has not kept the data that its primary had before a restore`,
       { hint: '`pgorbit restore --in-place --to TIME` also reaches a time before a restore.' },
     );
+  if (newest.system !== undefined && newest.system.systemIdentifier !== systemIdentifier)
+    throw new PgorbitError(
+      'usage',
+      `the data that group ${group} has kept last are of PostgreSQL ${newest.system.engine.version}`,
+      { hint: '`pgorbit upgrade --rollback` undoes a major upgrade.' },
+    );
   if (!answers(context, newest.name))
     throw new PgorbitError(
       'host-unreachable',
       `the data are kept on ${context.member(newest.name).host}, whose agent does not report`,
       { hint: 'Start that agent first.' },
     );
-  begin(context, id, newest.name, { kind: 'kept', number: newest.number });
+  begin(context, id, onNewTimeline(context, newest.name, { kind: 'kept', number: newest.number }));
 }
 
-function begin(context: Context, id: string, member: string, source: RestoreSource): void {
-  const { restore, systemIdentifier, group, promotion } = context.record;
+function onNewTimeline(context: Context, member: string, source: RestoreSource): Wanted {
+  const { promotion } = context.record;
+  // Candidates on a shared volume may have chosen their timelines themselves, one each.
+  const unknown = promotion?.timeline === null ? promotion.attempts + 1 : 0;
+  return { member, source, timeline: nextTimeline(context) + unknown };
+}
+
+function describe(source: RestoreSource): string {
+  if (source.kind === 'backup') return `a restore to ${source.target}`;
+  if (source.kind === 'kept')
+    return `the data from before the last ${source.system === undefined ? 'restore' : 'upgrade'}`;
+  return `${source.rehearse ? 'a rehearsal of the' : 'an'} upgrade to PostgreSQL ${source.engine.version}`;
+}
+
+function begin(context: Context, id: string, { member, source, timeline }: Wanted): void {
+  const { restore, systemIdentifier, group } = context.record;
   if (systemIdentifier === null)
     throw new PgorbitError('state-conflict', `group ${group} is still being created`, {
       hint: 'Try again when `pgorbit status` shows its primary.',
     });
-  refuseIfPaused(context);
-  if (restore !== undefined) replace(context, restore);
-  // Candidates on a shared volume may have chosen their timelines themselves, one each.
-  const unknown = promotion?.timeline === null ? promotion.attempts + 1 : 0;
-  const timeline = nextTimeline(context) + unknown;
+  refuseIfPaused(context, source);
+  if (restore !== undefined) replace(context, restore, source);
+  context.change({ restore: { id, member, source, step: 'prepare', timeline } });
   // As a stray timeline, the number is not assigned to a promotion.
-  context.change({
-    restore: { id, member, source, step: 'prepare', timeline },
-    strayTimeline: timeline,
-  });
+  if (purposeOf(source) === 'restore') context.change({ strayTimeline: timeline });
   context.changeMember(member, { hasPrepared: true });
   context.tell({
     level: 'info',
-    kind: 'restore-prepare',
+    kind: source.kind === 'upgrade' ? 'upgrade-prepare' : 'restore-prepare',
     member,
     operation: id,
-    message: `preparing ${source.kind === 'backup' ? `a restore to ${source.target}` : 'the data from before the last restore'} beside the data of ${member}`,
+    message: `preparing ${describe(source)} beside the data of ${member}`,
   });
 }
 
 /** A switch gives way only if it can't be completed, because its member has failed. */
-function replace(context: Context, { step, member }: Restore): void {
-  if (step === 'prepare') return void failRestore(context, 'another restore was requested');
+function replace(context: Context, { step, member }: Restore, by: RestoreSource): void {
+  const another = `another ${purposeOf(by)} was requested`;
+  if (step === 'prepare') return void failRestore(context, another);
   const hasFailed =
     context.silence(member) > PATIENCE_MS || (context.report(member)?.failures ?? 0) > 0;
   if (step !== 'switch' || !hasFailed) refuseDuringSwitch(context);
-  endRestore(context, false, `${member} could not switch, and another restore was requested`);
+  endRestore(context, false, `${member} could not switch, and ${another}`);
 }
 
 function stopWriters(context: Context, restore: Restore, at: string): void {
-  refuseIfPaused(context);
+  const purpose = purposeOf(restore.source);
+  if (purpose === 'rehearsal') return;
+  refuseIfPaused(context, restore.source);
   const { prepared } = preparationOf(context, restore) ?? {};
   if (prepared === undefined)
     throw new PgorbitError('state-conflict', `${restore.member} has not prepared the data yet`, {
       hint: '`pgorbit status` shows its progress.',
     });
+  if (purpose === 'upgrade') return context.change({ restore: { ...restore, prepared, at } });
+  if (purpose === 'rollback') {
+    finish(context, false, 'canceled by a rollback');
+    const { timeline } = prepared;
+    return context.change({ restore: { ...restore, step: 'stop', prepared, at, timeline } });
+  }
   // After a failover during the preparation, the data need one more timeline.
   const newest = newestTimeline(context.record, context.input.seen);
   const isOvertaken = newest > restore.timeline && newest >= prepared.timeline;
@@ -149,7 +176,7 @@ function discard(context: Context): void {
   if (restore !== undefined || primary === null)
     throw new PgorbitError(
       'state-conflict',
-      `the kept data may still be needed: ${restore === undefined ? 'the group has no primary' : 'a restore is in progress'}`,
+      `the kept data may still be needed: ${restore === undefined ? 'the group has no primary' : `its ${purposeOf(restore.source)} is in progress`}`,
       { hint: 'Try again when `pgorbit status` shows a running primary.' },
     );
   for (const { name, replaced } of Object.values(members)) {
@@ -161,7 +188,7 @@ function discard(context: Context): void {
       level: 'info',
       kind: 'restore-discard',
       member: name,
-      message: `deleting the data that ${name} had before a restore, as requested`,
+      message: `deleting the data that ${name} had before a restore or an upgrade, as requested`,
     });
   }
 }

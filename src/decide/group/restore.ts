@@ -8,14 +8,16 @@ import type { MemberRecord, WalPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import type { ReplacedData, Restore } from '../../model/restore.ts';
 import { traitsOf } from '../../model/storage.ts';
+import { purposeOf, type Purpose } from '../../model/upgrade.ts';
 import type { ErrorReport } from '../../system/errors.ts';
 import { covers, isMember, leaseOverMs, type Context } from './context.ts';
-import { RESULTS_KEPT } from './finish.ts';
+import { finish, RESULTS_KEPT } from './finish.ts';
 import { HEARD_MS } from './promotion.ts';
 import { startNewIncarnation } from './proof.ts';
 import { isMajority } from './quorum.ts';
 import { writersOf } from './restore-goals.ts';
 import { withTimelines } from './timelines.ts';
+import { changeSystem, haveReplayed, mayStop, whyUpgradeFails } from './upgrade.ts';
 import { arePromisesAFence, voterSets } from './witnesses.ts';
 
 /** How long the preparing agent may be silent, and prepared data wait for the user's command. */
@@ -38,32 +40,56 @@ export function restoreInPlace(context: Context): boolean {
   return restore !== undefined && STEPS[restore.step](context, restore);
 }
 
+/** The kinds of the events of each purpose, and how the message of a failure begins. */
+const WORDS: Record<Purpose, { done: string; failed: string; nothing: string }> = {
+  restore: { done: 'restore-done', failed: 'restore-failed', nothing: 'nothing was restored' },
+  upgrade: { done: 'upgrade-done', failed: 'upgrade-failed', nothing: 'nothing was upgraded' },
+  rehearsal: {
+    done: 'rehearsal-done',
+    failed: 'rehearsal-failed',
+    nothing: 'the rehearsal has failed',
+  },
+  rollback: {
+    done: 'rollback-done',
+    failed: 'rollback-failed',
+    nothing: 'nothing was rolled back',
+  },
+};
+
+const purposeIn = ({ record }: Context): Purpose =>
+  record.restore === undefined ? 'restore' : purposeOf(record.restore.source);
+
 export function endRestore(
   context: Context,
   ok: boolean,
   message: string,
   error?: ErrorReport,
 ): true {
+  const kind = purposeIn(context);
   const { restore, ...record } = context.record;
   const id = restore?.id ?? '';
+  const upgrade = restore?.prepared?.upgrade;
   const results = [
-    { id, kind: 'restore' as const, ok, message, ...(error && { error }) },
+    { id, kind, ok, message, ...(error && { error }), ...(ok && upgrade && { upgrade }) },
     ...record.results,
   ];
   context.record = { ...record, results: results.slice(0, RESULTS_KEPT) };
+  const losesCommits = kind === 'restore' || kind === 'rollback';
   context.tell({
-    level: ok ? 'warning' : 'error',
-    kind: ok ? 'restore-done' : 'restore-failed',
+    level: ok ? (losesCommits ? 'warning' : 'info') : 'error',
+    kind: ok ? WORDS[kind].done : WORDS[kind].failed,
     operation: id,
     message,
   });
   return true;
 }
 
-export const failRestore = (context: Context, why: string | ErrorReport): true =>
-  typeof why === 'string'
-    ? endRestore(context, false, `nothing was restored: ${why}`)
-    : endRestore(context, false, `nothing was restored: ${why.message}`, why);
+export function failRestore(context: Context, why: string | ErrorReport): true {
+  const { nothing } = WORDS[purposeIn(context)];
+  return typeof why === 'string'
+    ? endRestore(context, false, `${nothing}: ${why}`)
+    : endRestore(context, false, `${nothing}: ${why.message}`, why);
+}
 
 /** What the preparing member reports about this restore. */
 export function preparationOf(context: Context, { id, member }: Restore): MemberReport['restore'] {
@@ -78,18 +104,40 @@ function whyHopeless(context: Context, restore: Restore): string | ErrorReport |
     return `the agent of ${context.member(member).host} does not report`;
   const own = context.report(member)?.error;
   // A folder without the member's marker can't be set aside.
-  return own?.code === 'not-ours' ? own : (preparationOf(context, restore)?.error ?? null);
+  if (own?.code === 'not-ours') return own;
+  return preparationOf(context, restore)?.error ?? whyUpgradeFails(context, restore);
 }
 
 /** The switch needs a second request, so that it never happens hours after its command has died. */
 function awaitData(context: Context, restore: Restore): boolean {
   const why = whyHopeless(context, restore);
   if (why !== null) return failRestore(context, why);
-  const isReady = preparationOf(context, restore)?.prepared !== undefined;
+  if (restore.at !== undefined) return awaitCheckpoint(context, restore);
+  const { prepared } = preparationOf(context, restore) ?? {};
+  const isReady = prepared !== undefined;
+  if (isReady && purposeOf(restore.source) === 'rehearsal') {
+    context.change({ restore: { ...restore, prepared } });
+    return endRestore(context, true, `a copy was upgraded to PostgreSQL ${prepared.upgrade?.to}`);
+  }
   return (
     context.heldFor(`prepared:${restore.id}`, isReady) > PATIENCE_MS &&
     failRestore(context, 'the command has ended before the data were ready')
   );
+}
+
+function awaitCheckpoint(context: Context, restore: Restore): boolean {
+  const { member, prepared } = restore;
+  const may = mayStop(context, restore);
+  if (typeof may === 'string') return failRestore(context, may);
+  if (context.report(member) === null) return false;
+  if (preparationOf(context, restore)?.prepared?.suffix !== prepared?.suffix)
+    return failRestore(context, `the agent of ${member} was restarted`);
+  if (context.record.pausedSince !== undefined)
+    return failRestore(context, 'the cluster is paused');
+  if (!may) return false;
+  finish(context, false, 'canceled by an upgrade');
+  context.change({ restore: { ...restore, step: 'stop' } });
+  return true;
 }
 
 function awaitWriters(context: Context, restore: Restore): boolean {
@@ -102,15 +150,19 @@ function awaitWriters(context: Context, restore: Restore): boolean {
   const end = context.report(context.record.primary ?? '')?.stoppedAt ?? null;
   const waited = context.heldFor(`archive:${restore.id}`, true);
   const isArchived = hasArchived(context, end);
+  const isUpgrade = restore.source.kind === 'upgrade';
+  if (isUpgrade && (end === null || !haveReplayed(context, restore, end))) return false;
   if (!isArchived && waited < ARCHIVE_MS + (context.spec.archive?.flushMs ?? 0)) return false;
   const { prepared, final } = preparationOf(context, restore) ?? {};
   if (prepared === undefined || !final) return false;
+  if (isUpgrade && prepared.upgrade?.oldEnd !== end?.lsn)
+    return failRestore(context, `${restore.member} has run again since its data were copied`);
   if (!isArchived)
     context.tell({
       level: 'warning',
       kind: 'restore-unarchived',
       operation: restore.id,
-      message: 'the archive may lack the last WAL from before the restore; the kept data have it',
+      message: `the archive may lack the last WAL from before the ${purposeIn(context)}; the kept data have it`,
     });
   giveUp(context, { ...restore, prepared, timeline: prepared.timeline }, end);
   return true;
@@ -142,6 +194,10 @@ function giveUp(context: Context, restore: Restore, end: WalPosition | null): vo
   const number = (record.restores ?? 0) + 1;
   const timeline =
     end?.timeline ?? Math.max(record.timelines.at(-1)?.timeline ?? 1, input.archive?.timeline ?? 1);
+  const purpose = purposeOf(restore.source);
+  // The history of the old system notes where that system was left.
+  const left = purpose === 'rollback' ? record.upgraded?.old : undefined;
+  const system = changeSystem(context, restore, number, end);
   context.change({
     term: record.term + 1,
     primary: null,
@@ -154,7 +210,7 @@ function giveUp(context: Context, restore: Restore, end: WalPosition | null): vo
       ...restore,
       step: 'switch',
       writers: writersOf({ record }),
-      abandoned: { timeline, lsn: end?.lsn ?? null },
+      abandoned: { timeline: left?.timeline ?? timeline, lsn: (left ?? end)?.lsn ?? null },
     },
   });
   for (const { unheard, caughtUp: _, ...member } of Object.values(record.members)) {
@@ -168,20 +224,31 @@ function giveUp(context: Context, restore: Restore, end: WalPosition | null): vo
       since: restore.at ?? '',
       ...(ofPrimary && { ofPrimary }),
     };
-    const next: MemberRecord = keeps
-      ? { ...member, replaced: [...(member.replaced ?? []), data] }
-      : member;
+    const replaced = [...(member.replaced ?? []), ...(keeps ? [data] : [])].map((one) =>
+      system === null ? one : { system, ...one },
+    );
+    const next: MemberRecord = replaced.length > 0 ? { ...member, replaced } : member;
     if (name === restore.member) delete next.stoppedSince;
     context.change({ members: { ...context.record.members, [name]: next } });
     startNewIncarnation(context, name, { reinitMethod: 'copy', reinitAttempts: 0 });
   }
-  context.tell({
-    level: 'warning',
-    kind: 'restore-switch',
-    member: restore.member,
-    operation: restore.id,
-    message: `giving up timeline ${timeline}${end === null ? '' : ` at ${end.lsn}`}: in term ${record.term + 1}, the group continues with the restored data of ${restore.member}, on timeline ${restore.timeline}`,
-  });
+  const at = end === null ? '' : ` at ${end.lsn}`;
+  const about = { member: restore.member, operation: restore.id };
+  context.tell(
+    system === null
+      ? {
+          level: 'warning',
+          kind: 'restore-switch',
+          ...about,
+          message: `giving up timeline ${timeline}${at}: in term ${record.term + 1}, the group continues with the restored data of ${restore.member}, on timeline ${restore.timeline}`,
+        }
+      : {
+          level: 'info',
+          kind: 'major-switch',
+          ...about,
+          message: `PostgreSQL ${system.engine.version} ends${at}: in term ${record.term + 1}, the group continues on PostgreSQL ${context.record.engine?.version}, as database system ${context.record.systemIdentifier}`,
+        },
+  );
 }
 
 function awaitSwitch(context: Context, restore: Restore): boolean {
@@ -197,10 +264,14 @@ function awaitSwitch(context: Context, restore: Restore): boolean {
   if (!isReady || !areFenced(context, writers)) return false;
   const reads = (other: string): boolean =>
     context.report(other) !== null && !hasStopped(context, other);
-  if (waited < READERS_MS && Object.keys(record.members).some(reads)) return false;
+  // After an upgrade, the former data have no row that the new ones lack.
+  const purpose = purposeOf(restore.source);
+  if (purpose !== 'upgrade' && waited < READERS_MS && Object.keys(record.members).some(reads))
+    return false;
   context.change({ primary: name, timelines: withTimelines([], prepared?.timelines ?? []) });
   context.changeMember(name, { joined: true, restarts: restarts + 1 });
-  return endRestore(context, true, `${name} is the primary, with the restored data`);
+  const data = purpose === 'upgrade' ? 'upgraded' : 'restored';
+  return endRestore(context, true, `${name} is the primary, with the ${data} data`);
 }
 
 function hasStopped(context: Context, name: string): boolean {

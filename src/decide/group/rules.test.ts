@@ -680,6 +680,13 @@ const TESTS: Record<string, () => void> = {
     scene.report('n1', { restore: { id: 'op', doing: '', detail: '', error } });
     expect(scene.decide()).toMatchObject({ term: 1, results: [{ ok: false, error }] });
   },
+  'engine-in-manifest': () => {
+    const scene = new Scene();
+    scene.record!.engine = { ...scene.engine, version: 18 };
+    expect(scene.decide().engine?.version).toBe(18);
+    scene.engine = { ...scene.engine, version: 18 };
+    expect(scene.decide().engine).toBeUndefined();
+  },
   'forget-replaced': () => {
     const scene = new Scene();
     const replaced = [{ number: 1, incarnation: 1, since: '' }];

@@ -26,6 +26,7 @@ import { isSwitching } from './restore-goals.ts';
 import { primaryHung } from './stall.ts';
 import { demoted, leaderLost, takeOverSite } from './standby-site.ts';
 import { learnTimelines } from './timelines.ts';
+import { engineInManifest } from './upgrade.ts';
 import { settleVoters } from './voters.ts';
 import { caughtUp } from './witnesses.ts';
 
@@ -69,6 +70,8 @@ export const RULES: Rule[] = [
   { name: 'restore', whilePaused: true, apply: restoreInPlace },
   // Data that a restore has replaced no longer exist.
   { name: 'forget-replaced', whilePaused: true, apply: forgetReplaced },
+  // After a major upgrade, the manifest names the group's engine again.
+  { name: 'engine-in-manifest', whilePaused: true, apply: engineInManifest },
   // Local storage: enough members have promised the term, so it is known who has the most WAL.
   { name: 'elect', whilePaused: true, apply: elect },
   // The candidate accepts writes in this term and becomes the primary.

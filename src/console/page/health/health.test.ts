@@ -46,7 +46,14 @@ const CHANGE = {
   warnings: [],
   keyHolders: [],
 } satisfies StatusDocument['change'];
-const RESTORE = { id: 'r', member: 'n2', doing: 'replay WAL', detail: '', prepared: null };
+const RESTORE = {
+  id: 'r',
+  member: 'n2',
+  doing: 'replay WAL',
+  detail: '',
+  prepared: null,
+  purpose: 'restore' as const,
+};
 const site = (role: SiteStatus['role'], answers: boolean): { site: SiteStatus } => ({
   site: {
     role,

@@ -9,7 +9,7 @@ import { acceptMaintenance } from '../maintenance.ts';
 import { acceptRequest, type GroupRequest } from '../request.ts';
 import type { GroupRecord, MaintenanceRequest, MemberRecord } from '../../../model/record.ts';
 import type { ArchiveReport, MemberReport } from '../../../model/report.ts';
-import type { GroupSpec, MemberSpec } from '../../../model/spec.ts';
+import type { EngineSpec, GroupSpec, MemberSpec } from '../../../model/spec.ts';
 
 export const memberSpec = (name: string, patch: Partial<MemberSpec> = {}): MemberSpec => ({
   name,
@@ -112,6 +112,7 @@ export const down = (cleanStop: boolean): Partial<MemberReport> => ({
  * the record.
  */
 export class Scene {
+  engine: EngineSpec = { kind: 'postgres', version: 15, bin: null };
   spec: GroupSpec;
   record: GroupRecord | null;
   now = 100_000;
@@ -169,6 +170,7 @@ export class Scene {
     }
     return {
       spec: this.spec,
+      engine: this.engine,
       record: this.record,
       seen,
       now: this.now,

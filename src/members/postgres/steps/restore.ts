@@ -21,7 +21,9 @@ export async function switchData(
       });
     if (place.storage === 'shared')
       for (const writer of goal.writers) await storage.fence(writer, orders.term, true);
-    await machine.noteAbandonment(account, `${prepared}/data`, goal.abandoned);
+    // Upgraded data are on timeline 1, which has no history file.
+    if (orders.restore?.wanted.source.kind !== 'upgrade')
+      await machine.noteAbandonment(account, `${prepared}/data`, goal.abandoned);
     await machine.writeMarker(prepared, folder.marker(orders.record.incarnation, orders.term));
     await storage.releaseLeftWal();
     await storage.setAside();

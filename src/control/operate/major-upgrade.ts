@@ -1,0 +1,219 @@
+/**
+ * `pgorbit upgrade --major`, `--rehearse` and `--rollback`, one group after the other. The agents do
+ * the work, so a command that is run again waits for what is in progress, and skips what is done.
+ */
+import { resolve } from 'node:path';
+import { requireRelease } from '../../contract/release.ts';
+import { unhealthy } from '../../decide/cluster/health.ts';
+import { groupAmong } from '../../decide/cluster/names.ts';
+import { whyNoUpgrade } from '../../decide/cluster/restore.ts';
+import type { GroupStatus, StatusDocument } from '../../model/api.ts';
+import type { PreparedData, RestoreAction, RestoreStatus } from '../../model/restore.ts';
+import type { EngineSpec } from '../../model/spec.ts';
+import type { UpgradedData } from '../../model/upgrade.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { same } from '../../system/same.ts';
+import { record } from '../change/apply.ts';
+import { withLock } from '../change/lock.ts';
+import { type Cluster, withCluster } from '../cluster.ts';
+import { type Control, Deadline } from '../control.ts';
+import { readApplied } from '../machine/admin.ts';
+import { waitFor } from '../observe/wait.ts';
+import { COPY_TIMEOUT_MS } from './operate.ts';
+import { awaitedAfterSwitch, followSwitch } from './switch-data.ts';
+
+export interface MajorOptions {
+  major: number;
+  bin?: string | undefined;
+  rehearse?: boolean | undefined;
+  acceptLoss?: boolean | undefined;
+  jobs?: number | undefined;
+}
+
+export interface MajorOutcome {
+  /** The groups that this command has upgraded, rehearsed or rolled back. */
+  groups: ({ group: string } & Partial<UpgradedData>)[];
+  status: StatusDocument;
+}
+
+interface Run {
+  control: Control;
+  cluster: Cluster;
+  deadline: Deadline;
+}
+
+export function upgradeMajor(control: Control, options: MajorOptions): Promise<MajorOutcome> {
+  const { major, bin, rehearse, jobs } = options;
+  const engine: EngineSpec = {
+    kind: 'postgres',
+    version: major,
+    bin: bin === undefined ? null : resolve(control.cwd, bin),
+  };
+  const action: RestoreAction = {
+    do: 'upgrade',
+    engine,
+    ...(rehearse === true && { rehearse }),
+    ...(jobs !== undefined && { jobs }),
+  };
+  const isWanted = (restore: RestoreStatus): boolean =>
+    rehearse !== true && restore.purpose === 'upgrade' && same(restore.engine, engine);
+  return eachGroup(control, rehearse !== true, async (run, name) => {
+    const group = await settled(run, name, isWanted);
+    if (group.restore === undefined || !isWanted(group.restore)) {
+      if (group.major === major) return null;
+      refuseUnready(group, major);
+    }
+    const { result } = await carryOut(run, group, action, isWanted, (prepared) =>
+      approve(control, prepared, options),
+    );
+    return result.upgrade ?? {};
+  });
+}
+
+export function rollBack(control: Control, acceptLoss: boolean): Promise<MajorOutcome> {
+  const isWanted = ({ purpose }: RestoreStatus): boolean => purpose === 'rollback';
+  return eachGroup(control, true, async (run, name) => {
+    const { restore } = groupAmong((await run.cluster.status()).groups, name);
+    if (restore?.purpose === 'upgrade') await ask(run, name, { do: 'cancel', id: restore.id });
+    // The agents say whether a switch that can't be completed gives way.
+    const group = await settled(run, name, (now, { members }) => {
+      const { state, error } = members.find((one) => one.name === now.member) ?? {};
+      return isWanted(now) || (now.step === 'switch' && (state === 'unknown' || error != null));
+    });
+    if (group.upgradedFrom === undefined && !(group.restore && isWanted(group.restore)))
+      return null;
+    // A preparation that has begun may have been asked for with another answer to --accept-loss.
+    const joins = (now: RestoreStatus): boolean => isWanted(now) && now.step !== 'prepare';
+    await carryOut(run, group, { do: 'rollback', acceptLoss }, joins);
+    return {};
+  });
+}
+
+/** @param work returns null for a group that needs nothing */
+function eachGroup(
+  control: Control,
+  changes: boolean,
+  work: (run: Run, group: string) => Promise<Partial<UpgradedData> | null>,
+): Promise<MajorOutcome> {
+  return withCluster(control, async (cluster) => {
+    const run = { control, cluster, deadline: new Deadline(control, COPY_TIMEOUT_MS) };
+    const before = await cluster.status();
+    requireRelease(before.agents, '0.2.0', 'a major upgrade');
+    const refusal = whyNoUpgrade((await cluster.document()).spec, before.site !== undefined);
+    if (refusal !== null) throw refusal;
+    const groups: MajorOutcome['groups'] = [];
+    for (const { name: group } of before.groups) {
+      const done = await work(run, group);
+      if (done !== null) groups.push({ group, ...done });
+    }
+    const status = changes ? await awaitRest(run) : await cluster.status();
+    control.progress.done();
+    control.progress.background = undefined;
+    return { groups, status };
+  });
+}
+
+/** Waits while the group switches its data for another purpose. */
+async function settled(
+  { control, cluster, deadline }: Run,
+  name: string,
+  goesOn: (restore: RestoreStatus, group: GroupStatus) => boolean,
+): Promise<GroupStatus> {
+  const status = await waitFor(control, cluster, deadline, `for group ${name}`, ({ groups }) => {
+    const group = groupAmong(groups, name);
+    const { restore } = group;
+    return restore === undefined || restore.step === 'prepare' || goesOn(restore, group)
+      ? []
+      : [restore.doing];
+  });
+  return groupAmong(status.groups, name);
+}
+
+function refuseUnready(group: GroupStatus, major: number): void {
+  const runs = group.major;
+  if (runs !== undefined && runs > major)
+    throw new PgorbitError(
+      'usage',
+      `group ${group.name} runs PostgreSQL ${runs}, a later version`,
+      {
+        hint:
+          group.upgradedFrom === major
+            ? '`pgorbit upgrade --rollback` returns to the data from before the upgrade'
+            : 'only pg_dump or logical replication moves data to an earlier version',
+      },
+    );
+  const down = unhealthy(group);
+  if (down.length > 0)
+    throw new PgorbitError(
+      'unsafe',
+      `group ${group.name} is not upgraded, because ${down.join(', ')} ${down.length === 1 ? 'does' : 'do'} not work at present`,
+      {
+        hint: '`pgorbit status` says why; repair or remove such members, and run the command again',
+      },
+    );
+}
+
+function approve({ progress }: Control, { upgrade }: PreparedData, options: MajorOptions): void {
+  const notes = upgrade?.notes ?? [];
+  const lost = notes.filter(({ loses }) => loses).map(({ message }) => `\n  - ${message}`);
+  if (lost.length > 0 && options.acceptLoss !== true)
+    throw new PgorbitError(
+      'unsafe',
+      `nothing was upgraded, because this can't be carried over:${lost.join('')}`,
+      { hint: 'run the command again with --accept-loss to upgrade all the same' },
+    );
+  for (const { message, loses } of notes) progress[loses ? 'warn' : 'note'](message);
+}
+
+const ask = (
+  { control, cluster }: Run,
+  group: string,
+  action: RestoreAction,
+): Promise<{ id: string }> =>
+  cluster.call('POST /v1/restore', { group, action }, { signal: control.signal });
+
+async function carryOut(
+  run: Run,
+  { name: group, restore }: GroupStatus,
+  action: RestoreAction,
+  joins: (restore: RestoreStatus) => boolean,
+  approval?: (prepared: PreparedData) => void,
+): ReturnType<typeof followSwitch> {
+  const { control, cluster, deadline } = run;
+  const { id } = restore !== undefined && joins(restore) ? restore : await ask(run, group, action);
+  return followSwitch(control, cluster, {
+    group,
+    id,
+    deadline,
+    ...(approval && { approve: approval }),
+  });
+}
+
+/** Waits for what follows by itself, and brings this machine's manifest up to date. */
+async function awaitRest({ control, cluster, deadline }: Run): Promise<StatusDocument> {
+  const { progress, home } = control;
+  progress.step('wait for the members, the statistics and the archive');
+  progress.background =
+    'The rest continues without this command. Run it again to have your manifest file changed.';
+  const status = await waitFor(
+    control,
+    cluster,
+    deadline,
+    'for the cluster',
+    async ({ groups }) => {
+      const { version } = (await cluster.document()).spec.engine;
+      const majors = new Set(groups.map(({ major }) => major));
+      const isNoted = version === null || majors.size > 1 || majors.has(version);
+      return [...groups.flatMap(awaitedAfterSwitch), ...(isNoted ? [] : ['the manifest'])];
+    },
+  );
+  await withLock(home, cluster.name, 'upgrade', async () => {
+    const applied = await readApplied(home, cluster.name);
+    const { manifest: text, spec } = await cluster.document();
+    if (applied === null || same(applied.spec?.engine, spec.engine)) return;
+    const { source, baseDir } = applied;
+    const manifest = { text, spec, shown: 'the manifest', edited: true as const, source, baseDir };
+    await record(control, manifest, text, spec);
+  });
+  return status;
+}

@@ -1,0 +1,96 @@
+/** Follows a restore in place or a major upgrade, and asks for the switch when its data are ready. */
+import { isSilence } from '../../agent/site/peer-line.ts';
+import { groupAmong } from '../../decide/cluster/names.ts';
+import type { GroupStatus, StatusDocument } from '../../model/api.ts';
+import type { OperationResult } from '../../model/record.ts';
+import type { PreparedData } from '../../model/restore.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import type { Cluster } from '../cluster.ts';
+import type { Control, Deadline } from '../control.ts';
+import { waitFor } from '../observe/wait.ts';
+
+/** How long an interrupted command tries to cancel the preparation. */
+const CANCEL_MS = 5_000;
+
+interface Switch {
+  group: string;
+  id: string;
+  deadline: Deadline;
+  /** Called once before the switch is asked for. If it throws, nothing is changed. */
+  approve?: (prepared: PreparedData) => void;
+}
+
+/**
+ * Returns when the group has a primary with the new data.
+ * @returns `prepared` is null if the agents that reported it were lost before it could be read
+ */
+export async function followSwitch(
+  control: Control,
+  cluster: Cluster,
+  { group, id, deadline, approve }: Switch,
+): Promise<{ prepared: PreparedData | null; result: OperationResult }> {
+  const { progress, signal } = control;
+  const resultIn = ({ groups }: StatusDocument): OperationResult | undefined =>
+    groupAmong(groups, group).results.find((one) => one.id === id);
+  let prepared: PreparedData | null = null;
+  let doing = '';
+  const follow = async (status: StatusDocument): Promise<string[]> => {
+    const { restore } = groupAmong(status.groups, group);
+    const result = resultIn(status);
+    if (result?.ok === false)
+      throw new PgorbitError(result.error?.code ?? 'operation-failed', result.message, {
+        hint: result.error?.hint ?? 'see `pgorbit events` and `pgorbit status`',
+      });
+    if (result !== undefined) return [];
+    if (restore?.id !== id) return ['it has not begun'];
+    if (restore.doing !== doing) progress.step(restore.doing);
+    doing = restore.doing;
+    const isDue = restore.step === 'prepare' && restore.purpose !== 'rehearsal';
+    if (isDue && restore.prepared !== null) {
+      if (prepared === null) approve?.(restore.prepared);
+      progress.background = `The ${restore.purpose} continues without this command once the primary stops: \`pgorbit status\` shows it.`;
+      const go = { do: 'switch', id, at: new Date().toISOString() } as const;
+      await cluster.call('POST /v1/restore', { group, action: go }, { signal }).catch(unlessAgain);
+    }
+    prepared = restore.prepared ?? prepared;
+    return [restore.detail];
+  };
+  try {
+    const ended = await waitFor(
+      control,
+      cluster,
+      deadline,
+      `for the data of group ${group}`,
+      follow,
+    );
+    return { prepared, result: resultIn(ended)! };
+  } catch (error) {
+    // If this request fails, the agents give the restore up by themselves.
+    const limit = { signal: AbortSignal.timeout(CANCEL_MS) };
+    await cluster
+      .call('POST /v1/restore', { group, action: { do: 'cancel', id } }, limit)
+      .catch(() => undefined);
+    throw error;
+  }
+}
+
+/** A new leading agent has no report of the prepared data yet, and is asked again. */
+function unlessAgain(error: unknown): void {
+  if (!isSilence(error) && !(error instanceof PgorbitError && error.code === 'state-conflict'))
+    throw error;
+}
+
+/** What the group lacks, apart from members that are absent, fail, or are stopped on request. */
+export function awaitedAfterSwitch({ state, reason, members, archive }: GroupStatus): string[] {
+  if (state === 'down') return [reason];
+  const copied = members
+    .filter((one) => !['running', 'streaming', 'unknown'].includes(one.state))
+    .filter(({ stoppedSince, state: own }) => stoppedSince === undefined && own !== 'failed')
+    .map(({ name, state: own, step }) => `${name}: ${step ?? own}`);
+  const { timeline } = members.find(({ role }) => role === 'primary') ?? {};
+  const isArchived = archive?.timeline === timeline && archive?.lsn != null;
+  const hasFailed = archive?.error != null && archive.error.code !== 'host-unreachable';
+  return archive === null || isArchived || hasFailed
+    ? copied
+    : [...copied, `timeline ${timeline} is not archived yet`];
+}
