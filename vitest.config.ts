@@ -43,6 +43,7 @@ const LONG = [
   'src/backup/incremental/incremental',
   'src/backup/s3/incremental',
   'src/backup/s3/s3',
+  'src/engine/builds/builds',
   'src/engine/rewind/cases',
   'src/engine/rewind/refuse',
   'src/members/postgres/views/install',

@@ -2,6 +2,7 @@
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { delimiter, join } from 'node:path';
 import { PgorbitError } from '../system/errors.ts';
+import type { BuildSource } from '../model/build.ts';
 import type { EngineSpec } from '../model/spec.ts';
 import { embeddedPackage, embeddedSource, installEmbedded } from './embedded.ts';
 import { NEWEST, NEWEST_BY_DEFAULT, OLDEST, SUPPORTED } from '../model/versions.ts';
@@ -18,7 +19,7 @@ export interface Engine {
   version: string;
   /** The folder that contains the programs. */
   bin: string;
-  source: 'folder' | 'debian' | 'path' | 'embedded';
+  source: BuildSource;
   /** The names of the programs in `bin`. */
   tools: ReadonlySet<string>;
 }

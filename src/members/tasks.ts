@@ -3,6 +3,7 @@
  */
 import '../backup/copy/promote.ts';
 import '../backup/restore/straighten.ts';
+import '../engine/builds/locales.ts';
 import '../engine/control.ts';
 import '../engine/data-directory.ts';
 import '../engine/foreign/clean.ts';

@@ -31,6 +31,7 @@ export const ERROR_CODES = {
   'fence-failed': 3,
   'backup-damaged': 3,
   'target-unreachable': 3,
+  'build-unfit': 3,
   'older-release': 3,
   'newer-release': 3,
   // A step failed, or the environment lacks something.

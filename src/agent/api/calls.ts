@@ -11,6 +11,7 @@ import { byLeader } from '../leading/leader.ts';
 import type { CallContext, Route } from '../rpc/server.ts';
 import * as backups from './calls/backups.ts';
 import * as branches from './calls/branches.ts';
+import * as builds from './calls/builds.ts';
 import * as change from './calls/change.ts';
 import * as cluster from './calls/cluster.ts';
 import * as console from './calls/console.ts';
@@ -38,6 +39,7 @@ const MODULES = [
   backups,
   restore,
   branches,
+  builds,
   console,
   enrolment,
   sites,
