@@ -8,6 +8,12 @@ import type { Sql } from './sql.ts';
 /** A random password of 144 bits, whose characters never need quoting. */
 export const drawPassword = (): string => randomBytes(18).toString('base64url');
 
+/**
+ * The superuser for people in an adopted cluster. It is a new role, so that no command of pgorbit
+ * changes the password or the privileges of a role that the data had before.
+ */
+export const ADOPTED_SUPERUSER = 'pgorbit_admin';
+
 /** How many former passwords are kept. */
 const FORMER_AT_MOST = 8;
 

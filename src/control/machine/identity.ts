@@ -137,10 +137,10 @@ async function isValid(dir: string, clusterId: string): Promise<boolean> {
 }
 
 /** Generates the PostgreSQL accounts of a new cluster. */
-export function drawSecrets(): SecretsDocument {
+export function drawSecrets(superuser = 'postgres'): SecretsDocument {
   const account = (user: string) => ({ user, password: drawPassword() });
   return {
-    superuser: account('postgres'),
+    superuser: account(superuser),
     agent: account('pgorbit_agent'),
     replication: account('pgorbit_replication'),
     monitor: account('pgorbit_monitor'),

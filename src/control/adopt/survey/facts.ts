@@ -9,8 +9,8 @@ export interface SourceFacts {
   major: number;
   /** Such as `15.8`. */
   version: string;
-  /** The processor that PostgreSQL was built for, as Node names it; null if it is unknown. */
-  architecture: string | null;
+  /** What PostgreSQL was built for, such as `linux x64`; null if it is unknown. */
+  platform: string | null;
   systemIdentifier: string;
   timeline: number;
   isStandby: boolean;
@@ -37,10 +37,14 @@ export interface SourceFacts {
   prepared: string[];
   /** As `DATABASE.NAME`; only those that are enabled. */
   subscriptions: string[];
+  /** The settings whose new values in the files wait for a restart. */
+  pendingRestart: string[];
   /** As `DATABASE.SCHEMA.TABLE`. */
   unlogged: string[];
   /** The scope of the Patroni that manages the server, or null. */
   patroni: string | null;
+  /** The setting `ignore_slots` of that Patroni. */
+  ignoredSlots: { name?: string }[];
   /** The name of the cluster for Debian's pg_ctlcluster, such as `15/main`, or null. */
   debian: string | null;
 }

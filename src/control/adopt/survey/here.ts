@@ -1,0 +1,136 @@
+/** Checks whether the hosts on this machine can take the source's data. */
+import { stat } from 'node:fs/promises';
+import { isAbsolute } from 'node:path';
+import { checkMachine } from '../../../agent/checks/machine.ts';
+import { placeIn, volumesHere } from '../../../agent/host/storage.ts';
+import { volumeOf } from '../../../decide/group/on-volume.ts';
+import { findEngine } from '../../../engine/find.ts';
+import type { ClusterSpec, GroupSpec } from '../../../model/spec.ts';
+import { exists } from '../../../system/durable.ts';
+import { PgorbitError } from '../../../system/errors.ts';
+import { nearestFolder } from '../../../system/nearest-folder.ts';
+import { chooseDriver } from '../../../volume/probe.ts';
+import { judgeSpace, readSpace, type SpaceFacts } from '../../../volume/space.ts';
+import type { Control } from '../../control.ts';
+import { readCluster } from '../../machine/admin.ts';
+import { ownAddresses } from '../../machine/machine.ts';
+import { formatBytes } from '../../units.ts';
+import type { Obstacle, Remark, SourceFacts } from './facts.ts';
+
+/** Returns an obstacle if the copies would leave the file system too full for new members. Pure. */
+export function judgeRoom(
+  folder: string,
+  members: readonly string[],
+  bytes: number,
+  space: SpaceFacts,
+): Obstacle | null {
+  const { level } = judgeSpace({ ...space, free: space.free - bytes });
+  if (bytes <= space.free && level !== 'refuse' && level !== 'critical') return null;
+  return {
+    kind: 'space',
+    code: 'volume-full',
+    message: `${members.join(', ')} would need ${formatBytes(bytes)} in ${folder}, which has ${formatBytes(space.free)} free of ${formatBytes(space.total)}, and a tenth of it must stay free`,
+    hint: 'free space there, or give the members another `path` or volume in the manifest',
+  };
+}
+
+async function checkRoom(
+  home: string,
+  spec: ClusterSpec,
+  group: GroupSpec,
+  facts: SourceFacts,
+  hosts: readonly string[],
+): Promise<Obstacle[]> {
+  const wal = 4 * facts.walSegmentBytes;
+  const disks = new Map<unknown, { at: string; space: SpaceFacts; of: string[]; bytes: number }>();
+  const filled = new Set<string>();
+  for (const member of Object.values(group.members)) {
+    const volume = spec.volumes[volumeOf(group, member) ?? ''];
+    if (!hosts.includes(volume?.host ?? member.host)) continue;
+    const folder = await nearestFolder(volume?.path ?? placeIn(home, '', spec, group, member).dir);
+    const size = folder === volume?.path ? null : (volume?.size ?? null);
+    const key = size === null ? (await stat(folder)).dev : volume;
+    const disk = disks.get(key) ?? {
+      at: size === null ? folder : volume!.path,
+      space: size === null ? await readSpace(folder) : { total: size, free: size, ballast: 0 },
+      of: [],
+      bytes: 0,
+    };
+    const isClone =
+      volume !== undefined &&
+      filled.has(volume.name) &&
+      (size !== null || (await chooseDriver(folder, 'auto')).driver !== 'copy');
+    if (volume !== undefined) filled.add(volume.name);
+    disk.of.push(member.name);
+    disk.bytes += wal + (member.role === 'logger' || isClone ? 0 : facts.bytes);
+    disks.set(key, disk);
+  }
+  return [...disks.values()].flatMap(
+    ({ at, of, bytes, space }) => judgeRoom(at, of, bytes, space) ?? [],
+  );
+}
+
+/** The server does not start without these files. A relative path is within the copied data. */
+async function checkFiles({ settings }: GroupSpec): Promise<Obstacle[]> {
+  const found: Obstacle[] = [];
+  for (const [name, path] of Object.entries(settings))
+    if (/^ssl_\w+_file$/.test(name) && isAbsolute(path) && !(await exists(path).catch(() => true)))
+      found.push({
+        kind: 'file',
+        code: 'setting-refused',
+        message: `the setting ${name} names ${path}, which this machine lacks`,
+        hint: 'copy the file to every host, or name another one in the manifest',
+      });
+  return found;
+}
+
+export async function checkHosts(
+  { home, env }: Control,
+  spec: ClusterSpec,
+  group: GroupSpec,
+  facts: SourceFacts,
+): Promise<{ obstacles: Obstacle[]; warnings: Remark[] }> {
+  const all = Object.values(spec.hosts);
+  const isOwn = await ownAddresses(
+    all.map(({ address }) => address),
+    env,
+  );
+  const hosts = all.filter(({ address }) => isOwn(address)).map(({ name }) => name);
+  const remote = Object.keys(spec.hosts).filter((name) => !hosts.includes(name));
+  const obstacles: Obstacle[] = [];
+  const warnings: Remark[] = [];
+  if (remote.length > 0)
+    warnings.push({
+      kind: 'other-hosts',
+      message: `the builds and disks of hosts on other machines are not checked yet: ${remote.join(', ')}`,
+      hint: 'run this dry run there, too, with the same manifest',
+    });
+  try {
+    await findEngine(spec.engine, home);
+  } catch (error) {
+    if (!(error instanceof PgorbitError)) throw error;
+    obstacles.push({ kind: 'build', ...error.toReport() });
+  }
+  obstacles.push(...(await checkFiles(group)));
+  // An earlier attempt has taken its ports and a part of its space already.
+  if ((await readCluster(home, spec.cluster)) !== null) return { obstacles, warnings };
+  obstacles.push(...(await checkRoom(home, spec, group, facts, hosts)));
+  const { problems } = await checkMachine({
+    home,
+    clusterId: null,
+    before: null,
+    after: spec,
+    hosts,
+    neighbours: hosts,
+    running: [],
+    volumes: volumesHere(spec, remote),
+    mountedLater: [],
+  });
+  for (const problem of problems)
+    if (
+      !/^(engine-missing|volume-full)$/.test(problem.code) ||
+      !obstacles.some(({ code }) => code === problem.code)
+    )
+      obstacles.push({ kind: 'host', ...problem });
+  return { obstacles, warnings };
+}
