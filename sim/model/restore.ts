@@ -10,7 +10,15 @@ import { historyOf, timelineOf, type WalRecord } from './wal.ts';
 /** The first records of timelines that no server has used. Such a number may be used again. */
 const unused = new WeakSet<WalRecord>();
 
-export function restoresOf(agent: ModelAgent): Pick<Machine, 'prepareRestore' | 'noteAbandonment'> {
+const notSimulated = (): Promise<never> =>
+  Promise.reject(new Error('major upgrades are not simulated'));
+
+export function restoresOf(
+  agent: ModelAgent,
+): Pick<
+  Machine,
+  'prepareRestore' | 'noteAbandonment' | 'formerEngine' | 'laterWrites' | 'afterUpgrade'
+> {
   const { disks, random, invariants } = agent.world;
   const archived = (): Data => {
     const sources = disks
@@ -22,6 +30,9 @@ export function restoresOf(agent: ModelAgent): Pick<Machine, 'prepareRestore' | 
     return { ...newData(), accounts: true, wal: wal.slice(0, random.int(1, flushed)) };
   };
   return {
+    formerEngine: notSimulated,
+    laterWrites: notSimulated,
+    afterUpgrade: notSimulated,
     async prepareRestore(job, signal) {
       const base = job.source === null ? folderAt(disks, job.dir).data : archived();
       await agent.pause(job.source === null ? 500 : 4_000, 100, signal);

@@ -32,6 +32,7 @@ import {
   texts,
   word,
 } from './schema.ts';
+import { finishReport } from './upgrade.ts';
 import type { Stall } from '../model/stall.ts';
 
 export const postgresRelease = nullable(objectOf<Release>({ runs: text, installed: text }));
@@ -115,6 +116,7 @@ const member = objectOf<MemberReport>({
   stall,
   upstreamStall: stall,
   restore: optional(restoreReport),
+  upgrade: optional(finishReport),
   keptData: optional(keptFolders),
   reaches: optional(map(boolean)),
   reached: nullable(word()),

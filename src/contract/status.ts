@@ -19,6 +19,7 @@ import { operationResults } from './record.ts';
 import { FIRST_RELEASE } from './release.ts';
 import { postgresRelease, problems } from './reports.ts';
 import { keptData, restoreStatus } from './restore.ts';
+import { upgradeStatus } from './upgrade.ts';
 import {
   boolean,
   described,
@@ -95,6 +96,7 @@ const group = objectOf<GroupStatus>({
   restore: optional(described(restoreStatus, 'the restore in place or major upgrade that runs')),
   major: optional(described(number, 'the major version of its data')),
   upgradedFrom: optional(described(number, 'the major version before the last upgrade')),
+  upgrade: optional(described(upgradeStatus, 'the work after the last major upgrade')),
   archive: nullable(
     objectOf({
       ...archiveFields,

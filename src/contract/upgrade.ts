@@ -1,12 +1,14 @@
 /** The parts of records and reports that are about a major upgrade. */
 import type {
   DatabaseSystem,
+  FinishReport,
   LastUpgrade,
   Rehearsal,
   UpgradedData,
   UpgradeNote,
+  UpgradeStatus,
 } from '../model/upgrade.ts';
-import { flag, list, number, objectOf, optional, text } from './schema.ts';
+import { boolean, flag, list, number, objectOf, optional, text } from './schema.ts';
 import { engine } from './spec.ts';
 
 export const upgradedData = objectOf<UpgradedData>({
@@ -37,3 +39,7 @@ export const lastUpgrade = objectOf<LastUpgrade>({
   newEnd: text,
   unfinished: flag,
 });
+
+export const finishReport = objectOf<FinishReport>({ number, doing: text, done: flag });
+
+export const upgradeStatus = objectOf<UpgradeStatus>({ unfinished: boolean, doing: text });

@@ -2,6 +2,7 @@
 import { createHmac, randomBytes } from 'node:crypto';
 import type { Account, Accounts, SecretsDocument } from '../model/spec.ts';
 import { formatVerifier, makeVerifier, MOST_ITERATIONS, parseVerifier } from '../wire/scram.ts';
+import { asOwn } from './own-transaction.ts';
 import { quoteIdent } from './quote.ts';
 import type { Sql } from './sql.ts';
 
@@ -97,11 +98,12 @@ export async function setUpAccounts(
     )
       continue;
     const limits = key === 'superuser' ? '' : " connection limit -1 valid until 'infinity'";
-    await sql.query(
+    await change(
+      sql,
       `${found === undefined ? 'create' : 'alter'} role ${quoteIdent(user)} with ${ATTRIBUTES[key]}${limits} password '${verifier(password, saltOf(secrets, user))}'`,
     );
   }
-  await sql.query(`grant pg_monitor to ${quoteIdent(secrets.monitor.user)}`);
+  await change(sql, `grant pg_monitor to ${quoteIdent(secrets.monitor.user)}`);
   await openDatabase(sql, secrets);
   const changed = await sql.query<{ role: string; database: string | null }>(
     `select a.rolname as role, d.datname as database from pg_db_role_setting s
@@ -110,11 +112,14 @@ export async function setUpAccounts(
     [connecting(secrets)],
   );
   for (const { role, database } of changed)
-    await sql.query(
+    await change(
+      sql,
       `alter role ${quoteIdent(role)}${database === null ? '' : ` in database ${quoteIdent(database)}`} reset all`,
     );
   await sql.query('reset synchronous_commit');
 }
+
+const change = (sql: Sql, statement: string): Promise<unknown> => sql.query(asOwn(statement));
 
 /** Makes the database `postgres` accessible: agents and slot synchronization connect to it. */
 async function openDatabase(sql: Sql, { replication, monitor }: SecretsDocument): Promise<void> {
@@ -123,7 +128,8 @@ async function openDatabase(sql: Sql, { replication, monitor }: SecretsDocument)
   );
   if (found === undefined) await sql.query('create database postgres template template0');
   else if (!found.open) await sql.query('alter database postgres allow_connections true');
-  await sql.query(
+  await change(
+    sql,
     `grant connect on database postgres to ${quoteIdent(replication.user)}, ${quoteIdent(monitor.user)}`,
   );
 }
@@ -147,7 +153,7 @@ export const withSettings = (
 
 /** Changes the password of an existing account. */
 export async function setPassword(sql: Sql, { user, password }: Account): Promise<void> {
-  await sql.query(`alter role ${quoteIdent(user)} with password '${verifier(password)}'`);
+  await change(sql, `alter role ${quoteIdent(user)} with password '${verifier(password)}'`);
 }
 
 /**

@@ -12,7 +12,10 @@ import { INCREMENTAL_SINCE } from '../model/versions.ts';
 import { run } from '../system/programs.ts';
 
 /** Throws `setting-refused` with all settings of `spec` that this PostgreSQL does not accept. */
-export async function refuseBadSettings(engine: Engine, spec: ClusterSpec): Promise<void> {
+export async function refuseBadSettings(
+  engine: Engine,
+  spec: Pick<ClusterSpec, 'groups'>,
+): Promise<void> {
   const refused: string[] = [];
   for (const group of Object.values(spec.groups)) {
     if (group.backup?.incremental != null && engine.major < INCREMENTAL_SINCE)

@@ -90,7 +90,9 @@ export interface Orders {
   /** Present while the group is paused. */
   pause?: Pause | undefined;
   /** Present while this member carries out a restore in place. `home` is PGORBIT_HOME. */
-  restore?: { wanted: Restore; home: string };
+  restore?: { wanted: Restore; home: string; isPrimary?: boolean };
+  /** The number of a major upgrade whose statistics and extensions are not up to date yet. */
+  unfinishedUpgrade?: number;
 }
 
 /** Certificates and keys for the member's connections to and from other machines, in PEM format. */

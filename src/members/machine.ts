@@ -47,6 +47,7 @@ import {
   stopLogger,
   writeLoggerFile,
 } from './logger/process.ts';
+import { afterUpgrade } from './postgres/after-upgrade.ts';
 import { SqlClient, type PostgresClient } from './postgres/client.ts';
 import { writeCredentials } from './postgres/credentials.ts';
 import type { Place } from './place.ts';
@@ -65,6 +66,7 @@ import {
   writeRuntime,
 } from './postgres/runtime.ts';
 import { prepareRestore } from './postgres/restore-process.ts';
+import { ROLLBACK } from './postgres/rollback.ts';
 import { makeLoggerSlot } from './postgres/slots.ts';
 import type { Marker, PromiseFile, Runtime, LockOwner } from '../contract/member-files.ts';
 
@@ -157,6 +159,8 @@ export const MACHINE = {
     fence(dataDir, await findCgroup(cgroup)),
 
   prepareRestore,
+  ...ROLLBACK,
+  afterUpgrade,
   /** Records in prepared data which timeline they replace from now on. */
   noteAbandonment: async (account: Account, dataDir: string, left: Abandoned): Promise<void> =>
     account.run(noteAbandonment, {

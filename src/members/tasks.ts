@@ -7,6 +7,7 @@ import '../engine/builds/locales.ts';
 import '../engine/control.ts';
 import '../engine/data-directory.ts';
 import '../engine/foreign/clean.ts';
+import '../engine/later-writes.ts';
 import '../engine/pidfile.ts';
 import '../engine/preflight.ts';
 import '../engine/tablespaces.ts';

@@ -1,6 +1,7 @@
 /** The documents that the calls of the agents' API (agent/api/calls) take and return. */
 import type { BackupStatus } from './backups.ts';
 import type { KeptDataStatus, RestoreStatus } from './restore.ts';
+import type { UpgradeStatus } from './upgrade.ts';
 import type { ChangeProgress } from './change.ts';
 import type { ErrorReport } from '../system/errors.ts';
 import type { OperationResult } from './record.ts';
@@ -121,6 +122,8 @@ export interface GroupStatus {
   major?: number;
   /** The major version before the last upgrade, unless that was rolled back. */
   upgradedFrom?: number;
+  /** Present after a major upgrade, unless it was rolled back. */
+  upgrade?: UpgradeStatus;
   /** Null if the manifest does not configure archiving. */
   archive: ArchiveStatus | null;
   /** Absent without `backup` in the manifest, and until the archiving host has reported. */

@@ -5,6 +5,7 @@ import type { ErrorReport } from '../system/errors.ts';
 import type { Goal, PromisedPosition, WalPosition, TimelineFork } from './record.ts';
 import type { KeptFolder, RestoreReport } from './restore.ts';
 import type { Stall } from './stall.ts';
+import type { FinishReport } from './upgrade.ts';
 
 export type MemberState =
   | 'creating'
@@ -167,6 +168,8 @@ export interface MemberReport {
   check?: PageCheck | undefined;
   /** Present while the member prepares a restore in place. */
   restore?: RestoreReport | undefined;
+  /** Present while the member is the primary after an unfinished major upgrade. */
+  upgrade?: FinishReport | undefined;
   /** The folders of `MemberRecord.replaced` that exist. Absent if the record has none. */
   keptData?: KeptFolder[] | undefined;
   /** Present while the server is a primary and hangs. */

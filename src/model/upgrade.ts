@@ -70,3 +70,19 @@ export function purposeOf(source: RestoreSource): Purpose {
   if (source.kind === 'upgrade') return source.rehearse ? 'rehearsal' : 'upgrade';
   return source.kind === 'kept' && source.system !== undefined ? 'rollback' : 'restore';
 }
+
+/** How far the primary has got with statistics and extensions. */
+export interface FinishReport {
+  /** See `LastUpgrade.number`. */
+  number: number;
+  /** In words for people. */
+  doing: string;
+  done?: true;
+}
+
+export interface UpgradeStatus {
+  /** Whether statistics and extensions are still being brought up to date. */
+  unfinished: boolean;
+  /** The present step of that work; empty when it has ended. */
+  doing: string;
+}

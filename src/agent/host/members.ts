@@ -298,8 +298,13 @@ export class HostMembers {
       record: member,
       pause: pauseOf(record, member.name),
       ...(record.restore?.member === member.name && {
-        restore: { wanted: record.restore, home: this.#options.home },
+        restore: {
+          wanted: record.restore,
+          home: this.#options.home,
+          isPrimary: record.primary === member.name,
+        },
       }),
+      ...(record.upgraded?.unfinished && { unfinishedUpgrade: record.upgraded.number }),
       ...(stopped && { isClusterStopped: true }),
       spec: group,
       systemIdentifier: record.systemIdentifier,

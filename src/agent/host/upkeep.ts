@@ -25,8 +25,12 @@ const REHEARSAL_MS = 1_000;
 export function showViews({ member }: MemberRunner): Upkeep {
   const known = new Set<number>();
   const told = new Set<string>();
+  let knownIn = 0;
   return async () => {
     if (member.orders.goal.kind !== 'primary' || member.observation?.inRecovery !== false) return;
+    // Restored or upgraded databases have the same OIDs, and may lack the views.
+    if (knownIn !== member.orders.record.incarnation) known.clear();
+    knownIn = member.orders.record.incarnation;
     const connect = (name: string): Sql =>
       name === 'postgres' ? lent(member.sql()) : member.connections.toSelf(name);
     for (const { database, error } of await installViews(connect, known, member.orders.spec)) {

@@ -39,6 +39,7 @@ import { lsnDiff, parseLsn } from '../../system/lsn.ts';
 import { readersAmong } from '../../decide/cluster/readers.ts';
 import { clientGroups } from '../../decide/cluster/names.ts';
 import { stoppedReasons } from '../../decide/cluster/maintenance.ts';
+import { upgradeStatus } from './after-upgrade.ts';
 import { electionObstacles, pauseStatus, restrictions } from './maintenance.ts';
 import { keptDataOf, restoreReason, restoreStatus } from './restore.ts';
 import { RELEASE } from '../../contract/release.ts';
@@ -193,6 +194,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     operation: operationOf(record),
     ...(!Number.isNaN(major) && { major }),
     ...restoreStatus(record, reportOf),
+    ...upgradeStatus(record, primary),
     results: record?.results ?? [],
     ...(spec.sharding && { sharding: { datanodes: spec.sharding.datanodes } }),
     archive,

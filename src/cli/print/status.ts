@@ -122,6 +122,7 @@ function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): st
   ];
   if (group.reason !== '') lines.push(`  ${group.reason}\n`);
   if (group.operation !== null) lines.push(`  under way: ${group.operation}\n`);
+  if (group.upgrade?.unfinished) lines.push(`  after the upgrade: ${group.upgrade.doing}\n`);
   lines.push(
     renderTable(group.members, (member) => memberCells(member, group, style, standbySite), '  '),
   );

@@ -687,6 +687,21 @@ const TESTS: Record<string, () => void> = {
     scene.engine = { ...scene.engine, version: 18 };
     expect(scene.decide().engine).toBeUndefined();
   },
+  'upgrade-finished': () => {
+    const scene = new Scene();
+    const old = { systemIdentifier: '1', timeline: 1, lsn: '0/1' };
+    const former = { systemIdentifier: '1', engine: scene.engine, timeline: 1 };
+    const upgraded = { number: 2, old, former, newEnd: '0/2' };
+    scene.record!.upgraded = { ...upgraded, unfinished: true };
+    for (const [name, upgrade] of [
+      ['n1', { number: 2, doing: 'analyze' }],
+      ['n1', { number: 1, doing: 'done', done: true }],
+      ['n2', { number: 2, doing: 'done', done: true }],
+    ] as const)
+      expect(scene.report(name, { upgrade }).decide().upgraded?.unfinished).toBe(true);
+    scene.report('n1', { upgrade: { number: 2, doing: 'done', done: true } });
+    expect(scene.decide().upgraded).toEqual(upgraded);
+  },
   'forget-replaced': () => {
     const scene = new Scene();
     const replaced = [{ number: 1, incarnation: 1, since: '' }];

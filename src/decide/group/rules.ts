@@ -3,6 +3,7 @@
  * of them changes the record; the next round starts with the changed record.
  */
 import { isStopped, type Context } from './context.ts';
+import { upgradeFinished } from './after-upgrade.ts';
 import { archive } from './archive.ts';
 import {
   admit,
@@ -72,6 +73,8 @@ export const RULES: Rule[] = [
   { name: 'forget-replaced', whilePaused: true, apply: forgetReplaced },
   // After a major upgrade, the manifest names the group's engine again.
   { name: 'engine-in-manifest', whilePaused: true, apply: engineInManifest },
+  // The primary has brought statistics and extensions up to date after a major upgrade.
+  { name: 'upgrade-finished', whilePaused: true, apply: upgradeFinished },
   // Local storage: enough members have promised the term, so it is known who has the most WAL.
   { name: 'elect', whilePaused: true, apply: elect },
   // The candidate accepts writes in this term and becomes the primary.

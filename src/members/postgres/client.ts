@@ -1,5 +1,6 @@
 /** The queries and commands that an agent sends to its own members and to their upstreams. */
 import { accountsAreSet, setUpAccounts } from '../../engine/accounts.ts';
+import { asOwn } from '../../engine/own-transaction.ts';
 import { SqlSession, type Sql } from '../../engine/sql.ts';
 import type { Account, SecretsDocument } from '../../model/spec.ts';
 import { observe, settingsInForce, type InForce, type Observation } from './observe.ts';
@@ -160,7 +161,7 @@ export class SqlClient extends SqlSession implements PostgresClient {
   }
 
   async commitNothing(): Promise<void> {
-    await this.query('select pg_current_xact_id()');
+    await this.query(asOwn('set local synchronous_commit = off'));
   }
 
   /**

@@ -12,6 +12,7 @@ import { same } from '../../system/same.ts';
 import { PREPARED, REPLACED, requireFree } from '../storage/folders.ts';
 import type { Member } from './member.ts';
 import type { PreparationJob } from './restore-process.ts';
+import { refuseLaterWrites, systemToPrepare } from './rollback.ts';
 
 /** The pause after folders could not be deleted. */
 const RETRY_MS = 5_000;
@@ -126,6 +127,8 @@ export class Preparation {
       return this.#run(attempt, source, timeline);
     }
     if (source.kind === 'upgrade') throw new PgorbitError('usage', 'this is no restore');
+    await refuseLaterWrites(this.#member, source, attempt.aborter.signal);
+    await systemToPrepare(this.#member);
     const kept = `${place.dir}${REPLACED}${source.number}`;
     this.#tell(attempt, { doing: `copy ${kept}` });
     if (volume.driver === 'copy') {
@@ -152,6 +155,7 @@ export class Preparation {
     const { secrets } = this.#member.environment;
     if (prepared.timeline < restore.timeline || !same(attempt.secrets, secrets))
       await this.#run(attempt, null, Math.max(restore.timeline, prepared.timeline + 1));
+    await refuseLaterWrites(this.#member, restore.source, attempt.aborter.signal);
     this.#tell(attempt, { final: true });
   }
 
@@ -163,11 +167,10 @@ export class Preparation {
       home: orders.restore?.home ?? '',
       cluster: place.cluster,
       group: place.group,
-      systemIdentifier: orders.systemIdentifier ?? '',
       dir: `${place.dir}${attempt.suffix}`,
       logFile: join(place.homeDir, 'log', 'restore.log'),
       timeline,
-      engine: orders.engine,
+      ...(await systemToPrepare(this.#member)),
       secrets,
     };
     const made = await environment.machine.prepareRestore(job, attempt.aborter.signal, (news) =>

@@ -9,6 +9,7 @@ import type { MemberReport } from '../../model/report.ts';
 import { MemberLoop, UNREACHED_MS, type Rest } from '../loop.ts';
 import type { MemberEnvironment, Orders } from '../base.ts';
 import { unlessPaused } from '../paused.ts';
+import { Finisher } from './after-upgrade.ts';
 import { LackingWal } from './lacking-wal.ts';
 import { mustStop } from './may-write.ts';
 import { Member } from './member.ts';
@@ -43,6 +44,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   readonly #watch: StallWatch;
   readonly #upstream: UpstreamWatch;
   readonly #preparation: Preparation;
+  readonly #finisher: Finisher;
 
   constructor(
     place: Place,
@@ -62,6 +64,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.#watch = new StallWatch(this.member);
     this.#upstream = new UpstreamWatch(this.member);
     this.#preparation = new Preparation(this.member);
+    this.#finisher = new Finisher(this.member);
   }
 
   override obey(orders: Orders): void {
@@ -129,6 +132,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     if (upstreamStall !== null) report.upstreamStall = upstreamStall;
     if (this.keptData !== undefined) report.keptData = this.keptData;
     if (this.#preparation.report !== undefined) report.restore = this.#preparation.report;
+    if (this.#finisher.report !== undefined) report.upgrade = this.#finisher.report;
     return Object.assign(report, this.#ports.found);
   }
 
@@ -157,6 +161,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     if (this.facts?.absence !== undefined && facts.absence === undefined) this.error = null;
     this.#watch.look();
     this.#upstream.look();
+    this.#finisher.look();
     if (member.observation === null) this.#ports.stop();
     else this.#ports.look(member.orders, member.observation.heardMs, member.now());
     return facts;
@@ -247,6 +252,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.#reach.stop();
     this.#ports.stop();
     this.#watch.stop();
+    this.#finisher.stop();
     if (this.member.orders.record.hasPrepared) await this.#preparation.stop();
     return this.member.release();
   }

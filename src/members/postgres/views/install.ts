@@ -1,4 +1,5 @@
 /** Installs pgorbit's status views in every database of a group. The primary's agent runs this. */
+import { asOwn } from '../../../engine/own-transaction.ts';
 import type { Sql } from '../../../engine/sql.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { SET_UP_CATALOG, SET_UP_GTM, SET_UP_NODES } from '../../../sharding/catalog/catalog.sql.ts';
@@ -154,5 +155,5 @@ async function install(sql: Sql, database: string): Promise<void> {
   }
   // Several statements in one simple query are one transaction ("Multiple Statements in a Simple
   // Query"), and run on one connection.
-  await sql.query(installSql(present).join(';\n'));
+  await sql.query(asOwn(installSql(present).join(';\n')));
 }

@@ -141,6 +141,8 @@ export const CHINESE_TITLES: Readonly<Record<string, string>> = {
   'tablespace-moved': '表空间文件已移入数据目录',
   'tablespace-placed': '新表空间已放入数据目录',
   'took-over': '已接管',
+  'upgrade-finished': '升级后的统计信息和扩展已处理完毕',
+  'upgrade-left-undone': '升级后有语句需要手动执行',
   views: '无法安装 pgorbit 视图',
   'volume-space': '卷的剩余空间有变化',
   'voters-back': '投票成员变更已撤回',

@@ -1,0 +1,204 @@
+/**
+ * What pg_upgrade leaves to be done on the running server: planner statistics and the updates of
+ * extensions. Everything can be repeated, and is left out where it has been done.
+ */
+import { availableParallelism } from 'node:os';
+import { DatabaseError } from 'pg';
+import { eachOf } from '../system/each-of.ts';
+import { sleep } from '../system/lifecycle.ts';
+import { asOwn, MARK_AS_OWN } from './own-transaction.ts';
+import type { Sql } from './sql.ts';
+
+export interface AfterUpgrade {
+  /** Opens a superuser's session with pgorbit's own settings. */
+  connect: (database: string) => Sql;
+  major: number;
+  signal: AbortSignal;
+  onProgress: (doing: string) => void;
+}
+
+export interface Statement {
+  database: string;
+  sql: string;
+}
+
+/** A statement that has failed, and that a person has to run. */
+export interface LeftUndone extends Statement {
+  why: string;
+}
+
+/** From this version on, pg_upgrade carries over the statistics of columns. */
+const KEEPS_STATISTICS = 18;
+/** The statistics targets of `vacuumdb --analyze-in-stages` before its last stage. */
+const QUICK_TARGETS = [1, 10];
+const MOST_SESSIONS = 4;
+/** One statement may analyze all partitions of a table, or wait for voters that are down. */
+const STATEMENT_MS = 86_400_000;
+/** Clients queue up behind an update of an extension that waits for a lock. */
+const UPDATE_LOCK_MS = 500;
+/** No query waits behind ANALYZE, and autovacuum gives way only after deadlock_timeout. */
+const ANALYZE_LOCK_MS = 2_000;
+const ATTEMPTS = 3;
+const AGAIN_MS = 1_000;
+
+/** SQLSTATEs lock_not_available, deadlock_detected and query_canceled. */
+const TRANSIENT = /^(55P03|40P01|57014)$/;
+/** SQLSTATEs of a server that ends the session. */
+const STOPPING = /^57P/;
+/** SQLSTATEs of a table or a schema that was dropped meanwhile. */
+const DROPPED = /^(42P01|3F000)$/;
+
+const DATABASES = `select datname::text as name from pg_database
+where datallowconn and datconnlimit <> -2 order by datistemplate, oid desc`;
+
+/** In the order of their creation, so that each comes after those that it requires. */
+const OUTDATED = `select format('alter extension %I update', extname) as sql
+from pg_extension e join pg_available_extensions a on a.name = e.extname
+where extversion <> default_version order by e.oid`;
+
+/**
+ * `missing` is the condition of `vacuumdb --missing-stats-only`: a column, an expression of an index
+ * or an object of CREATE STATISTICS has none. A parent also needs those that include its children.
+ */
+const TABLES = `select format('%I.%I', nspname, relname) as name, relkind = 'p' as "isPartitioned",
+  exists (select from unnest(case when relkind = 'p' then '{t}' when relhassubclass then '{f,t}' else '{f}' end::bool[]) inherited where
+    exists (select from pg_attribute a
+      where attrelid = c.oid and attnum > 0 and not attisdropped and attstattarget is distinct from 0 and attgenerated <> 'v'
+        and not exists (select from pg_statistic where (starelid, staattnum, stainherit) = (c.oid, attnum, inherited)))
+    or exists (select from pg_statistic_ext e where stxrelid = c.oid and stxstattarget is distinct from 0
+      and not exists (select from pg_statistic_ext_data where (stxoid, stxdinherit) = (e.oid, inherited))))
+  or relkind <> 'p' and exists (select from pg_index i join pg_attribute a on attrelid = indexrelid
+    where indrelid = c.oid and indkey[attnum - 1] = 0 and attstattarget is distinct from 0
+      and not exists (select from pg_statistic where (starelid, staattnum) = (indexrelid, attnum))) as missing
+from pg_class c join pg_namespace n on n.oid = relnamespace
+where relkind in ('r', 'm', 'p') and relpersistence <> 't' and c.oid >= 16384 order by c.oid`;
+
+interface Table {
+  database: string;
+  name: string;
+  isPartitioned: boolean;
+  missing: boolean;
+}
+
+/**
+ * @returns the statements that have failed
+ * @throws if the server can't be used
+ */
+export async function finishUpgrade(work: AfterUpgrade): Promise<LeftUndone[]> {
+  const { major, onProgress } = work;
+  const keeps = major >= KEEPS_STATISTICS;
+  onProgress('look for missing statistics');
+  const tables = await inAllDatabases<Table>(work, TABLES);
+  const missing = tables.filter((table) => table.missing);
+  const analyze = (some: Table[], target: number | null, what: string): Promise<LeftUndone[]> =>
+    runAll(work, {
+      what,
+      statements: some.map(({ database, name }) => ({
+        database,
+        sql: `analyze ${keeps ? 'only ' : ''}${name}`,
+      })),
+      settings: `set lock_timeout = ${ANALYZE_LOCK_MS}; set vacuum_cost_delay = 0${target === null ? '' : `; set default_statistics_target = ${target}`}`,
+      sessions: Math.min(MOST_SESSIONS, Math.ceil(availableParallelism() / 2)),
+      attempts: target === null ? ATTEMPTS : 1,
+    });
+  // Where statistics were carried over, a quick stage would replace good ones by coarse ones.
+  const leaves = missing.filter(({ isPartitioned }) => !isPartitioned);
+  for (const [index, target] of keeps ? [] : QUICK_TARGETS.entries())
+    await analyze(leaves, target, `analyze, stage ${index + 1} of ${QUICK_TARGETS.length + 1}`);
+  const left = [
+    ...(await runAll(work, {
+      what: 'update extensions',
+      statements: await inAllDatabases<Statement>(work, OUTDATED),
+      settings: `set lock_timeout = ${UPDATE_LOCK_MS}`,
+      wrap: asOwn,
+      sessions: 1,
+      attempts: ATTEMPTS,
+    })),
+    ...(await analyze(keeps ? missing : tables, null, keeps ? 'analyze' : 'analyze, last stage')),
+  ];
+  // None of the commits has waited for the voters. This one does, so that no failover undoes them.
+  onProgress('wait for the voters');
+  await query(work, 'postgres', MARK_AS_OWN);
+  return left;
+}
+
+async function query<T extends object>(
+  { connect, signal }: AfterUpgrade,
+  database: string,
+  text: string,
+): Promise<T[]> {
+  signal.throwIfAborted();
+  const sql = connect(database);
+  return sql.query<T>(text, [], { timeoutMs: STATEMENT_MS }).finally(() => sql.close());
+}
+
+async function inAllDatabases<T extends { database: string }>(
+  work: AfterUpgrade,
+  text: string,
+): Promise<T[]> {
+  const found: T[][] = [];
+  for (const { name } of await query<{ name: string }>(work, 'postgres', DATABASES))
+    found.push((await query<T>(work, name, text)).map((row) => ({ ...row, database: name })));
+  return found.flat();
+}
+
+interface Batch {
+  what: string;
+  statements: readonly Statement[];
+  settings: string;
+  wrap?: (sql: string) => string;
+  sessions: number;
+  attempts: number;
+}
+
+/** A statement that meets a lock is tried again after all others. */
+async function runAll(work: AfterUpgrade, batch: Batch): Promise<LeftUndone[]> {
+  const left: LeftUndone[] = [];
+  let pending = batch.statements;
+  let done = 0;
+  for (let attempt = 1; pending.length > 0; attempt += 1) {
+    if (attempt > 1) await sleep(AGAIN_MS, work.signal);
+    const again: Statement[] = [];
+    await inSessions(work, batch, pending, async (sql, statement) => {
+      work.onProgress(`${batch.what} (${done} of ${batch.statements.length})`);
+      const text = batch.wrap?.(statement.sql) ?? statement.sql;
+      try {
+        await sql.query(text, [], { timeoutMs: STATEMENT_MS });
+      } catch (error) {
+        if (!(error instanceof DatabaseError) || STOPPING.test(error.code ?? '')) throw error;
+        if (TRANSIENT.test(error.code ?? '') && attempt < batch.attempts)
+          return void again.push(statement);
+        const isGone = batch.wrap === undefined && DROPPED.test(error.code ?? '');
+        if (!isGone) left.push({ ...statement, why: error.message });
+      }
+      done += 1;
+    });
+    pending = again;
+  }
+  return left;
+}
+
+/** Goes through the databases one after the other, with several sessions in each. */
+async function inSessions(
+  { connect, signal }: AfterUpgrade,
+  { settings, sessions }: Batch,
+  statements: readonly Statement[],
+  run: (sql: Sql, statement: Statement) => Promise<void>,
+): Promise<void> {
+  for (const database of new Set(statements.map((one) => one.database))) {
+    const own = statements.filter((one) => one.database === database);
+    const queue = own.values();
+    await eachOf(own.slice(0, sessions), sessions, async (_, failed) => {
+      const sql = connect(database);
+      try {
+        await sql.query(`set synchronous_commit = local; ${settings}`);
+        for (const statement of queue) {
+          signal.throwIfAborted();
+          if (!failed.aborted) await run(sql, statement);
+        }
+      } finally {
+        await sql.close();
+      }
+    });
+  }
+}
