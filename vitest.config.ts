@@ -70,6 +70,7 @@ const LONG = [
   'test/lost-hosts',
   'test/lost-wal',
   'test/maintenance',
+  'test/major-upgrade-cut',
   'test/majority-lost',
   'test/measurements',
   'test/mishaps',

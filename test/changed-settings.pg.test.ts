@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { MemberStatus } from '../src/model/api.ts';
 import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { quorumManifest, sharedManifest } from './support/manifest.ts';
+import { LONG_LEASE, quorumManifest, sharedManifest } from './support/manifest.ts';
 import { Writer } from './support/writer.ts';
 import { EVERYTHING, ONLY_WITH_ALL, longTest, onVersion } from './support/versions.ts';
 
@@ -30,7 +30,12 @@ longTest(
     const cluster = await TestCluster.open();
     try {
       await cluster.up(
-        quorumManifest({ cluster: 'refused', version: 18, firstPort: cluster.firstPort }),
+        quorumManifest({
+          electionTimeout: LONG_LEASE,
+          cluster: 'refused',
+          version: 18,
+          firstPort: cluster.firstPort,
+        }),
       );
       const targets = await targetsIn(cluster);
       const writer = await Writer.start({ targets: () => targets, sessions: 4 });
@@ -68,7 +73,13 @@ describe
     beforeAll(async () => {
       cluster = await TestCluster.open();
       await cluster.up(
-        quorumManifest({ cluster: 'allowed', version, settings, firstPort: cluster.firstPort }),
+        quorumManifest({
+          electionTimeout: LONG_LEASE,
+          cluster: 'allowed',
+          version,
+          settings,
+          firstPort: cluster.firstPort,
+        }),
       );
       await cluster.waitHealthy({ members: 3 });
     });

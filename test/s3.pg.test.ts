@@ -18,6 +18,7 @@ import { cleanUpIn, temporaryFolder } from '../src/system/testing/fixtures.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
+import { LONG_LEASE } from './support/manifest.ts';
 
 describe.skipIf(!HAS_SEAWEEDFS)(`a repository in ${SEAWEEDFS}`, () => {
   const cleanup = cleanUpIn(afterAll);
@@ -36,6 +37,7 @@ hosts:
 groups:
   main:
     storage: local
+    election_timeout: ${LONG_LEASE}
     archive: { to: ${JSON.stringify(repository)}, flush: 1s }
     backup: { compression: zstd, key_file: ${key}, ${more} }
     members:

@@ -12,6 +12,7 @@ export const define: Define = (command) => {
     .option('--bin <folder>', "with --major: the new version's programs on every host")
     .option('--rehearse', 'with --major: upgrade a copy, and forecast the pause')
     .option('-j, --jobs <number>', "with --major: pg_upgrade's processes", asJobs)
+    .option('--will-reindex', 'with --major: accept another sort order, and reindex afterwards')
     .option('--rollback', 'return to the data from before the last major upgrade')
     .option('--accept-loss', "give up what --major can't carry over, or what --rollback drops")
     .option('--discard', 'delete the data that major upgrades and restores have kept')
@@ -56,8 +57,8 @@ function checkUse(wanted: string | undefined, options: MajorUse): void {
       'a minor release, --major, --rollback and --discard exclude each other',
     ],
     [
-      given(major) < 1 && given(bin, rehearse, jobs) > 0,
-      '--bin, --rehearse and --jobs need --major',
+      given(major) < 1 && given(bin, rehearse, jobs, options.willReindex) > 0,
+      '--bin, --rehearse, --jobs and --will-reindex need --major',
     ],
     [given(major, rollback) < given(acceptLoss), '--accept-loss needs --major or --rollback'],
     [

@@ -4,29 +4,38 @@
  */
 import { resolve } from 'node:path';
 import { requireRelease } from '../../contract/release.ts';
+import { readSpec } from '../../decide/cluster/edit.ts';
 import { unhealthy } from '../../decide/cluster/health.ts';
 import { groupAmong } from '../../decide/cluster/names.ts';
 import { whyNoUpgrade } from '../../decide/cluster/restore.ts';
+import { readNeeds } from '../../engine/builds/needs.ts';
+import { SqlSession } from '../../engine/sql.ts';
+import { setEngine } from '../../manifest/edit.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { PreparedData, RestoreAction, RestoreStatus } from '../../model/restore.ts';
 import type { EngineSpec } from '../../model/spec.ts';
 import type { UpgradedData } from '../../model/upgrade.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { same } from '../../system/same.ts';
+import { checkBuilds } from '../builds/check.ts';
 import { record } from '../change/apply.ts';
 import { withLock } from '../change/lock.ts';
 import { type Cluster, withCluster } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
 import { readApplied } from '../machine/admin.ts';
+import { bySocket, fetchLogins } from '../observe/access.ts';
 import { waitFor } from '../observe/wait.ts';
 import { COPY_TIMEOUT_MS } from './operate.ts';
 import { awaitedAfterSwitch, followSwitch } from './switch-data.ts';
+
+const CONNECT_MS = 30_000;
 
 export interface MajorOptions {
   major: number;
   bin?: string | undefined;
   rehearse?: boolean | undefined;
   acceptLoss?: boolean | undefined;
+  willReindex?: boolean | undefined;
   jobs?: number | undefined;
 }
 
@@ -62,6 +71,7 @@ export function upgradeMajor(control: Control, options: MajorOptions): Promise<M
     if (group.restore === undefined || !isWanted(group.restore)) {
       if (group.major === major) return null;
       refuseUnready(group, major);
+      await check(run, group, engine, options);
     }
     const { result } = await carryOut(run, group, action, isWanted, (prepared) =>
       approve(control, prepared, options),
@@ -142,7 +152,7 @@ function refuseUnready(group: GroupStatus, major: number): void {
             : 'only pg_dump or logical replication moves data to an earlier version',
       },
     );
-  const down = unhealthy(group);
+  const down = group.primary === null ? ['its primary'] : unhealthy(group);
   if (down.length > 0)
     throw new PgorbitError(
       'unsafe',
@@ -151,6 +161,29 @@ function refuseUnready(group: GroupStatus, major: number): void {
         hint: '`pgorbit status` says why; repair or remove such members, and run the command again',
       },
     );
+}
+
+/** Checks that the manifest suits the new version, and that every host can run the databases. */
+async function check(
+  { control, cluster }: Run,
+  { name, members }: GroupStatus,
+  engine: EngineSpec,
+  { willReindex = false }: MajorOptions,
+): Promise<void> {
+  control.progress.step(`check the hosts of group ${name}`);
+  const { manifest, spec } = await cluster.document();
+  readSpec(setEngine(manifest, engine), '/', spec);
+  const { agent } = await fetchLogins(control, cluster);
+  const primary = members.find(({ role }) => role === 'primary')!;
+  const { address: host, port } = await bySocket(control, cluster.name, name, primary);
+  const needs = await readNeeds(
+    (database) => new SqlSession({ host, port, ...agent, database, connectTimeoutMs: CONNECT_MS }),
+  );
+  // The hosts of loggers run no server, but their agents look for the engine as well.
+  const hosts = members.map((one) => one.host);
+  const judging = { purpose: 'upgrade', willReindex, reindexOption: '--will-reindex' } as const;
+  const { warnings } = await checkBuilds(cluster, { needs, engine, hosts, ...judging });
+  for (const { message, hint } of warnings) control.progress.warn(`${message} (${hint})`);
 }
 
 function approve({ progress }: Control, { upgrade }: PreparedData, options: MajorOptions): void {

@@ -1,0 +1,161 @@
+/** A major upgrade loses its command or its machines at every step, and still loses no commit. */
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { upAndJoin } from '../chaos/machines/join.ts';
+import { Lab, whyNoLab } from '../chaos/machines/lab.ts';
+import { needingBuilds } from '../src/engine/testing/full-builds.ts';
+import type { GroupStatus, StatusDocument } from '../src/model/api.ts';
+import { amcheck, dumpOf, NEW_BIN, SAMPLE, UPGRADE } from './support/major-upgrade.ts';
+
+const HOSTS = ['h1', 'h2', 'h3'];
+const PATIENT = { timeout: 240_000, interval: 200 };
+const LONG = { timeout: 900_000 };
+
+/** What the command has printed at each step. */
+const MOMENTS = {
+  'the preparation': /preparing an upgrade/,
+  'the checkpoint': /run a checkpoint/,
+  'the stop': /stop the primary/,
+  pg_upgrade: /run pg_upgrade/,
+  'the switch': /ends at .* the group continues on PostgreSQL 18/,
+  'the start': /is the primary, with the upgraded data/,
+};
+
+const builds = needingBuilds('an upgrade on machines', 15, 18);
+const reason = await whyNoLab();
+
+describe.skipIf(builds.skip || reason !== null)(
+  `${builds.name}${reason ? ` (skipped: ${reason})` : ''}`,
+  () => {
+    let lab: Lab;
+    let dump: string;
+    let rows = 0;
+    const admin = 'h1';
+
+    const run = (command: string[]) => lab.machine(admin).run(command);
+    async function must<T>(...args: string[]): Promise<T> {
+      const { code, stdout, stderr } = await lab.machine(admin).cli(...args, '--json');
+      if (code !== 0) throw new Error(`${args.join(' ')} ended with ${code}: ${stderr}${stdout}`);
+      return JSON.parse(stdout) as T;
+    }
+    const group = async (): Promise<GroupStatus> =>
+      (await must<StatusDocument>('status')).groups[0]!;
+    const uri = async (): Promise<string> => (await must<{ uri: string }>('uri')).uri;
+    const psql = async (sql: string): Promise<string> => {
+      const command = [join(NEW_BIN, 'psql'), '-XAtq', '-c', sql, await uri()];
+      const { code, stdout, stderr } = await run(command);
+      if (code !== 0) throw new Error(stderr);
+      return stdout.trim();
+    };
+    const healthy = async () =>
+      await expect
+        .poll(async () => {
+          const { state, reason: why, restore } = await group();
+          return restore === undefined && state === 'healthy' ? state : why;
+        }, PATIENT)
+        .toBe('healthy');
+
+    async function expectData(): Promise<void> {
+      expect(await psql('select count(*) from public.ledger')).toBe(String(rows));
+      expect(await dumpOf(run, await uri())).toBe(dump);
+      await amcheck(run, await uri());
+    }
+
+    /** Begins an upgrade from version 15, and returns when it has reached the moment. */
+    async function upgradeUntil(moment: RegExp) {
+      if ((await group()).major !== 15) await must('upgrade', '--rollback', '--accept-loss');
+      await healthy();
+      await must('upgrade', '--discard', '--yes');
+      await psql('insert into public.ledger values (1)');
+      rows += 1;
+      const { host } = (await group()).members.find(({ role }) => role === 'primary')!;
+      const running = lab.machine(admin).start(['pgorbit', ...UPGRADE]);
+      let printed = '';
+      const reached = new Promise((resolve) =>
+        running.child.stderr!.on(
+          'data',
+          (part) => moment.test((printed += String(part))) && resolve(''),
+        ),
+      );
+      await Promise.race([reached, running.ended]);
+      expect(printed).toMatch(moment);
+      return { running, host };
+    }
+
+    async function expectOneVersion(): Promise<void> {
+      await healthy();
+      const { major, members } = await group();
+      const releases = members.flatMap(({ release }) => release?.runs.split('.')[0] ?? []);
+      expect(releases).toEqual([String(major), String(major)]);
+      await expectData();
+      await must(...UPGRADE);
+      await healthy();
+      expect((await group()).major).toBe(18);
+      await expectData();
+    }
+
+    beforeAll(async () => {
+      lab = await Lab.create({ machines: HOSTS, diskSize: '3G' });
+      const manifest = join(lab.shared, 'shop.yaml');
+      await writeFile(
+        manifest,
+        `cluster: shop
+engine: { version: 15 }
+hosts: { ${HOSTS.map((name) => `${name}: ${lab.machine(name).address}`).join(', ')} }
+groups:
+  main:
+    storage: local
+    commit: quorum
+    election_timeout: 10s
+    settings: { shared_buffers: 16MB }
+    members: { n1: { host: h1, role: primary }, n2: { host: h2 }, n3: { host: h3, role: logger } }
+`,
+      );
+      await upAndJoin(Object.fromEntries(HOSTS.map((name) => [name, lab.machine(name)])), manifest);
+      // A crash empties unlogged tables.
+      await psql(`${SAMPLE} drop table shop.cache; create table public.ledger (n int)`);
+      dump = await dumpOf(run, await uri());
+    }, LONG.timeout);
+    afterAll(() => lab?.destroy());
+
+    test.each(Object.entries(MOMENTS))(
+      'a power cut of all machines at %s',
+      LONG,
+      async (_, moment) => {
+        await upgradeUntil(moment);
+        await Promise.all(lab.machines.map((one) => one.powerCut()));
+        for (const machine of lab.machines) await machine.boot();
+        await Promise.all(lab.machines.map((one) => one.cli('agent', '--background')));
+        await expectOneVersion();
+      },
+    );
+
+    test.each(['the preparation', 'the stop', 'the start'] as const)(
+      'a kill of the command at %s',
+      LONG,
+      async (name) => {
+        await (await upgradeUntil(MOMENTS[name])).running.stop('SIGKILL');
+        await must(...UPGRADE);
+        await expectOneVersion();
+      },
+    );
+
+    test("the loss of the primary's machine before a replica has followed", LONG, async () => {
+      await must('upgrade', '--rollback', '--accept-loss');
+      await healthy();
+      if ((await group()).primary !== 'n2') await must('switchover', '--to', 'n2');
+      const { running, host } = await upgradeUntil(MOMENTS['the switch']);
+      await lab.machine(host).powerCut();
+      await running.stop('SIGKILL');
+      const rollBack = () => must('upgrade', '--rollback', '--accept-loss');
+      await vi.waitFor(rollBack, { ...PATIENT, interval: 5_000 });
+      expect(await group()).toMatchObject({ major: 15, primary: 'n1' });
+      await psql('insert into public.ledger values (1)');
+      rows += 1;
+      await lab.machine(host).boot();
+      await lab.machine(host).cli('agent', '--background');
+      await expectOneVersion();
+    });
+  },
+);
