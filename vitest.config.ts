@@ -75,6 +75,7 @@ const LONG = [
   'test/measurements',
   'test/mishaps',
   'test/network-operations',
+  'test/network-restore',
   'test/ordinary-user',
   'test/planted-links',
   'test/production',

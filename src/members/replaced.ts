@@ -6,9 +6,9 @@ export class ReplacedFolders {
   #isDeleting = false;
 
   /** The deletion runs in the background, because it can take minutes. */
-  async look({ storage, orders, environment }: MemberBase): Promise<KeptFolder[]> {
+  async look({ storage, orders, environment }: MemberBase): Promise<KeptFolder[] | undefined> {
     const found = await storage.replaced();
-    const unwanted = found.find(({ number }) =>
+    const unwanted = found?.find(({ number }) =>
       orders.record.replaced?.some((data) => data.number === number && data.discarded),
     );
     if (unwanted !== undefined && !this.#isDeleting) {

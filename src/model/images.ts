@@ -15,6 +15,12 @@ export type ImageOrder =
   | { do: 'fence'; predecessor: string }
   /** Renames the member's image. */
   | { do: 'set-aside'; suffix: string }
+  /** Creates a further image: an empty one, or a clone of the member's image with the suffix `from`. */
+  | { do: 'create-aside'; suffix: string; from: string | null }
+  /** Exports such an image, or a throwaway view of it. */
+  | { do: 'export-aside'; suffix: string; isView: boolean }
+  /** Makes such an image the member's, which must have none. */
+  | { do: 'put-in-place'; suffix: string }
   /** Deletes an image. The empty suffix stands for the one in use. */
   | { do: 'delete'; suffix: string };
 
@@ -66,6 +72,9 @@ export interface StorageHost {
   /** @throws `host-unreachable`, `fenced`, `locked`, `permission`, `volume-full`, and others */
   ask(request: ImageRequest, signal?: AbortSignal): Promise<ImageAnswer>;
 }
+
+/** What the names of images contain that a restore has replaced, and that only a person discards. */
+export const BEFORE_RESTORE = '.aside-before-restore-';
 
 /** The problem of a member whose storage host has stopped answering. */
 export const STORAGE_SILENT = 'storage-silent';

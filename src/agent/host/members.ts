@@ -42,7 +42,7 @@ import type { HostOptions } from './services.ts';
 import { knownIps } from '../../system/addresses.ts';
 import { otherReplicas } from '../../members/ports.ts';
 import type { StorageHost } from '../../model/images.ts';
-import { attachmentOf } from '../../volume/network/attachment.ts';
+import { attachmentsDir } from '../../volume/network/attachment.ts';
 import type { RpcClient } from '../rpc/client.ts';
 import { storageHostAt } from './storage-host.ts';
 
@@ -589,7 +589,7 @@ export class HostMembers {
     const { host: storedOn, path = null } = spec.volumes[name ?? ''] ?? {};
     if (storedOn !== undefined) {
       const place = placeOf({ ...input, volume: path, isNetwork: true });
-      const volume = await volumes.openFolder(attachmentOf(place.dir));
+      const volume = await volumes.openFolder(attachmentsDir(spec.cluster, clusterId, host));
       return { place, volume, storageHost: storageHostAt(storedOn, this.#options.clientOf) };
     }
     if (name !== null) {

@@ -92,10 +92,10 @@ export class WalExchange {
     return exchange;
   }
 
-  /** The value of restore_command. */
+  /** The value of restore_command. It names the shell, because the folder may be mounted noexec. */
   async command(): Promise<string> {
     const dir = await reach(this.#options.dir, this.#options.owner);
-    return `'${join(dir, 'fetch.sh').replaceAll("'", "'\\''").replaceAll('%', '%%')}' "%f" "%p"`;
+    return `sh '${join(dir, 'fetch.sh').replaceAll("'", "'\\''").replaceAll('%', '%%')}' "%f" "%p"`;
   }
 
   /**

@@ -16,11 +16,9 @@ export function whyNotInPlace(
     });
   if (group?.sharding !== undefined || group?.isDatanode === true)
     return refusal('the groups of a sharded cluster have to go back together');
-  if (hasOtherSite)
-    return refusal('the other site has the later data', ', which can get a second site again');
-  return spec.volumes[group?.volume ?? '']?.host === undefined
-    ? null
-    : refusal('it is on a network volume');
+  return hasOtherSite
+    ? refusal('the other site has the later data', ', which can get a second site again')
+    : null;
 }
 
 /** @returns null if the groups can be upgraded to another major version */

@@ -9,7 +9,7 @@ import type { Restore, RestoreReport } from '../../model/restore.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import { same } from '../../system/same.ts';
-import { PREPARED, REPLACED, requireFree } from '../storage/folders.ts';
+import { PREPARED } from '../storage/folders.ts';
 import type { Member } from './member.ts';
 import type { PreparationJob } from './restore-process.ts';
 import { refuseLaterWrites, systemToPrepare } from './rollback.ts';
@@ -117,25 +117,22 @@ export class Preparation {
   }
 
   async #prepare(attempt: Attempt, { source, timeline }: Restore): Promise<void> {
-    const { place, folder, environment } = this.#member;
+    const { folder, storage, environment } = this.#member;
     const { volume } = environment;
-    const dir = `${place.dir}${attempt.suffix}`;
+    const dir = storage.preparedDir(attempt.suffix);
     const marker = folder.marker(0, 0);
     await folder.prepareHome();
     if (source.kind === 'backup') {
+      await storage.beginPrepared(attempt.suffix);
       await volume.createMember(dir, marker);
       return this.#run(attempt, source, timeline);
     }
     if (source.kind === 'upgrade') throw new PgorbitError('usage', 'this is no restore');
     await refuseLaterWrites(this.#member, source, attempt.aborter.signal);
     await systemToPrepare(this.#member);
-    const kept = `${place.dir}${REPLACED}${source.number}`;
-    this.#tell(attempt, { doing: `copy ${kept}` });
-    if (volume.driver === 'copy') {
-      const { logical, free } = await volume.usage([{ name: place.member, dir: kept }]);
-      requireFree(dir, logical, free);
-    }
-    await volume.cloneMember(kept, dir, {
+    const kept = (await storage.replaced())?.find(({ number }) => number === source.number);
+    this.#tell(attempt, { doing: `copy ${kept?.path ?? 'the kept data'}` });
+    await storage.copyReplaced(source.number, attempt.suffix, {
       marker,
       signal: attempt.aborter.signal,
       onProgress: (done, total) => {
@@ -160,14 +157,15 @@ export class Preparation {
   }
 
   async #run(attempt: Attempt, source: PreparationJob['source'], timeline: number): Promise<void> {
-    const { place, orders, environment } = this.#member;
+    const { place, orders, storage, environment } = this.#member;
     const { secrets } = environment;
     const job: PreparationJob = {
       source,
       home: orders.restore?.home ?? '',
       cluster: place.cluster,
       group: place.group,
-      dir: `${place.dir}${attempt.suffix}`,
+      dir: storage.preparedDir(attempt.suffix),
+      room: await storage.preparedRoom(attempt.suffix),
       logFile: join(place.homeDir, 'log', 'restore.log'),
       timeline,
       ...(await systemToPrepare(this.#member)),

@@ -5,6 +5,7 @@ import type { PreparedData, RestoreReport, RestoreSource } from '../../model/res
 import type { SecretsDocument } from '../../model/spec.ts';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { programFile } from '../../system/programs.ts';
+import type { Room } from '../storage/storage.ts';
 
 export interface PreparationJob {
   /** Null if `dir` has data already, which only need a new timeline. */
@@ -14,6 +15,8 @@ export interface PreparationJob {
   group: string;
   systemIdentifier: string;
   dir: string;
+  /** Takes the place of the free space that `dir` shows. */
+  room?: Room | undefined;
   logFile: string;
   timeline: number;
   engine: Engine;

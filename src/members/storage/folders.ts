@@ -3,17 +3,19 @@
  * of the member's folder. By default they lie beside it on this host.
  */
 import { basename, dirname, join } from 'node:path';
+import { BEFORE_RESTORE } from '../../model/images.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import type { KeptFolder } from '../../model/restore.ts';
 import { ifMissing, PgorbitError } from '../../system/errors.ts';
 import { lockedError } from '../../volume/lock.ts';
 import { folderOfLeftover } from '../../volume/member-folder.ts';
 import { judgeSpace, type SpaceFacts } from '../../volume/space.ts';
+import type { CloneOptions } from '../../volume/volume.ts';
 import type { MemberEnvironment, Orders } from '../base.ts';
 import { holdingOf, type Place } from '../place.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import type { MemberProblem } from '../../model/report.ts';
-import { acceptingLoss, type Absence, type Predecessor, type User } from './storage.ts';
+import { acceptingLoss, type Absence, type Predecessor, type Room, type User } from './storage.ts';
 
 export type StorageEnvironment = Pick<
   MemberEnvironment,
@@ -25,7 +27,7 @@ export const ASIDE = '.aside-';
 /** Data that only a person may delete are set aside as `<member>.aside-kept-<number>`. */
 const KEPT = `${ASIDE}kept-`;
 /** The data that a restore in place has replaced. The number of the restore follows. */
-export const REPLACED = `${ASIDE}before-restore-`;
+export const REPLACED = BEFORE_RESTORE;
 /** The data that a restore in place prepares. A random name follows. */
 export const PREPARED = `${ASIDE}restoring-`;
 
@@ -98,7 +100,7 @@ export abstract class Folders {
         await this.drop(suffix);
   }
 
-  async replaced(): Promise<KeptFolder[]> {
+  async replaced(): Promise<KeptFolder[] | undefined> {
     return (await this.asides())
       .filter((suffix) => suffix.startsWith(REPLACED))
       .map((suffix) => ({
@@ -110,6 +112,39 @@ export abstract class Folders {
 
   dropReplaced(number: number): Promise<void> {
     return this.drop(`${REPLACED}${number}`);
+  }
+
+  preparedDir(suffix: string): string {
+    return this.pathOf(suffix);
+  }
+
+  async beginPrepared(_suffix: string): Promise<void> {}
+
+  async copyReplaced(
+    number: number,
+    suffix: string,
+    options: CloneOptions & { marker: Marker },
+  ): Promise<void> {
+    const { volume } = this.environment;
+    const [kept, dir] = [this.pathOf(`${REPLACED}${number}`), this.pathOf(suffix)];
+    if (volume.driver === 'copy') {
+      const { logical, free } = await volume.usage([{ name: this.place.member, dir: kept }]);
+      requireFree(dir, logical, free);
+    }
+    await volume.cloneMember(kept, dir, options);
+  }
+
+  async preparedRoom(_suffix: string): Promise<Room | undefined> {
+    return undefined;
+  }
+
+  async openPrepared(suffix: string): Promise<void> {
+    if ((await this.environment.machine.readMarker(this.preparedDir(suffix))) === null)
+      throw preparedAreGone(this.pathOf(suffix));
+  }
+
+  usePrepared(suffix: string): Promise<void> {
+    return this.environment.volume.moveMember(this.pathOf(suffix), this.place.dir);
   }
 
   async dropPrepared(except: string | undefined): Promise<void> {
@@ -207,6 +242,11 @@ export function requireFree(dir: string, bytes: number, free: number): void {
       { hint: 'free some space, for example with `pgorbit restore --discard`' },
     );
 }
+
+export const preparedAreGone = (path: string): PgorbitError =>
+  new PgorbitError('operation-failed', `the restored data in ${path} are gone`, {
+    hint: 'run `pgorbit restore --in-place` again, or `pgorbit restore --undo`',
+  });
 
 export const missingData = (predecessor: string, where: string, candidate: string): PgorbitError =>
   new PgorbitError(

@@ -12,19 +12,30 @@ import {
 } from '../../model/images.ts';
 import type { Endpoint } from '../../model/record.ts';
 import type { MemberProblem } from '../../model/report.ts';
+import type { KeptFolder } from '../../model/restore.ts';
 import { stallTimeoutOf } from '../../model/stall.ts';
 import { hasCode, PgorbitError, toReport, type ErrorReport } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { attachmentOf, memberDirIn } from '../../volume/network/attachment.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
-import { ASIDE, Folders, missingData, requireRoomIn } from './folders.ts';
+import type { CloneOptions } from '../../volume/volume.ts';
+import {
+  ASIDE,
+  Folders,
+  missingData,
+  preparedAreGone,
+  REPLACED,
+  requireRoomIn,
+} from './folders.ts';
 import { ImageWatch } from './image-watch.ts';
+import { PreparedImages } from './prepared-images.ts';
 import {
   acceptingLoss,
   type Absence,
   type Cloner,
   type MemberStorage,
   type Predecessor,
+  type Room,
   type User,
 } from './storage.ts';
 
@@ -47,6 +58,17 @@ export class NetworkStorage extends Folders implements MemberStorage {
   #lost: ErrorReport | null = null;
   /** False once it is certain that no image of a predecessor is attached. */
   #mayHaveViews = true;
+  /** A restore asks beside the member's loop, and a ticket is good for one request. */
+  #lastRequest: Promise<unknown> = Promise.resolve();
+  #answers = 0;
+  readonly #prepared = new PreparedImages(this.place, this.environment, {
+    look: () => this.#look(),
+    // These requests can't undo a fence, so they need not fail because a failover has happened.
+    ask: (order, signal) =>
+      this.#ask(order, undefined, { term: this.orders().term, ...(signal && { signal }) }),
+    mount: (folder, granted) => this.#mount(folder, granted),
+    pathOf: (suffix) => this.pathOf(suffix),
+  });
 
   get #host(): StorageHost {
     const { storageHost } = this.environment;
@@ -104,9 +126,16 @@ export class NetworkStorage extends Folders implements MemberStorage {
    */
   async #setUnreadableAside(error: unknown): Promise<void> {
     const { goal, record } = this.orders();
-    if (!hasCode(error, 'volume-failed') || goal.kind !== 'follow') throw error;
+    if (!hasCode(error, 'volume-failed')) throw error;
+    if (goal.kind !== 'follow' && goal.kind !== 'restore') throw error;
     const { suffixes } = await this.#look();
-    const suffix = `${ASIDE}unreadable-${record.incarnation}`;
+    // Otherwise the switch is over, and this is the image with the restored data.
+    if (goal.kind === 'restore' && !suffixes.includes(goal.suffix)) throw error;
+    const replaced = record.replaced
+      ?.filter(({ discarded }) => !discarded)
+      .map(({ number }) => `${REPLACED}${number}`)
+      .find((kept) => !suffixes.includes(kept));
+    const suffix = replaced ?? `${ASIDE}unreadable-${record.incarnation}`;
     if (suffixes.includes(suffix)) throw error;
     if (!record.joined) return this.moveAside(suffix, false);
     throw new PgorbitError('volume-failed', toReport(error).message, {
@@ -137,6 +166,7 @@ export class NetworkStorage extends Folders implements MemberStorage {
 
   override async close(): Promise<void> {
     await this.#dropViews();
+    await this.#prepared.detachAll();
     await this.environment.machine.attachments.forget(this.#folder);
   }
 
@@ -165,10 +195,14 @@ export class NetworkStorage extends Folders implements MemberStorage {
 
   async #look(): Promise<ImageState> {
     const { group, member } = this.place;
-    return (this.#known = await this.#host.look({ group, member }));
+    const before = this.#answers;
+    const state = await this.#host.look({ group, member });
+    // An older list would lack the data that have just been replaced, and they would be forgotten.
+    if (this.#answers === before) this.#known = state;
+    return state;
   }
 
-  async #ask(
+  #ask(
     order: ImageOrder,
     known?: ImageState,
     {
@@ -177,10 +211,15 @@ export class NetworkStorage extends Folders implements MemberStorage {
     }: { term?: number; signal?: AbortSignal } = {},
   ): Promise<ImageExport | null> {
     const { group, member } = this.place;
-    const { ticket } = known ?? (await this.#look());
-    const answer = await this.#host.ask({ group, member, term, ticket, order }, signal);
-    this.#known = answer;
-    return answer.export;
+    const asking = this.#lastRequest.then(async () => {
+      const { ticket } = known ?? (await this.#look());
+      const answer = await this.#host.ask({ group, member, term, ticket, order }, signal);
+      this.#known = answer;
+      this.#answers += 1;
+      return answer.export;
+    });
+    this.#lastRequest = asking.catch(() => undefined);
+    return asking;
   }
 
   /** Gives the member a new image. One that had no data of the member is set aside. */
@@ -313,6 +352,45 @@ export class NetworkStorage extends Folders implements MemberStorage {
     for (const suffix of (await this.#look()).suffixes) await this.#ask({ do: 'delete', suffix });
   }
 
+  override async replaced(): Promise<KeptFolder[] | undefined> {
+    return this.#known === null ? undefined : super.replaced();
+  }
+
+  override preparedDir(suffix: string): string {
+    return this.#prepared.dirOf(suffix);
+  }
+
+  override beginPrepared(suffix: string): Promise<void> {
+    return this.#prepared.create(suffix, null);
+  }
+
+  override copyReplaced(
+    number: number,
+    suffix: string,
+    options: CloneOptions & { marker: Marker },
+  ): Promise<void> {
+    return this.#prepared.copy(`${REPLACED}${number}`, suffix, options);
+  }
+
+  override async preparedRoom(suffix: string): Promise<Room> {
+    const { space } = await this.#look();
+    return { path: this.pathOf(suffix), free: space.free };
+  }
+
+  override async openPrepared(suffix: string): Promise<void> {
+    if (!(await this.#prepared.reach(suffix))) throw preparedAreGone(this.pathOf(suffix));
+    await super.openPrepared(suffix);
+  }
+
+  override async usePrepared(suffix: string): Promise<void> {
+    await this.#prepared.detach(suffix);
+    await this.#replace({ do: 'put-in-place', suffix });
+  }
+
+  override dropPrepared(except: string | undefined): Promise<void> {
+    return this.#prepared.drop(except);
+  }
+
   protected override async asides(): Promise<string[]> {
     return this.#known?.suffixes.filter((suffix) => suffix !== '') ?? [];
   }
@@ -331,7 +409,9 @@ export class NetworkStorage extends Folders implements MemberStorage {
   protected override async drop(suffix: string): Promise<void> {
     await this.#ask({ do: 'delete', suffix }).catch((error: unknown) => {
       if (!hasCode(error, 'host-unreachable') && !hasCode(error, 'fenced')) throw error;
-      this.#known &&= { ...this.#known, suffixes: [] };
+      // Nothing more is tried until the storage host answers again.
+      const suffixes = this.#known?.suffixes.filter((one) => one.startsWith(REPLACED)) ?? [];
+      this.#known &&= { ...this.#known, suffixes };
     });
   }
 }

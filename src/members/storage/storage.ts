@@ -7,6 +7,7 @@ import type { LeftWal, Successor } from '../../engine/left-wal.ts';
 import type { Endpoint, MemberRecord } from '../../model/record.ts';
 import type { KeptFolder } from '../../model/restore.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
+import type { CloneOptions } from '../../volume/volume.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import type { MemberProblem } from '../../model/report.ts';
 import type { EventDraft } from '../../system/event.ts';
@@ -27,6 +28,12 @@ export interface User {
 /** Nothing is known about the member's folder. `error` is null if the goal does not need it. */
 export interface Absence {
   error: ErrorReport | null;
+}
+
+/** The free bytes for a folder, and its place in words for people. */
+export interface Room {
+  path: string;
+  free: number;
 }
 
 export interface MemberStorage {
@@ -70,9 +77,28 @@ export interface MemberStorage {
   setAside(kept?: MemberRecord['kept']): Promise<void>;
   /** Where the data are that remain in this way. */
   kept(): Promise<string[]>;
-  /** The data that restores in place have replaced. Only dropReplaced() deletes them. */
-  replaced(): Promise<KeptFolder[]>;
+  /**
+   * The data that restores in place have replaced. Only dropReplaced() deletes them.
+   * @returns undefined if that is not known at present
+   */
+  replaced(): Promise<KeptFolder[] | undefined>;
   dropReplaced(number: number): Promise<void>;
+  /** The folder of the data that are prepared with this suffix. It need not be beside the member's. */
+  preparedDir(suffix: string): string;
+  /** Makes it possible to create that folder with `environment.volume`, and others beside it. */
+  beginPrepared(suffix: string): Promise<void>;
+  /** Creates that folder as a copy of replaced data, instead. @throws `volume-full` */
+  copyReplaced(
+    number: number,
+    suffix: string,
+    options: CloneOptions & { marker: Marker },
+  ): Promise<void>;
+  /** The space for prepared data, if their own file system does not show it. */
+  preparedRoom(suffix: string): Promise<Room | undefined>;
+  /** Makes prepared data available, also after a crash. @throws `operation-failed` if they are gone */
+  openPrepared(suffix: string): Promise<void>;
+  /** Makes them the member's folder, after setAside(). */
+  usePrepared(suffix: string): Promise<void>;
   /** Deletes the folders in which restores were prepared, except the one with this suffix. */
   dropPrepared(except: string | undefined): Promise<void>;
   /** Whether data may exist that the member's folder does not show, such as those set aside. */

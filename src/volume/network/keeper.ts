@@ -6,7 +6,12 @@
  * - A fence is stored before the exporter is killed. No request of an earlier term is served again.
  * - Requests are carried out one after the other, and never after a later one of the same member.
  */
-import type { ImageExport, ImageOrder, ImageRequest } from '../../model/images.ts';
+import {
+  BEFORE_RESTORE,
+  type ImageExport,
+  type ImageOrder,
+  type ImageRequest,
+} from '../../model/images.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
 /** The images of one group. An image's name is that of its member, with a suffix if set aside. */
@@ -98,7 +103,7 @@ export class ImageKeeper {
     });
   }
 
-  /** Deletes the images of members that have left together with their hosts. */
+  /** Deletes the images of members that have left together with their hosts, except kept ones. */
   tidyUp(): Promise<void> {
     return this.#inTurn(async () => {
       await this.#options.shelf.clearLeftovers();
@@ -117,19 +122,31 @@ export class ImageKeeper {
   ): Promise<ImageExport | null> {
     const { shelf } = this.#options;
     const names = await shelf.names();
+    const cloneable = (source: string): string => {
+      if (names.includes(source)) return source;
+      throw new PgorbitError('volume-failed', `${source} has no image to clone`);
+    };
+    const exported = async (name: string, isView: boolean): Promise<ImageExport | null> => {
+      if (!names.includes(name)) return null;
+      await shelf.revoke(name);
+      return shelf.export(name, address, isView);
+    };
     switch (order.do) {
       case 'create':
         await shelf.create(member, host, null);
         return null;
       case 'clone':
-        if (!names.includes(order.source))
-          throw new PgorbitError('volume-failed', `${order.source} has no image to clone`);
-        await shelf.create(member, host, order.source);
+        await shelf.create(member, host, cloneable(order.source));
         return null;
+      case 'create-aside': {
+        const source = order.from === null ? null : cloneable(member + order.from);
+        await shelf.create(member + order.suffix, host, source);
+        return null;
+      }
       case 'export':
-        if (!names.includes(member)) return null;
-        await shelf.revoke(member);
-        return shelf.export(member, address, false);
+        return exported(member, false);
+      case 'export-aside':
+        return exported(member + order.suffix, order.isView);
       case 'fence':
         if (names.includes(order.predecessor)) await shelf.markFenced(order.predecessor, term);
         // An exporter goes on serving an image that somebody has moved or deleted.
@@ -139,6 +156,10 @@ export class ImageKeeper {
       case 'set-aside':
         await shelf.revoke(member);
         await shelf.move(member, member + order.suffix);
+        return null;
+      case 'put-in-place':
+        await shelf.revoke(member + order.suffix);
+        await shelf.move(member + order.suffix, member);
         return null;
       case 'delete':
         if (names.includes(member + order.suffix)) await this.#delete(member + order.suffix);
@@ -153,7 +174,7 @@ export class ImageKeeper {
 
   async #deleteOrphans(): Promise<void> {
     for (const name of await this.#options.shelf.names())
-      if (await this.#isOrphan(name)) await this.#delete(name);
+      if (!name.includes(BEFORE_RESTORE) && (await this.#isOrphan(name))) await this.#delete(name);
   }
 
   /** A host that is still in the cluster deletes its members' images itself. */

@@ -140,7 +140,10 @@ export function openShelf({ volume, owner, exports, newExport }: ShelfOptions): 
       for (const name of await readdir(top).catch(ifMissing([])))
         if (folderOfLeftover(dirOf(name)) !== null) await driver.deleteFolder(dirOf(name));
     },
-    move: (from, to) => moveFolder(dirOf(from), dirOf(to)),
+    async move(from, to) {
+      await moveFolder(dirOf(from), dirOf(to));
+      await rm(join(exports, from), { recursive: true, force: true });
+    },
     async delete(name) {
       await removeFolder(driver, dirOf(name));
       await rm(join(exports, name), { recursive: true, force: true });

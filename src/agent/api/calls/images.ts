@@ -11,6 +11,7 @@ import { call, name, opaque } from '../define.ts';
 /** These become parts of paths. */
 const member = z.string().regex(/^[\w-]{1,64}$/);
 const aside = z.string().regex(/^\.aside-[\w-]{1,32}$/);
+const own = z.union([z.literal(''), aside]);
 
 const order: z.ZodType<ImageOrder> = z.discriminatedUnion('do', [
   z.object({ do: z.literal('create') }),
@@ -18,7 +19,10 @@ const order: z.ZodType<ImageOrder> = z.discriminatedUnion('do', [
   z.object({ do: z.literal('export') }),
   z.object({ do: z.literal('fence'), predecessor: member }),
   z.object({ do: z.literal('set-aside'), suffix: aside }),
-  z.object({ do: z.literal('delete'), suffix: z.union([z.literal(''), aside]) }),
+  z.object({ do: z.literal('create-aside'), suffix: aside, from: own.nullable() }),
+  z.object({ do: z.literal('export-aside'), suffix: aside, isView: z.boolean() }),
+  z.object({ do: z.literal('put-in-place'), suffix: aside }),
+  z.object({ do: z.literal('delete'), suffix: own }),
 ]);
 
 export const lookAtImages = call({

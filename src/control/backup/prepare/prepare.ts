@@ -70,7 +70,7 @@ async function resetSlots(sql: SqlSession): Promise<void> {
 
 async function fromBackup(
   control: Control,
-  { cluster, group, systemIdentifier }: PreparationJob,
+  { cluster, group, systemIdentifier, room }: PreparationJob,
   source: NonNullable<PreparationJob['source']>,
   base: Base,
 ): Promise<{ timeline: number; backup: string }> {
@@ -90,7 +90,7 @@ async function fromBackup(
   const bytes = lineage
     .filter(({ bundle }) => lineage.length > 1 && (bundle !== undefined || !store.local('.')))
     .reduce((sum, one) => sum + one.info.bytes, Math.max(...lineage.map((one) => one.info.bytes)));
-  requireFree(base.dir, bytes, (await readSpace(base.dir)).free);
+  requireFree(room?.path ?? base.dir, bytes, (room ?? (await readSpace(base.dir))).free);
   progress.step(`check backup ${info.label}`);
   const verdict = await checkRestorable(system, info, target, {
     signal,
