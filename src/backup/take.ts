@@ -38,8 +38,8 @@ export interface TakeOptions {
   rate: number | null;
   /** The PostgreSQL settings in the group's manifest. They are stored with the backup. */
   settings: Record<string, string>;
-  /** The group's rules for pg_hba.conf and pg_ident.conf, which are stored as well. */
-  access?: Pick<BackupInfo, 'hba' | 'ident'>;
+  /** The group's rules for pg_hba.conf and pg_ident.conf and its superuser, which are stored as well. */
+  access?: Pick<BackupInfo, 'hba' | 'ident' | 'superuser'>;
   /** The current time by the server's clock. The target time of a restore is compared with it. */
   serverNow: () => Promise<Date>;
   /** Called with the backup on which an incremental backup builds, as soon as it is chosen. */

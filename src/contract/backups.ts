@@ -95,6 +95,8 @@ export const BACKUP_INFO = format({
     /** The group's rules for pg_hba.conf and pg_ident.conf, which are restored like `settings`. */
     hba: optional(texts),
     ident: optional(texts),
+    /** The role whose password a restored cluster replaces, unless it is `postgres`. */
+    superuser: optional(text),
     /**
      * The folders below `data`, with one character for each byte of a name (Latin-1). Only for stores
      * that can't keep empty folders.

@@ -107,3 +107,12 @@ test('an edited file is recognized, whatever was changed', () => {
   expect(isEdited(text.replace('alice', 'eve'))).toBe(true);
   expect(isEdited('host all all all trust\n')).toBe(true);
 });
+
+test("with routers, a role with an MD5 password can still connect from a member's host", () => {
+  const methodFor = (rule: string): string | undefined =>
+    linesOf({ rules: [rule], routers: true, memberAddresses: ['10.0.0.2'] })
+      .find((line) => line.startsWith('host\tall\tall\t10.0.0.2/32'))
+      ?.split('\t')[4];
+  expect(methodFor('host all all all md5')).toBe('md5');
+  expect(methodFor('host all all all scram-sha-256')).toBe(scram);
+});

@@ -100,7 +100,11 @@ export function renderHba(input: HbaInput): string {
   if (input.rules.length > 0) {
     if (input.routers) {
       lines.push('# For the clients of routers:');
-      for (const address of members) add(kind(address), 'all', 'all', address, scram);
+      // These lines also match direct clients. `md5` asks for SCRAM unless a role has only MD5.
+      const method = input.rules.some((rule) => /\s(md5|password)(\s|$)/.test(rule))
+        ? 'md5'
+        : scram;
+      for (const address of members) add(kind(address), 'all', 'all', address, method);
     }
     lines.push('# From the manifest:', ...input.rules);
   }

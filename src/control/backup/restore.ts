@@ -115,7 +115,7 @@ export async function restoreAs(control: Control, request: RestoreRequest): Prom
     );
   }
   control.progress.done();
-  const secrets = drawSecrets();
+  const secrets = drawSecrets(info.superuser);
   try {
     const outcome = await applyManifest(control, manifest, {
       command: 'restore',

@@ -42,6 +42,7 @@ export async function takeOf(
   const member = chooseSource(group, request.source);
   const logins = await fetchLogins(control, cluster);
   const sql = new SqlSession({ host: member.address, port: member.port, ...logins.monitor });
+  const superuser = logins.superuser.user;
   const { progress } = control;
   if (request.source === undefined && member.name !== group.primary)
     progress.warn(`the primary ${group.primary} has a damaged page, so ${member.name} is copied`);
@@ -71,7 +72,11 @@ export async function takeOf(
         ...logins.replication,
       },
       settings,
-      access: { ...(hba && { hba }), ...(ident && { ident }) },
+      access: {
+        ...(hba && { hba }),
+        ...(ident && { ident }),
+        ...(superuser !== 'postgres' && { superuser }),
+      },
       serverNow: () => serverNow(sql),
       onParent: ({ label }) => progress.step(`copy what changed since ${label}`),
       onProgress: (now) => {

@@ -6,6 +6,8 @@ import type { Sql } from '../sql.ts';
 
 const LIMIT = { timeoutMs: 60_000 };
 const INSUFFICIENT_PRIVILEGE = '42501';
+/** invalid_authorization_specification: pg_hba.conf does not admit the account. */
+const NO_RULE = '28000';
 const NO_SUCH_DATABASE = '3D000';
 
 const LIBRARY_SETTINGS = [
@@ -134,7 +136,7 @@ export async function readNeeds(
         needs.unread.push(`database ${name}, which accepts no connections`);
     } catch (error) {
       if (errnoOf(error) === NO_SUCH_DATABASE) continue;
-      if (errnoOf(error) !== INSUFFICIENT_PRIVILEGE) throw error;
+      if (errnoOf(error) !== INSUFFICIENT_PRIVILEGE && errnoOf(error) !== NO_RULE) throw error;
       needs.unread.push(`database ${name}, to which the account may not connect`);
     }
     const [{ dependents, examples } = { dependents: 0, examples: [] }, ...named] = collations ?? [];

@@ -3,7 +3,7 @@ import { isIP } from 'node:net';
 import { checkHbaRule, checkIdentMapping } from '../../../engine/access-rules.ts';
 import { ADOPTED_SUPERUSER } from '../../../engine/accounts.ts';
 import type { Obstacle } from './facts.ts';
-import { type Fields, unquoted } from './rule-files.ts';
+import { type Fields, linesOf, unquoted } from './rule-files.ts';
 
 export interface Line {
   text: string;
@@ -35,6 +35,12 @@ function partsOf(fields: Fields): { match: Fields; method: string; options: stri
   const [method = '', ...options] = fields.slice(count).flat().map(unquoted);
   return { match: fields.slice(0, count), method, options };
 }
+
+export const methodOf = (rule: string): string => partsOf(linesOf(rule)[0] ?? []).method;
+
+/** Whether a rule asks for a client certificate. */
+export const checksClient = (rule: string): boolean =>
+  methodOf(rule) === 'cert' || /[\s,]"?clientcert=/.test(rule);
 
 export function planAccess(hba: readonly Fields[], ident: readonly Fields[]): AccessPlan {
   const plan: AccessPlan = {
@@ -76,8 +82,7 @@ export function planAccess(hba: readonly Fields[], ident: readonly Fields[]): Ac
     carried.push({ text });
     if (method === 'reject') continue;
     if (!plan.methods.includes(method)) plan.methods.push(method);
-    plan.checksClients ||=
-      method === 'cert' || options.some((one) => one.startsWith('clientcert='));
+    plan.checksClients ||= checksClient(text);
     plan.admitsPlain ||=
       /^host(nossl|nogssenc|gssenc)?$/.test(match[0]![0]!) && !LOOPBACK.test(match[3]![0]!);
   }

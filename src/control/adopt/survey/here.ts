@@ -4,7 +4,11 @@ import { isAbsolute } from 'node:path';
 import { checkMachine } from '../../../agent/checks/machine.ts';
 import { placeIn, volumesHere } from '../../../agent/host/storage.ts';
 import { volumeOf } from '../../../decide/group/on-volume.ts';
+import { describeBuild } from '../../../engine/builds/describe.ts';
+import { judgeBuild } from '../../../engine/builds/judge.ts';
+import { questionOf } from '../../../engine/builds/needs.ts';
 import { findEngine } from '../../../engine/find.ts';
+import type { Needs } from '../../../model/build.ts';
 import type { ClusterSpec, GroupSpec } from '../../../model/spec.ts';
 import { exists } from '../../../system/durable.ts';
 import { PgorbitError } from '../../../system/errors.ts';
@@ -89,6 +93,7 @@ export async function checkHosts(
   spec: ClusterSpec,
   group: GroupSpec,
   facts: SourceFacts,
+  needs: Needs,
 ): Promise<{ obstacles: Obstacle[]; warnings: Remark[] }> {
   const all = Object.values(spec.hosts);
   const isOwn = await ownAddresses(
@@ -106,7 +111,11 @@ export async function checkHosts(
       hint: 'run this dry run there, too, with the same manifest',
     });
   try {
-    await findEngine(spec.engine, home);
+    const build = await describeBuild(await findEngine(spec.engine, home), questionOf(needs));
+    const verdict = judgeBuild(needs, build, { purpose: 'join' });
+    for (const { code: kind, ...said } of verdict.obstacles)
+      obstacles.push({ kind, code: 'build-unfit', ...said });
+    for (const { code: kind, ...said } of verdict.warnings) warnings.push({ kind, ...said });
   } catch (error) {
     if (!(error instanceof PgorbitError)) throw error;
     obstacles.push({ kind: 'build', ...error.toReport() });

@@ -1,9 +1,11 @@
 /** Joins a topology with the settings and rules of the source to the manifest of a move. Pure. */
+import { librariesIn } from '../../../engine/builds/needs.ts';
 import { writtenAt } from '../../../manifest/edit.ts';
+import type { BuildFeature, Need, Needs } from '../../../model/build.ts';
 import type { GroupSpec } from '../../../model/spec.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { type Manifest, parseManifest } from '../../change/manifest.ts';
-import type { AccessPlan } from './access.ts';
+import { type AccessPlan, checksClient, methodOf } from './access.ts';
 import type { Difference, Obstacle, SourceFacts } from './facts.ts';
 import { withSource } from './manifest.ts';
 import { planSettings, type SourceSettings } from './settings.ts';
@@ -42,9 +44,7 @@ export function planManifest({ base, cluster, facts, settings, access }: PlanInp
     facts,
     explicit: group.settings,
     quorum: group.commit === 'quorum',
-    checksClients: hasRules
-      ? (group.hba ?? []).some((rule) => /\s(cert(\s|$)|clientcert=)/.test(rule))
-      : access.checksClients,
+    checksClients: hasRules ? (group.hba ?? []).some(checksClient) : access.checksClients,
   });
   const obstacles = [
     ...planned.obstacles,
@@ -71,4 +71,26 @@ export function planManifest({ base, cluster, facts, settings, access }: PlanInp
   const input = { text, baseDir: base.baseDir, source: null, edited: true } as const;
   const manifest = parseManifest({ ...input, shown: 'the manifest of the adopted cluster' });
   return { manifest, differences: planned.differences, obstacles };
+}
+
+const METHODS: Readonly<Record<string, BuildFeature>> = { ldap: 'ldap', gss: 'gssapi', pam: 'pam' };
+
+/** What the new cluster needs of its builds: the manifest replaces the source's configuration. */
+export function needsUnder(needs: Needs, { settings, hba = [] }: GroupSpec): Needs {
+  // Logical slots are not carried over, and so their plugins are not needed.
+  const isOfData = ({ setting, by }: Need): boolean =>
+    setting === undefined && !by.startsWith('the replication slot');
+  const libraries = needs.libraries.filter(isOfData);
+  const features = needs.features.filter(isOfData);
+  for (const [name, value] of Object.entries(settings)) {
+    const by = `the setting ${name}`;
+    if (/^(\w+_preload_libraries|archive_library)$/.test(name))
+      libraries.push(...librariesIn(value).map((library) => ({ name: library, by })));
+    else if (name.endsWith('_compression') && (value === 'lz4' || value === 'zstd'))
+      features.push({ name: value, by });
+  }
+  for (const [method, name] of Object.entries(METHODS))
+    if (hba.some((rule) => methodOf(rule) === method))
+      features.push({ name, by: 'a rule in pg_hba.conf' });
+  return { ...needs, libraries, features };
 }

@@ -4,7 +4,7 @@ import type { Sql } from '../../../engine/sql.ts';
 import { plainSessionOn, type Reached, sessionOn } from './connect.ts';
 import type { SourceFacts } from './facts.ts';
 import type { RemoteFiles } from './rule-files.ts';
-import { type SettingRow, settingsInForce, type SourceSettings } from './settings.ts';
+import { optionsIn, type SettingRow, settingsInForce, type SourceSettings } from './settings.ts';
 
 /** pg_database_size() looks at every file. */
 const SLOW = { timeoutMs: 120_000 };
@@ -34,7 +34,8 @@ export async function readSettings(server: ForeignServer, sql: Sql): Promise<Sou
     const files = await sql.query<{ name: string; value: string }>(
       'select name, setting as value from pg_file_settings where name is not null order by seqno',
     );
-    return settingsInForce(rows, files);
+    const options = optionsIn((await filesOf(sql).read('postmaster.opts')) ?? '');
+    return settingsInForce(rows, [...files, ...options]);
   } finally {
     await plain.close();
   }

@@ -28,7 +28,7 @@ const SHOWN_OTHERWISE = /^(archive_command|tcp_\w+)$/;
 /**
  * The settings in force for the whole server. ALTER ROLE and ALTER DATABASE hide some of them from
  * the session, and pg_settings lacks those of applications; both are taken from the files.
- * @param files the entries of pg_file_settings, in their order
+ * @param files the entries of pg_file_settings in their order, and then those of the command line
  */
 export function settingsInForce(
   rows: readonly SettingRow[],
@@ -52,6 +52,13 @@ export function settingsInForce(
   }
   return settings;
 }
+
+/** The settings in postmaster.opts, which has each argument of the server in quotation marks. */
+export const optionsIn = (text: string): { name: string; value: string }[] =>
+  [...text.matchAll(/ "(?:-c" "|-c|--)([\w.$-]+)=(.*?)"(?= "|\n?$)/gs)].map(([, name, value]) => ({
+    name: name!.replaceAll('-', '_'),
+    value: value!,
+  }));
 
 /** Settings that stay behind although a manifest could have them. */
 const LEFT: readonly [names: RegExp, why: string][] = [
@@ -85,13 +92,16 @@ const WHY_DEFAULT: Readonly<Record<string, string>> = {
   log_line_prefix: 'the log names the user and the database',
 };
 
+const OF_PGORBIT = '(left to pgorbit)';
 const SECRET_NAME = /\.\w*(pass(word|wd|phrase)?|secret|token|credentials?|_key|apikey)$/;
 const SECRET_VALUE = /password\s*=|:\/\/[^/\s@]*:[^/\s@]*@/i;
 const isSecret = (name: string, value: string): boolean =>
   SECRET_VALUE.test(value) || (SECRET_NAME.test(name) && !/^(on|off|true|false|)$/i.test(value));
 /** Commands and connection strings often contain credentials. */
 const shown = (name: string, value: string): string =>
-  value !== '' && (/(_command|conninfo)$/.test(name) || isSecret(name, value))
+  value !== '' &&
+  value !== OF_PGORBIT &&
+  (/(_command|conninfo)$/.test(name) || isSecret(name, value))
     ? '(not shown)'
     : value;
 
@@ -161,7 +171,7 @@ export function planSettings(input: SettingsInput): SettingsPlan {
   const defaults = DEFAULT_SETTINGS(facts.major);
   const needed = needs(input);
   const plan: SettingsPlan = { entries: [], differences: [], obstacles: [] };
-  const names = [...source.keys(), ...Object.keys(explicit)];
+  const names = [...source.keys(), ...needed.keys(), ...Object.keys(explicit)];
   for (const name of [...new Set(names)].sort()) {
     const { value: old, isSet } = source.get(name) ?? { value: '', isSet: false };
     const differs = (value: string, why: string): void => {
@@ -188,7 +198,7 @@ export function planSettings(input: SettingsInput): SettingsPlan {
       if (value !== undefined) differs(value, WHY_DEFAULT[name] ?? left ?? "pgorbit's default");
     } else if (left !== null) {
       // An empty value is the same as none.
-      if (old !== '') differs(defaults[name] ?? OTHERWISE[name] ?? '(left to pgorbit)', left);
+      if (old !== '') differs(defaults[name] ?? OTHERWISE[name] ?? OF_PGORBIT, left);
     } else if (isSecret(name, old))
       plan.obstacles.push({
         kind: 'secret-setting',

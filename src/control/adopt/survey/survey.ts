@@ -1,20 +1,25 @@
 /** Looks at a server before it is adopted. Changes nothing, neither there nor here. */
 import { refuseAll } from '../../../agent/checks/machine.ts';
+import { ADOPTED_SUPERUSER } from '../../../engine/accounts.ts';
+import { readNeeds } from '../../../engine/builds/needs.ts';
 import { type ForeignServer, shownServer } from '../../../engine/foreign/server.ts';
 import { candidatesOf } from '../../../engine/foreign/uri.ts';
 import type { Sql } from '../../../engine/sql.ts';
 import { requireName } from '../../../manifest/names.ts';
+import type { Needs } from '../../../model/build.ts';
+import type { SecretsDocument } from '../../../model/spec.ts';
 import { hasCode } from '../../../system/errors.ts';
 import { isLocal } from '../../../wire/remote-tls.ts';
 import { type Manifest, type ManifestInput, parseManifest } from '../../change/manifest.ts';
 import type { Control } from '../../control.ts';
+import { drawSecrets } from '../../machine/identity.ts';
 import { type AccessPlan, planAccess } from './access.ts';
 import { reach, type Reached, replicationObstacle, sessionOn } from './connect.ts';
 import type { Difference, Obstacle, Remark, SourceFacts } from './facts.ts';
 import { checkHosts } from './here.ts';
 import { firstObstacles, judgeSource } from './judge.ts';
 import { DEFAULT_NAME, defaultTopology } from './manifest.ts';
-import { onlyGroup, planManifest } from './plan.ts';
+import { needsUnder, onlyGroup, planManifest } from './plan.ts';
 import { filesOf, readFacts, readSettings } from './read.ts';
 import { readRules } from './rule-files.ts';
 import type { SourceSettings } from './settings.ts';
@@ -44,8 +49,19 @@ export interface SurveyReport {
 
 export interface Survey {
   report: SurveyReport;
-  /** What a move needs; null if there is an obstacle. `server` has the password. */
-  ready: { server: ForeignServer; facts: SourceFacts; manifest: Manifest } | null;
+  /** Null if there is an obstacle. */
+  ready: Ready | null;
+}
+
+/** What a move needs. It contains passwords. */
+export interface Ready {
+  server: ForeignServer;
+  facts: SourceFacts;
+  manifest: Manifest;
+  /** For checkBuilds() on the hosts of other machines, when they have joined. */
+  needs: Needs;
+  /** The roles of the new cluster, which the manifest's rules admit. The source has none of them. */
+  secrets: SecretsDocument;
 }
 
 export const adoptionSlot = (cluster: string): string =>
@@ -92,7 +108,8 @@ export async function surveySource(control: Control, request: SurveyRequest): Pr
   if (refused !== null) report.obstacles.push(refused);
   const found = isReadable ? await examine(control, reached, base, report) : null;
   progress.done(`PostgreSQL ${reached.version} at ${where}`);
-  return { report, ready: found && report.obstacles.length === 0 ? { server, ...found } : null };
+  if (found === null || report.obstacles.length > 0) return { report, ready: null };
+  return { report, ready: { ...found, server, secrets: drawSecrets(ADOPTED_SUPERUSER) } };
 }
 
 /** Fills in the report. */
@@ -101,7 +118,7 @@ async function examine(
   reached: Reached,
   base: Manifest,
   report: SurveyReport,
-): Promise<{ facts: SourceFacts; manifest: Manifest }> {
+): Promise<Omit<Ready, 'server' | 'secrets'>> {
   const { server } = reached;
   const sql = sessionOn(server);
   try {
@@ -122,11 +139,13 @@ async function examine(
         !isLocal(server.host) &&
         Object.values(manifest.spec.hosts).every(({ address }) => isLocal(address)),
     });
-    const ofHosts = await checkHosts(control, manifest.spec, group, facts);
+    const found = await readNeeds((database) => sessionOn(server, database), server.database);
+    const needs = needsUnder(found, group);
+    const ofHosts = await checkHosts(control, manifest.spec, group, facts, needs);
     report.obstacles.push(...ofSource.obstacles, ...planned.obstacles, ...ofHosts.obstacles);
     report.warnings.push(...ofSource.warnings, ...ofHosts.warnings);
     Object.assign(report, { facts, differences, manifest: manifest.text });
-    return { facts, manifest };
+    return { facts, manifest, needs };
   } finally {
     await sql.close();
   }
@@ -146,7 +165,7 @@ async function readAccess(sql: Sql, settings: SourceSettings): Promise<AccessPla
 }
 
 /** Returns what a move needs, or throws one error that lists all obstacles. */
-export function requireReady({ report, ready }: Survey): NonNullable<Survey['ready']> {
+export function requireReady({ report, ready }: Survey): Ready {
   refuseAll(report.obstacles);
   return ready!;
 }
