@@ -29,6 +29,7 @@ const PROGRAMS = {
   credentials: 'src/backup/s3/credentials/main.ts',
   packer: 'src/backup/pack/worker.ts',
   restore: 'src/control/backup/prepare/main.ts',
+  upgrade: 'src/engine/upgrade/main.ts',
   branch: 'src/control/branch/main.ts',
   console: 'src/console/main.ts',
   router: 'src/router/main.ts',

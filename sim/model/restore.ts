@@ -17,7 +17,12 @@ export function restoresOf(
   agent: ModelAgent,
 ): Pick<
   Machine,
-  'prepareRestore' | 'noteAbandonment' | 'formerEngine' | 'laterWrites' | 'afterUpgrade'
+  | 'prepareRestore'
+  | 'noteAbandonment'
+  | 'formerEngine'
+  | 'laterWrites'
+  | 'afterUpgrade'
+  | 'upgrades'
 > {
   const { disks, random, invariants } = agent.world;
   const archived = (): Data => {
@@ -33,6 +38,7 @@ export function restoresOf(
     formerEngine: notSimulated,
     laterWrites: notSimulated,
     afterUpgrade: notSimulated,
+    upgrades: { findBuilds: notSimulated, run: notSimulated, endProcesses: async () => undefined },
     async prepareRestore(job, signal) {
       const base = job.source === null ? folderAt(disks, job.dir).data : archived();
       await agent.pause(job.source === null ? 500 : 4_000, 100, signal);

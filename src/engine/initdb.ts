@@ -71,7 +71,10 @@ export async function initdb(options: InitdbOptions): Promise<void> {
   await syncTree(dataDir);
 }
 
-function explainInitdb({ dataDir, engine }: InitdbOptions, error: unknown): PgorbitError {
+export function explainInitdb(
+  { dataDir, engine }: Pick<InitdbOptions, 'dataDir' | 'engine'>,
+  error: unknown,
+): PgorbitError {
   const output = String((error as { stderr?: unknown }).stderr ?? '') || (error as Error).message;
   const lines = output
     .split('\n')

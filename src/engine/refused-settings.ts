@@ -63,7 +63,10 @@ export function reservesAll(settings: Readonly<Record<string, string>>): string 
 }
 
 /** The server's error message about these settings, or null. */
-function complaint(engine: Engine, settings: readonly [string, string][]): Promise<string | null> {
+export function complaint(
+  engine: Pick<Engine, 'bin'>,
+  settings: readonly [string, string][],
+): Promise<string | null> {
   const options = settings.flatMap(([name, value]) => ['-c', `${name}=${value}`]);
   return run(
     join(engine.bin, 'postgres'),

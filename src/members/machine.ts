@@ -68,6 +68,7 @@ import {
 import { prepareRestore } from './postgres/restore-process.ts';
 import { ROLLBACK } from './postgres/rollback.ts';
 import { makeLoggerSlot } from './postgres/slots.ts';
+import { UPGRADES } from './postgres/upgrade-process.ts';
 import type { Marker, PromiseFile, Runtime, LockOwner } from '../contract/member-files.ts';
 
 const kept = new KeptReads();
@@ -159,6 +160,7 @@ export const MACHINE = {
     fence(dataDir, await findCgroup(cgroup)),
 
   prepareRestore,
+  upgrades: UPGRADES,
   ...ROLLBACK,
   afterUpgrade,
   /** Records in prepared data which timeline they replace from now on. */

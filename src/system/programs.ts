@@ -20,6 +20,7 @@ export const AGENTS_PROGRAMS = [
   'credentials',
   'packer',
   'restore',
+  'upgrade',
   'branch',
   'console',
   'router',

@@ -2,10 +2,11 @@
  * The volume operations that access files inside data directories. They run as the account that
  * owns those files (system/account.ts), so all paths must be accessible to that account.
  */
-import { chmod, lstat, readdir, rm } from 'node:fs/promises';
+import { lstat, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { task } from '../system/account.ts';
 import { syncFolder } from '../system/durable.ts';
+import { removeTree } from '../system/files.ts';
 import { cloneFiles } from './clone-files.ts';
 import { SNAPSHOT_DROPS } from './exclusion.ts';
 import { ifMissing, PgorbitError } from '../system/errors.ts';
@@ -55,10 +56,11 @@ export const ownTablespacesTask = task(
 
 /** Deletes the contents of a data directory. */
 export const emptyData = task('empty-data', async ({ data }: { data: string }) => {
-  // This folder is read-only in standbys (engine/tablespaces.ts).
-  await chmod(join(data, 'pg_tblspc'), 0o700).catch(ifMissing(undefined));
-  for (const entry of await namesIn(data))
-    await rm(join(data, entry), { recursive: true, force: true });
+  for (const entry of await namesIn(data)) {
+    const path = join(data, entry);
+    // pg_tblspc is read-only in standbys (engine/tablespaces.ts), also in the twin of an upgrade.
+    await rm(path, { recursive: true, force: true }).catch(() => removeTree(path));
+  }
 });
 
 export const measureTask = task('measure-files', measureFiles);

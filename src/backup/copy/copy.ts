@@ -30,7 +30,7 @@ import { reach } from '../../system/reach.ts';
 import { makeSocketFolder, socketFolder } from '../../system/socket-folder.ts';
 import { readMarker } from '../../volume/marker.ts';
 import type { Volume } from '../../volume/volume.ts';
-import { isolation } from './isolation.ts';
+import { isolation } from '../../engine/isolation.ts';
 import { urgeTask } from './promote.ts';
 
 export interface CopyPlace {

@@ -24,7 +24,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { type Lsn, parseLsn } from '../../system/lsn.ts';
 import { awaitComplete, readComplete } from '../archive/complete.ts';
-import { isolation } from '../copy/isolation.ts';
+import { isolation } from '../../engine/isolation.ts';
 import type { Chain } from '../chain.ts';
 import { FolderStore } from '../folder-store.ts';
 import { SystemFolder } from '../repository.ts';

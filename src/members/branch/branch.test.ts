@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { mayHaveWorkers } from '../../backup/copy/isolation.ts';
+import { mayHaveWorkers } from '../../engine/isolation.ts';
 import { branchHba } from './access.ts';
 import { nextStep, type BranchFacts, type BranchStep } from './next-step.ts';
 

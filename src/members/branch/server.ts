@@ -1,7 +1,7 @@
 /** The settings and the files with which a branch's server admits clients. */
 import { join } from 'node:path';
 import type { Copy, CopyStart } from '../../backup/copy/copy.ts';
-import { mayHaveWorkers } from '../../backup/copy/isolation.ts';
+import { mayHaveWorkers } from '../../engine/isolation.ts';
 import type { BranchFile } from '../../contract/copies.ts';
 import type { Engine } from '../../engine/find.ts';
 import { serverTls, type ServerTls } from '../../engine/server-tls.ts';

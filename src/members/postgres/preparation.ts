@@ -1,18 +1,20 @@
 /**
- * Prepares the data of a restore in place beside the member's folder, while its server runs on. The
- * work is done by a child process (restore-process.ts). Progress is kept in memory only:
+ * Prepares the data of a restore in place or of a major upgrade beside the member's folder. The work
+ * is done by a child process (restore-process.ts, upgrade.ts). Progress is kept in memory only:
  * the next agent begins again in a new folder, and deletes every folder that nothing refers to.
  */
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
-import type { Restore, RestoreReport } from '../../model/restore.ts';
+import type { PreparedData, Restore, RestoreReport, RestoreSource } from '../../model/restore.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
+import type { UpgradedData } from '../../model/upgrade.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import { same } from '../../system/same.ts';
 import { PREPARED } from '../storage/folders.ts';
 import type { Member } from './member.ts';
 import type { PreparationJob } from './restore-process.ts';
 import { refuseLaterWrites, systemToPrepare } from './rollback.ts';
+import { upgradeInto } from './upgrade.ts';
 
 /** The pause after folders could not be deleted. */
 const RETRY_MS = 5_000;
@@ -23,7 +25,14 @@ interface Attempt {
   aborter: AbortController;
   /** The passwords that the prepared data have. */
   secrets: SecretsDocument | null;
+  /** Present while an upgrade waits for the member's server to exit. */
+  onStopped?: () => void;
 }
+
+const agentRestarted = ({ member }: Restore): PgorbitError =>
+  new PgorbitError('operation-failed', `the agent of ${member} was restarted`, {
+    hint: 'run the command again',
+  });
 
 export class Preparation {
   readonly #member: Member;
@@ -47,6 +56,7 @@ export class Preparation {
     if (orders.record.hasPrepared !== true || !environment.current() || this.#isStopped) return;
     const restore = orders.restore?.wanted;
     if (this.#attempt !== null && this.#attempt.report.id !== restore?.id) this.#abandon();
+    if (restore?.source.kind === 'upgrade' && restore.step === 'stop') this.#whileStopping(restore);
     if (this.#work !== null) return;
     const work = this.#next(restore);
     if (work === null) return;
@@ -65,6 +75,15 @@ export class Preparation {
     await this.#work;
     // Once the data were reported, the next agent has to ask the record.
     if (prepared === undefined) await this.#tidy().catch(() => undefined);
+  }
+
+  /** No step of the member runs now, and with this goal none starts its server again. */
+  #whileStopping(restore: Restore): void {
+    const { orders, server } = this.#member;
+    const attempt = this.#attempt;
+    if (attempt === null) return;
+    if (attempt.suffix !== restore.prepared?.suffix) attempt.aborter.abort(agentRestarted(restore));
+    else if (orders.goal.kind === 'stop' && server.postmaster === null) attempt.onStopped?.();
   }
 
   #abandon(): void {
@@ -127,7 +146,7 @@ export class Preparation {
       await volume.createMember(dir, marker);
       return this.#run(attempt, source, timeline);
     }
-    if (source.kind === 'upgrade') throw new PgorbitError('usage', 'this is no restore');
+    if (source.kind === 'upgrade') return this.#upgrade(attempt, dir, source);
     await refuseLaterWrites(this.#member, source, attempt.aborter.signal);
     await systemToPrepare(this.#member);
     const kept = (await storage.replaced())?.find(({ number }) => number === source.number);
@@ -142,13 +161,39 @@ export class Preparation {
     return this.#run(attempt, null, timeline);
   }
 
+  /** Lasts until the data are final, or the rehearsal has ended. */
+  async #upgrade(
+    attempt: Attempt,
+    dir: string,
+    source: Extract<RestoreSource, { kind: 'upgrade' }>,
+  ): Promise<void> {
+    const { suffix, aborter } = attempt;
+    const report = (upgrade: UpgradedData, more: Partial<RestoreReport> = {}): void => {
+      const fresh = { timeline: 1, timelines: [], backup: null, subscriptions: [] };
+      const prepared: PreparedData = { ...fresh, suffix, upgrade };
+      this.#tell(attempt, { doing: 'wait for the switch', detail: '', prepared, ...more });
+    };
+    const prepared = (upgrade: UpgradedData): Promise<void> =>
+      new Promise((resolve) => {
+        attempt.onStopped = resolve;
+        report(upgrade);
+      });
+    const progress = (news: Partial<RestoreReport>): void => this.#tell(attempt, news);
+    const made = await upgradeInto(
+      this.#member,
+      dir,
+      source,
+      { prepared, progress },
+      aborter.signal,
+    );
+    report(made, source.rehearse ? {} : { final: true });
+  }
+
   /** Makes up for a failover or new passwords since the data were prepared. */
   async #finish(attempt: Attempt, restore: Restore): Promise<void> {
     const { prepared } = attempt.report;
     if (prepared === undefined || prepared.suffix !== restore.prepared?.suffix)
-      throw new PgorbitError('operation-failed', `the agent of ${restore.member} was restarted`, {
-        hint: 'run the command again',
-      });
+      throw agentRestarted(restore);
     const { secrets } = this.#member.environment;
     if (prepared.timeline < restore.timeline || !same(attempt.secrets, secrets))
       await this.#run(attempt, null, Math.max(restore.timeline, prepared.timeline + 1));

@@ -154,6 +154,7 @@ export abstract class Folders {
       // A crash may also have interrupted the creation or the deletion of such a folder.
       const dir = folderOfLeftover(join(parent, name)) ?? join(parent, name);
       if (!dir.startsWith(this.pathOf(PREPARED)) || dir === this.pathOf(except ?? '')) continue;
+      await machine.upgrades.endProcesses(basename(dir));
       await machine.fence(join(dir, 'data'), this.place.cgroupOf(basename(dir)));
       await volume.removeMember(dir);
     }

@@ -1,0 +1,70 @@
+/** Removes from the old side's catalogs what would make the restore of the schema fail. */
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Build } from './job.ts';
+import { ScratchServer, type ServerPlan } from './server.ts';
+import { DATABASE_NAMES, OWN_OBJECTS, PATIENT } from './survey.ts';
+
+/**
+ * Since 15.20 and the releases of the same day, PostgreSQL gives each new column this option. An
+ * earlier pg_dump takes it for one of the user, and its server then refuses the table. Columns from
+ * before that release have none, so it can be left out.
+ */
+const COLUMN_VERSION = 'pg_attver';
+
+export const knowsColumnVersions = async ({ bin }: Build): Promise<boolean> =>
+  (await readFile(join(bin, 'postgres'))).includes(COLUMN_VERSION);
+
+const DROP_COLUMN_VERSIONS = `update pg_attribute
+  set attoptions = nullif(array(select one from unnest(attoptions) one where not starts_with(one, '${COLUMN_VERSION}=')), '{}')
+  where attrelid >= 16384 and strpos(attoptions::text, '${COLUMN_VERSION}=') > 0`;
+
+/**
+ * Makes pgorbit's views and functions ordinary objects, which pg_upgrade carries over together with
+ * what depends on them. The agent puts them back into their places afterwards.
+ */
+const DISOWN = `do $$ declare one record; begin
+  for one in select classid, objid, o.type, o.schema, o.identity from (${OWN_OBJECTS}) own, pg_identify_object(classid, objid, 0) o loop
+    execute format('alter extension plpgsql drop %s %s', one.type, one.identity);
+    if one.schema = 'pg_catalog' then execute format('alter view %s set schema pgorbit', one.identity); end if;
+    delete from pg_init_privs where classoid = one.classid and objoid = one.objid;
+  end loop;
+end $$`;
+
+const LOGICAL_SLOTS = `select slot_name as name from pg_replication_slots
+  where database = current_database() and wal_status <> 'lost'`;
+
+export interface Edits {
+  dropsColumnVersions: boolean;
+  /** The databases in which users' objects refer to pgorbit's. */
+  disowns: readonly string[];
+}
+
+export async function editCatalogs(plan: ServerPlan, edits: Edits): Promise<void> {
+  if (!edits.dropsColumnVersions && edits.disowns.length === 0) return;
+  const server = await ScratchServer.start(plan, ['-b']);
+  await server.ready();
+  const databases = await server.session('template1', (sql) =>
+    sql.query<{ name: string }>(DATABASE_NAMES, [], PATIENT),
+  );
+  for (const { name } of databases) {
+    const statements = [
+      ...(edits.dropsColumnVersions ? [DROP_COLUMN_VERSIONS] : []),
+      ...(edits.disowns.includes(name) ? [DISOWN] : []),
+    ];
+    if (statements.length === 0) continue;
+    await server.session(name, async (sql) => {
+      const ask = <T extends object>(text: string, ...values: string[]): Promise<T[]> =>
+        sql.query<T>(text, values, PATIENT);
+      // pg_upgrade refuses a slot with a transaction to decode. These are none of its consumer's.
+      const consumed: string[] = [];
+      for (const slot of await ask<{ name: string }>(LOGICAL_SLOTS))
+        if ((await ask('select where binary_upgrade_logical_slot_has_caught_up($1)', slot.name))[0])
+          consumed.push(slot.name);
+      for (const statement of statements) await ask(statement);
+      for (const slot of consumed)
+        await ask('select pg_replication_slot_advance($1, pg_current_wal_flush_lsn())', slot);
+    });
+  }
+  await server.stop();
+}

@@ -1,0 +1,91 @@
+/** Checks whether a running primary can be upgraded, and creates the new database system. */
+import { lstat, statfs } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import type { UpgradedData } from '../../model/upgrade.ts';
+import { readControlFile } from '../control.ts';
+import { knowsColumnVersions, type Edits } from './catalogs.ts';
+import {
+  dataObstacles,
+  isOutside,
+  notesOf,
+  refusal,
+  roomObstacles,
+  type Circumstances,
+} from './findings.ts';
+import type { Progress, Site, UpgradeJob } from './job.ts';
+import { liveCheck } from './live-check.ts';
+import {
+  configureSystem,
+  createSystem,
+  initdbOptions,
+  refusedSettings,
+  settingLines,
+} from './new-system.ts';
+import { isolate } from './server.ts';
+import { surveyPrimary, type Survey } from './survey.ts';
+
+/** With less free space, the new system is not even created for the other checks. */
+const LEAST_ROOM = 128 * 2 ** 20;
+
+export interface Checked {
+  survey: Survey;
+  /** Whether a twin is needed, because a clone would be impossible or incomplete. */
+  twin: boolean;
+  edits: Edits;
+  data: UpgradedData;
+}
+
+/** @throws one error that lists all obstacles */
+export async function checkUpgrade(
+  job: UpgradeJob,
+  site: Site,
+  tell: (progress: Progress) => void,
+): Promise<Checked> {
+  const { running, new: build } = job.builds;
+  const { dataDir } = job.primary;
+  tell({ doing: 'check the databases', detail: '' });
+  const survey = await surveyPrimary(job);
+  const hasWalOutside = (await lstat(join(dataDir, 'pg_wal'))).isSymbolicLink();
+  const twin = !job.clones || hasWalOutside || survey.tablespaces.some(isOutside);
+  const { bavail, bsize } = await statfs(site.top);
+  const room = { free: bavail * bsize, folder: dirname(dirname(dataDir)) };
+  const dropsColumnVersions = !(await knowsColumnVersions(build));
+  const circumstances: Circumstances = {
+    oldMajor: running.major,
+    newMajor: build.major,
+    twin,
+    isOlderRelease: dropsColumnVersions && (await knowsColumnVersions(running)),
+    room,
+  };
+  const obstacles = [
+    ...roomObstacles(survey, circumstances),
+    ...dataObstacles(survey, circumstances),
+  ];
+  if (room.free < LEAST_ROOM) throw refusal(obstacles, build.version);
+
+  tell({ doing: `create a database system of PostgreSQL ${build.version}`, detail: '' });
+  const control = await readControlFile(dataDir);
+  await createSystem(build, site, initdbOptions(survey, control, build.major));
+  const refused = await refusedSettings(job, survey, site);
+  obstacles.push(...refused.obstacles);
+  await configureSystem(job, survey, site, refused.names);
+  const altered = Object.entries(survey.autoSettings).filter(([name]) => !refused.names.has(name));
+  await isolate(site.new, build.major, settingLines(Object.fromEntries(altered)));
+
+  tell({ doing: 'run pg_upgrade --check', detail: '' });
+  const failed = await liveCheck(job, survey, site);
+  const isKnown =
+    survey.preparedTransactions.length > 0 && failed?.text.includes('prepared transactions');
+  if (failed !== null && !isKnown) obstacles.push(failed);
+  if (obstacles.length > 0) throw refusal(obstacles, build.version);
+
+  const { systemIdentifier } = await readControlFile(site.new);
+  const disowns = survey.databases.filter((one) => one.usesOwnObjects).map(({ name }) => name);
+  const notes = notesOf(survey, circumstances);
+  return {
+    survey,
+    twin,
+    edits: { dropsColumnVersions, disowns },
+    data: { systemIdentifier, from: running.version, to: build.version, notes },
+  };
+}

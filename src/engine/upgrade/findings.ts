@@ -1,0 +1,157 @@
+/** Judges the survey of a primary: what prevents an upgrade, and what a person should know. Pure. */
+import type { UpgradeNote } from '../../model/upgrade.ts';
+import { PgorbitError, type ErrorCode } from '../../system/errors.ts';
+import { CARRIES_LOGICAL, type Slot, type Survey } from './survey.ts';
+
+export interface Obstacle {
+  code: ErrorCode;
+  /** What is wrong, and what to do about it. It may have several lines. */
+  text: string;
+}
+
+export interface Circumstances {
+  oldMajor: number;
+  newMajor: number;
+  /** Whether the data are copied in advance, and not cloned. */
+  twin: boolean;
+  /** Whether the new release is known to be older than the running one. */
+  isOlderRelease: boolean;
+  /** The free bytes of the file system, and the folder that is shown for it. */
+  room: { free: number; folder: string };
+}
+
+const MB = 2 ** 20;
+/** For the new system's catalogs and WAL, and for the server that still runs. */
+const SPARE = 256 * MB;
+/** The first version whose pg_upgrade keeps the planner's statistics. */
+const KEEPS_STATISTICS = 18;
+const SHOWN = 10;
+
+const mb = (bytes: number): string => `${Math.ceil(bytes / MB)} MB`;
+const sum = (numbers: number[]): number => numbers.reduce((a, b) => a + b, 0);
+const named = (things: readonly (string | { name: string })[]): string =>
+  things
+    .slice(0, SHOWN)
+    .map((one) => (typeof one === 'string' ? one : one.name))
+    .join(', ') + (things.length > SHOWN ? ` and ${things.length - SHOWN} more` : '');
+const isLogical = ({ database }: Slot): boolean => database !== null;
+
+/** @returns the sentence with the names, unless there are none */
+const about = (things: Parameters<typeof named>[0], text: (names: string) => string): string[] =>
+  things.length === 0 ? [] : [text(named(things))];
+
+export function roomObstacles(survey: Survey, { twin, room }: Circumstances): Obstacle[] {
+  const catalogs = sum(survey.databases.map(({ catalogBytes }) => catalogBytes));
+  const needed = (twin ? survey.bytes * 1.1 : 0) + 2 * catalogs + SPARE;
+  if (room.free >= needed) return [];
+  const why = twin ? ', because the data are copied there' : '';
+  const text = `the upgrade needs ${mb(needed)} in ${room.folder}${why}, and ${mb(room.free)} are free. Free some space, or grow the volume`;
+  return [{ code: 'volume-full', text }];
+}
+
+export function dataObstacles(survey: Survey, { oldMajor }: Circumstances): Obstacle[] {
+  const { installUser } = survey;
+  const carried = oldMajor >= CARRIES_LOGICAL ? survey.slots.filter(isLogical) : [];
+  return [
+    ...about(
+      survey.preparedTransactions,
+      (names) =>
+        `there are prepared transactions: ${names}. End them with COMMIT PREPARED or ROLLBACK PREPARED`,
+    ),
+    ...about(
+      installUser.canLogin ? [] : [installUser],
+      (name) => `pg_upgrade connects as ${name}, who may not log in. Run ALTER ROLE with LOGIN`,
+    ),
+    ...about(
+      carried.filter(({ behind }) => behind),
+      (names) =>
+        `logical slots have changes that nobody consumes: ${names}. Start their consumers, or drop the slots`,
+    ),
+    ...about(
+      carried.filter(({ lost }) => lost),
+      (names) => `logical slots have lost their WAL: ${names}. Drop them`,
+    ),
+  ].map((text) => ({ code: 'unsafe', text }));
+}
+
+export function notesOf(
+  survey: Survey,
+  { oldMajor, newMajor, twin, isOlderRelease }: Circumstances,
+): UpgradeNote[] {
+  const { slots, subscriptions, tablespaces, databases } = survey;
+  const losesLogical = oldMajor < CARRIES_LOGICAL;
+  const unlogged = sum(databases.map(({ unloggedBytes }) => unloggedBytes));
+  const notes = (code: string, messages: string[], loses = false): UpgradeNote[] =>
+    messages.map((message) => ({ code, message, ...(loses && { loses }) }));
+  return [
+    ...notes(
+      'logical-slots',
+      about(
+        losesLogical ? slots.filter(isLogical) : [],
+        (names) =>
+          `logical slots are not carried over from PostgreSQL ${oldMajor}: ${names}. Create them again before clients write, or their consumers have to copy the data again`,
+      ),
+      true,
+    ),
+    ...notes(
+      'subscriptions',
+      about(
+        losesLogical ? subscriptions : [],
+        (names) =>
+          `subscriptions of PostgreSQL ${oldMajor} lose their tables and positions, and are disabled: ${names}. Afterwards, run ALTER SUBSCRIPTION with ENABLE, then with REFRESH PUBLICATION WITH (copy_data = false)`,
+      ),
+      true,
+    ),
+    ...notes(
+      'physical-slots',
+      about(
+        slots.filter((slot) => !isLogical(slot)),
+        (names) =>
+          `physical slots are not carried over: ${names}. Their standbys need a new slot and a new base backup`,
+      ),
+    ),
+    ...notes(
+      'tablespaces',
+      about(
+        tablespaces.filter(isOutside),
+        (names) =>
+          `tablespaces move into the data directory, as on a replica: ${names}. Their present folders belong to the old data`,
+      ),
+    ),
+    ...notes(
+      'unlogged-tables',
+      twin && unlogged > 100 * MB
+        ? [`${mb(unlogged)} of unlogged tables are copied while clients wait`]
+        : [],
+    ),
+    ...notes(
+      'older-release',
+      isOlderRelease
+        ? [
+            `this release of PostgreSQL ${newMajor} is older than that of ${oldMajor}, and lacks fixes that the group has now. Install the latest one soon`,
+          ]
+        : [],
+    ),
+    ...notes(
+      'statistics',
+      newMajor < KEEPS_STATISTICS
+        ? [
+            `the planner's statistics are not carried over to PostgreSQL ${newMajor}. Queries may be slow until pgorbit has analyzed the tables`,
+          ]
+        : [],
+    ),
+  ];
+}
+
+export const isOutside = ({ location }: { location: string }): boolean => location.startsWith('/');
+
+/** One error for all obstacles. It has their code if they agree on one. */
+export function refusal(obstacles: readonly Obstacle[], version: string): PgorbitError {
+  const [code = 'unsafe', ...others] = new Set(obstacles.map((obstacle) => obstacle.code));
+  const lines = obstacles.map(({ text }) => `  - ${text.replaceAll('\n', '\n    ')}`);
+  return new PgorbitError(
+    others.length === 0 ? code : 'unsafe',
+    `the data can't be upgraded to PostgreSQL ${version}:\n${lines.join('\n')}`,
+    { hint: 'nothing was changed; remove each obstacle, and run the command again' },
+  );
+}

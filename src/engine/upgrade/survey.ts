@@ -1,0 +1,159 @@
+/** Asks the running primary for everything that decides whether and how it can be upgraded. */
+import { basename } from 'node:path';
+import { AUTO_CONF_FILE, CONFIG_FILE } from '../config.ts';
+import { isProtected } from '../settings.ts';
+import { SqlSession, superuserSettings } from '../sql.ts';
+import type { UpgradeJob } from './job.ts';
+
+export const PATIENT = { timeoutMs: 600_000 };
+
+export interface Slot {
+  name: string;
+  /** Null for a physical slot. */
+  database: string | null;
+  active: boolean;
+  lost: boolean;
+  /** Whether a logical slot without a consumer has changes that were not consumed. */
+  behind?: boolean;
+}
+
+export interface Database {
+  name: string;
+  relations: number;
+  catalogBytes: number;
+  unloggedBytes: number;
+  /** Whether users' objects depend on pgorbit's views and functions, or have privileges on them. */
+  usesOwnObjects: boolean;
+}
+
+export interface Survey {
+  /** The role that initdb has created. */
+  installUser: { name: string; canLogin: boolean };
+  /** The row of template0 in pg_database, whose columns differ between versions. */
+  template: Record<string, string | null> & { encoding: string };
+  bytes: number;
+  preparedTransactions: string[];
+  slots: Slot[];
+  subscriptions: { name: string; enabled: boolean }[];
+  tablespaces: { oid: string; name: string; location: string }[];
+  /** The settings of postgresql.conf and of the files that it includes, except pgorbit's. */
+  baseSettings: Record<string, string>;
+  /** The settings of ALTER SYSTEM. */
+  autoSettings: Record<string, string>;
+  /** The names that ALTER ROLE and ALTER DATABASE have set. */
+  sessionSettings: string[];
+  databases: Database[];
+}
+
+const list = (select: string): string => `(select coalesce(json_agg(r), '[]') from (${select}) r)`;
+
+/** The limit -2 marks a database whose DROP was interrupted. */
+export const DATABASE_NAMES =
+  'select datname::text as name from pg_database where datallowconn and datconnlimit <> -2 order by 1';
+
+const SYSTEM = `select
+  (select json_build_object('name', rolname, 'canLogin', rolcanlogin) from pg_roles where oid = 10) as "installUser",
+  (select to_jsonb(d) || jsonb_build_object('encoding', pg_encoding_to_char(encoding)) from pg_database d where datname = 'template0') as template,
+  (select sum(pg_database_size(oid))::float8 from pg_database) as bytes,
+  array(select gid from pg_prepared_xacts order by 1) as "preparedTransactions",
+  ${list(`select slot_name as name, database, active, wal_status is not distinct from 'lost' as lost from pg_replication_slots where not temporary and (slot_type = 'logical' or slot_name not like 'pgorbit\\_%') order by 1`)} as slots,
+  ${list(`select datname || '.' || subname as name, subenabled as enabled from pg_subscription join pg_database d on d.oid = subdbid order by 1`)} as subscriptions,
+  ${list('select oid::text, spcname as name, pg_tablespace_location(oid) as location from pg_tablespace where oid >= 16384 order by 2')} as tablespaces,
+  ${list('select sourcefile as file, lower(name) as name, setting as value from pg_file_settings where name is not null and setting is not null order by seqno')} as lines,
+  array(select distinct split_part(one, '=', 1) from pg_db_role_setting, unnest(setconfig) one order by 1) as "sessionSettings",
+  array(${DATABASE_NAMES}) as names`;
+
+/**
+ * pgorbit's views and functions are members of plpgsql, so that dumps leave them out
+ * (members/postgres/views/objects.ts).
+ */
+export const OWN_OBJECTS = `select classid, objid from pg_depend
+  where deptype = 'e' and objid >= 16384 and refclassid = 'pg_extension'::regclass
+    and refobjid = (select oid from pg_extension where extname = 'plpgsql' and oid < 16384)`;
+
+const DATABASE = `with own as (${OWN_OBJECTS}),
+  parts as (select classid, objid from own
+    union select 'pg_type'::regclass, reltype from pg_class join own on classid = 'pg_class'::regclass and objid = oid
+    union select 'pg_type'::regclass, typarray from pg_type join own on classid = 'pg_class'::regclass and objid = typrelid
+    union select 'pg_rewrite'::regclass, oid from pg_rewrite join own on classid = 'pg_class'::regclass and objid = ev_class)
+select count(*)::int as relations,
+  coalesce(sum(pg_relation_size(oid)) filter (where oid < 16384), 0)::float8 as "catalogBytes",
+  coalesce(sum(pg_relation_size(oid)) filter (where relpersistence = 'u'), 0)::float8 as "unloggedBytes",
+  exists (select from pg_depend where (refclassid, refobjid) in (select * from parts) and (classid, objid) not in (select * from parts))
+  or exists (select from pg_shdepend where deptype = 'a' and (classid, objid) in (select * from own)
+    and dbid = (select oid from pg_database where datname = current_database())
+    and refobjid::regrole::text not in ('pg_monitor', 'pgorbit_monitor')) as "usesOwnObjects"
+from pg_class`;
+
+/** The first version whose logical slots and states of subscriptions pg_upgrade carries over. */
+export const CARRIES_LOGICAL = 17;
+
+/** Runs `work` in a session of the agent's account on the primary. */
+export async function onPrimary<T>(
+  job: UpgradeJob,
+  database: string,
+  work: (sql: SqlSession) => Promise<T>,
+): Promise<T> {
+  const sql = new SqlSession({
+    host: job.primary.socketDir,
+    port: job.primary.port,
+    ...job.agent,
+    database,
+    connectTimeoutMs: 60_000,
+    settings: [...superuserSettings(job.builds.running.major), 'jit=off'],
+  });
+  try {
+    return await work(sql);
+  } finally {
+    await sql.close();
+  }
+}
+
+type SystemRow = Omit<Survey, 'baseSettings' | 'autoSettings' | 'databases'> & {
+  lines: { file: string; name: string; value: string }[];
+  names: string[];
+};
+
+export async function surveyPrimary(job: UpgradeJob): Promise<Survey> {
+  const row = async <T extends object>(database: string, text: string): Promise<T> =>
+    (await onPrimary(job, database, (sql) => sql.query<T>(text, [], PATIENT)))[0]!;
+  const { lines, names, ...system } = await row<SystemRow>('postgres', SYSTEM);
+  const databases: Database[] = [];
+  for (const name of names) databases.push({ ...(await row<Database>(name, DATABASE)), name });
+  if (job.builds.running.major >= CARRIES_LOGICAL)
+    for (const slot of system.slots)
+      if (slot.database !== null && !slot.active && !slot.lost)
+        slot.behind = await onPrimary(job, slot.database, (sql) => isBehind(sql, slot.name));
+  const settingsOf = (isFile: (name: string) => boolean): Record<string, string> =>
+    Object.fromEntries(
+      lines
+        .filter(({ file, name }) => isFile(basename(file)) && !isProtected(name))
+        .map(({ name, value }) => [name, value]),
+    );
+  return {
+    ...system,
+    databases,
+    baseSettings: settingsOf((file) => file !== CONFIG_FILE && file !== AUTO_CONF_FILE),
+    autoSettings: settingsOf((file) => file === AUTO_CONF_FILE),
+  };
+}
+
+/** Decodes with a temporary copy of the slot. If that is not possible, the slot counts as behind. */
+async function isBehind(sql: SqlSession, slot: string): Promise<boolean> {
+  const copy = `upgrade_${process.pid}`;
+  try {
+    await sql.query("select pg_copy_logical_replication_slot($1, $2, true, 'test_decoding')", [
+      slot,
+      copy,
+    ]);
+    const changes = await sql.query(
+      'select from pg_logical_slot_peek_binary_changes($1, null, 1) limit 1',
+      [copy],
+      PATIENT,
+    );
+    await sql.query('select pg_drop_replication_slot($1)', [copy]);
+    return changes.length > 0;
+  } catch {
+    return true;
+  }
+}
