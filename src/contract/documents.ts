@@ -3,6 +3,7 @@ import type { ClusterDocument } from '../model/api.ts';
 import type { Cause, ChangeOfPrimary, ChangesOfPrimary, Phase, PhaseName } from '../model/live.ts';
 import type { HandOver, PeerSite, SiteDocument } from '../model/site.ts';
 import type { SecretsDocument } from '../model/spec.ts';
+import { adoption } from './adoption.ts';
 import { CONSOLE } from './console.ts';
 import { decode, format, type Decoded, type Format } from './format.ts';
 import { account, agentAddresses, departureFields, noticeFields, position } from './parts.ts';
@@ -50,6 +51,7 @@ export const SECRETS = format({
     former: optional(
       list(objectOf({ superuser: text, agent: text, replication: text, monitor: text })),
     ),
+    adoption: optional(adoption),
   }),
 });
 

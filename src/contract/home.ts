@@ -1,4 +1,5 @@
 /** The files of administrators and agents in PGORBIT_HOME, and the tokens. */
+import { origin } from './adoption.ts';
 import type { OrbitEvent } from '../system/event.ts';
 import { format, type Decoded } from './format.ts';
 import { agentAddresses, noticeFields } from './parts.ts';
@@ -136,3 +137,15 @@ export const MADE_FILE = format({
   }),
 });
 export type MadeFile = Decoded<typeof MADE_FILE>;
+
+/** admin/adoption.json: the server from which this machine has had the cluster's data copied. */
+export const ADOPTION_FILE = format({
+  version: 1,
+  schema: object({
+    origin,
+    state: oneOf('begun', 'finished', 'abandoned'),
+    /** Says how to drop the slot, if that has failed. */
+    remains: optional(text),
+  }),
+});
+export type AdoptionFile = Decoded<typeof ADOPTION_FILE>;

@@ -2,6 +2,7 @@
  * The status of a cluster, as the leading agent sends it to the other agents and answers it to
  * callers. The descriptions appear in schema/openapi.json.
  */
+import { adoptionStatus } from './adoption.ts';
 import type {
   AgentStatus,
   Endpoints,
@@ -166,6 +167,7 @@ export const STATUS = format({
   schema: objectOf<StatusDocument>({
     cluster: text,
     site: optional(described(site, 'for a cluster that is one of two sites')),
+    adoption: optional(described(adoptionStatus, 'for a cluster that follows a foreign server')),
     agents: list(agent),
     groups: list(group),
     leaving: optional(described(texts, 'the datanodes whose members are being deleted')),

@@ -1,5 +1,6 @@
 /** Creates and checks the database roles (accounts) that pgorbit needs in every group. */
 import { createHmac, randomBytes } from 'node:crypto';
+import { ownAccounts } from '../model/adoption.ts';
 import type { Account, Accounts, SecretsDocument } from '../model/spec.ts';
 import { formatVerifier, makeVerifier, MOST_ITERATIONS, parseVerifier } from '../wire/scram.ts';
 import { asOwn } from './own-transaction.ts';
@@ -149,7 +150,7 @@ export const withSettings = (
   secrets: SecretsDocument,
   all: readonly SessionSettings[],
 ): SessionSettings[] =>
-  all.filter(({ role }) => role !== null && connecting(secrets).includes(role));
+  all.filter(({ role }) => role !== null && connecting(ownAccounts(secrets)).includes(role));
 
 /** Changes the password of an existing account. */
 export async function setPassword(sql: Sql, { user, password }: Account): Promise<void> {

@@ -22,6 +22,8 @@ import { changedFiles, EDITED } from './changed-files.ts';
 import { CONFIG_FILE, stripAutoConf, writeConfig } from './config.ts';
 import { controlFile, readControlFile, type ControlData } from './control.ts';
 import { renderIdent } from './hba.ts';
+import { cleanForeignCopy } from './foreign/clean.ts';
+import { foreignTarget, type ForeignServer } from './foreign/server.ts';
 import { initdb, type InitdbOptions } from './initdb.ts';
 import { readLeftWal, type LeftWal, type Successor } from './left-wal.ts';
 import { readPidFile, type PidFile } from './pidfile.ts';
@@ -73,7 +75,7 @@ export interface DataDirectory {
   initdb(options: Omit<InitdbOptions, 'dataDir'>): Promise<string>;
   /** Fills the data directory with a base backup of a running server (baseBackup()). */
   copyFrom(
-    options: Omit<BaseBackupOptions, 'dir' | 'signal' | 'onProgress'>,
+    options: Omit<CopyOptions, 'dir'>,
     onProgress: (progress: BaseBackupProgress) => void,
     signal: AbortSignal,
   ): Promise<BaseBackupResult>;
@@ -166,10 +168,18 @@ const makeSystem = task('initdb', async (options: InitdbOptions) => {
   return (await readControlFile(options.dataDir)).systemIdentifier;
 });
 
-const copy = task(
-  'base-backup',
-  (options: Omit<BaseBackupOptions, 'signal' | 'onProgress'>, { signal, progress }) =>
-    baseBackup({ ...options, signal, onProgress: progress }),
+interface CopyOptions extends Omit<BaseBackupOptions, 'signal' | 'onProgress'> {
+  /** Present if pgorbit has not created the source. The copy then loses its configuration. */
+  foreign?: ForeignServer | undefined;
+}
+
+const copy = task('base-backup', ({ foreign, ...options }: CopyOptions, { signal, progress }) =>
+  baseBackup({
+    ...options,
+    source: { ...options.source, ...(foreign && foreignTarget(foreign)) },
+    signal,
+    onProgress: progress,
+  }),
 );
 
 const rewindTask = task(
@@ -305,8 +315,12 @@ export function openDataDirectory(account: Account, path: string): DataDirectory
         },
         dataDir: await at(),
       }),
-    copyFrom: async (options, onProgress, signal) =>
-      account.run(copy, { ...options, dir: await at() }, { onProgress, signal }),
+    copyFrom: async (options, onProgress, signal) => {
+      const dir = await at();
+      const result = await account.run(copy, { ...options, dir }, { onProgress, signal });
+      if (options.foreign !== undefined) await account.run(cleanForeignCopy, { dataDir: dir });
+      return result;
+    },
     rewind: async ({ source, sourceName, beforeWriting, onProgress, signal }) =>
       account.run(
         rewindTask,

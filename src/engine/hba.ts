@@ -79,14 +79,16 @@ export function renderHba(input: HbaInput): string {
   const lines = ['# For pgorbit:'];
   const add = (...fields: string[]): void => void lines.push(fields.join('\t'));
   add('local', 'replication', replication, scram);
-  add('local', 'all', replication, 'reject');
+  // During an adoption, one superuser does everything.
+  const onlyReplicates = !input.ownUsers.includes(input.replicationUser);
+  if (onlyReplicates) add('local', 'all', replication, 'reject');
   add('local', 'all', own, scram);
   for (const address of near) {
     add(kind(address), 'replication', replication, address, scram);
     if (input.logicalSlots) add(kind(address), 'postgres', replication, address, scram);
     add(kind(address), 'all', own, address, scram);
   }
-  add('host', 'all,replication', replication, 'all', 'reject');
+  add('host', onlyReplicates ? 'all,replication' : 'replication', replication, 'all', 'reject');
   if (input.trustsRouters === true) {
     lines.push('# For the sessions of routers whose password has changed:');
     add('hostssl', 'all', 'all', hbaAddress(ROUTER_SOURCE), 'cert');

@@ -1,4 +1,5 @@
 /** The documents that the calls of the agents' API (agent/api/calls) take and return. */
+import type { AdoptionStatus } from './adoption.ts';
 import type { BackupStatus } from './backups.ts';
 import type { KeptDataStatus, RestoreStatus } from './restore.ts';
 import type { UpgradeStatus } from './upgrade.ts';
@@ -52,6 +53,8 @@ export interface StatusDocument {
   cluster: string;
   /** Absent if the cluster has no second site. */
   site?: SiteStatus;
+  /** Present from `pgorbit adopt` until the cluster has taken the place of its source. */
+  adoption?: AdoptionStatus;
   agents: AgentStatus[];
   groups: GroupStatus[];
   /** Present from `pgorbit pause` until `pgorbit resume`. */

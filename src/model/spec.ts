@@ -2,6 +2,7 @@
  * What a manifest asks for, normalised. Like everything in this folder it is plain JSON, since it
  * is sent between processes and stored in the agents' state.
  */
+import type { Adoption } from './adoption.ts';
 
 export type Role = 'primary' | 'replica' | 'logger' | 'standby';
 export type Storage = 'shared' | 'local';
@@ -273,6 +274,8 @@ export interface ClusterSpec {
 export interface SecretsDocument extends Accounts {
   /** Previous passwords, newest first. A server that was down during a change still uses them. */
   former?: Record<keyof Accounts, string>[];
+  /** Present from `pgorbit adopt` until the cluster has taken the place of its source. */
+  adoption?: Adoption;
 }
 
 export interface Accounts {

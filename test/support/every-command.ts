@@ -19,6 +19,7 @@ async function allCommands(): Promise<string[]> {
 const argumentsFor = (folder: string): Record<string, string> => ({
   status: '',
   up: '--dry-run',
+  adopt: '--finish',
   // These two would end the cluster. Other tests run them with mixed agents.
   down: '--cluster other',
   destroy: '',

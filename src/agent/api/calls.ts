@@ -6,9 +6,11 @@
  * Every export of a module in calls/ is a call. Clients import only the types from here.
  */
 import type * as z from 'zod';
+import { refuseWhileAdopting } from '../adoption/refusals.ts';
 import type { Agent } from '../agent.ts';
 import { byLeader } from '../leading/leader.ts';
 import type { CallContext, Route } from '../rpc/server.ts';
+import * as adoption from './calls/adoption.ts';
 import * as backups from './calls/backups.ts';
 import * as branches from './calls/branches.ts';
 import * as builds from './calls/builds.ts';
@@ -43,6 +45,7 @@ const MODULES = [
   console,
   enrolment,
   sites,
+  adoption,
 ] as const;
 
 type ExportOf<Module> = Module extends unknown ? Module[keyof Module] : never;
@@ -67,6 +70,7 @@ export const routesOf = (agent: Agent): ReadonlyMap<string, Route> =>
       const here = async (request: object, context: CallContext): Promise<object> => {
         const obstacle = call.leader ? agent.view.obstacle() : null;
         if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
+        refuseWhileAdopting(call.name, agent.view.secrets?.adoption);
         return call.handle(agent, request, context);
       };
       const { callers, request } = call;

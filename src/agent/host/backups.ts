@@ -51,6 +51,8 @@ export function assignmentOf(
   known: { cluster: ClusterDocument; secrets: SecretsDocument; record: GroupRecord | undefined },
 ): Assignment | null {
   const { cluster: document, secrets, record } = known;
+  // A restore needs pgorbit's roles in the backup.
+  if (secrets.adoption !== undefined) return null;
   if (record?.systemIdentifier == null || record.standbySite === true || document.stopped)
     return null;
   const { archive, group, systemIdentifier } = record;

@@ -112,6 +112,8 @@ async function replacePasswords(
   // The passwords can't be changed on one site alone: both sites have the same accounts, because
   // the servers of one are copies of the other's.
   if (view.site !== null) return tellKept(', because the cluster has another site');
+  if (view.secrets?.adoption !== undefined)
+    return tellKept(': run `pgorbit rotate credentials` after `pgorbit adopt --finish`');
   if (departure?.keepCredentials !== true) {
     await change(withNewPasswords);
     return tell({

@@ -4,6 +4,7 @@
  * from this module, only the calls about sites (api/calls/sites.ts) change the document.
  */
 import type { AgentAddress } from '../../model/agents.ts';
+import { AdoptionKeeper } from '../adoption/keeper.ts';
 import { leftMs, RENEW_MS } from '../membership/credentials.ts';
 import type { ClusterView } from '../documents.ts';
 import { certificatesIn } from '../identity/ca.ts';
@@ -50,6 +51,8 @@ export interface KeeperOptions {
 
 export class SiteKeeper {
   readonly line = new PeerLine();
+  /** A foreign server that the cluster adopts takes the place of the other site. */
+  readonly source: AdoptionKeeper;
   readonly #options: KeeperOptions;
   readonly #bell = new Bell();
   readonly #decideBell = new Bell();
@@ -64,10 +67,12 @@ export class SiteKeeper {
 
   constructor(options: KeeperOptions) {
     this.#options = options;
+    this.source = new AdoptionKeeper(options);
   }
 
   start(life: Lifecycle): void {
     const { store, view } = this.#options;
+    this.source.start(life);
     life.run('asking the other site', async (signal) => {
       while (!signal.aborted) {
         const site = view.site?.document;
@@ -87,6 +92,7 @@ export class SiteKeeper {
   look(): void {
     this.#bell.ring();
     this.#decideBell.ring();
+    this.source.wake();
   }
 
   /**
@@ -104,6 +110,7 @@ export class SiteKeeper {
     this.#heard = null;
     this.#timers = {};
     this.#silent = null;
+    this.source.forget();
     this.look();
   }
 
@@ -124,7 +131,7 @@ export class SiteKeeper {
   viewOf(group: string): SiteView | null {
     const { site } = this;
     return site === null
-      ? null
+      ? this.source.view()
       : siteView(group, this.#options.config.cluster, site, this.heard, this.#options.now());
   }
 

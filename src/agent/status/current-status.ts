@@ -40,6 +40,7 @@ export async function currentStatus(
       site === null
         ? null
         : siteStatus({ site, heard: keeper.heard, records, seen, now: hearing.now }),
+    adoption: keeper.source.status(),
     seen,
     archive: (group) => decider.archive(group),
     router: (group, host) => decider.router(group, host),

@@ -2,6 +2,7 @@
  * Builds the document that `pgorbit status` shows from the cluster's documents and the agents'
  * reports. Pure.
  */
+import type { AdoptionStatus } from '../../model/adoption.ts';
 import type {
   AgentStatus,
   ArchiveStatus,
@@ -61,6 +62,7 @@ export interface StatusInput {
   archive?: (group: string) => ArchiveReport | null;
   /** The last report about the group's router on a host; null if it is missing or too old. */
   router?: (group: string, host: string) => RouterReport | null;
+  adoption?: AdoptionStatus | undefined;
   agents: readonly AgentAddress[];
   /** When each agent last reported. */
   heard: ReadonlyMap<
@@ -105,6 +107,7 @@ export function statusOf(input: StatusInput): StatusDocument {
   return {
     cluster: input.cluster,
     ...(input.site === null ? {} : { site: input.site }),
+    ...(input.adoption && { adoption: input.adoption }),
     ...pauseStatus(input),
     agents: input.agents.map((agent) => ({
       ...agentStatus(input, agent),
@@ -162,7 +165,9 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
   const archiver = input.archive?.(spec.name) ?? null;
   const archive = archiveStatus(spec, record, archiver, primary);
   const backups = spec.backup && archiver?.backups;
-  const routers = routersOf(input, spec);
+  // A router needs pgorbit's roles and views, which the copy of a foreign server lacks.
+  const routers =
+    (input.adoption?.phase ?? 'promoting') === 'promoting' ? routersOf(input, spec) : [];
   const found = health({
     spec,
     routers,
@@ -174,6 +179,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     stopped: input.document?.stopped === true,
     settled: input.settled(spec.name),
     site: input.site,
+    adoption: input.adoption,
   });
   const { state, reason } = withNames(found, [
     ...nameTroubles(cluster.hosts, input.heard),
@@ -403,6 +409,7 @@ interface Look {
   stopped: boolean;
   settled: boolean;
   site: SiteStatus | null;
+  adoption: AdoptionStatus | undefined;
 }
 
 type Health = Pick<GroupStatus, 'state' | 'reason'>;
@@ -466,9 +473,10 @@ function health(look: Look): Health {
  * all its members follow.
  */
 function standbyHealth(look: Look, record: GroupRecord): Health {
-  const { members, site } = look;
+  const { members, site, adoption } = look;
   const leader = members.find((member) => member.name === record.primary);
-  if (site === null || site.role === 'primary')
+  const peer = adoption?.source ?? (site?.role === 'standby' ? site.peer.cluster : null);
+  if (peer === null)
     return {
       state: 'down',
       reason: `this site is the primary one, and the group gets a primary as soon as a member has all that was handed over`,
@@ -476,10 +484,11 @@ function standbyHealth(look: Look, record: GroupRecord): Health {
   if (leader === undefined || (leader.pid === null && leader.state !== 'attaching'))
     return {
       state: 'down',
-      reason: `${record.primary}, which follows ${site.peer.cluster}, is ${leader?.step ?? leader?.state ?? 'missing'}${leader?.error == null ? '' : ` (${leader.error.message})`}`,
+      reason: `${record.primary}, which follows ${peer}, is ${leader?.step ?? leader?.state ?? 'missing'}${leader?.error == null ? '' : ` (${leader.error.message})`}`,
     };
   const sentences = [
-    ...(site.peer.answers ? [] : [`${site.peer.cluster} does not answer`]),
+    ...(site?.peer.answers === false ? [`${peer} does not answer`] : []),
+    ...(adoption?.problem == null ? [] : [adoption.problem]),
     ...troubles(look, { ...record, primary: null }),
   ];
   return sentences.length === 0

@@ -11,6 +11,7 @@ export interface Entry {
 
 const FILES = {
   up: () => import('./up.ts'),
+  adopt: () => import('./adopt.ts'),
   status: () => import('./status.ts'),
   console: () => import('./console.ts'),
   down: () => import('./down.ts'),
@@ -56,6 +57,7 @@ const FILES = {
 const SUMMARIES: Record<string, Partial<Record<keyof typeof FILES, string>>> = {
   'Clusters:': {
     up: 'create or change the cluster that a manifest describes',
+    adopt: 'move a running PostgreSQL into a new cluster',
     status: 'members, roles, lag, and what the volume holds',
     console: 'see and operate the cluster in a browser',
     down: 'stop everything; the data stay',

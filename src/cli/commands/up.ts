@@ -29,6 +29,7 @@ import type { Context } from '../context.ts';
 import { joinedAgents, startJoined } from '../start-agents.ts';
 import { warnOfLogout } from '../logout.ts';
 import { renderWelcome } from '../print/welcome.ts';
+import { onlyFollows } from '../../decide/adoption/view.ts';
 import { clientGroups } from '../../decide/cluster/names.ts';
 import { requireRights } from '../../control/machine/joined.ts';
 
@@ -96,7 +97,7 @@ export const define: Define = (command) => {
       // A standby site accepts no writes.
       return {
         group: group.name,
-        rw: status.site?.role === 'standby' ? null : uri('rw'),
+        rw: onlyFollows(status) ? null : uri('rw'),
         ro: uri('ro'),
       };
     });
@@ -161,7 +162,7 @@ async function chooseInput(
   };
 }
 
-async function readManifestFile(context: Context, file: string): Promise<ManifestInput> {
+export async function readManifestFile(context: Context, file: string): Promise<ManifestInput> {
   const path = resolve(context.cwd, file);
   try {
     const found = await stat(path);

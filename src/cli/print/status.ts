@@ -14,6 +14,7 @@ import { localTime } from './events.ts';
 import type { Style } from './style.ts';
 import { renderTable, type Cells } from './table.ts';
 import { formatBytes, formatMs } from '../../control/units.ts';
+import { onlyFollows } from '../../decide/adoption/view.ts';
 import { isOlder, RELEASE } from '../../contract/release.ts';
 
 export function renderStatus(status: StatusDocument, style: Style): string {
@@ -23,8 +24,9 @@ export function renderStatus(status: StatusDocument, style: Style): string {
     pauseLines(status, style),
     changeLine(status),
     siteLines(status, style),
+    adoptionLines(status, style),
     releaseLines(status, style) + agentLines(status, style) + credentialLine(status, style),
-    ...status.groups.map((group) => renderGroup(group, style, status.site?.role === 'standby')),
+    ...status.groups.map((group) => renderGroup(group, style, onlyFollows(status))),
     ...status.volumes.map((volume) => renderVolume(volume, style)),
   ];
   return parts.filter((part) => part !== '').join('\n');
@@ -47,6 +49,21 @@ function pauseLines({ paused }: StatusDocument, style: Style): string {
   const { since, unconfirmed } = paused;
   const missing = unconfirmed.length === 0 ? '' : `  not confirmed by ${unconfirmed.join(', ')}\n`;
   return `${style.yellow('Paused')} since ${localTime(since)}: no failover, restart or repair until \`pgorbit resume\`\n${missing}`;
+}
+
+/** Describes the server that the cluster is adopting, if there is one. */
+export function adoptionLines({ adoption }: StatusDocument, style: Style): string {
+  if (adoption === undefined) return '';
+  const { phase, source, slot, lagBytes, problem, next } = adoption;
+  const lag = lagBytes === null ? '' : `, ${formatBytes(lagBytes)} behind`;
+  const doing =
+    phase === 'promoting'
+      ? 'the cluster is taking its place'
+      : phase === 'abandoned'
+        ? 'abandoned'
+        : `following it with the slot ${slot}${lag}; writes still go there`;
+  const trouble = problem === null ? '' : `  ${style.yellow(problem)}\n`;
+  return `Adopting ${style.bold(source)}: ${doing}\n${trouble}  Next: ${next}\n`;
 }
 
 /** Describes the two sites, if the cluster is one of a pair. */

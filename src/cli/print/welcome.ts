@@ -1,5 +1,5 @@
 import type { StatusDocument } from '../../model/api.ts';
-import { overall } from './status.ts';
+import { adoptionLines, overall } from './status.ts';
 import type { Style } from './style.ts';
 import { clientGroups } from '../../decide/cluster/names.ts';
 
@@ -31,6 +31,7 @@ export function renderWelcome({ status, took, uris, hidden }: Welcome, style: St
       `It is the standby site of ${follows} and serves reads. Writes go there: \`pgorbit uri --cluster ${follows}\`.`,
     );
   if (hidden) lines.push('', '`pgorbit uri` prints them with the password.');
+  if (status.adoption !== undefined) return [...lines, '', adoptionLines(status, style)].join('\n');
   const [group, ...others] = clientGroups(status.groups);
   const members = [group?.members ?? [], ...status.groups.map((one) => one.members)].flat();
   const replica = members.find((member) => member.role === 'replica')?.name ?? 'n2';

@@ -10,6 +10,7 @@ import { notesOn } from '../../manifest/notes.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir } from '../../system/home.ts';
+import { refuseHalfAdopted } from '../adopt/note.ts';
 import { isHalfRestored } from '../backup/restoring.ts';
 import { type Control, Interrupted } from '../control.ts';
 import { sha256, writeApplied, writeCluster, writeManifest } from '../machine/admin.ts';
@@ -101,6 +102,8 @@ export async function prepareHere(
     throw new PgorbitError('unsafe', `cluster ${spec.cluster} is only half restored`, {
       hint: 'run `pgorbit restore` again, or `pgorbit destroy`',
     });
+  if (plan.before === null && seed?.secrets.adoption === undefined)
+    await refuseHalfAdopted(home, spec.cluster);
   await seed?.begin?.();
   step('identity');
   let file = await settle(control, plan, options, plan.present.file);

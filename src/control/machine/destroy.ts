@@ -54,20 +54,24 @@ export const clearDestroyMark = (home: string, cluster: string): Promise<void> =
  * pgorbit did not create it, one sentence each.
  * @param confirm called with the cluster's name before anything is changed; throws an error to
  * refuse
+ * @param options.onlyAdopting refuse unless the cluster is an unfinished adoption
  */
 export async function destroy(
   control: Control,
   confirm: (cluster: string) => Promise<void>,
+  { onlyAdopting = false } = {},
 ): Promise<{ destroyed: string; kept: string[] }> {
   const name = await clusterName(control);
   await refuseOnFormerHost(control, name);
   await refuseOnJoinedHost(control, name);
   await confirm(name);
   return withLock(control.home, name, 'destroy', async () => {
+    const { leaveSource } = await import('../adopt/abandon.ts');
+    const slot = await leaveSource(control, name, onlyAdopting);
     control.progress.background =
       'What is left of the cluster is unusable: run `pgorbit destroy --yes` again to remove the rest, or `pgorbit up` to remove it and start again.';
     await leaveSite(control, name);
-    return { destroyed: name, kept: await destroyCluster(control, name) };
+    return { destroyed: name, kept: [...slot, ...(await destroyCluster(control, name))] };
   });
 }
 
@@ -223,9 +227,10 @@ async function clearHome(home: string, file: ClusterFile, kept: string[]): Promi
   await rm(manifestFile(home, file.cluster), { force: true });
   const admin = adminDir(home, file.cluster);
   for (const name of await readdir(admin))
-    if (name !== 'cluster.json' && name !== 'destroying.json')
+    if (!['cluster.json', 'destroying.json', 'adoption.json'].includes(name))
       await rm(join(admin, name), { recursive: true, force: true });
   await rm(join(admin, 'cluster.json'), { force: true });
+  await rm(join(admin, 'adoption.json'), { force: true });
   await clearDestroyMark(home, file.cluster);
   await rmdir(admin);
   await rm(join(top, 'up.lock'), { force: true });

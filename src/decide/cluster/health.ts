@@ -1,4 +1,5 @@
 /** Checks whether a cluster is healthy and matches its manifest. Pure. */
+import { onlyFollows } from '../adoption/view.ts';
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, Role } from '../../model/spec.ts';
 import { PAGE_DAMAGED } from '../group/damage.ts';
@@ -50,7 +51,7 @@ export function missing(
     if (all.length > 0) return all;
     // The group counts as healthy until an archiver that has just started finds a fault.
     // A standby site has none.
-    const archive = status.site?.role === 'standby' ? null : group.archive;
+    const archive = onlyFollows(status) ? null : group.archive;
     if (group.state === 'healthy' && archive !== null && archive.state !== 'streaming')
       return [`the archiver of group ${wanted.name} is ${archive.state}`];
     const tolerated = [

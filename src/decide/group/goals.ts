@@ -268,6 +268,7 @@ export const displayName = ({ site, member }: Endpoint): string =>
 function standbySiteGoal(context: Context, member: MemberRecord): Goal {
   const { record, input } = context;
   const { operation, primary } = record;
+  if (input.site?.source?.abandoned === true) return { kind: 'stop' };
   if (
     operation?.kind === 'reclone' &&
     operation.step === 'drain' &&

@@ -104,6 +104,12 @@ function refuseForSite({ input, record }: Context, request: OperateRequest): voi
     });
   const standby = site.role === 'standby' || record.standbySite === true;
   if (!standby || (request.kind !== 'switchover' && request.kind !== 'promote')) return;
+  if (site.source !== undefined)
+    throw new PgorbitError(
+      'unsafe',
+      `group ${record.group} has no primary: it follows ${site.source.where}`,
+      { hint: 'Run `pgorbit adopt --finish` first.' },
+    );
   throw new PgorbitError(
     'unsafe',
     `group ${record.group} has no primary: this cluster is the standby site`,

@@ -6,6 +6,8 @@
 import type { Endpoint, GroupRecord, WalPosition } from '../../model/record.ts';
 
 export interface SiteView {
+  /** Present if the other site is a foreign server that the cluster is adopting. */
+  source?: { where: string; abandoned: boolean };
   /** The role of this site. */
   role: 'primary' | 'standby';
   /** New timelines on this site are congruent to this number modulo 2. */

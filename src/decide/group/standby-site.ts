@@ -24,6 +24,8 @@ import { traitsOf } from '../../model/storage.ts';
  */
 const LEADER_MS = 3_000;
 
+const upstreamName = ({ input }: Context): string => input.site?.source?.where ?? 'the other site';
+
 /**
  * Initializes the record of a group as a copy of the same group on the other site. Returns false
  * while that group is not known.
@@ -44,7 +46,7 @@ export function beginStandby(context: Context): boolean {
     level: 'info',
     kind: 'group-created',
     member: first.name,
-    message: `creating group ${context.record.group} as a copy of database system ${upstream.systemIdentifier}; ${first.name} follows the other site`,
+    message: `creating group ${context.record.group} as a copy of database system ${upstream.systemIdentifier}; ${first.name} follows ${upstreamName(context)}`,
   });
   return true;
 }
@@ -133,7 +135,7 @@ export function takeOverSite(context: Context): boolean {
     level: 'info',
     kind: 'site-promotion',
     member: candidate,
-    message: `this site is the primary site now; promoting ${candidate} of group ${record.group} in term ${context.record.term}`,
+    message: `${input.site?.source === undefined ? 'this site is the primary site now' : `${upstreamName(context)} has stopped`}; promoting ${candidate} of group ${record.group} in term ${context.record.term}`,
   });
   return true;
 }
@@ -142,7 +144,8 @@ export function takeOverSite(context: Context): boolean {
  * The voters when this site becomes the primary one after a hand-over. They have not acknowledged
  * anything yet, so all members that keep up may vote from the first commit on. After the loss of
  * the other site there are no initial voters: commits should not wait for members that may be
- * missing, and voters are added one by one.
+ * missing, and voters are added one by one. After an adoption, a member that does not stream at the
+ * moment votes too, because `commit: quorum` is promised from the first write on.
  */
 function firstVoters(context: Context, candidate: string): string[] {
   const { record, spec } = context;
@@ -151,8 +154,8 @@ function firstVoters(context: Context, candidate: string): string[] {
     role !== 'standby' &&
     joined &&
     isMember(context, name) &&
-    context.report(name) !== null &&
-    streams(context, name);
+    (context.input.site?.source !== undefined ||
+      (context.report(name) !== null && streams(context, name)));
   return Object.values(record.members)
     .filter((member) => member.name === candidate || follows(member))
     .map(({ name }) => name)
@@ -186,7 +189,7 @@ export function leaderLost(context: Context): boolean {
     level: 'warning',
     kind: 'leader-lost',
     member: next,
-    message: `the leader ${leader.name} ${silent ? 'is silent' : 'is down'}; ${next} now follows the other site`,
+    message: `the leader ${leader.name} ${silent ? 'is silent' : 'is down'}; ${next} now follows ${upstreamName(context)}`,
   });
   return true;
 }

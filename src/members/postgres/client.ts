@@ -1,4 +1,5 @@
 /** The queries and commands that an agent sends to its own members and to their upstreams. */
+import { ownAccounts } from '../../model/adoption.ts';
 import { accountsAreSet, setUpAccounts } from '../../engine/accounts.ts';
 import { asOwn } from '../../engine/own-transaction.ts';
 import { SqlSession, type Sql } from '../../engine/sql.ts';
@@ -83,11 +84,11 @@ export class SqlClient extends SqlSession implements PostgresClient {
   }
 
   accountsAreSet(secrets: SecretsDocument): Promise<boolean> {
-    return accountsAreSet(this, secrets);
+    return accountsAreSet(this, ownAccounts(secrets));
   }
 
   setUpAccounts(secrets: SecretsDocument): Promise<void> {
-    return setUpAccounts(this, secrets, true);
+    return setUpAccounts(this, ownAccounts(secrets), true);
   }
 
   makeSlot(name: string): Promise<void> {

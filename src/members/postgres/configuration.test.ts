@@ -23,6 +23,8 @@ const input = (patch: Partial<ConfigurationInput> = {}): ConfigurationInput => (
   files: {
     nodeCertificate: '/home/node.crt',
     nodeKey: '/home/node.key',
+    sourceAuthorities: '/home/source.crt',
+    sourceIdentity: '/home/source.key',
     routerAuthority: '/home/routers.crt',
     address: '/home/pgorbit-address.conf',
     passfile: '/home/replication.pass',

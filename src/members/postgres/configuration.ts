@@ -6,9 +6,11 @@ import { renderConfig } from '../../engine/config.ts';
 import type { ControlData } from '../../engine/control.ts';
 import { hasRequireAuth, needsCertificate, serverTls } from '../../engine/server-tls.ts';
 import { citusSettingsFor, DEFAULT_SETTINGS, volumeSettings } from '../../engine/settings.ts';
+import type { SourceServer } from '../../model/adoption.ts';
 import type { Endpoint, Goal } from '../../model/record.ts';
 import type { Account, DriverName } from '../../model/spec.ts';
 import { type AddressBook, knownIps } from '../../system/addresses.ts';
+import { sourceSslMode } from './source.ts';
 
 /** The paths of the credential files, or their contents. */
 export interface CredentialFiles {
@@ -23,6 +25,9 @@ export interface CredentialFiles {
   nodeKey: string;
   /** The authority of the routers' client certificates. */
   routerAuthority: string;
+  /** For the source of an adoption: its authorities, and the client's certificate with its key. */
+  sourceAuthorities: string;
+  sourceIdentity: string;
   /** The server's port and addresses, which `pg_ctl start` has to use, too. */
   address: string;
 }
@@ -38,6 +43,8 @@ export interface ConfigurationInput {
   /** What the names of the hosts stand for. */
   ips?: AddressBook | undefined;
   replication: Account;
+  /** Present while the cluster adopts a foreign server. */
+  source?: SourceServer | undefined;
   /** The paths as seen by PostgreSQL's operating-system user. */
   files: CredentialFiles;
   /** Null if connections are not encrypted. `serves` says whether this server has a certificate. */
@@ -177,11 +184,9 @@ function conninfo(input: ConfigurationInput, upstream: Endpoint, name: string): 
     port: String(upstream.port),
     user: input.replication.user,
     passfile: input.files.passfile,
-    ...(input.tls !== null && needsCertificate(upstream.address, input.major)
-      ? sslMode(input)
-      : input.trustsRouters === true && { sslmode: 'disable' }),
-    // Otherwise a process that takes the port of a stopped upstream could ask for the password.
-    ...(hasRequireAuth(input.major) ? { require_auth: 'scram-sha-256' } : {}),
+    ...(upstream.site !== undefined && input.source !== undefined
+      ? sourceSslMode(input.source, input.files)
+      : protection(input, upstream)),
     application_name: name,
     // The synchronization of logical slots needs a database to connect to.
     ...(keepsLogicalSlots(input) ? { dbname: 'postgres' } : {}),
@@ -189,6 +194,14 @@ function conninfo(input: ConfigurationInput, upstream: Endpoint, name: string): 
     ...KEEPALIVES,
   });
 }
+
+const protection = (input: ConfigurationInput, { address }: Endpoint): Record<string, string> => ({
+  ...(input.tls !== null && needsCertificate(address, input.major)
+    ? sslMode(input)
+    : input.trustsRouters === true && { sslmode: 'disable' }),
+  // Otherwise a process that takes the port of a stopped upstream could ask for the password.
+  ...(hasRequireAuth(input.major) ? { require_auth: 'scram-sha-256' } : {}),
+});
 
 /**
  * TCP keepalives detect within seconds that a server has disappeared without closing the

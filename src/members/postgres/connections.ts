@@ -1,10 +1,12 @@
 /** The agent's connections to a member's server, and to other members on its behalf. */
+import { foreignTarget } from '../../engine/foreign/server.ts';
 import { superuserSettings } from '../../engine/sql.ts';
 import type { Endpoint } from '../../model/record.ts';
 import type { Account } from '../../model/spec.ts';
 import { errnoOf } from '../../system/errors.ts';
 import type { PostgresClient } from './client.ts';
 import type { Member } from './member.ts';
+import { sourceAt } from './source.ts';
 
 /** SQLSTATE invalid_password ("PostgreSQL Error Codes"). */
 const WRONG_PASSWORD = '28P01';
@@ -54,7 +56,8 @@ export class Connections {
 
   /** Opens a connection to this member like an ordinary client, without the agent's settings. */
   asClient(): PostgresClient {
-    return this.#connect(this.#socket, 'postgres', this.#member.environment.secrets.monitor, true);
+    const { monitor, agent, adoption } = this.#member.environment.secrets;
+    return this.#connect(this.#socket, 'postgres', adoption === undefined ? monitor : agent, true);
   }
 
   /** Opens a connection to any member. The caller closes it. */
@@ -107,13 +110,15 @@ export class Connections {
 
   #connect(endpoint: Endpoint, database: string, account: Account, plain: boolean): PostgresClient {
     const { environment, orders } = this.#member;
+    const source = sourceAt(environment.secrets, endpoint);
     return environment.machine.connect({
       host: endpoint.address,
       port: endpoint.port,
       ...account,
+      ...(source && foreignTarget(source)),
       database,
       settings: superuserSettings(orders.engine.major),
-      remoteTls: orders.tls?.remote,
+      remoteTls: source ? undefined : orders.tls?.remote,
       plain,
     });
   }

@@ -3,15 +3,17 @@
  * and the authorities that it trusts. The files are in the member's home folder, which belongs to
  * the agent's user. They are not in the data directory, because clones and backups would copy them.
  */
-import { mkdir } from 'node:fs/promises';
+import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { renderConfig } from '../../engine/config.ts';
 import { nodeCertificate, routerAuthority } from '../../engine/node-certificate.ts';
 import { trustsRouters } from '../../engine/server-tls.ts';
+import { ownAccounts } from '../../model/adoption.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
 import type { OsUser } from '../../system/os-user.ts';
 import type { CredentialFiles } from './configuration.ts';
 import type { Member } from './member.ts';
+import { sourceCredentials } from './source.ts';
 
 /** @param home the path of the member's home folder, as seen by the process that reads the files */
 export const credentialFiles = (home: string): CredentialFiles => ({
@@ -22,6 +24,8 @@ export const credentialFiles = (home: string): CredentialFiles => ({
   nodeCertificate: join(home, 'node.crt'),
   nodeKey: join(home, 'node.key'),
   routerAuthority: join(home, 'routers.crt'),
+  sourceAuthorities: join(home, 'source.crt'),
+  sourceIdentity: join(home, 'source.key'),
   address: join(home, 'pgorbit-address.conf'),
 });
 
@@ -33,8 +37,9 @@ export function ownCredentials({ environment, orders }: Member): Partial<Credent
   return {
     ...(node && { nodeKey: node.key, nodeCertificate: node.cert }),
     ...(trustsRouters(orders.spec) && {
-      routerAuthority: routerAuthority(environment.secrets).cert,
+      routerAuthority: routerAuthority(ownAccounts(environment.secrets)).cert,
     }),
+    ...sourceCredentials(environment.secrets),
     // libpq's format ("The Password File"). The entry applies to every server.
     passfile: `*:*:*:${escape(user)}:${escape(password)}\n`,
     ...(orders.tls === undefined ? {} : { authorities: orders.tls.ca }),
@@ -77,4 +82,6 @@ export async function writeCredentials(
     const file = files[name as keyof CredentialFiles];
     if ((await readText(file)) !== text) await writeDurably(file, text, { owner });
   }
+  if (contents.passfile !== undefined && contents.sourceIdentity === undefined)
+    await rm(files.sourceIdentity, { force: true });
 }

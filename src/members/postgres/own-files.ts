@@ -30,6 +30,7 @@ export function ownSettings(
     goal,
     ips: orders.ips,
     replication: environment.secrets.replication,
+    source: environment.secrets.adoption?.server,
     files: credentialFiles(home),
     tls: orders.tls === undefined ? null : { serves: orders.tls.server !== null },
     // On local storage there is no other member's WAL to restore. PostgreSQL would nevertheless run

@@ -50,7 +50,7 @@ const DROP_REST_MS = 100;
  * Drops a slot. A member that is about to stop may connect again after its walsender was terminated
  * and before the slot is dropped, so this is tried several times.
  */
-async function dropSlot(sql: Sql, name: string): Promise<void> {
+export async function dropSlot(sql: Sql, name: string): Promise<void> {
   for (let attempt = 1; ; attempt += 1) {
     await sql.query(
       'select pg_terminate_backend(active_pid, 2000) from pg_replication_slots where slot_name = $1 and active_pid is not null',

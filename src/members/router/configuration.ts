@@ -8,6 +8,7 @@ import {
   ROUTER_ENDPOINTS,
   routerHosts,
 } from '../../manifest/routers.ts';
+import { ownAccounts } from '../../model/adoption.ts';
 import type { ClusterSpec, RouterEndpoint, SecretsDocument } from '../../model/spec.ts';
 import { ADMIN_DATABASE } from '../../router/admin.ts';
 import type { RouterConfig } from '../../router/router.ts';
@@ -42,7 +43,11 @@ const KINDS: Record<RouterEndpoint, 'write' | 'read' | 'split'> = {
 
 /** Null if this host runs no router of the group, or if it can't run yet. */
 export function routerConfig(input: RouterInput): RouterConfig | null {
-  const { spec, certificate, secrets, ca, version } = input;
+  const { spec, certificate, ca, version } = input;
+  // It starts shortly before the end of an adoption, so that clients need not wait for that.
+  const phase = input.secrets.adoption?.phase;
+  if (phase === 'following' || phase === 'abandoned') return null;
+  const secrets = ownAccounts(input.secrets);
   const [name = ''] = input.group.split('.');
   const group = spec.groups[name];
   if (input.stopped || !group?.router) return null;

@@ -3,6 +3,7 @@
  * loss of a host. What comes from the host's copy of the agents' state may be behind on a host that
  * is cut off, so only values that never change, or only grow, are taken from there.
  */
+import { onlyFollows } from '../../decide/adoption/view.ts';
 import { isUp } from '../../decide/cluster/health.ts';
 import { acknowledgementsOf } from '../../decide/group/quorum.ts';
 import type { GroupStatus } from '../../model/api.ts';
@@ -105,7 +106,7 @@ export const GROUP_SERIES: Series[] = [
       ],
       pgorbit_group_archive_wanted: [
         '1 if a host of this site has to archive the WAL.',
-        ({ archive }, { status }) => archive !== null && status?.site?.role !== 'standby',
+        ({ archive }, { status }) => archive !== null && !(status && onlyFollows(status)),
       ],
       pgorbit_group_site_lag_bytes: [
         'With two sites: the WAL that the standby site lacks.',

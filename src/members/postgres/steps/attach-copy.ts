@@ -7,6 +7,7 @@
  */
 import type { BaseBackupProgress } from '../../../engine/basebackup/basebackup.ts';
 import type { Member } from '../member.ts';
+import { sourceAt } from '../source.ts';
 import { makeSlotOn, type AttachOrder, type AttachTimes } from './attach.ts';
 
 export async function attachByCopy(
@@ -19,6 +20,7 @@ export async function attachByCopy(
   const remoteTls = member.orders.tls?.remote;
   const { upstream, slot, name } = order.goal;
   const source = order.goal.base ?? upstream;
+  const foreign = sourceAt(environment.secrets, source);
   await member.folder.prepareHome();
   if (order.goal.makesSlot === true)
     await machine.makeLoggerSlot(upstream, slot, environment.secrets.replication, remoteTls);
@@ -42,8 +44,9 @@ export async function attachByCopy(
           user,
           password,
           applicationName: `${name} base backup`,
-          remoteTls,
+          remoteTls: foreign ? undefined : remoteTls,
         },
+        foreign,
         checkpoint: order.checkpoint,
         rate: order.rate,
         wal: true,

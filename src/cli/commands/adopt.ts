@@ -1,0 +1,143 @@
+import { adopt, surveyAdoption } from '../../control/adopt/adopt.ts';
+import { finishAdoption } from '../../control/adopt/finish.ts';
+import { destroy, finishDestroys } from '../../control/machine/destroy.ts';
+import { requireReady } from '../../control/adopt/survey/survey.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { collect, type Define } from '../command.ts';
+import { primaryUri } from '../connect.ts';
+import type { Context } from '../context.ts';
+import { warnOfLogout } from '../logout.ts';
+import { adviceAfter } from '../print/adoption.ts';
+import { renderStatus } from '../print/status.ts';
+import { renderSurvey } from '../print/survey.ts';
+import { readManifestFile } from './up.ts';
+
+interface Options {
+  dryRun?: boolean;
+  finish?: boolean;
+  abandon?: boolean;
+  stopCommand?: string;
+  discardUnlogged?: boolean;
+  acceptStandbys?: boolean;
+  standby?: string[];
+  stoppedAt?: string;
+}
+
+const OF_FINISH = ['stopCommand', 'discardUnlogged', 'acceptStandbys', 'standby', 'stoppedAt'];
+
+export const define: Define = (command) => {
+  command
+    .argument(
+      '[uri]',
+      'the running server and a superuser, as for psql; the password may be in PGPASSWORD',
+    )
+    .argument('[manifest]', "the cluster's hosts and members; the server's settings are added")
+    .option(
+      '--dry-run',
+      'print the obstacles, the differences and the manifest, and change nothing',
+    )
+    .option('--finish', 'have the old server stopped, verify its last WAL, and accept writes')
+    .option(
+      '--stop-command <command>',
+      'a shell command that stops the old server (default: wait for you)',
+    )
+    .option('--discard-unlogged', 'finish although unlogged tables lose their rows')
+    .option(
+      '--accept-standbys',
+      'finish although Patroni could promote another node; you prevent that',
+    )
+    .option(
+      '--standby <host:port>',
+      'a standby of the old server, to check that it was not promoted',
+      collect,
+    )
+    .option(
+      '--stopped-at <lsn>',
+      'the "Latest checkpoint location" of the stopped server, by pg_controldata',
+    )
+    .option('--abandon', 'remove the slot from the old server, and destroy the unfinished cluster');
+  command.example(
+    "pgorbit adopt postgresql://postgres@db0:5432/postgres --dry-run\npgorbit adopt postgresql://postgres@db0:5432/postgres shop.yaml\npgorbit adopt --finish --stop-command 'pg_ctlcluster 15 main stop -m fast'",
+  );
+  command.run<Options>(async (context, [uri, manifest], options) => {
+    const ways = [uri !== undefined, options.finish, options.abandon].filter(Boolean);
+    if (ways.length !== 1)
+      throw usage('give one of a URI, --finish and --abandon', 'see `pgorbit adopt --help`');
+    if (options.finish !== true && OF_FINISH.some((name) => name in options))
+      throw usage(
+        'an option that belongs to --finish was given without it',
+        'first adopt, then finish',
+      );
+    if (uri !== undefined) return begin(context, uri, manifest, options.dryRun === true);
+    if (options.dryRun === true)
+      throw usage('--dry-run needs a URI', 'pgorbit adopt URI --dry-run');
+    return options.finish === true ? finish(context, options) : abandon(context);
+  });
+};
+
+const usage = (message: string, hint: string): PgorbitError =>
+  new PgorbitError('usage', message, { hint });
+
+async function begin(
+  context: Context,
+  uri: string,
+  file: string | undefined,
+  dryRun: boolean,
+): Promise<void> {
+  const { out, style } = context;
+  if (!dryRun) await finishDestroys(context);
+  const manifest = file === undefined ? undefined : await readManifestFile(context, file);
+  const survey = await surveyAdoption(context, { uri, manifest, name: context.wantedCluster });
+  const { report } = survey;
+  out.text(renderSurvey(report, style, { manifest: dryRun, obstacles: false }));
+  if (dryRun) {
+    if (report.obstacles.length === 0)
+      out.text('\nNothing stands in the way. Nothing was changed.\n');
+    out.document({ ...report, dryRun });
+    requireReady(survey);
+    return;
+  }
+  const status = await adopt(context, survey, manifest !== undefined);
+  await warnOfLogout(context);
+  out.text(`\n${renderStatus(status, style)}`);
+  out.document({ ...report, status });
+}
+
+async function finish(context: Context, options: Options): Promise<void> {
+  const { stopCommand, stoppedAt, standby = [] } = options;
+  if (stopCommand?.trim() === '')
+    throw usage('--stop-command is empty', 'leave it out to stop the old server yourself');
+  if (stoppedAt !== undefined && !/^[\dA-F]{1,8}\/[\dA-F]{1,8}$/i.test(stoppedAt))
+    throw usage(
+      `--stopped-at ${JSON.stringify(stoppedAt)} is not an LSN`,
+      'write it like 0/3000028',
+    );
+  const { origin, notes, status } = await finishAdoption(context, {
+    ...(stopCommand !== undefined && { stopCommand }),
+    ...(stoppedAt !== undefined && { stoppedAt }),
+    standbys: standby.map(parsePlace),
+    acceptStandbys: options.acceptStandbys === true,
+    discardUnlogged: options.discardUnlogged === true,
+  });
+  const { cluster } = status;
+  const advice = adviceAfter(origin, notes);
+  const uri = await primaryUri(context, cluster, status);
+  context.out.text(
+    `Cluster ${cluster} has taken the place of ${origin.where}, and accepts writes:\n\n  ${uri}\n\nAll roles keep their passwords.\n${advice.join('\n')}\n`,
+  );
+  context.out.document({ cluster, source: origin.where, slot: origin.slot, advice, status });
+}
+
+function parsePlace(text: string): { host: string; port: number } {
+  const [, bracketed, host = bracketed, port] = /^(?:\[(.+)]|([^\s:]+)):(\d+)$/.exec(text) ?? [];
+  if (host !== undefined && Number(port) >= 1 && Number(port) <= 65_535)
+    return { host, port: Number(port) };
+  throw usage(`--standby ${JSON.stringify(text)} is not an address`, 'write it like db2:5432');
+}
+
+async function abandon(context: Context): Promise<void> {
+  const result = await destroy(context, async () => undefined, { onlyAdopting: true });
+  const left = result.kept.map((sentence) => `Left as it is: ${sentence}\n`).join('');
+  context.out.text(`The adoption is abandoned, and cluster ${result.destroyed} is gone.\n${left}`);
+  context.out.document(result);
+}

@@ -1,0 +1,77 @@
+/** Ends an adoption before its cluster is destroyed, so that the source keeps no WAL for it. */
+import { notAdopting } from '../../agent/adoption/refusals.ts';
+import { isSilence } from '../../agent/site/peer-line.ts';
+import type { Adoption } from '../../model/adoption.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { Cluster, isLeaderless } from '../cluster.ts';
+import { type Control, Deadline, Interrupted } from '../control.ts';
+import { startAgents } from '../machine/agents.ts';
+import { readNote, writeNote } from './note.ts';
+import { removeSlot, slotRemains } from './slot.ts';
+
+const ELECTION_MS = 15_000;
+
+/**
+ * Stops the members and drops the slot, if the cluster is adopting a server.
+ * @param only refuse unless it is certain that the cluster has never accepted writes
+ * @returns a sentence about the slot if it remains
+ */
+export async function leaveSource(
+  control: Control,
+  name: string,
+  only: boolean,
+): Promise<string[]> {
+  const { home, progress, signal } = control;
+  const note = await readNote(home, name);
+  const cluster = await Cluster.openWhole(control, name);
+  // Without the administrator's certificate, either nothing was begun, or this was done before.
+  if (!(cluster instanceof Cluster) || note?.state === 'abandoned') {
+    if (cluster instanceof Cluster) cluster.close();
+    if (only && (note === null || note.state === 'finished')) throw notAdopting(name);
+    return note?.remains === undefined ? [] : [note.remains];
+  }
+  const isDue = note?.state === 'begun';
+  try {
+    if (!isDue && !only && (await isLeaderless(home, cluster.file))) return [];
+    const adoption = await abandonAt(control, cluster, isDue, only);
+    if (adoption === undefined) return [];
+    progress.step(`remove the slot from ${adoption.origin.where}`);
+    const remains = await removeSlot(adoption, signal);
+    if (signal.aborted) throw new Interrupted();
+    const { origin } = adoption;
+    await writeNote(home, name, {
+      origin,
+      state: 'abandoned',
+      ...(remains !== null && { remains }),
+    });
+    return remains === null ? [] : [remains];
+  } catch (error) {
+    if (only || !(error instanceof PgorbitError)) throw error;
+    return isDue ? [slotRemains(note.origin, error.message)] : [];
+  } finally {
+    cluster.close();
+  }
+}
+
+/** Only the agents have the source's account, so they are started if this machine began the move. */
+async function abandonAt(
+  control: Control,
+  cluster: Cluster,
+  isDue: boolean,
+  only: boolean,
+): Promise<Adoption | undefined> {
+  if (isDue) await startAgents(control, cluster.file, []);
+  const deadline = new Deadline({ ...control, timeoutMs: undefined }, isDue ? ELECTION_MS : 0);
+  for (;;) {
+    try {
+      const { secrets } = await cluster.call('GET /v1/secrets', {}, { signal: control.signal });
+      if (secrets?.adoption !== undefined)
+        await cluster.call('POST /v1/adoption', { phase: 'abandoned' }, { timeoutMs: 60_000 });
+      else if (only && (secrets !== null || !isDue)) throw notAdopting(cluster.name);
+      return secrets?.adoption;
+    } catch (error) {
+      if (!isSilence(error) || deadline.leftMs === 0) throw error;
+      await deadline.rest(200, () => error.toReport());
+    }
+  }
+}

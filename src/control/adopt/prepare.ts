@@ -1,0 +1,154 @@
+/** What a finish checks and does while the source still runs, so that refusing costs no outage. */
+import { patroniObstacle } from '../../decide/adoption/verdict.ts';
+import { isUp } from '../../decide/cluster/health.ts';
+import { lsnNumber } from '../../decide/group/context.ts';
+import { askSource } from '../../engine/foreign/look.ts';
+import { foreignTarget } from '../../engine/foreign/server.ts';
+import { SqlSession, type SqlTarget } from '../../engine/sql.ts';
+import type { Adoption, SourceAnswer } from '../../model/adoption.ts';
+import { PgorbitError, toReport } from '../../system/errors.ts';
+import type { Cluster } from '../cluster.ts';
+import { type Control, Deadline } from '../control.ts';
+import { fetchLogins } from '../observe/access.ts';
+import { waitFor } from '../observe/wait.ts';
+
+export interface Allowances {
+  acceptStandbys: boolean;
+  discardUnlogged: boolean;
+}
+
+const CATCH_UP_MS = 60_000;
+const CHECKPOINT_MS = 3_600_000;
+const NAMED_AT_MOST = 10;
+
+const listed = (names: readonly string[]): string =>
+  names.slice(0, NAMED_AT_MOST).join(', ') +
+  (names.length > NAMED_AT_MOST ? ` and ${names.length - NAMED_AT_MOST} more` : '');
+
+async function withSession<T>(
+  target: SqlTarget,
+  work: (sql: SqlSession) => Promise<T>,
+): Promise<T> {
+  const sql = new SqlSession({ ...target, connectTimeoutMs: 10_000 });
+  try {
+    return await work(sql);
+  } catch (cause) {
+    if (cause instanceof PgorbitError) throw cause;
+    throw new PgorbitError(
+      'operation-failed',
+      `${target.host}:${target.port} could not be checked: ${toReport(cause).message}`,
+      { hint: 'nothing was changed; see `pgorbit status`, and repeat the command', cause },
+    );
+  } finally {
+    await sql.close();
+  }
+}
+
+/** Throws `unsafe` if something stands in the way, and `timed-out` if a member does not catch up. */
+export async function prepareSource(
+  control: Control,
+  cluster: Cluster,
+  { server, origin }: Adoption,
+  allowed: Allowances,
+): Promise<void> {
+  const { progress } = control;
+  const target = foreignTarget(server);
+  const check = (): Promise<SourceAnswer> =>
+    withSession(target, async (sql) => {
+      const answer = (await askSource(sql, origin))?.answer;
+      if (answer?.isStandby !== false)
+        throw new PgorbitError('unsafe', `${origin.where} is not the primary any more`, {
+          hint: 'see `pgorbit status`',
+        });
+      const obstacle = allowed.acceptStandbys ? null : patroniObstacle(origin, answer);
+      if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
+      await refusePrepared(sql, origin.where);
+      return answer;
+    });
+  const catchUp = ({ position }: SourceAnswer): Promise<unknown> =>
+    waitFor(
+      control,
+      cluster,
+      new Deadline(control, CATCH_UP_MS),
+      'for the members to catch up',
+      (status) =>
+        status.groups[0]!.members.flatMap((member) =>
+          isUp(member) && lsnNumber(member.lsn) >= lsnNumber(position.lsn)
+            ? []
+            : `${member.name} is ${isUp(member) ? `behind ${position.lsn}` : member.state}`,
+        ),
+    );
+  progress.step(`check ${origin.where}`);
+  const first = await check();
+  if (!allowed.discardUnlogged) refuseUnlogged(await unloggedOn(target, true), 'have contents');
+  if (first.patroni === 'active')
+    progress.warn('Patroni is not paused, and restarts a stopped server: stop Patroni itself');
+  progress.step('wait until every member has caught up');
+  await catchUp(first);
+  progress.step(`checkpoint on ${origin.where}`);
+  // The second one writes what has changed during the first.
+  await withSession(target, async (sql) => {
+    for (let i = 0; i < 2; i += 1) await sql.query('checkpoint', [], { timeoutMs: CHECKPOINT_MS });
+  });
+  await catchUp(await check());
+}
+
+async function refusePrepared(sql: SqlSession, where: string): Promise<void> {
+  const rows = await sql.query<{ gid: string }>(
+    'select gid from pg_prepared_xacts order by prepared',
+  );
+  if (rows.length === 0) return;
+  throw new PgorbitError(
+    'unsafe',
+    `${where} has prepared transactions: ${listed(rows.map(({ gid }) => JSON.stringify(gid)))}`,
+    { hint: 'nothing was changed; finish them with COMMIT PREPARED or ROLLBACK PREPARED' },
+  );
+}
+
+/** The source is stopped already, so only the copy's catalogs can be asked. */
+export async function checkCopy(
+  control: Control,
+  cluster: Cluster,
+  allowed: Allowances,
+): Promise<void> {
+  if (allowed.discardUnlogged) return;
+  const { members } = (await cluster.status()).groups[0]!;
+  const copy = members.find(({ upstream }) => upstream?.startsWith('source/'));
+  if (copy === undefined) return;
+  const { agent } = await fetchLogins(control, cluster);
+  const found = await unloggedOn({ host: copy.address, port: copy.port, ...agent }, false);
+  refuseUnlogged(found, 'may have had contents, which a stopped server does not tell');
+}
+
+function refuseUnlogged(names: readonly string[], have: string): void {
+  if (names.length === 0) return;
+  throw new PgorbitError(
+    'unsafe',
+    `unlogged tables and sequences arrive empty, and these ${have}: ${listed(names)}`,
+    { hint: 'run ALTER TABLE … SET LOGGED on the old server, or add --discard-unlogged' },
+  );
+}
+
+const UNLOGGED = `
+select format('%I.%I', nspname, relname) as name, relkind = 'S' as "isSequence"
+from pg_class c join pg_namespace n on n.oid = relnamespace
+where relpersistence = 'u' and relkind in ('r', 'S') order by 1`;
+
+/** The unlogged tables and sequences in all databases; with `used`, only those that have contents. */
+async function unloggedOn(target: SqlTarget, used: boolean): Promise<string[]> {
+  const databases = await withSession(target, (sql) =>
+    sql.query<{ database: string }>(
+      'select datname as database from pg_database where datallowconn and datconnlimit <> -2 order by 1',
+    ),
+  );
+  const found: string[] = [];
+  for (const { database } of databases)
+    await withSession({ ...target, database }, async (sql) => {
+      for (const one of await sql.query<{ name: string; isSequence: boolean }>(UNLOGGED)) {
+        const any = `select from only ${one.name} ${one.isSequence ? 'where is_called' : 'limit 1'}`;
+        if (!used || (await sql.query(any, [], { timeoutMs: CATCH_UP_MS })).length > 0)
+          found.push(`${database}.${one.name}`);
+      }
+    });
+  return found;
+}

@@ -1,0 +1,73 @@
+/** A server of Debian's pg_createcluster moves into a quorum group, while a client writes. */
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { TestCluster } from './support/cluster.ts';
+import { targetsOf } from './support/connect.ts';
+import { adoptedManifest, DebianServer, needing, queryAt } from './support/old-servers.ts';
+import { Writer } from './support/writer.ts';
+
+const { name, skip } = needing('adopting a server of Debian', 'pg_createcluster');
+
+describe.skipIf(skip)(`${name}`, () => {
+  let cluster: TestCluster;
+  let old: DebianServer;
+  let writer: Writer;
+
+  beforeAll(async () => {
+    cluster = await TestCluster.open();
+    old = await DebianServer.create(cluster);
+    const router = { ...old.target, port: cluster.firstPort + 20 };
+    writer = await Writer.start({ targets: () => [old.target, router], pauseMs: 20 });
+  });
+  afterAll(async () => {
+    await writer?.stop();
+    await cluster?.destroy();
+  });
+
+  test('the cluster follows with one slot, and accepts no writes', async () => {
+    const ended = await cluster.cli('adopt', old.uri, await adoptedManifest(cluster));
+    expect(ended.code, ended.stderr).toBe(0);
+    expect(ended.stdout).toContain('pgorbit adopt --finish');
+    expect(ended.stdout + ended.stderr).not.toMatch(/old(:|%3A)secret/);
+    const { adoption, groups } = await cluster.call('GET /v1/status', {});
+    expect(adoption).toMatchObject({ phase: 'following', slot: 'pgorbit_adopt_test' });
+    expect(groups[0]).toMatchObject({ primary: null, routers: [] });
+    expect(await old.slots()).toEqual(['pgorbit_adopt_test']);
+    expect(await old.query("select from pg_roles where rolname like 'pgorbit%'")).toEqual([]);
+    for (const refused of [
+      () => cluster.call('POST /v1/operate', { kind: 'switchover', group: 'main', to: null }),
+      () => cluster.call('POST /v1/passwords', {}),
+    ])
+      await expect(refused()).rejects.toMatchObject({ hint: expect.stringContaining('--finish') });
+    await expect(cluster.call('POST /v1/adoption/finish', {})).rejects.toThrow('is running');
+  });
+
+  test('the finish loses no commit, keeps the passwords, and forgets the account', async () => {
+    const role = "select rolpassword, rolvaliduntil from pg_authid where rolname = 'postgres'";
+    const before = await old.query(role);
+    const { advice } = await cluster.must<{ advice: string[] }>(
+      'adopt',
+      '--finish',
+      '--stop-command',
+      old.command('stop -m fast'),
+    );
+    expect(advice.join()).toContain('15/old/start.conf');
+    const [admin] = targetsOf(await cluster.uri());
+    expect(admin!.user).toBe('pgorbit_admin');
+    expect(await queryAt(admin!, role)).toEqual(before);
+    expect(JSON.stringify(await cluster.call('GET /v1/secrets', {}))).not.toContain('old:secret');
+    // The voters are there from the promotion on, and are not added later.
+    const kinds = (await cluster.events()).map(({ kind }) => kind);
+    expect(kinds).not.toContain('voters-change');
+    expect((await cluster.group()).members.map(({ voter }) => voter)).toEqual([true, true, true]);
+  });
+
+  test('a failover works afterwards', async () => {
+    const { name: first } = await cluster.primary();
+    await cluster.kill(first);
+    await writer.acknowledgedAfter(performance.now(), 90_000);
+    await writer.stop();
+    await cluster.waitHealthy();
+    expect((await cluster.primary()).name).not.toBe(first);
+    expect(await writer.verify()).toMatchObject({ missing: [] });
+  });
+});
