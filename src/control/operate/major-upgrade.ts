@@ -237,7 +237,13 @@ async function awaitRest({ control, cluster, deadline }: Run): Promise<StatusDoc
       const { version } = (await cluster.document()).spec.engine;
       const majors = new Set(groups.map(({ major }) => major));
       const isNoted = version === null || majors.size > 1 || majors.has(version);
-      return [...groups.flatMap(awaitedAfterSwitch), ...(isNoted ? [] : ['the manifest'])];
+      return [
+        ...groups.flatMap(awaitedAfterSwitch),
+        ...groups.flatMap(({ upgrade }) =>
+          upgrade?.unfinished ? upgrade.doing || 'the statistics' : [],
+        ),
+        ...(isNoted ? [] : ['the manifest']),
+      ];
     },
   );
   await withLock(home, cluster.name, 'upgrade', async () => {
